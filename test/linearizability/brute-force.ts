@@ -1,4 +1,4 @@
-/** The definition itself, tried order by order: what the search is compared with on small histories. */
+/** A brute-force linearizability check that tries every order. The tests compare the real search with it. */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
 

@@ -1,4 +1,4 @@
-/** Judges a whole history, key by key: each key is an object of its own, so that the whole is linearizable if each is. */
+/** Checks a history key by key. Each key is a separate object, so the history is linearizable if every key is. */
 import { explain, reasonText } from './explain.js'
 import type { History } from './history.js'
 import type { Model } from './model.js'
@@ -6,15 +6,15 @@ import { type Bounds, search } from './search.js'
 
 export interface Judgement {
   readonly verdict: 'linearizable' | 'not linearizable' | 'unknown'
-  /** Keys, as JSON text. */
+  /** The keys that are not linearizable, as JSON. */
   readonly bad: readonly string[]
   readonly unknown: readonly string[]
   readonly steps: number
-  /** In words: why, for the first bad keys. */
+  /** Output lines with a counterexample for each of the first few bad keys. */
   readonly reasons: readonly string[]
 }
 
-/** Keys that are explained; the rest of the bad ones are named alone. */
+/** How many bad keys get a counterexample. The rest are only listed. */
 const EXPLAINED_MAX = 5
 
 export function judge<State, Act>(

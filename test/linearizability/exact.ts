@@ -1,25 +1,25 @@
 /**
- * Numbers with more digits than the engine's own can hold. Rounded, two different values of a history would be one, and a stale read
- * would be right; so these are kept by their digits.
+ * Lossless JSON parsing for numbers that do not fit in a double. Rounding could make two different values equal and
+ * hide a stale read, so such numbers are kept as digit strings.
  */
 
 export class Exact {
-  /** As the number is written without needless zeros: equal numbers have equal digits. */
+  /** The canonical form, without redundant zeros, so that equal numbers have equal strings. */
   readonly digits: string
   constructor(digits: string) {
     this.digits = digits
   }
 }
 
-/** No JSON that people write has a field of this name. */
+/** A field name that is assumed not to occur in real input. */
 const MARK = '\u0000digits'
 const TOKEN = /"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/g
 const NUMBER = /^(-?)(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i
 
-/** JSON.parse, but for numbers that it would round: those are Exact. Throws SyntaxError. */
+/** Like `JSON.parse`, but returns an `ExactNumber` for each number that would be rounded. Throws `SyntaxError`. */
 export function parseExactly(text: string): unknown {
   const said: unknown = JSON.parse(text)
-  // Fewer digits than this are never rounded, unless their exponent is out of all bounds.
+  // A number with fewer digits and no exponent is never rounded.
   if (!/\d{16}|\d[eE]|\.\d{15}/.test(text)) return said
   let rounded = false
   const marked = text.replaceAll(TOKEN, (token) => {
@@ -40,5 +40,5 @@ function written(number: string): string {
   return bare === '' ? '0' : `${sign}${bare}${power === 0 ? '' : `e${power}`}`
 }
 
-/** What is equal has the same text, and what is not has another. */
+/** Returns a string that is equal for two scalar values exactly when the values are equal. */
 export const textOf = (value: unknown): string => (value instanceof Exact ? value.digits : JSON.stringify(value))

@@ -1,22 +1,22 @@
 /**
- * Why a key's history is not linearizable, in as few operations as can be found. Operations are made weaker, never
- * stronger, while it still cannot be ordered: a look is left out, any other one may have happened or not. So what is
- * left in the end is a true reason, whatever the others did.
+ * Shrinks a non-linearizable history to a small counterexample. As long as the check still fails, it drops reads and
+ * gives other operations an unknown outcome. Both steps only remove constraints, so the remaining operations cannot be
+ * ordered regardless of what the others did.
  */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
 import { type Bounds, type Finding, search } from './search.js'
 
 export interface Reason<Act> {
-  /** In the order of their calls. They cannot be ordered, whatever the others did. */
+  /** The operations that cannot be ordered, in call order. */
   readonly operations: readonly Operation<Act>[]
   readonly others: number
-  /** In words: the states in which these alone go no further; none where there is nothing to be told. */
+  /** Descriptions of the states in which the search of `operations` alone gets stuck. May be empty. */
   readonly states: readonly string[]
   readonly stuckAt: Operation<Act>
 }
 
-/** How much harder than the search that found it one try may be; else the operations are kept as they are. */
+/** Each shrink attempt may use twice the steps of the original search, and at least this many. */
 const STEPS_A_TRY_MIN = 200_000
 
 export function explain<State, Act>(
@@ -42,7 +42,7 @@ export function explain<State, Act>(
   let strict = before.filter(({ endedAt }) => endedAt !== Number.POSITIVE_INFINITY)
   const reduce = (those: (one: Operation<Act>) => boolean): void => {
     const chosen = strict.filter(those)
-    // In pieces that get smaller: what is far away is let go at once.
+    // Halve the chunk size in each pass, so that large unrelated ranges go first.
     for (let size = chosen.length; size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
       for (let from = 0; from < chosen.length; ) {
         const piece = new Set(chosen.slice(from, from + size))
@@ -56,11 +56,11 @@ export function explain<State, Act>(
       }
     }
   }
-  // Looks first: to let them go costs nothing, while every operation that may have happened makes the search longer.
+  // Reads go first: dropping them is free, whereas each unknown outcome makes the search longer.
   reduce((one) => model.observes(one.act))
   reduce((one) => !model.observes(one.act))
   const { stuckAt } = last
-  // The state is told as these alone leave it, where they get stuck at the same place: with the others it may be any.
+  // Report states only if the remaining operations alone get stuck at the same place. The others could cause any state.
   const alone = search(model, strict, tryBounds)
   const same = alone.verdict === 'not linearizable' && alone.stuckAt === stuckAt
   return {
@@ -77,17 +77,17 @@ function weakened<State, Act>(model: Model<State, Act>, one: Operation<Act>): Op
   return [{ ...one, act: model.forgotten(one.act), endedAt: never, endedMs: never }]
 }
 
-/** In words, a line each. */
+/** Formats a counterexample as output lines. */
 export function reasonText<State, Act>(model: Model<State, Act>, key: string, reason: Reason<Act>): string[] {
   const { operations, others, states, stuckAt } = reason
-  const rest = others === 0 ? '' : `, whatever became of the other ${others}`
+  const rest = others === 0 ? '' : `, regardless of the other ${others}`
   const where =
     states.length === 0
-      ? 'the last that finds no place: '
-      : `where it goes no further, it is ${states.join(', or ')}; and `
+      ? 'the search gets stuck when '
+      : `the search gets stuck when the state is ${states.join(', or ')} and `
   const of = key === '' ? 'the history' : `key ${key}`
   const many =
-    operations.length === 1 ? 'this operation fits nowhere' : `these ${operations.length} operations fit in no order`
+    operations.length === 1 ? 'this operation has no valid position' : `these ${operations.length} operations have no valid order`
   return [
     `${of}: ${many}${rest}:`,
     ...operations.map((one) => `  lines ${one.calledAt} to ${one.endedAt}: ${subject(one)} ${model.describe(one.act)}`),

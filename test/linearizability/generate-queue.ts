@@ -1,4 +1,4 @@
-/** Histories of leases that are waited for, transferred and revoked, and that nobody has for a while after an unclean end. */
+/** Generators for lease histories with queueing, transfers, revocation and lock-delay. */
 import type { Random, Thing, Wish } from './generate.js'
 import type { Value } from './model.js'
 
@@ -14,21 +14,21 @@ interface Asked {
   readonly ticket?: string
 }
 
-/** A lease with a queue, as it should be. Who is passed over has left. */
+/** A reference implementation of a lease with a queue. A waiter that is skipped leaves the queue. */
 export class QueuedLease {
   #token = 0
   #counter = 0
   #endMs = 0
   #claimed = false
   #delayMs = 0
-  /** Nobody may have it before. */
-  #delayedMs = 0
+  /** When the lock-delay ends. */
+  #delayEndMs = 0
   #offeredTo: string | null = null
   #queue: Asked[] = []
 
   readonly thing: Thing = (f, input, nowMs) => {
     const asked = (input ?? {}) as Asked
-    if (this.#token !== 0 && this.#endMs <= nowMs) this.#uncleanly(this.#endMs)
+    if (this.#token !== 0 && this.#endMs <= nowMs) this.#endUncleanly(this.#endMs)
     if (f === 'get') return this.#token || null
     if (f === 'acquire') return this.#acquire(asked, nowMs)
     if (f === 'await') return this.#await(asked.ticket!, nowMs)
@@ -44,12 +44,12 @@ export class QueuedLease {
     return true
   }
 
-  #free(nowMs: number): boolean {
-    return this.#token === 0 && this.#delayedMs <= nowMs
+  #isFree(nowMs: number): boolean {
+    return this.#token === 0 && this.#delayEndMs <= nowMs
   }
-  #uncleanly(endMs: number): void {
+  #endUncleanly(endMs: number): void {
     this.#token = 0
-    if (this.#claimed) this.#delayedMs = endMs + this.#delayMs
+    if (this.#claimed) this.#delayEndMs = endMs + this.#delayMs
   }
   #grant(to: Asked, lastsMs: number, nowMs: number): number {
     this.#token = ++this.#counter
@@ -61,7 +61,7 @@ export class QueuedLease {
   }
 
   #acquire(asked: Asked, nowMs: number): Value {
-    if (this.#free(nowMs)) {
+    if (this.#isFree(nowMs)) {
       this.#queue = []
       return this.#grant(asked, asked.ttlMs!, nowMs)
     }
@@ -79,17 +79,17 @@ export class QueuedLease {
       this.#delayMs = waiter.lockDelayMs ?? 0
       return { token: this.#token, claimWithinMs: CLAIM_MS }
     }
-    if (waiter !== undefined && this.#free(nowMs)) {
+    if (waiter !== undefined && this.#isFree(nowMs)) {
       this.#queue.splice(0, place + 1)
       return { token: this.#grant(waiter, CLAIM_MS, nowMs), claimWithinMs: CLAIM_MS }
     }
-    if (waiter !== undefined || this.#free(nowMs)) return undefined
+    if (waiter !== undefined || this.#isFree(nowMs)) return undefined
     return null
   }
 
   #revoke(nowMs: number): Value {
     const token = this.#token || null
-    if (token !== null) this.#uncleanly(nowMs)
+    if (token !== null) this.#endUncleanly(nowMs)
     return token
   }
 
@@ -107,7 +107,7 @@ export class QueuedLease {
 
 const pick = <T>(random: Random, of: readonly T[]): T => of[Math.floor(random() * of.length)]!
 
-/** Of one history: tickets are numbered. */
+/** Returns a request generator for one history. It numbers the tickets. */
 export function queueWishes(): (random: Random) => Wish {
   let tickets = 0
   return (random) => {
@@ -125,7 +125,7 @@ export function queueWishes(): (random: Random) => Wish {
   }
 }
 
-/** Anything that could be said to it. */
+/** A random, well-formed result for operation `f`. */
 export function queueResult(f: string, random: Random): Value {
   if (f === 'renew' || f === 'release' || f === 'transfer') return random() < 0.5
   const token = pick(random, [null, 1, 2, 3, 4, 5])

@@ -1,14 +1,15 @@
 /**
- * Histories for the checker's own tests. `lived` lets processes work on a true object, each operation taking effect at
- * one moment between its call and its end: such a history is linearizable. `loose` makes calls and ends up.
+ * History generators for the checker's own tests. `simulateHistory` runs concurrent processes against a reference
+ * object, and applies each operation between its call and its return, so the result is linearizable. `randomHistory`
+ * makes up the results.
  */
 import { Complaint, type Model, type Recorded, type Value } from './model.js'
 import type { Operation } from './operation.js'
 
-/** Numbers in [0, 1). */
+/** Returns a number in [0, 1). */
 export type Random = () => number
 
-/** A true object: does what is asked, and returns what comes back; undefined: nothing yet, it is to be asked again. */
+/** Applies an operation and returns its result, or undefined if the operation blocks and must be polled again. */
 export type Thing = (f: string, input: Value, nowMs: number) => Value | undefined
 export type Wish = { readonly f: string; readonly input: Value }
 
@@ -18,7 +19,7 @@ export interface Shape {
   readonly unknownShare: number
 }
 
-/** As it would be recorded: the raw operation, to be read by a model. */
+/** An operation as recorded, before a model has parsed it. */
 export interface RawOperation extends Recorded {
   readonly process: number
   readonly calledAt: number
@@ -26,13 +27,13 @@ export interface RawOperation extends Recorded {
 }
 
 const NEVER = Number.POSITIVE_INFINITY
-/** Whoever has been told so often that there is nothing yet asks no more: what would become of it nobody knows. */
+/** After this many polls, a process abandons a blocked operation, and its outcome is unknown. */
 const ASKED_MAX = 40
 
-/** A stretch of a process' life: idle, called, done but not yet answered. */
+/** A process is idle (no `request`), waiting (no `result`), or about to return its result. */
 interface Life {
   wish: Wish | null
-  /** How often it was told that there is nothing yet. */
+  /** How often the current operation was polled without a result. */
   asked: number
   calledAt: number
   result: { readonly value: Value } | null
@@ -75,7 +76,7 @@ export function lived(thing: Thing, wishFor: (random: Random) => Wish, shape: Sh
   return all
 }
 
-/** What the model makes of it. Throws where the model does not take it. */
+/** Parses the operations with `model`. Throws if the model rejects one. */
 export function readAll<State, Act>(model: Model<State, Act>, raw: readonly RawOperation[]): Operation<Act>[] {
   return raw.map((one) => {
     const act = model.read(one)
@@ -85,7 +86,7 @@ export function readAll<State, Act>(model: Model<State, Act>, raw: readonly RawO
   })
 }
 
-/** A register as it should be. */
+/** A correct register. */
 export function trueRegister(): Thing {
   let value: Value = null
   return (f, input) => {
@@ -101,7 +102,7 @@ export function trueRegister(): Thing {
   }
 }
 
-/** A lease as it should be. Times are those of the history. */
+/** A correct lease, on the history's clock. */
 export function trueLease(): Thing {
   let [token, endMs, counter] = [0, 0, 0]
   return (f, input, nowMs) => {
@@ -137,7 +138,7 @@ export function leaseWish(random: Random): Wish {
   return { f, input }
 }
 
-/** Calls and ends as they come, with made-up results: most of them can be ordered in no way. */
+/** Generates a history with random results. Most such histories are not linearizable. */
 export function loose(
   wishFor: (random: Random) => Wish,
   resultOf: (f: string, random: Random) => Value,

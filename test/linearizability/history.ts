@@ -1,19 +1,19 @@
-/** Puts the lines of a history together into operations, key by key. Whatever does not fit together is a complaint. */
+/** Pairs the call and completion lines of a history into operations, grouped by key. Reports inconsistent lines. */
 import { textOf } from './exact.js'
 import type { Fault, Line } from './lines.js'
 import { Complaint, type Model, type Recorded } from './model.js'
 import type { Operation } from './operation.js'
 
 export interface History<Act> {
-  /** By the JSON text of the key; '' where the history has no keys. Operations that failed are left out: they did nothing. */
+  /** Indexed by the key's JSON, or by '' if the history has no keys. Omits failed operations, which had no effect. */
   readonly byKey: ReadonlyMap<string, readonly Operation<Act>[]>
   readonly operations: number
   readonly failed: number
-  /** Of unknown outcome. */
+  /** The number of operations with an unknown outcome. */
   readonly unknown: number
 }
 
-/** A call, and the end that it came to, if any. */
+/** A call and its completion, if any. */
 interface Pair {
   readonly call: Line
   end: Line | null
@@ -59,7 +59,7 @@ export function pairUp<State, Act>(
 
 function pairsOf(lines: readonly Line[], functions: readonly string[], faults: Fault[]): Pair[] {
   const pairs: Pair[] = []
-  /** What each process is at; null where it may call again. */
+  /** The open call of each process, or null if the process may call again. */
   const open = new Map<number | string, Pair | null>()
   const whole = new Whole()
   for (const line of lines) {
@@ -81,7 +81,7 @@ function pairsOf(lines: readonly Line[], functions: readonly string[], faults: F
       continue
     }
     pair!.end = line
-    // Whose operation may still take effect cannot call again.
+    // After `info` the operation may still take effect, so the process cannot call again.
     if (line.type !== 'info') open.set(line.process, null)
   }
   return pairs
@@ -91,8 +91,8 @@ const who = ({ process }: Line): string => `process ${JSON.stringify(process)}`
 
 function callComplaint(line: Line, open: Pair | null): string | null {
   if (open === null) return null
-  if (open.end === null) return `${who(line)} calls while its call of line ${open.call.number} is open`
-  return `${who(line)} calls after its outcome of line ${open.end.number} was unknown: go on as another process`
+  if (open.end === null) return `${who(line)} calls while its call on line ${open.call.number} is open`
+  return `${who(line)} calls after an unknown outcome on line ${open.end.number}: use a new process ID`
 }
 
 function endComplaint(line: Line, open: Pair | null): string | null {
@@ -100,13 +100,13 @@ function endComplaint(line: Line, open: Pair | null): string | null {
   const { call } = open
   if (call.f !== line.f) return `${line.type} of ${line.f}, but line ${call.number} called ${call.f}`
   if (line.key !== undefined && textOf(line.key) !== textOf(call.key))
-    return `another key than in the call of line ${call.number}`
+    return `the key differs from that of the call on line ${call.number}`
   if (line.type !== 'ok' && line.value !== null && JSON.stringify(line.value) !== JSON.stringify(call.value))
-    return `${line.type} with a value: nothing is known to have come back`
+    return `${line.type} with a value: only ok can carry a result`
   return null
 }
 
-/** What all lines have in common: either all have times, in their order, or none has; so with the calls' keys. */
+/** Checks that either all lines or none have a time, that time never decreases, and that all calls or none have a key. */
 class Whole {
   #timed: boolean | null = null
   #timeMs = 0
@@ -115,13 +115,13 @@ class Whole {
   complaint({ type, key, timeMs }: Line): string | null {
     this.#timed ??= timeMs !== null
     if (this.#timed !== (timeMs !== null))
-      return this.#timed ? 'no time, but others have one' : 'a time, but others have none'
-    if (timeMs !== null && timeMs < this.#timeMs) return `time goes back from ${this.#timeMs} to ${timeMs}`
+      return this.#timed ? 'no time, but earlier lines have one' : 'has a time, but earlier lines do not'
+    if (timeMs !== null && timeMs < this.#timeMs) return `time decreases from ${this.#timeMs} to ${timeMs}`
     this.#timeMs = timeMs ?? 0
     if (type !== 'invoke') return null
     this.#keyed ??= key !== undefined
     if (this.#keyed !== (key !== undefined))
-      return this.#keyed ? 'no key, but others have one' : 'a key, but others have none'
+      return this.#keyed ? 'no key, but earlier calls have one' : 'has a key, but earlier calls do not'
     return null
   }
 }

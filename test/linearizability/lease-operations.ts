@@ -1,12 +1,12 @@
-/** The operations of a lease, as a history writes them, and what is wrong with those that are none. */
+/** Parses and validates the operations of the lease model. */
 import { Complaint, type Recorded, type Value } from './model.js'
 
 export const TTL_MS_MAX = 86_400_000
 const NAME_CHARS_MAX = 255
 
-/** Of a grant: whose, for how long, and for how long nobody has it after an unclean end. */
+/** The terms of a grant: its holder, its TTL, and the lock-delay that follows expiry or revocation. */
 export interface Holding {
-  /** Null: not told. */
+  /** Null if the history does not name it. */
   readonly holder: string | null
   readonly ttlMs: number
   readonly delayMs: number
@@ -14,26 +14,26 @@ export interface Holding {
 
 export interface LeaseAct extends Holding {
   readonly f: 'acquire' | 'await' | 'renew' | 'release' | 'transfer' | 'revoke' | 'get'
-  /** Of renew, release and transfer: the token that was shown. */
+  /** For renew, release and transfer: the fencing token that the caller presented. */
   readonly token: number
-  /** Of transfer. */
+  /** For transfer: the recipient. */
   readonly to: string | null
-  /** Of acquire: whether it may wait. */
+  /** For acquire: whether it may wait. */
   readonly waits: boolean
   readonly priority: number
-  /** Of await, and of an acquire that may be awaited. */
+  /** For await, and for an acquire that can be awaited. */
   readonly ticket: string | null
-  /** Of acquire and await: for how long what it got stands at least, if it is not renewed. 0: as long as its ttl. */
+  /** For acquire and await: how long the grant or offer lasts at least without a renewal. 0 means its TTL. */
   readonly forMs: number
-  /** It has to be claimed by a renewal. */
+  /** Whether the result is an offer, which a renewal must claim. */
   readonly offered: boolean
   /**
-   * Null: unknown. Of acquire, await, revoke and get a token, or 0 for "held" and for "none", or UNTOLD for "queued"; of the others 1 for yes
-   * and 0 for no.
+   * Null if unknown. For acquire, await, revoke and get: a fencing token, 0 if the result was null, or `QUEUED`. For the
+   * other operations: 1 for true and 0 for false.
    */
   readonly output: number | null
 }
-/** It was put into the queue. */
+/** The output of an acquire that returned "queued". */
 export const UNTOLD = -2
 
 type Fields = { readonly [name: string]: Value }
@@ -44,20 +44,20 @@ export const isToken = (value: Value | undefined): value is number =>
 const isDuration: Check = (value) => isToken(value) && value <= TTL_MS_MAX
 const isName: Check = (value) => typeof value === 'string' && value.length > 0 && value.length <= NAME_CHARS_MAX
 
-const duration = (name: string) => `${name} is a whole number from 1 to ${TTL_MS_MAX}`
-const text = (name: string) => `${name} is a text of up to ${NAME_CHARS_MAX} characters`
-/** What each field must be, and what is said where it is not. */
+const duration = (name: string) => `${name} must be an integer from 1 to ${TTL_MS_MAX}`
+const text = (name: string) => `${name} must be a string of 1 to ${NAME_CHARS_MAX} characters`
+/** The validator and error message of each field. */
 const FIELDS: Readonly<Record<string, readonly [Check, string]>> = {
-  token: [isToken, 'a token is a whole number from 1'],
+  token: [isToken, 'token must be an integer from 1'],
   ttlMs: [isDuration, duration('ttlMs')],
   waitMs: [isDuration, duration('waitMs')],
   lockDelayMs: [isDuration, duration('lockDelayMs')],
   holder: [isName, text('holder')],
   to: [isName, text('to')],
   ticket: [isName, text('ticket')],
-  priority: [(value) => Number.isSafeInteger(value), 'priority is a whole number'],
+  priority: [(value) => Number.isSafeInteger(value), 'priority must be an integer'],
 }
-/** What each operation is asked with: fields that it must have, and others that it may have. */
+/** The required and optional input fields of each operation. */
 const SHAPES: Readonly<Record<string, readonly [must: readonly string[], may: readonly string[]]>> = {
   acquire: [['ttlMs'], ['holder', 'waitMs', 'priority', 'lockDelayMs', 'ticket']],
   await: [['ticket'], []],
@@ -75,15 +75,15 @@ export function read({ f, input, output }: Recorded): LeaseAct | Complaint {
   const known = names.every((name) => must.includes(name) || may.includes(name))
   if (fields === null || !known || must.some((name) => !names.includes(name))) {
     const shape = must.length === 0 ? 'without a value' : `with {${must.map((name) => `"${name}"`).join(', ')}}`
-    const more = may.length === 0 ? '' : `, and if you like ${may.join(', ')}`
-    return new Complaint(`${f} is invoked ${shape}${more}`)
+    const more = may.length === 0 ? '' : `, and optionally ${may.join(', ')}`
+    return new Complaint(`${f} must be invoked ${shape}${more}`)
   }
   for (const name of names) {
     const [check, says] = FIELDS[name]!
     if (!check(fields[name]!)) return new Complaint(says)
   }
   if (names.includes('ticket') && f === 'acquire' && !names.includes('waitMs'))
-    return new Complaint('a ticket is for one that may wait: with waitMs')
+    return new Complaint('ticket requires waitMs')
   return actOf(f as LeaseAct['f'], fields, output)
 }
 
@@ -108,14 +108,14 @@ function actOf(f: LeaseAct['f'], fields: Fields, output: Recorded['output']): Le
   if (f === 'renew' || f === 'release' || f === 'transfer')
     return typeof value === 'boolean'
       ? { ...act, output: Number(value) }
-      : new Complaint(`${f} ends with true or false`)
+      : new Complaint(`${f} must return true or false`)
   if (value === null) return { ...act, output: 0 }
   if (isToken(value)) return { ...act, output: value }
   if (f === 'acquire' && value === 'queued' && ticket !== null) return { ...act, output: UNTOLD }
   const offer = f === 'await' || act.waits ? offerOf(value) : null
   if (offer !== null) return { ...act, output: offer.token, forMs: offer.claimWithinMs, offered: true }
-  const others = { acquire: ', an offer where it may wait, "queued" where it has a ticket', await: ', an offer' }
-  return new Complaint(`${f} ends with a token or null${others[f as 'acquire' | 'await'] ?? ''}`)
+  const others = { acquire: ', an offer if it has waitMs, or "queued" if it has a ticket', await: ', an offer' }
+  return new Complaint(`${f} must return a token or null${others[f as 'acquire' | 'await'] ?? ''}`)
 }
 
 function offerOf(value: Value): { token: number; claimWithinMs: number } | null {

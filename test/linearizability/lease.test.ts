@@ -1,4 +1,4 @@
-/** Histories of leases written by hand, right ones and wrong ones; of each wrong one the operations that do not fit are named. */
+/** Tests the lease model on small valid and invalid histories, including the counterexamples that it reports. */
 import t from 'tap'
 import { judge } from './check.js'
 import { pairUp } from './history.js'
@@ -7,10 +7,7 @@ import { MODELS } from './models.js'
 
 const NEVER = { stepsMax: 1_000_000, over: () => false }
 
-/**
- * A line for each operation: when it was called and when it had its answer, what was asked, what came back. Without an answer its outcome is
- * unknown.
- */
+/** One operation with its call time, return time, input and result. Without a result, its outcome is unknown. */
 type Told = readonly [calledMs: number, endedMs: number, f: string, asked: object | null, answer?: unknown]
 
 function verdictOf(...told: readonly Told[]): string {
@@ -36,7 +33,7 @@ const acquire = (atMs: number, answer: unknown, more: object = {}): Told => [
   { ttlMs: 1_000, ...more },
   answer,
 ]
-/** It waits from one moment to another under a ticket, and is told in between that it was queued. */
+/** An acquire that is queued under `ticket` at `fromMs`, and an await that returns `result` at `untilMs`. */
 const waits = (ticket: string, fromMs: number, untilMs: number, answer: unknown, more: object = {}): Told[] => [
   [fromMs, fromMs + 1, 'acquire', { ttlMs: 1_000, waitMs: 9_000, ticket, ...more }, 'queued'],
   [fromMs, untilMs, 'await', { ticket }, answer],
@@ -59,7 +56,7 @@ const renew = (atMs: number, token: number, answer: boolean): Told => [
 ]
 const offer = (token: number) => ({ token, claimWithinMs: 1_000 })
 
-t.test('a transfer makes another token, and is to one who waits under that name', async (t) => {
+t.test('a transfer offers a new fencing token to the named waiter', async (t) => {
   const before = [acquire(0, 5), ...waits('x', 10, 60, offer(6), { holder: 'x' }), transfer(50, 5, 'x')]
   t.equal(verdictOf(...before, renew(70, 6, true), get(80, 6)), 'linearizable')
   t.match(verdictOf(...before, get(80, 5)), /^not linearizable[\s\S]*finds it held under token 5/)
@@ -70,14 +67,14 @@ t.test('a transfer makes another token, and is to one who waits under that name'
   t.match(verdictOf(...another, get(70, 6), renew(80, 6, true), release(90, 5)), /^not linearizable/)
 })
 
-t.test('what was transferred is gone: nobody gives it back, or passes it on to somebody else', async (t) => {
+t.test('a transferred lease cannot be released or transferred to another holder', async (t) => {
   const before = [acquire(0, 5), transfer(50, 5, 'x')]
   t.match(verdictOf(...before, release(60, 5)), /^not linearizable[\s\S]*releases token 5/)
   t.match(verdictOf(...before, transfer(60, 5, 'y')), /^not linearizable[\s\S]*transfers token 5 to y/)
-  t.equal(verdictOf(...before, transfer(60, 5, 'x')), 'linearizable', 'again to the same')
+  t.equal(verdictOf(...before, transfer(60, 5, 'x')), 'linearizable', 'a repeated transfer to the same holder succeeds')
 })
 
-t.test('who waits first has it first, and a higher priority comes before', async (t) => {
+t.test('waiters are served by priority, then in arrival order', async (t) => {
   const queue = (a: unknown, b: unknown, more: object = {}) => [
     acquire(0, 1),
     ...waits('a', 10, 200, a),
@@ -98,21 +95,21 @@ t.test('who waits first has it first, and a higher priority comes before', async
   )
 })
 
-t.test('who does not wait gets nothing that others wait for', async (t) => {
+t.test('an acquire that does not wait cannot overtake a waiter', async (t) => {
   const before = [acquire(0, 1), ...waits('a', 10, 400, offer(3)), release(100, 1)]
   t.match(verdictOf(...before, acquire(200, 2), release(300, 2)), /^not linearizable[\s\S]*waits under ticket a/)
   t.equal(verdictOf(...before, acquire(200, null)), 'linearizable')
 })
 
-t.test('one that waits gets it once, and only while nobody has it', async (t) => {
+t.test('a waiter is granted the lease only once, and only when it is free', async (t) => {
   t.match(verdictOf(acquire(0, 1), ...waits('a', 10, 200, offer(2)), get(300, 1)), /^not linearizable/)
   const once = [acquire(0, 1), ...waits('a', 10, 200, offer(2)), release(100, 1), release(210, 2)]
   t.equal(verdictOf(...once), 'linearizable')
   t.match(verdictOf(...once, [220, 300, 'await', { ticket: 'a' }, offer(3)]), /^not linearizable[\s\S]*gets token 3/)
-  t.match(verdictOf(...waits('a', 10, 200, null)), /^not linearizable/, 'nobody is queued for what is free')
+  t.match(verdictOf(...waits('a', 10, 200, null)), /^not linearizable/, 'an acquire of a free lease is never queued')
 })
 
-t.test('an acquire that may wait is answered when it has it, in an order that is left open', async (t) => {
+t.test('waiting acquires without a ticket may be granted in any order', async (t) => {
   const may = (fromMs: number, untilMs: number, answer: unknown): Told => [
     fromMs,
     untilMs,
@@ -122,10 +119,10 @@ t.test('an acquire that may wait is answered when it has it, in an order that is
   ]
   const before = [acquire(0, 1), release(100, 1), release(190, 2)]
   t.equal(verdictOf(...before, may(10, 300, offer(3)), may(20, 150, offer(2))), 'linearizable')
-  t.match(verdictOf(acquire(0, 1), may(10, 90, 2), release(100, 1)), /^not linearizable[\s\S]*waiting if need be/)
+  t.match(verdictOf(acquire(0, 1), may(10, 90, 2), release(100, 1)), /^not linearizable[\s\S]*waiting if necessary/)
 })
 
-t.test("an operator takes it away, and then it is nobody's", async (t) => {
+t.test('a revoked lease is free', async (t) => {
   const revoke = (atMs: number, answer: unknown): Told => [atMs, atMs + 1, 'revoke', null, answer]
   t.equal(verdictOf(acquire(0, 1), revoke(10, 1), renew(20, 1, false), acquire(30, 2)), 'linearizable')
   t.match(verdictOf(acquire(0, 1), revoke(10, 1), renew(20, 1, true)), /^not linearizable[\s\S]*renews token 1/)
@@ -136,7 +133,7 @@ t.test("an operator takes it away, and then it is nobody's", async (t) => {
   t.match(verdictOf(acquire(0, 1), revoke(10, 2)), /^not linearizable[\s\S]*revokes it from token 2/)
 })
 
-t.test('it ends by time, not before, and an offer within its own time', async (t) => {
+t.test('a lease cannot expire before its TTL, nor an offer before its claim window ends', async (t) => {
   t.match(verdictOf(acquire(0, 1), acquire(900, 2)), /^not linearizable[\s\S]*gets token 2/)
   t.equal(verdictOf(acquire(0, 1), acquire(1_100, 2)), 'linearizable')
   const soon = (claimWithinMs: number) => [
@@ -149,21 +146,21 @@ t.test('it ends by time, not before, and an offer within its own time', async (t
   t.match(verdictOf(...soon(600)), /^not linearizable[\s\S]*gets token 3/)
 })
 
-t.test('after an unclean end nobody has it for as long as was asked for', async (t) => {
+t.test('lock-delay blocks grants after expiry or revocation', async (t) => {
   const delayed = { lockDelayMs: 500 }
   const revoke: Told = [10, 11, 'revoke', null, 1]
   t.match(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, 2)), /^not linearizable[\s\S]*gets token 2/)
   t.equal(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, null), acquire(600, 2)), 'linearizable')
-  t.match(verdictOf(acquire(0, 1), revoke, acquire(400, null)), /^not linearizable[\s\S]*hears that it is held/)
-  t.equal(verdictOf(acquire(0, 1, delayed), release(10, 1), acquire(20, 2)), 'linearizable', 'a clean end')
+  t.match(verdictOf(acquire(0, 1), revoke, acquire(400, null)), /^not linearizable[\s\S]*finds it held/)
+  t.equal(verdictOf(acquire(0, 1, delayed), release(10, 1), acquire(20, 2)), 'linearizable', 'a release has no lock-delay')
   t.match(verdictOf(acquire(0, 1, delayed), acquire(1_200, 2)), /^not linearizable/)
 })
 
-t.test('what is not as the page says is refused', async (t) => {
-  t.match(verdictOf([0, 1, 'transfer', { token: 1 }, true]), /^transfer is invoked with {"token", "to"}/)
-  t.match(verdictOf(acquire(0, 1, { ticket: 'a' })), /^a ticket is for one that may wait/)
-  t.match(verdictOf(acquire(0, 'queued', { waitMs: 5 })), /^acquire ends with a token or null, an offer/)
-  t.match(verdictOf(acquire(0, offer(1))), /^acquire ends with a token or null/)
-  t.match(verdictOf(acquire(0, 1, { holder: '' })), /^holder is a text/)
-  t.match(verdictOf([0, 1, 'await', { ticket: 'a' }, { token: 1 }]), /^await ends with a token or null, an offer/)
+t.test('rejects operations that do not match the documented format', async (t) => {
+  t.match(verdictOf([0, 1, 'transfer', { token: 1 }, true]), /^transfer must be invoked with {"token", "to"}/)
+  t.match(verdictOf(acquire(0, 1, { ticket: 'a' })), /^ticket requires waitMs/)
+  t.match(verdictOf(acquire(0, 'queued', { waitMs: 5 })), /^acquire must return a token or null, an offer/)
+  t.match(verdictOf(acquire(0, offer(1))), /^acquire must return a token or null/)
+  t.match(verdictOf(acquire(0, 1, { holder: '' })), /^holder must be a string/)
+  t.match(verdictOf([0, 1, 'await', { ticket: 'a' }, { token: 1 }]), /^await must return a token or null, an offer/)
 })

@@ -1,42 +1,42 @@
 /**
- * A lease, as its clients see it: grants under fencing tokens that only grow, a queue of those who wait, transfers to one of them by
- * name, ends by a release, by an operator, or by time. A lease may end by itself, at the earliest when its time is over; it need
- * not (time stands still while nobody leads). Without times in the history it may end whenever. A request that was sent several
- * times is one operation of the history.
+ * The sequential model of a lease, as clients see it: increasing fencing tokens, a wait queue, transfer to a named
+ * waiter, release, revocation and expiry. A lease may expire once its TTL has passed, but need not, because cluster
+ * time stops while there is no leader. In a history without times it may expire at any point. A request and its retries
+ * are one operation.
  *
- * What cannot be known is left open, never guessed: whoever waits may have left the queue at any moment. But who was passed over has
- * left it: a grant to it later is wrong.
+ * The model allows whatever clients cannot observe, so a waiter may leave the queue at any time. A waiter that was
+ * skipped must have left, so a later grant to it is a violation.
  */
 import { type Holding, type LeaseAct, read, UNTOLD } from './lease-operations.js'
 import type { Model, Moment } from './model.js'
 
-/** Rates of the service's clock and of the recording one may both be off by half a percent, to either side of each other. */
+/** The server's clock and the recording clock may each be off by 0.5%, in opposite directions. */
 const RATE = 0.99
-/** Stamps are whole milliseconds. */
+/** Allows for timestamps being rounded to whole milliseconds. */
 const ROUNDING_MS = 2
 
-/** One that waits, under a ticket of the history's own. */
+/** A queued acquire. The ticket identifies it within the history only. */
 interface Waiter extends Holding {
   readonly ticket: string
   readonly priority: number
 }
 
 interface LeaseState {
-  /** Of the live grant: FREE, UNKNOWN (somebody's who never heard of it) or the token. */
+  /** The current fencing token, `FREE`, or `UNKNOWN` if no operation has revealed it yet. */
   readonly token: number
-  /** No token at or below this one is given any more; an unknown one counts as the lowest that it can be. */
+  /** New tokens must exceed this one. An unknown token counts as its lowest possible value. */
   readonly highest: number
-  /** Before this moment the live grant cannot have ended by itself; where it is free, nobody can be granted before it. */
+  /** If the lease is held, its earliest expiry. If it is free, the earliest time of the next grant. */
   readonly endsFromMs: number
-  /** What follows an unclean end: nobody may have it for so long. Of the live grant, or of the last one where that ended so. */
+  /** The lock-delay of the current grant, or of the last one if that expired or was revoked. */
   readonly delayMs: number
-  /** The live one was certainly claimed: else the delay may be none. */
+  /** Whether the current grant is known to be claimed. Otherwise the lock-delay may not apply. */
   readonly claimed: boolean
-  /** To whom it was transferred and who has not been heard of since; null where that is over. */
+  /** The recipient of a transfer, until the offer is seen to reach it. */
   readonly offeredTo: string | null
-  /** What was last given away on purpose: to do it again says yes again. `5`, or `5>name`. */
+  /** The last release (`5`) or transfer (`5>name`). Repeating it succeeds again. */
   readonly last: string
-  /** Who waits, as far as known, in order; some of them may be gone. */
+  /** The known waiters, in order. Some may have left. */
   readonly queue: readonly Waiter[]
 }
 const FREE = 0
@@ -44,11 +44,11 @@ const UNKNOWN = -1
 
 const added = ({ fromMs }: Moment, ms: number): number => fromMs + ms * RATE - ROUNDING_MS
 
-/** Whether nobody has it, or nobody need have it at this moment. */
+/** Whether the lease is free or may have expired by the end of the interval. */
 const mayBeFree = (state: LeaseState, { untilMs }: Moment): boolean =>
   state.token === FREE || state.endsFromMs <= untilMs
 
-/** Whether somebody may be granted it. */
+/** Whether a new grant is possible by the end of the interval, allowing for the lock-delay. */
 function mayBeGranted(state: LeaseState, { untilMs }: Moment): boolean {
   if (state.token === FREE) return state.endsFromMs <= untilMs
   return state.endsFromMs + (state.claimed ? state.delayMs * RATE : 0) <= untilMs
@@ -64,7 +64,7 @@ const given = (state: LeaseState, last: string): LeaseState => ({
   last,
 })
 
-/** It has ended at this moment, but not because its holder wanted it to. */
+/** The state after expiry or revocation at `endMs`, which starts the lock-delay. */
 const ended = (state: LeaseState, endMs: number): LeaseState => ({
   ...given(state, state.last),
   endsFromMs: state.delayMs > 0 && state.claimed ? endMs + state.delayMs * RATE : Number.NEGATIVE_INFINITY,
@@ -73,14 +73,14 @@ const ended = (state: LeaseState, endMs: number): LeaseState => ({
 
 const expired = (state: LeaseState): LeaseState => (state.token === FREE ? state : ended(state, state.endsFromMs))
 
-/** The state in which this token is the live one; null where it cannot be. */
+/** Returns the state with `token` as the current token, or null if it cannot be the current one. */
 function bound(state: LeaseState, token: number): LeaseState | null {
   if (state.token === token) return state
   if (state.token !== UNKNOWN || token < state.highest) return null
   return { ...state, token, highest: token }
 }
 
-/** A new grant; none where its token is not a new one. `lastsMs`: it cannot end by itself before that. */
+/** The state after a new grant that lasts at least `lastsMs`. Empty if its token is not higher than all before. */
 function granted(state: LeaseState, act: LeaseAct, to: Holding, lastsMs: number, moment: Moment): LeaseState[] {
   const token = act.output
   const highest = token ?? state.highest + 1
@@ -92,17 +92,17 @@ function granted(state: LeaseState, act: LeaseAct, to: Holding, lastsMs: number,
   return [{ token: token ?? UNKNOWN, highest, endsFromMs, delayMs, claimed, offeredTo: null, last, queue }]
 }
 
-/** The offer that a transfer has made reaches the one who waits under that name; null where there is none for it. */
+/** The state after the offer from a transfer reaches `waiter`, or null if there is no offer for it. */
 function accepted(state: LeaseState, { output, forMs }: LeaseAct, by: Holding): LeaseState | null {
   const isFor = state.offeredTo !== null && (by.holder === null || state.offeredTo === by.holder)
   const live = isFor && output !== null && output > FREE ? bound(state, output) : null
-  // It was made when the transfer was, at the earliest.
+  // The offer's claim window starts no earlier than the transfer.
   return live && { ...live, endsFromMs: live.endsFromMs + forMs * RATE, delayMs: by.delayMs, offeredTo: null }
 }
 
 function acquire(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
   const { output, forMs, waits } = act
-  // Those who wait are told that it is held when their time is over; so is everybody during a delay.
+  // "Held" is also the result for a waiter that times out, and for any acquire during a lock-delay.
   if (output === FREE) return state.token === FREE && state.delayMs === 0 ? [] : [state]
   const states: LeaseState[] = []
   if (output === UNTOLD || (output === null && act.ticket !== null)) {
@@ -112,9 +112,9 @@ function acquire(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[]
   const offer = waits ? accepted(state, act, act) : null
   if (offer !== null) return [offer]
   if (!mayBeGranted(state, moment)) return states
-  // Of one that never heard of it, nobody knows when it lapses where it may have been an offer.
+  // A waiting acquire with an unknown outcome may have received an offer, whose claim window is unknown.
   const lastsMs = output === null && waits ? 0 : forMs
-  // Who has not waited is granted nothing while anybody does.
+  // A grant that bypasses the queue implies that all waiters had left.
   const known = waits && act.ticket === null ? state : { ...state, queue: [] }
   return [...states, ...granted(known, act, act, lastsMs, moment)]
 }
@@ -126,7 +126,7 @@ function enqueued(state: LeaseState, { ticket, priority, holder, ttlMs, delayMs 
   return { ...state, queue: state.queue.toSpliced(at, 0, waiter) }
 }
 
-/** One that waits has its answer. */
+/** Applies the result of a wait. */
 function awaited(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
   const { output, ticket } = act
   if (output === FREE) return state.token === FREE && state.delayMs === 0 ? [] : [state]
@@ -137,18 +137,18 @@ function awaited(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[]
   if (offer !== null) return [{ ...offer, queue: offer.queue.toSpliced(place, 1) }]
   if (!mayBeGranted(state, moment)) return []
   const lastsMs = output === null ? 0 : act.forMs || waiter.ttlMs
-  // Whoever stood before it has left.
+  // The waiters ahead of this one must have left.
   return granted({ ...state, queue: state.queue.slice(place + 1) }, act, waiter, lastsMs, moment)
 }
 
-/** The holder gives it away: back, or to one that waits. */
+/** Applies a release or transfer that succeeded or has an unknown outcome. */
 function give(state: LeaseState, { f, token, to, output }: LeaseAct, moment: Moment): LeaseState[] {
   const last = f === 'release' ? `${token}` : `${token}>${to}`
   const live = bound(state, token)
   if (live === null) return output !== null && state.last === last ? [state] : []
   const free = given(live, last)
   if (f === 'release') return [free]
-  // What the other one is offered may end at any time: it is not known yet for how long it stands.
+  // The claim window is not known yet, so the offer may expire at any time.
   return [{ ...free, token: UNKNOWN, highest: live.highest + 1, endsFromMs: moment.fromMs, offeredTo: to }]
 }
 
@@ -158,12 +158,12 @@ function revoke(state: LeaseState, { output }: LeaseAct, moment: Moment): LeaseS
   return live === null ? [] : [ended(live, added(moment, 0))]
 }
 
-/** By token: whether it is still the live one. */
+/** Applies a get, a renewal, or a failed release or transfer. Each reveals whether a token is the current one. */
 function looked(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
   if (act.output === null) return [state]
   const shown = act.f === 'get' ? act.output : act.token
   if (act.output === FREE) {
-    // A lease that is another's answers no to this token; one that is this token's must have ended.
+    // A stale token always fails. If the current token fails, the lease must have expired.
     const another = act.f !== 'get' && state.token !== FREE && state.token !== shown
     if (another) return [state]
     return mayBeFree(state, moment) ? [expired(state)] : []
@@ -184,9 +184,9 @@ function step(state: LeaseState, act: LeaseAct, moment: Moment): readonly LeaseS
 }
 
 function asked({ f, ttlMs, token, to, ticket, waits }: LeaseAct): string {
-  if (f === 'acquire') return `acquires for ${ttlMs} ms${waits ? ', waiting if need be' : ''}`
+  if (f === 'acquire') return `acquires for ${ttlMs} ms${waits ? ', waiting if necessary' : ''}`
   if (f === 'await') return `waits under ticket ${ticket}`
-  if (f === 'get') return 'looks'
+  if (f === 'get') return 'reads it'
   if (f === 'revoke') return 'revokes it'
   return `${f}s token ${token}${to === null ? '' : ` to ${to}`}`
 }
@@ -196,10 +196,10 @@ function describe(act: LeaseAct): string {
   if (output === null) return `${asked(act)}, with unknown outcome`
   if (output === UNTOLD) return `${asked(act)} and is queued under ticket ${act.ticket}`
   if (f === 'acquire' || f === 'await')
-    return `${asked(act)} and ${output === FREE ? 'hears that it is held' : `gets token ${output}`}`
+    return `${asked(act)} and ${output === FREE ? 'finds it held' : `gets token ${output}`}`
   if (f === 'get') return output === FREE ? 'finds it free' : `finds it held under token ${output}`
   if (f === 'revoke') return `${asked(act)} ${output === FREE ? 'and finds it free' : `from token ${output}`}`
-  return output === 1 ? asked(act) : `${asked(act)} and hears that it is lost`
+  return output === 1 ? asked(act) : `${asked(act)} and finds it lost`
 }
 
 function describeState({ token, highest, offeredTo, queue }: LeaseState): string {
@@ -224,7 +224,7 @@ export const lease: Model<LeaseState, LeaseAct> = {
   },
   read,
   step,
-  // A renewal that may have been only makes a lease last longer, and a lease may last longer by itself.
+  // A renewal with an unknown outcome counts as a read: it can only extend the lease, and expiry may be late anyway.
   observes: ({ f, output }) => f === 'get' || output === FREE || (f === 'renew' && output === null),
   forgotten: (act) => ({ ...act, output: null }),
   key: ({ token, highest, endsFromMs, delayMs, claimed, offeredTo, last, queue }) => {

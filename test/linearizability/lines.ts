@@ -1,6 +1,6 @@
 /**
- * Reads a recorded history: JSON lines, each the call or the end of one operation. Nothing is guessed: whatever is not as
- * documented is a complaint with the number of its line, and then there is no history.
+ * Parses a history file: JSON lines, each the call or the completion of one operation. Parsing is strict: every line
+ * that deviates from docs/check-history.md is reported with its number.
  */
 import { TextDecoder } from 'node:util'
 import { Exact, parseExactly } from './exact.js'
@@ -10,14 +10,14 @@ export const LINES_BYTES_MAX = 256 * 1024 * 1024
 export const LINE_BYTES_MAX = 16 * 1024
 export const LINES_MAX = 4_000_000
 
-/** What a line may say. */
+/** A valid line. */
 export interface Line {
-  /** From 1. */
+  /** Starts at 1. */
   readonly number: number
   readonly type: 'invoke' | 'ok' | 'fail' | 'info'
   readonly process: number | string
   readonly f: string
-  /** Undefined where the line has none. */
+  /** Undefined if the line has no key. */
   readonly key: Value | undefined
   readonly value: Value
   readonly timeMs: number | null
@@ -32,15 +32,15 @@ const TYPES = new Set(['invoke', 'ok', 'fail', 'info'])
 const FIELDS = new Set(['type', 'process', 'f', 'key', 'value', 'time', 'error'])
 const NAME_CHARS_MAX = 255
 
-/** Throws RangeError where the whole is too large to be judged. */
+/** Throws `RangeError` if the history has too many bytes or lines. */
 export function readLines(given: Uint8Array): { lines: Line[]; faults: Fault[] } {
   if (given.length > LINES_BYTES_MAX) throw new RangeError(`a history has at most ${LINES_BYTES_MAX} bytes`)
-  // What some shells make of a redirected output.
+  // Some shells write redirected output as UTF-16.
   const isUtf16 = given[0] === 0xff && given[1] === 0xfe
   const bytes = isUtf16 ? new TextEncoder().encode(new TextDecoder('utf-16le').decode(given)) : given
   const lines: Line[] = []
   const faults: Fault[] = []
-  // A byte-order mark at the beginning, where editors put it, or in the middle, where files were joined, is no part of a line.
+  // Decoding each line separately also strips the byte-order marks in the middle of concatenated files.
   const decoder = new TextDecoder('utf-8', { fatal: true })
   let from = 0
   for (let number = 1; from < bytes.length; number++) {
@@ -55,7 +55,7 @@ export function readLines(given: Uint8Array): { lines: Line[]; faults: Fault[] }
   return { lines, faults }
 }
 
-/** The line, what is wrong with it, or null where it is blank. */
+/** Returns the parsed line, an error message, or null if the line is blank. */
 function lineOf(bytes: Uint8Array, number: number, decoder: TextDecoder): Line | string | null {
   if (bytes.length > LINE_BYTES_MAX) return `longer than ${LINE_BYTES_MAX} bytes`
   let text: string
@@ -73,7 +73,7 @@ function lineOf(bytes: Uint8Array, number: number, decoder: TextDecoder): Line |
   }
   if (said === null || typeof said !== 'object' || Array.isArray(said)) return 'not a JSON object'
   const twice = repeatedField(text)
-  if (twice !== null) return `the field ${JSON.stringify(twice)} stands there twice`
+  if (twice !== null) return `the field ${JSON.stringify(twice)} appears twice`
   return fieldsOf(said as Record<string, unknown>, number)
 }
 
@@ -84,10 +84,10 @@ function fieldsOf(said: Record<string, unknown>, number: number): Line | string 
   if (typeof type !== 'string' || !TYPES.has(type)) return 'type must be invoke, ok, fail or info'
   const named = typeof process === 'string' && process.length > 0 && process.length <= NAME_CHARS_MAX
   if (!named && !(Number.isSafeInteger(process) && (process as number) >= 0))
-    return `process must be a whole number from 0, or a string of 1 to ${NAME_CHARS_MAX} characters`
+    return `process must be an integer from 0, or a string of 1 to ${NAME_CHARS_MAX} characters`
   if (typeof f !== 'string' || f === '') return 'f must name the operation'
   if (time !== null && !(Number.isFinite(time) && (time as number) >= 0)) return 'time must be milliseconds from 0'
-  if (error !== undefined && typeof error !== 'string') return 'error must be text'
+  if (error !== undefined && typeof error !== 'string') return 'error must be a string'
   if (key !== undefined && !(key instanceof Exact) && !['string', 'number', 'boolean'].includes(typeof key))
     return 'key must be a string, a number, true or false'
   return {
@@ -101,7 +101,7 @@ function fieldsOf(said: Record<string, unknown>, number: number): Line | string 
   }
 }
 
-/** A name that two fields of the outermost object have; JSON.parse takes the last one in silence. */
+/** Finds a duplicate field of the top-level object. `JSON.parse` would silently keep the last one. */
 function repeatedField(text: string): string | null {
   const names = new Set<string>()
   let depth = 0

@@ -13,7 +13,7 @@ import { lived, registerWish, trueRegister } from './generate.js'
 const MAIN = fileURLToPath(new URL('./main.js', import.meta.url))
 const PAGE = fileURLToPath(new URL('../../../docs/check-history.md', import.meta.url))
 
-/** Runs the checker over this history. */
+/** Runs the checker on `history`, or on a missing file if it is null. */
 async function run(t: Test, args: string[], history: string | null) {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-history-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
@@ -25,7 +25,7 @@ async function run(t: Test, args: string[], history: string | null) {
   })
   return { status, stdout, stderr }
 }
-t.test('the example of the page does what the page says', async (t) => {
+t.test('the example in the documentation prints the documented output', async (t) => {
   const [history, , output] = blocksOf(readFileSync(PAGE, 'utf8'), '## An example')
   const { status, stdout } = await run(t, ['--model', 'register'], history!.text)
   t.equal(status, 1)
@@ -41,7 +41,7 @@ t.test('verdicts and exit codes: 0, 1, 2, 3', async (t) => {
   const bad = await run(t, ['--model', 'register'], `${good}x\n${good}{"type":"ok","process":0,"f":"read"}`)
   t.equal(bad.status, 2)
   t.equal(bad.stdout, 'bad input\n', 'the last line of the output is the verdict')
-  t.match(bad.stderr, /^line 3: not JSON\nline 6: ok of process 0, which has no open call\nbad input: 2 complaints\n$/)
+  t.match(bad.stderr, /^line 3: not JSON\nline 6: ok of process 0, which has no open call\nbad input: 2 errors\n$/)
   const many = Array.from({ length: 40 }, (_, i) => `{"type":"invoke","process":${i},"f":"write","value":${i}}\n`)
   const ends = many.map((line) => line.replace('invoke', 'ok'))
   const wrong = '{"type":"invoke","process":0,"f":"read"}\n{"type":"ok","process":0,"f":"read","value":"x"}\n'
@@ -50,7 +50,7 @@ t.test('verdicts and exit codes: 0, 1, 2, 3', async (t) => {
   t.match(hard.stdout, /\nunknown\n$/)
 })
 
-t.test('a stale read of a number that engines round is found', async (t) => {
+t.test('detects a stale read of a number that a double would round', async (t) => {
   const [old, fresh] = ['9007199254740992', '9007199254740993']
   const lines = [`"write","value":${old}`, `"write","value":${fresh}`, '"read"'].flatMap((f, at) => [
     `{"type":"invoke","process":0,"f":${f}}`,
@@ -58,10 +58,10 @@ t.test('a stale read of a number that engines round is found', async (t) => {
   ])
   const { status, stdout } = await run(t, ['--model', 'register'], `\ufeff${lines.join('\n')}`)
   t.equal(status, 1)
-  t.match(stdout, /it is 9007199254740993; and process 0 reads 9007199254740992\n/)
+  t.match(stdout, /the state is 9007199254740993 and process 0 reads 9007199254740992\n/)
 })
 
-t.test('what was asked wrongly, or is not there, is bad input', async (t) => {
+t.test('invalid flags, an empty file and a missing file are bad input', async (t) => {
   for (const args of [[], ['--model', 'queue'], ['--model', 'register', '--steps', '0'], ['--what'], ['--model']]) {
     const { status, stderr } = await run(t, args, '')
     t.equal(status, 2, args.join(' '))
@@ -71,7 +71,7 @@ t.test('what was asked wrongly, or is not there, is bad input', async (t) => {
   t.match(await run(t, ['--model', 'register'], null), { status: 2, stderr: /ENOENT/ })
 })
 
-t.test('10,000 operations on many keys are judged key by key', async (t) => {
+t.test('checks 10,000 operations on 100 keys', async (t) => {
   const lines: { at: number; text: string }[] = []
   for (let key = 0; key < 100; key++) {
     const raw = lived(trueRegister(), registerWish, { operations: 100, processes: 4, unknownShare: 0.02 }, seeded(key))

@@ -1,6 +1,6 @@
 /**
- * `npm run check-history -- --model NAME [--steps N] [--seconds S] FILE`: judges a recorded history for linearizability.
- * Exit code 0 it is, 1 it is not, 2 the input is bad, 3 it could not be told within the bounds.
+ * The linearizability checker's command line: `npm run check-history -- --model NAME [--steps N] [--seconds S] FILE`.
+ * Exit codes: 0 linearizable, 1 not linearizable, 2 bad input, 3 unknown because a search limit was reached.
  */
 import { readFile, stat } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
@@ -34,9 +34,9 @@ function wishOf(args: string[]): Wish | string {
   const { model = '', steps = String(STEPS_DEFAULT), seconds = String(SECONDS_DEFAULT) } = values
   if (!Object.hasOwn(MODELS, model)) return `--model must be one of ${Object.keys(MODELS).join(', ')}`
   const bad = [steps, seconds].find((given) => !/^[1-9]\d*$/.test(given) || Number(given) > MOST)
-  if (bad !== undefined) return `${JSON.stringify(bad)} is no whole number from 1 to ${MOST}`
+  if (bad !== undefined) return `${JSON.stringify(bad)} is not an integer from 1 to ${MOST}`
   const [file, ...more] = positionals
-  if (file === undefined || more.length > 0) return 'name one file'
+  if (file === undefined || more.length > 0) return 'specify exactly one history file'
   return { model, stepsMax: Number(steps), seconds: Number(seconds), file }
 }
 
@@ -75,7 +75,7 @@ function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: Wish
   const { verdict, bad, unknown, steps, reasons } = judge(model, history, { stepsMax, over })
   for (const line of reasons) console.log(line)
   if (bad.length > 0) console.log(`not linearizable: ${named(bad)}`)
-  if (unknown.length > 0) console.log(`given up within the bounds (--steps, --seconds): ${named(unknown)}`)
+  if (unknown.length > 0) console.log(`search limit reached (raise --steps or --seconds): ${named(unknown)}`)
   const took = ((performance.now() - startMs) / 1_000).toFixed(1)
   const { operations, failed, unknown: open, byKey } = history
   console.log(
@@ -95,14 +95,14 @@ function named(keys: readonly string[]): string {
 
 const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
-/** Every line that is not as it should be, by its number. */
+/** Prints the input errors in line order, and returns the exit code. */
 function complain(faults: readonly Fault[]): number {
   const all = [...faults].sort((a, b) => a.line - b.line)
   console.error(all.map(({ line, says }) => `line ${line}: ${says}`).join('\n'))
-  console.error(`bad input: ${counted(all.length, 'complaint')}`)
+  console.error(`bad input: ${counted(all.length, 'error')}`)
   return EXIT['bad input']
 }
 
 process.exitCode = await main()
-// Why stands on standard error; the last line of the output is the verdict, whatever it is.
+// The details went to stderr. The last line of stdout is always the verdict.
 if (process.exitCode === EXIT['bad input']) console.log('bad input')

@@ -1,55 +1,55 @@
 /**
- * What a history is judged by: a sequential model of one object. It must be a pure function of what it is given, and its
- * states must never be changed in place: the search goes back to old ones.
+ * The interface of a sequential model of one object, which a history is checked against. Its methods must be pure and
+ * its states immutable, because the search backtracks to earlier states.
  */
 import type { Exact } from './exact.js'
 
-/** Whatever JSON can say. */
+/** A JSON value. */
 export type Value = null | boolean | number | string | Exact | readonly Value[] | { readonly [name: string]: Value }
 
-/** One operation as recorded: what was asked, and where it is known, what came back. */
+/** One operation as recorded: its input and, if known, its output. */
 export interface Recorded {
   readonly f: string
   readonly input: Value
-  /** Null: nobody knows what became of it. It may take effect at any later time, or never. */
+  /** Null if the outcome is unknown. The operation may then take effect at any later time, or never. */
   readonly output: { readonly value: Value } | null
 }
 
 /**
- * The moments between which an operation was decided in the order that is being tried, by the history's own clock. A time that begins
- * with a change counts from its decision, which may be a while before others can see it: a look that did not see it yet
- * says nothing of when it was decided. Changes are decided in their order.
+ * The interval, on the history's clock, in which an operation was decided in the order being tried. A TTL counts from
+ * the decision of its write, which may be well before the write becomes visible. So a read that does not see the write
+ * does not constrain this interval. Writes are decided in order.
  */
 export interface Moment {
-  /** -Infinity where the history has no times. */
+  /** -Infinity if the history has no times. */
   readonly fromMs: number
-  /** Infinity where the history has no times, or where the operation never ended. */
+  /** Infinity if the history has no times, or if the operation never completed. */
   readonly untilMs: number
 }
 
 export interface Model<State, Act> {
   readonly name: string
-  /** Which operations there are. */
+  /** The valid values of `f`. */
   readonly functions: readonly string[]
   readonly initial: State
-  /** The act, or a complaint: what is wrong with the operation as it was recorded. */
+  /** Converts a recorded operation to an action, or returns why it is invalid. */
   read(recorded: Recorded): Act | Complaint
-  /** Every state that this act, with its known output, can leave behind. None: it cannot take effect here. */
+  /** All states that can result from this action and its output. Empty if the action is impossible in `state`. */
   step(state: State, act: Act, moment: Moment): readonly State[]
   /**
-   * Whether the act only looks: it never leaves behind anything that a later act needs. Where such an act fits and changes
-   * nothing, the search puts it there and tries no other place.
+   * Whether the action only observes the state, so that no later action depends on it. If such an action is possible and
+   * leaves the state unchanged, the search places it there and tries no other position.
    */
   observes(act: Act): boolean
-  /** The same act, its outcome unknown. */
+  /** The same action with an unknown outcome. */
   forgotten(act: Act): Act
-  /** Equal states, and they alone, have equal keys. */
+  /** Two states have the same key exactly when they are equal. */
   key(state: State): string
-  /** Unknown acts with the same key are interchangeable. */
+  /** Actions with an unknown outcome and the same key are interchangeable. */
   actKey(act: Act): string
-  /** In words: `writes 1`. */
+  /** Describes an action for a counterexample, such as `writes 1`. */
   describe(act: Act): string
-  /** In words, after "it is": `1`, `free`. */
+  /** Describes a state for a counterexample, after "the state is": `1`, `free`. */
   describeState(state: State): string
 }
 

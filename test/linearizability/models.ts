@@ -1,4 +1,4 @@
-/** The models that ship, by name. */
+/** The models that `--model` can select. */
 import { lease } from './lease.js'
 import type { Model } from './model.js'
 import { register } from './register.js'

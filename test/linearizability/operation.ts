@@ -1,13 +1,14 @@
-/** One operation of one key's history, over its whole life. */
+/** One operation on one key, from its call to its completion. */
 
 export interface Operation<Act> {
   readonly process: number | string
   readonly act: Act
-  /** Places in the history's order: numbers of lines. */
+  /** The line number of the call. */
   readonly calledAt: number
-  /** Infinity: it never ended, and may take effect at any time after its call, or never. */
+  /** The line number of the completion, or Infinity if the outcome is unknown. */
   readonly endedAt: number
-  /** By the history's clock; -Infinity and Infinity where there is none, and where it never ended. */
+  /** The time of the call, or -Infinity if the history has no times. */
   readonly calledMs: number
+  /** The time of the completion, or Infinity if the history has no times or the outcome is unknown. */
   readonly endedMs: number
 }

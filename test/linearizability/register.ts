@@ -1,32 +1,32 @@
 /**
- * A register: `read` gives its value (null at first), `write` sets it, `cas` takes [from, to] and gives true where it
- * changed from one to the other, false where it found something else.
+ * The sequential model of a register. `read` returns its value, initially null, and `write` sets it. `cas` takes
+ * [from, to] and returns whether it swapped.
  */
 import { Exact, textOf } from './exact.js'
 import { Complaint, type Model, type Recorded, type Value } from './model.js'
 
-/** Values are compared, and so kept, as their JSON text. */
+/** Values are stored and compared as JSON strings. */
 type Text = string
 
 interface RegisterAct {
   readonly f: 'read' | 'write' | 'cas'
-  /** Of read: what it gave, null where unknown. Of write: what it wrote. Of cas: what it wants to find. */
+  /** For read: the result, or null if unknown. For write: the new value. For cas: the expected value. */
   readonly a: Text | null
-  /** Of cas. */
+  /** For cas: the new value. */
   readonly to: Text | null
-  /** Of cas: null where unknown. */
+  /** For cas: whether it swapped, or null if unknown. */
   readonly changed: boolean | null
 }
 
-/** Scalars alone: two writings of one object could be told apart by nobody. */
+/** Only scalars are allowed, because equal objects can have different JSON strings. */
 const scalar = (value: Value): Text | Complaint =>
   value !== null && typeof value === 'object' && !(value instanceof Exact)
-    ? new Complaint('a value of a register is null, true, false, a number or a string')
+    ? new Complaint('a register value must be null, true, false, a number or a string')
     : textOf(value)
 
 function read({ f, input, output }: Recorded): RegisterAct | Complaint {
   if (f === 'read') {
-    if (input !== null) return new Complaint('a read is invoked without a value')
+    if (input !== null) return new Complaint('a read must be invoked without a value')
     const given = output === null ? null : scalar(output.value)
     return given instanceof Complaint ? given : { f, a: given, to: null, changed: null }
   }
@@ -34,14 +34,14 @@ function read({ f, input, output }: Recorded): RegisterAct | Complaint {
     const written = scalar(input)
     if (written instanceof Complaint) return written
     if (output !== null && output.value !== null && textOf(output.value) !== written)
-      return new Complaint('a write ends without a value, or with the one that it wrote')
+      return new Complaint('a write must return no value, or the value that it wrote')
     return { f, a: written, to: null, changed: null }
   }
-  if (!Array.isArray(input) || input.length !== 2) return new Complaint('a cas is invoked with [from, to]')
+  if (!Array.isArray(input) || input.length !== 2) return new Complaint('a cas must be invoked with [from, to]')
   const [from, to] = [scalar(input[0] as Value), scalar(input[1] as Value)]
   if (from instanceof Complaint) return from
   if (to instanceof Complaint) return to
-  if (output !== null && typeof output.value !== 'boolean') return new Complaint('a cas ends with true or false')
+  if (output !== null && typeof output.value !== 'boolean') return new Complaint('a cas must return true or false')
   return { f: 'cas', a: from, to, changed: output === null ? null : (output.value as boolean) }
 }
 
@@ -58,7 +58,7 @@ function describe({ f, a, to, changed }: RegisterAct): string {
   if (f === 'read') return a === null ? 'reads, with unknown outcome' : `reads ${a}`
   if (f === 'write') return `writes ${a}`
   if (changed === null) return `changes ${a} to ${to}, with unknown outcome`
-  return changed ? `changes ${a} to ${to}` : `does not change ${a} to ${to}, as it finds something else`
+  return changed ? `changes ${a} to ${to}` : `does not change ${a} to ${to}, because the value differs`
 }
 
 export const register: Model<Text, RegisterAct> = {

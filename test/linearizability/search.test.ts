@@ -37,7 +37,7 @@ const large = fc.record({
 const verdict = <State, Act>(model: Model<State, Act>, operations: readonly Operation<Act>[]) =>
   search(model, operations, BOUNDS).verdict
 
-/** How often each side was met: a comparison that only ever sees one verdict shows nothing. */
+/** Compares the search with brute force. Returns the count of each verdict, so callers can check that both occur. */
 function agree<State, Act>(model: Model<State, Act>, make: (shape: Shape, seed: number) => Operation<Act>[]): number[] {
   const met = [0, 0]
   fc.assert(
@@ -47,26 +47,26 @@ function agree<State, Act>(model: Model<State, Act>, make: (shape: Shape, seed: 
       met[Number(expected)]!++
       const found = verdict(model, operations)
       if (found !== (expected ? 'linearizable' : 'not linearizable'))
-        throw new Error(`${found}, by all orders ${expected}`)
+        throw new Error(`${found}, but brute force returned ${expected}`)
     }),
     { numRuns: 600 },
   )
   return met
 }
 
-t.test('the search agrees with trying all orders of a register', async (t) => {
+t.test('the search agrees with brute force on random register histories', async (t) => {
   const met = agree(register, (shape, seed) =>
     readAll(register, loose(registerWish, registerResult, shape, seeded(seed))),
   )
   t.ok(Math.min(...met) > 100, `${met}`)
 })
 
-t.test('the search agrees with trying all orders of a lease', async (t) => {
+t.test('the search agrees with brute force on random lease histories', async (t) => {
   const met = agree(lease, (shape, seed) => readAll(lease, loose(leaseWish, leaseResult, shape, seeded(seed))))
   t.ok(Math.min(...met) > 100, `${met}`)
 })
 
-t.test('the search agrees with trying all orders of a true lease of which one answer was exchanged', async (t) => {
+t.test('the search agrees with brute force on correct lease histories with one altered result', async (t) => {
   const met = agree(lease, (shape, seed) => {
     const random = seeded(seed)
     const raw = lived(trueLease(), leaseWish, shape, random)
@@ -79,7 +79,7 @@ t.test('the search agrees with trying all orders of a true lease of which one an
   t.ok(Math.min(...met) > 100, `${met}`)
 })
 
-t.test('the search agrees with trying all orders of a lease with a queue', async (t) => {
+t.test('the search agrees with brute force on lease histories with a queue', async (t) => {
   const met = agree(lease, (shape, seed) => {
     const random = seeded(seed)
     const raw = lived(new QueuedLease().thing, queueWishes(), shape, random)
@@ -92,7 +92,7 @@ t.test('the search agrees with trying all orders of a lease with a queue', async
   t.ok(Math.min(...met) > 100, `${met}`)
 })
 
-t.test('what a true lease with a queue did is linearizable', async () => {
+t.test('histories of a correct lease with a queue are linearizable', async () => {
   const queued = fc.record({
     operations: fc.integer({ min: 1, max: 60 }),
     processes: fc.constant(3),
@@ -108,7 +108,7 @@ t.test('what a true lease with a queue did is linearizable', async () => {
   )
 })
 
-t.test('what a true register did is linearizable, and so is what a true lease did', async () => {
+t.test('histories of a correct register and a correct lease are linearizable', async () => {
   fc.assert(
     fc.property(large, seed, (shape, seed) => {
       const ofRegister = readAll(register, lived(trueRegister(), registerWish, shape, seeded(seed)))
@@ -120,7 +120,7 @@ t.test('what a true register did is linearizable, and so is what a true lease di
   )
 })
 
-t.test('one read of a value that nobody wrote is found in any history', async () => {
+t.test('detects a single read of a value that was never written', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
       const raw = lived(trueRegister(), registerWish, shape, seeded(seed))
@@ -128,13 +128,13 @@ t.test('one read of a value that nobody wrote is found in any history', async ()
       fc.pre(reads.length > 0)
       const wrong = reads[where % reads.length]!
       const mutated = raw.map((one) => (one === wrong ? { ...one, output: { value: 99 } } : one))
-      if (verdict(register, readAll(register, mutated)) !== 'not linearizable') throw new Error('let through')
+      if (verdict(register, readAll(register, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )
 })
 
-t.test('one token given twice, or lower than before, is found in any history', async () => {
+t.test('detects a single fencing token that does not increase', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
       const raw = lived(trueLease(), leaseWish, { ...shape, unknownShare: 0 }, seeded(seed))
@@ -144,13 +144,13 @@ t.test('one token given twice, or lower than before, is found in any history', a
       const wrong = grants[1 + (where % (grants.length - 1))]!
       const value = (wrong.output!.value as number) - 1
       const mutated = raw.map((one) => (one === wrong ? { ...one, output: { value } } : one))
-      if (verdict(lease, readAll(lease, mutated)) !== 'not linearizable') throw new Error('let through')
+      if (verdict(lease, readAll(lease, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )
 })
 
-t.test('100,000 operations one after the other are judged without end of the stack', async (t) => {
+t.test('checks 100,000 operations without overflowing the stack', async (t) => {
   const shape = { operations: 100_000, processes: 4, unknownShare: 0 }
   const operations = readAll(register, lived(trueRegister(), registerWish, shape, seeded(1)))
   const found = search(register, operations, BOUNDS)
@@ -158,7 +158,7 @@ t.test('100,000 operations one after the other are judged without end of the sta
   t.ok(found.steps < 20 * shape.operations, `${found.steps} steps`)
 })
 
-t.test('one slow operation over thousands of others costs no more than they do', async (t) => {
+t.test('one slow operation that overlaps thousands of others keeps the search linear', async (t) => {
   const shape = { operations: 10_000, processes: 4, unknownShare: 0 }
   const raw = lived(trueRegister(), registerWish, shape, seeded(2))
   const slow = { f: 'write', input: 77, output: { value: null }, process: 99, calledAt: 0, endedAt: 1_000_000 }
@@ -167,7 +167,7 @@ t.test('one slow operation over thousands of others costs no more than they do',
   t.ok(found.steps < 40 * shape.operations, `${found.steps} steps`)
 })
 
-/** All at once, then a read of what nobody wrote. */
+/** Concurrent writes, followed by a read of a value that was never written. */
 function hopeless(writes: number, unknown: boolean): Operation<ReturnType<typeof actOf>>[] {
   const all = Array.from({ length: writes }, (_, i) => ({
     f: 'write',
@@ -182,7 +182,7 @@ function hopeless(writes: number, unknown: boolean): Operation<ReturnType<typeof
 }
 const actOf = () => readAll(register, [])[0]!.act
 
-t.test('what is too hard within the bounds is unknown, never a verdict', async (t) => {
+t.test('the verdict is unknown when a search limit is reached', async (t) => {
   const operations = hopeless(30, false)
   const found = search(register, operations, { stepsMax: 50_000, over: () => false })
   t.equal(found.verdict, 'unknown')

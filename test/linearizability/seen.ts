@@ -1,22 +1,22 @@
 /**
- * The configurations that a search has been in: which known operations are placed, the state that they left, and which
- * unknown ones were used. One that used fewer unknown ones can do all that one with more can; so of those that
- * agree in the rest, only the least are kept, and whatever used as much or more counts as seen.
+ * The search's cache of visited configurations. A configuration consists of the placed known operations, the resulting
+ * state, and the unknown operations used. One that used fewer unknown operations can reach everything that one with
+ * more can. So the cache keeps only the minimal counts for each key, and treats any that they cover as visited.
  */
 
-/** How many of each class of interchangeable unknown operations are used. */
+/** How many operations of each group of interchangeable unknown operations have been placed. */
 export type Used = Uint32Array
 
 export class Seen {
-  readonly #least = new Map<string, Used[]>()
-  /** Configurations kept. */
+  readonly #minimal = new Map<string, Used[]>()
+  /** The number of stored configurations. */
   size = 0
 
-  /** True where nothing like it was there before. Keeps it then; `used` must not change afterwards. */
+  /** Stores the configuration and returns true, unless a stored one covers it. `used` must not change afterwards. */
   add(place: string, used: Used): boolean {
-    const known = this.#least.get(place)
+    const known = this.#minimal.get(place)
     if (known === undefined) {
-      this.#least.set(place, [used])
+      this.#minimal.set(place, [used])
       this.size++
       return true
     }
@@ -30,7 +30,7 @@ export class Seen {
   }
 }
 
-/** Whether `a` used at most as many of each class as `b`. */
+/** Whether `a` used at most as many operations of each group as `b`. */
 function covers(a: Used, b: Used): boolean {
   for (let i = 0; i < a.length; i++) if (a[i]! > b[i]!) return false
   return true

@@ -1,7 +1,7 @@
 /**
- * The calls and ends of one key's known operations in their order, as a list out of which operations are lifted and put
- * back in the reverse order of lifting (Lowe, "Testing for linearizability", 2017). Whatever is called before the first
- * end that is left may come next.
+ * A doubly linked list of the calls and completions of one key's known operations, in history order. The search lifts
+ * operations out and puts them back in reverse order (Lowe, "Testing for linearizability", 2017). Any operation that is
+ * called before the first remaining completion may be placed next.
  */
 import type { Operation } from './operation.js'
 
@@ -9,14 +9,14 @@ const HEAD = 0
 
 export class Timeline<Act> {
   readonly known: readonly Operation<Act>[]
-  /** Of operation i the call is entry 2i + 1 and the end 2i + 2. The last link is HEAD again. */
+  /** Operation i has its call at entry 2i + 1 and its completion at 2i + 2. The list is circular through `HEAD`. */
   readonly #next: Int32Array
-  readonly #before: Int32Array
+  readonly #previous: Int32Array
 
   constructor(known: readonly Operation<Act>[]) {
     this.known = known
     this.#next = new Int32Array(2 * known.length + 1)
-    this.#before = new Int32Array(2 * known.length + 1)
+    this.#previous = new Int32Array(2 * known.length + 1)
     const entries = known.flatMap((_, i) => [2 * i + 1, 2 * i + 2])
     const at = (entry: number): number => {
       const operation = known[(entry - 1) >> 1]!
@@ -26,28 +26,28 @@ export class Timeline<Act> {
     let last = HEAD
     for (const entry of entries) {
       this.#next[last] = entry
-      this.#before[entry] = last
+      this.#previous[entry] = last
       last = entry
     }
     this.#next[last] = HEAD
-    this.#before[HEAD] = last
+    this.#previous[HEAD] = last
   }
 
   get empty(): boolean {
     return this.#next[HEAD] === HEAD
   }
 
-  /** The operation whose call comes first; -1 where its end, or nothing, does. */
+  /** The operation with the first call, or -1 if the list is empty or starts with a completion. */
   first(): number {
     return callOf(this.#next[HEAD]!)
   }
 
-  /** The next call behind this operation's call; -1 where an end comes first. */
+  /** The operation with the next call after this one's, or -1 if a completion comes first. */
   after(operation: number): number {
     return callOf(this.#next[2 * operation + 1]!)
   }
 
-  /** The operation that ends first. The timeline must not be empty. */
+  /** The operation that completes first. The timeline must not be empty. */
   endsFirst(): number {
     let entry = this.#next[HEAD]!
     while (entry % 2 === 1) entry = this.#next[entry]!
@@ -65,14 +65,14 @@ export class Timeline<Act> {
   }
 
   #unlink(entry: number): void {
-    const [before, next] = [this.#before[entry]!, this.#next[entry]!]
+    const [before, next] = [this.#previous[entry]!, this.#next[entry]!]
     this.#next[before] = next
-    this.#before[next] = before
+    this.#previous[next] = before
   }
 
   #link(entry: number): void {
-    this.#next[this.#before[entry]!] = entry
-    this.#before[this.#next[entry]!] = entry
+    this.#next[this.#previous[entry]!] = entry
+    this.#previous[this.#next[entry]!] = entry
   }
 }
 

@@ -5,11 +5,11 @@ export interface Told {
   readonly key: string
   readonly input: unknown
   readonly calledMs: number
-  /** Null: nothing is known of its outcome. */
+  /** Null if the outcome is unknown. */
   readonly end: { readonly atMs: number; readonly type: 'ok' | 'fail'; readonly value?: unknown } | null
 }
 
-/** A process for each operation: clients have many under way at once. */
+/** Gives each operation its own process, because a client can have many in flight. */
 export function writeLines(operations: readonly Told[]): string {
   const lines = operations.flatMap(({ f, key, input, calledMs, end }, process) => {
     const call = { atMs: calledMs, ends: 0, text: { type: 'invoke', process, f, key, value: input, time: calledMs } }

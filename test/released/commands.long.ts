@@ -1,4 +1,4 @@
-/** Scripts as users of the release wrote them, against its documents: every command with its flags, exit codes and JSON. */
+/** Backward compatibility of the CLI: the commands, flags, exit codes and JSON output that a release documented. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -6,7 +6,7 @@ import { inProcess, leasehold, type Server, scratch, serving } from '../cli/supp
 
 t.setTimeout(300_000)
 
-/** Runs a command line, compares its exit code, and gives what it printed: as JSON where it was asked for. */
+/** Runs a command line, checks its exit code, and returns its output, parsed if the line has `--json`. */
 type Run = (code: number, line: string, more?: readonly string[]) => Promise<ReturnType<typeof JSON.parse>>
 
 function shell(t: Test, server: Server): Run {
@@ -19,7 +19,7 @@ function shell(t: Test, server: Server): Run {
   }
 }
 
-t.test('leases, their history, and the cluster', async (t) => {
+t.test('lease, history and cluster commands', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
   const wish = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 5s --json'
   const granted = { name: 'a/b', holder: 'host-1', token: 1, ttlMs: 3_600_000 }
@@ -72,7 +72,7 @@ t.test('quotas', async (t) => {
   await run(1, 'quota get api/each')
 })
 
-t.test('a command under a lease', async (t) => {
+t.test('running a command under a lease', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
   const told =
     'test "$LEASEHOLD_NAME" = job && test "$LEASEHOLD_TOKEN" -gt 0 && test -n "$LEASEHOLD_HOLDER$LEASEHOLD_URL"'
@@ -82,7 +82,7 @@ t.test('a command under a lease', async (t) => {
   await run(75, 'run job -- true')
 })
 
-t.test('a server with its settings, its backup, and recovery', async (t) => {
+t.test('server settings, backup, restore and recovery', async (t) => {
   const folder = scratch(t)
   const [config, data, backup, restored] = ['config.json', 'data', 'backup', 'restored'].map((name) =>
     join(folder, name),

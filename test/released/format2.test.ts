@@ -1,4 +1,4 @@
-/** Data that a release wrote (write.ts) opens whole: every lease, quota and change that was to be seen is there, and goes on. */
+/** Data that 0.1.0 wrote (write.ts) opens with every lease, quota and event intact, and remains usable. */
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
@@ -19,7 +19,7 @@ for (const which of ['stopped', 'killed'] as const) {
   })
 }
 
-t.test('a backup, restored', async (t) => {
+t.test('a restored backup', async (t) => {
   const data = join(scratch(t), 'data')
   const restored = await inProcess(['restore', released.backup, '--data', data])
   t.equal(restored.code, 0, restored.err)

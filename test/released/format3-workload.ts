@@ -1,4 +1,4 @@
-/** What format 3 added (pools, per-key usage and plans, API keys and roles): written through HTTP, and read back to be compared. */
+/** Writes and reads back, over HTTP, what format 3 added: pools, per-key usage and plans, API keys and roles. */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ADMIN_KEY, ask, type Body, DAY_MS } from './workload.js'
@@ -7,7 +7,7 @@ import { ADMIN_KEY, ask, type Body, DAY_MS } from './workload.js'
 export const BILLING_KEY = 'billing-key-of-the-test-data-0123456789abcdef'
 
 export interface Format3State {
-  /** Pools, their workers and the shards of some tenants, key plans, API keys and roles, by the path that returns them. */
+  /** Pools, workers, some tenants' shards, key plans, API keys and roles, by the path that returns them. */
   readonly replicated: Readonly<Record<string, Body>>
   /** Tokens left per key. They are not in the log, and so not in a backup. */
   readonly remaining: Readonly<Record<string, unknown>>
@@ -26,7 +26,7 @@ export async function enableAccess(url: string): Promise<void> {
   await ask(url, 'DELETE', `/v1/access/keys/${revoked.id}`)
 }
 
-/** Refills so slowly that no token comes back during a test. */
+/** Creates and uses a per-key quota that refills too slowly to gain a token during a test. */
 export async function useKeys(url: string): Promise<void> {
   const slow = (burst: number) => ({ bandwidths: [{ tokens: 1, perMs: 31 * DAY_MS, burst }] })
   await ask(url, 'PUT', CUSTOMERS, { ...slow(100), perKey: true, plans: { pro: slow(1_000) } })
@@ -35,7 +35,7 @@ export async function useKeys(url: string): Promise<void> {
   await ask(url, 'POST', `${CUSTOMERS}/settle`, { key: 'globex', reserved: 20, actual: 55 })
 }
 
-/** A pool of each class, in which one worker left, and others crashed one after the other and were replaced. */
+/** Creates a pool of each class, in which one worker leaves and three others expire in turn and are replaced. */
 export async function runPools(url: string): Promise<void> {
   const spec = { shardSize: 3, settleMs: 0, forgetMs: 1_000, lookbackMs: DAY_MS }
   for (const [name, kind] of [

@@ -1,4 +1,4 @@
-/** Data that 0.2.0 wrote (write.ts) opens whole, with its pools, per-key usage, API keys and roles. */
+/** Data that 0.2.0 wrote (write.ts) opens intact, including its pools, per-key usage, API keys and roles. */
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'

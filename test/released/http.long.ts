@@ -1,4 +1,4 @@
-/** Requests as users of the release wrote them, against its documents: every route, with the fields and codes that were promised. */
+/** Backward compatibility of the HTTP API: the routes, fields and codes that a release documented. */
 import t, { type Test } from 'tap'
 import { scratch, serving } from '../cli/support/process.js'
 
@@ -6,7 +6,7 @@ t.setTimeout(300_000)
 
 type Said = Record<string, unknown>
 
-/** Sends a request, and compares status and so much of the body. */
+/** Returns a function that sends a request and checks the status and the given fields of the body. */
 function asker(t: Test, url: string) {
   return async (status: number, request: string, body?: Said | null, fields?: Said, headers: Said = {}) => {
     const [method = '', path = ''] = request.split(' ')
@@ -104,7 +104,7 @@ t.test('quotas', async (t) => {
   await expect(404, 'GET /v1/quotas/each', null, { code: 'QUOTA_NOT_FOUND' })
 })
 
-t.test('the cluster, and what is refused', async (t) => {
+t.test('cluster routes and rejected requests', async (t) => {
   const { url } = await serving(t, scratch(t))
   const expect = asker(t, url)
   const member = {

@@ -1,6 +1,6 @@
 /**
- * A program as users of the release wrote them, against its documents: every function, option and field of the library that
- * they name. That it compiles holds the types; that it runs holds what they do. What stands here is not changed to fit.
+ * Backward compatibility of the client library: the functions, options and fields that a release documented. Compiling
+ * this file checks the types, and running it checks the behavior. If it fails, fix the library, not this file.
  */
 import {
   createClient,
@@ -79,7 +79,7 @@ t.test('leases', async (t) => {
   await Promise.all([client.close(), other.close()])
 })
 
-t.test('leading, and reading what became of leases', async (t) => {
+t.test('withLease, lead, history and watch', async (t) => {
   const { url } = await serving(t, scratch(t))
   const client = createClient({ endpoints: [url] })
   t.equal(await client.withLease('c', { ttl: '10s' }, async (held) => held.name), 'c')
@@ -150,7 +150,7 @@ t.test('quotas', async (t) => {
   await client.close()
 })
 
-t.test('fences, and a cluster in memory', async (t) => {
+t.test('fences and the in-memory test cluster', async (t) => {
   const fence = createFence(memoryFenceStore())
   await fence.check('ledger', 5)
   await t.rejects(fence.check('ledger', 4), FencedError)

@@ -1,4 +1,4 @@
-/** How data of a release is unpacked, opened, and compared with what was to be seen when it was written. */
+/** Unpacks the data that a release wrote, and compares a server's state with what that release served. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -28,12 +28,12 @@ export class ReleasedData<S extends State = State> {
   }
 }
 
-/** All that was there is; what a start adds to the history may follow. */
+/** Checks that leases, quotas and events are unchanged. A restart may append events. */
 export async function same(t: Test, url: string, was: State): Promise<void> {
   const is = await stateAt(url)
   t.same(is.leases, was.leases, `${was.leases.length} leases`)
-  t.same(is.quotas, was.quotas, `${was.quotas.length} quotas, as full as they were`)
-  t.same(is.events.slice(0, was.events.length), was.events, `${was.events.length} changes`)
+  t.same(is.quotas, was.quotas, `${was.quotas.length} quotas with their balances`)
+  t.same(is.events.slice(0, was.events.length), was.events, `${was.events.length} events`)
 }
 
 /** Pools, shards, key plans, per-key usage, API keys and roles are unchanged, and the roles are enforced. */
@@ -47,7 +47,7 @@ export async function sameFormat3(t: Test, url: string, was: Format3State): Prom
   t.match(await acquire('other/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 1, err: /FORBIDDEN/ })
 }
 
-/** Who held a lease goes on with his token, who repeats a request does nothing twice, and tokens go on. */
+/** Checks that old fencing tokens still renew, retries are deduplicated, new tokens are higher, and pools work. */
 export async function goesOn(t: Test, url: string, { leases }: State): Promise<void> {
   const tokenOf = (name: string) => leases.find((lease) => lease.name === name)!.token as number
   const renewed = await ask(url, 'POST', '/v1/leases/renewed/renew', { token: tokenOf('renewed') })
@@ -55,13 +55,13 @@ export async function goesOn(t: Test, url: string, { leases }: State): Promise<v
   const once = { holder: 'host-1', ttlMs: 86_400_000 }
   t.match(await ask(url, 'PUT', '/v1/leases/once', once, 'once-only'), { token: tokenOf('once'), replayed: true })
   const { token } = await ask(url, 'PUT', '/v1/leases/new', { holder: 'host-9' })
-  t.ok((token as number) > Math.max(...leases.map((lease) => lease.token as number)), 'tokens go on')
+  t.ok((token as number) > Math.max(...leases.map((lease) => lease.token as number)), 'fencing tokens keep increasing')
   await hasPools(t, url)
   const verified = await inProcess(['history', '--verify', '--url', url], { LEASEHOLD_CREDENTIAL: ADMIN_KEY })
   t.equal(verified.code, 0, verified.err)
 }
 
-/** Access was off so far. Once it is on, a lease of before is renewed with a key, and not without. */
+/** Enables authentication, and checks that renewing an existing lease then requires an API key. */
 export async function getsAccess(t: Test, url: string, { leases }: State): Promise<void> {
   const { out: key } = await inProcess(['access', 'init', '--url', url])
   const renew = ['lease', 'renew', 'renewed', '--token', String(leases.find(({ name }) => name === 'renewed')!.token)]
@@ -70,7 +70,7 @@ export async function getsAccess(t: Test, url: string, { leases }: State): Promi
     t.match(await inProcess(line, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: key }), { code: 0 })
 }
 
-/** The format that pools need comes by itself, as soon as every member reads it. */
+/** Checks that the cluster upgrades to the format that pools need, once every member supports it. */
 async function hasPools(t: Test, url: string): Promise<void> {
   const shared = { url: `${url}/v1/pools/workers`, body: JSON.stringify({ shardSize: 2 }) }
   const set = () =>

@@ -1,9 +1,9 @@
 /**
- * What the release was asked to do before its data was packed, through its HTTP interface alone, and how the state is read
- * back to be compared: every lease, quota and change, without what time moves.
+ * The HTTP workload that a release ran before its data was archived, and the code that reads the state back for
+ * comparison: every lease, quota and event, without the fields that change over time.
  */
 
-/** Long enough never to end: cluster time stands still while nothing serves. */
+/** A TTL that never runs out in these tests, because cluster time stops while no server runs. */
 export const DAY_MS = 86_400_000
 
 /** The administrator's API key in data that has access control enabled. Other servers ignore it. */
@@ -17,7 +17,7 @@ export interface State {
 
 export type Body = Record<string, unknown>
 
-/** Rejects unless it is answered with one of these codes. */
+/** Sends a request as the administrator and returns the JSON body. Rejects unless the status is 2xx. */
 export async function ask(url: string, method: string, path: string, body?: Body, key?: string): Promise<Body> {
   const headers: Record<string, string> = { 'leasehold-client': 'keeper', authorization: `Bearer ${ADMIN_KEY}` }
   if (body !== undefined) headers['content-type'] = 'application/json'
@@ -31,7 +31,7 @@ export async function ask(url: string, method: string, path: string, body?: Body
 const lease = (name: string) => `/v1/leases/${encodeURIComponent(name)}`
 const quota = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`
 
-/** Leases that are held, and some that ended in each way; quotas that are partly used. */
+/** Creates held leases, leases that ended in each possible way, and partly used quotas. */
 export async function live(url: string): Promise<void> {
   const held = { holder: 'host-1', ttlMs: DAY_MS }
   for (let shop = 0; shop < 40; shop++)
@@ -63,11 +63,11 @@ export async function live(url: string): Promise<void> {
   await ask(url, 'POST', `${quota('mail/news')}/take`, { cost: 20 })
   await ask(url, 'POST', `${quota('mail')}/take`, { cost: 15 })
   while ((await ask(url, 'GET', '/v1/leases?prefix=expired')).leases?.toString() !== '') await pause(50)
-  // What a member held in advance has gone back by now, and so has what nobody claimed.
+  // Wait until members have returned their prefetched quota tokens and unclaimed offers have expired.
   await pause(7_000)
 }
 
-/** All of it, page by page, as the server at `url` has it. */
+/** Reads the complete state from the server at `url`. */
 export async function stateAt(url: string): Promise<State> {
   const leases = await pages(url, '/v1/leases', 'leases')
   const quotas = await pages(url, '/v1/quotas', 'quotas')

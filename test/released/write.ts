@@ -1,7 +1,9 @@
 /**
- * Writes what format2.test.ts and format3.test.ts open: data of a release, by the release itself. Usage, with a built checkout of it:
- * `node test/dist/released/write.js CHECKOUT FOLDER FORMAT`. It fills FOLDER with the directories of a server that was stopped, of one
- * that was killed, and of three members that were killed together; with a backup; and with what was to be seen in each.
+ * Generates the data for format2.test.ts and format3.test.ts by running a release. Usage, with a built checkout of the
+ * release: `node test/dist/released/write.js CHECKOUT FOLDER FORMAT`.
+ *
+ * FOLDER receives the data directories of a stopped server, a killed server and three members that were killed
+ * together, plus a backup and the state that each of them served.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -47,7 +49,7 @@ async function end({ child }: Member, signal: NodeJS.Signals): Promise<void> {
 }
 
 function pack(name: string, from = scratch): void {
-  // Owners and times of this machine are nobody's business.
+  // Keep this machine's owners and timestamps out of the archive.
   const plain = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--mtime=@0', '--exclude=LOG*']
   execFileSync('tar', ['-czf', join(target, `${name}.tar.gz`), ...plain, '-C', from, name])
 }
