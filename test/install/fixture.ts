@@ -1,6 +1,6 @@
 /**
- * For tests that install for real: the tree as it stands as a repository, its tarballs, empty folders, and tools from the
- * registry, which may be out of reach. All of it is gone with the process's tests.
+ * Fixtures for tests that run real installs: a git snapshot of the working tree, its tarballs, empty folders, and tools
+ * from the registry, which may be unreachable. Everything is deleted when the test file ends.
  */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -16,23 +16,22 @@ const ROOT = join(import.meta.dirname, '../../..')
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-installs-'))
 t.teardown(() => rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
-/** As a user's shell: without what the runner of tests, and npm around it, pass on. */
+/** The environment of a user's shell, without the variables that the test runner and npm set. */
 const env = {
   ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(NODE_|LEASEHOLD_|npm_|TAP)/.test(name))),
   npm_config_prefer_offline: 'true',
 }
 
-/** An empty folder. */
 export const emptyFolder = (): string => mkdtempSync(join(scratch, 'folder-'))
 
-/** What a command printed. Throws, with what it said, where it fails. */
+/** Runs a command and returns its stdout. If it fails, the error includes its output. */
 export async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
   const [program, ...before] = WITHOUT_RUNNER
   const { stdout } = await promisify(execFile)(program, [...before, command, ...args], { cwd, env, maxBuffer: 2 ** 26 })
   return stdout
 }
 
-/** A repository with one commit, the tree as it stands, in which its packages can be built and packed. */
+/** Copies the working tree into a new git repository with one commit, ready to be built and packed. */
 export async function repository(): Promise<string> {
   const folder = emptyFolder()
   const files = await run(ROOT, 'git', 'ls-files', '-z', '--cached', '--others', '--exclude-standard', '--deduplicate')
@@ -41,7 +40,7 @@ export async function repository(): Promise<string> {
   await run(folder, 'git', 'init', '--quiet')
   await run(folder, 'git', 'add', '--all')
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
-  await run(folder, 'git', ...author, 'commit', '--quiet', '--no-gpg-sign', '--message', 'As it stands')
+  await run(folder, 'git', ...author, 'commit', '--quiet', '--no-gpg-sign', '--message', 'Snapshot')
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, '@leasehold'), { recursive: true })
   for (const name of readdirSync(join(ROOT, 'node_modules')))
@@ -52,7 +51,7 @@ export async function repository(): Promise<string> {
   return folder
 }
 
-/** The path of the tarball that `npm pack` makes. */
+/** Runs `npm pack` and returns the path of the tarball. */
 export async function pack(repository: string, ...args: string[]): Promise<string> {
   const folder = emptyFolder()
   await run(repository, 'npm', 'pack', '--pack-destination', folder, ...args)
@@ -60,24 +59,24 @@ export async function pack(repository: string, ...args: string[]): Promise<strin
 }
 
 export interface Tools {
-  /** Why they are not there; null where they are. */
+  /** Why the install failed, or null if it succeeded. */
   readonly why: string | null
   readonly folder: string
   bin(name: string): string
 }
 
-/** Packages of the registry in a folder of their own. */
+/** Installs packages from the registry into a new folder. */
 export async function tools(...packages: string[]): Promise<Tools> {
   const folder = emptyFolder()
   writeFileSync(join(folder, 'package.json'), '{}')
   const why = await run(folder, 'npm', 'install', ...packages).then(
     () => null,
-    (error: Error) => `${packages.join(', ')} cannot be had: ${error.message.slice(0, 300)}`,
+    (error: Error) => `${packages.join(', ')} could not be installed: ${error.message.slice(0, 300)}`,
   )
   return { why, folder, bin: (name) => join(folder, 'node_modules', '.bin', name) }
 }
 
-/** Starts a server with this command, and resolves with its url and how to end it; `end` gives its exit code. */
+/** Starts a server with `command`. The result's `end` sends SIGTERM and resolves with the exit code. */
 export async function serve(t: Test, cwd: string, command: string, ...args: string[]): Promise<Server> {
   const flags = ['serve', '--listen', '127.0.0.1:0', '--data', join(emptyFolder(), 'data'), '--log-format', 'json']
   const [program, ...before] = WITHOUT_RUNNER
@@ -98,7 +97,7 @@ export async function serve(t: Test, cwd: string, command: string, ...args: stri
     }
     return { url, end }
   }
-  throw new Error(`${command} ended before it served`)
+  throw new Error(`${command} exited before it started serving`)
 }
 
 interface Server {
@@ -106,7 +105,7 @@ interface Server {
   end(): Promise<unknown>
 }
 
-/** Where a package is installed: programs that import and require it take a lease of this server, which then ends well. */
+/** Checks that an ESM and a CommonJS program in `folder` can take a lease, and that the server then exits cleanly. */
 export async function works(t: Test, folder: string, name: string, server: Server, node = process.execPath) {
   const body = `
     const client = createClient({ endpoints: ['${server.url}'], name: 'installed' })
@@ -119,5 +118,5 @@ export async function works(t: Test, folder: string, name: string, server: Serve
   writeFileSync(join(folder, 'requires.cjs'), `const { createClient } = require('${name}')${body}`)
   for (const program of ['imports.mjs', 'requires.cjs'])
     t.equal(await run(folder, node, program), 'released\n', program)
-  t.equal(await server.end(), 0, 'the server ends when told to')
+  t.equal(await server.end(), 0, 'the server exits with 0 on SIGTERM')
 }

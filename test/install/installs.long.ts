@@ -1,4 +1,4 @@
-/** A git URL and tarballs, each into an empty folder, by each package manager: the command serves, and the client works. */
+/** Installs from a git URL and from tarballs with each package manager, and checks that server and client work. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
@@ -20,7 +20,7 @@ for (const [what, wanted] of [
     await works(t, folder, 'leasehold', await serve(t, folder, 'npx', 'leasehold'))
   })
 
-t.test('npm installs a tarball for all folders', async (t) => {
+t.test('npm installs a tarball globally', async (t) => {
   const prefix = emptyFolder()
   await run(emptyFolder(), 'npm', 'install', '--global', '--prefix', prefix, leasehold)
   const server = await serve(t, emptyFolder(), join(prefix, 'bin', 'leasehold'))
@@ -35,7 +35,8 @@ t.test('npm installs the client alone, without a server', async (t) => {
   await works(t, folder, '@leasehold/client', await serve(t, other, 'npx', 'leasehold'))
 })
 
-// Nothing has to be built, which pnpm asks about. A package behind fastify wants Node 22, where yarn 1 gives up on Node 20.
+// No install script is needed, so pnpm need not ask about them. A dependency of fastify declares Node 22, which makes
+// yarn 1 refuse to install on Node 20.
 for (const [manager, flag] of [
   ['pnpm', '--ignore-scripts'],
   ['yarn', '--ignore-engines'],

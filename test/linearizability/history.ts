@@ -106,7 +106,7 @@ function endComplaint(line: Line, open: Pair | null): string | null {
   return null
 }
 
-/** Checks that either all lines or none have a time, that time never decreases, and that all calls or none have a key. */
+/** Checks that all lines or none have a time, that time never decreases, and that all calls or none have a key. */
 class Whole {
   #timed: boolean | null = null
   #timeMs = 0

@@ -28,7 +28,7 @@ export interface LeaseAct extends Holding {
   /** Whether the result is an offer, which a renewal must claim. */
   readonly offered: boolean
   /**
-   * Null if unknown. For acquire, await, revoke and get: a fencing token, 0 if the result was null, or `QUEUED`. For the
+   * Null if unknown. For acquire, await, revoke and get: a fencing token, 0 for a null result, or `QUEUED`. For the
    * other operations: 1 for true and 0 for false.
    */
   readonly output: number | null

@@ -37,7 +37,7 @@ export interface Model<State, Act> {
   /** All states that can result from this action and its output. Empty if the action is impossible in `state`. */
   step(state: State, act: Act, moment: Moment): readonly State[]
   /**
-   * Whether the action only observes the state, so that no later action depends on it. If such an action is possible and
+   * Whether the action only reads the state, so that no later action depends on it. If such an action is possible and
    * leaves the state unchanged, the search places it there and tries no other position.
    */
   observes(act: Act): boolean

@@ -1,10 +1,10 @@
 /**
- * Looks for an order of one key's operations that the model allows and that respects real time: after Wing and Gong
- * ("Testing and verifying concurrent objects", 1993), with Lowe's cache of seen configurations (2017), as a loop over a stack
- * of its own, so that long histories do not meet the end of the process' stack.
+ * Searches for an order of one key's operations that the model allows and that respects real time. This is the
+ * algorithm of Wing and Gong ("Testing and verifying concurrent objects", 1993) with Lowe's cache of visited
+ * configurations (2017). It uses an explicit stack, so long histories cannot overflow the call stack.
  *
- * An operation of unknown outcome is placed only where nothing else fits. It must never say "not linearizable" because it
- * gave up: then it says that it does not know.
+ * "Known" and "unknown" operations are those with a known and an unknown outcome. Unknown ones are tried last. If the
+ * search reaches a limit, the verdict is "unknown", never "not linearizable".
  */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
@@ -12,9 +12,9 @@ import { Seen, type Used } from './seen.js'
 import { Timeline } from './timeline.js'
 
 export interface Bounds {
-  /** Steps of the model for one key. */
+  /** The maximum number of model steps for one key. */
   readonly stepsMax: number
-  /** Asked now and then: whether the time is over. */
+  /** Polled periodically. Returns true once the time limit has passed. */
   readonly over: () => boolean
 }
 
@@ -24,22 +24,22 @@ export type Finding<State, Act> =
   | {
       readonly verdict: 'not linearizable'
       readonly steps: number
-      /** The first end that no order gets past, and states in which orders were stuck there. */
+      /** The first operation whose completion no order gets past. */
       readonly stuckAt: Operation<Act>
+      /** Some of the states in which the search got stuck at `stuckAt`. */
       readonly states: readonly State[]
     }
 
 const STATES_TOLD_MAX = 3
-/** Steps between two looks at the clock. */
 const STEPS_A_LOOK = 1_024
 
-/** What was done to come here, and what is left to be tried in its place. */
+/** One placement, its untried alternatives, and the search state to restore when backtracking. */
 interface Frame<State> {
-  /** A candidate: see `#end`. */
+  /** A candidate number: see `#candidateCount`. */
   readonly placed: number
-  /** Other states that the same act can leave behind. */
+  /** Other states that the same action can produce. */
   readonly others: readonly State[]
-  /** Nothing else needs to be tried in its place. */
+  /** If true, no alternative needs to be tried. */
   readonly forced: boolean
   readonly state: State
   readonly fromMs: number
@@ -57,34 +57,34 @@ export function search<State, Act>(
 
 class Search<State, Act> {
   readonly #model: Model<State, Act>
-  readonly #bounds: Bounds
+  readonly #limits: Bounds
   readonly #timeline: Timeline<Act>
-  /** Unknown ones by class, each in the order of their calls. */
+  /** Unknown operations, in groups of interchangeable ones. Each group is in call order. */
   readonly #unknown: readonly (readonly Operation<Act>[])[]
-  readonly #seen = new Seen()
+  readonly #visited = new Seen()
   readonly #stack: Frame<State>[] = []
   #steps = 0
-  /** The known operation that ends first of those that are not placed: what comes next comes before its end. */
+  /** The unplaced known operation that completes first. The next operation must have been called before that. */
   #endsFirst = -1
   #state: State
-  /** The latest call among the placed ones that do not just look: nothing placed from here on was decided before it. */
+  /** The latest call time of any placed write. No operation placed from here on was decided before it. */
   #fromMs = Number.NEGATIVE_INFINITY
-  /** Of the placed known operations the one that was called last; -1 where there is none. */
+  /** The placed known operation that was called last, or -1. */
   #latest = -1
-  /** Shared by frames, never changed in place. */
+  /** Shared with frames, so never modified in place. */
   #used: Used
   #stuckAt: Operation<Act> | null = null
   #stuckStates = new Map<string, State>()
 
   constructor(model: Model<State, Act>, operations: readonly Operation<Act>[], bounds: Bounds) {
     this.#model = model
-    this.#bounds = bounds
+    this.#limits = bounds
     const byCall = [...operations].sort((a, b) => a.calledAt - b.calledAt)
     this.#timeline = new Timeline(byCall.filter(({ endedAt }) => endedAt !== Number.POSITIVE_INFINITY))
     const classes = new Map<string, Operation<Act>[]>()
     for (const one of byCall) {
       if (one.endedAt !== Number.POSITIVE_INFINITY) continue
-      // Nobody knows what it saw, and it left nothing behind.
+      // A read with an unknown outcome constrains nothing.
       if (model.observes(one.act)) continue
       const key = model.actKey(one.act)
       const alike = classes.get(key)
@@ -97,15 +97,15 @@ class Search<State, Act> {
   }
 
   run(): Finding<State, Act> {
-    let candidate = this.#arrive()
+    let candidate = this.#expand()
     while (!this.#timeline.empty) {
-      if (this.#spent()) return { verdict: 'unknown', steps: this.#steps }
-      if (candidate < this.#end) {
+      if (this.#isOverLimit()) return { verdict: 'unknown', steps: this.#steps }
+      if (candidate < this.#candidateCount) {
         candidate = this.#try(candidate)
         continue
       }
       this.#noteStuck()
-      const back = this.#back()
+      const back = this.#backtrack()
       if (back === null)
         return {
           verdict: 'not linearizable',
@@ -118,13 +118,13 @@ class Search<State, Act> {
     return { verdict: 'linearizable', steps: this.#steps }
   }
 
-  #spent(): boolean {
-    if (this.#steps > this.#bounds.stepsMax) return true
-    return this.#steps % STEPS_A_LOOK === 0 && this.#bounds.over()
+  #isOverLimit(): boolean {
+    if (this.#steps > this.#limits.stepsMax) return true
+    return this.#steps % STEPS_A_LOOK === 0 && this.#limits.over()
   }
 
-  /** Candidates are numbered: known operations by their place among the known, then the classes of unknown ones. */
-  get #end(): number {
+  /** Candidates are numbered: first the known operations, then the groups of unknown ones. */
+  get #candidateCount(): number {
     return this.#timeline.known.length + this.#unknown.length
   }
 
@@ -135,7 +135,7 @@ class Search<State, Act> {
     return after === -1 ? known.length : after
   }
 
-  /** The operation of a candidate; null where it cannot come next. */
+  /** The candidate's operation, or null if it cannot come next. */
   #operation(candidate: number): Operation<Act> | null {
     const { known } = this.#timeline
     if (candidate < known.length) return known[candidate]!
@@ -144,19 +144,19 @@ class Search<State, Act> {
     return one !== undefined && one.calledAt < known[this.#endsFirst]!.endedAt ? one : null
   }
 
-  /** Begins with a configuration: places the looks that fit, and returns the first candidate. */
-  #arrive(): number {
+  /** Starts on a new configuration: places all reads that match the state, and returns the first candidate. */
+  #expand(): number {
     for (;;) {
-      if (this.#timeline.empty) return this.#end
+      if (this.#timeline.empty) return this.#candidateCount
       this.#endsFirst = this.#timeline.endsFirst()
-      const look = this.#fittingLook()
+      const look = this.#findMatchingRead()
       if (look === -1) return this.#timeline.first()
       this.#push(look, [], true)
       this.#apply(look, this.#state, this.#used)
     }
   }
 
-  #fittingLook(): number {
+  #findMatchingRead(): number {
     const here = this.#model.key(this.#state)
     for (let one = this.#timeline.first(); one !== -1; one = this.#timeline.after(one)) {
       const operation = this.#timeline.known[one]!
@@ -173,18 +173,18 @@ class Search<State, Act> {
     return this.#model.step(this.#state, operation.act, { fromMs, untilMs })
   }
 
-  /** Places the candidate and begins with what that leads to; else returns the next one. */
+  /** Places the candidate if possible, and returns the next candidate to try. */
   #try(candidate: number): number {
     const operation = this.#operation(candidate)
-    const states = operation === null ? [] : this.#needed(operation, this.#outcomes(operation))
-    return this.#enter(candidate, states) ? this.#arrive() : this.#next(candidate)
+    const states = operation === null ? [] : this.#dropRedundant(operation, this.#outcomes(operation))
+    return this.#place(candidate, states) ? this.#expand() : this.#next(candidate)
   }
 
   /**
-   * Without the states that come about just as well without the unknown operation that was placed right before: leaving
-   * that one out leaves more to choose from, and is tried in its place.
+   * If the last placed operation is an unknown one, drops the states that are also reachable without it. The search
+   * also tries the branch that omits that operation, and has more choices left there.
    */
-  #needed(operation: Operation<Act>, states: readonly State[]): readonly State[] {
+  #dropRedundant(operation: Operation<Act>, states: readonly State[]): readonly State[] {
     const before = this.#stack.at(-1)
     if (states.length === 0 || before === undefined || before.placed < this.#timeline.known.length) return states
     this.#steps++
@@ -195,16 +195,16 @@ class Search<State, Act> {
     return states.filter((state) => !keys.has(this.#model.key(state)))
   }
 
-  /** Places the candidate with the first of these states that leads to something new. */
-  #enter(candidate: number, states: readonly State[]): boolean {
+  /** Places the candidate with the first of `states` that gives an unvisited configuration. */
+  #place(candidate: number, states: readonly State[]): boolean {
     const { known } = this.#timeline
     const unknown = candidate >= known.length
     for (let i = 0; i < states.length; i++) {
       const state = states[i]!
-      // An unknown one that changes nothing may as well never have happened.
+      // An unknown operation that changes nothing is equivalent to one that never happened.
       if (unknown && this.#model.key(state) === this.#model.key(this.#state)) continue
       const used = unknown ? withOneMore(this.#used, candidate - known.length) : this.#used
-      if (!this.#seen.add(this.#placeOf(candidate, state), used)) continue
+      if (!this.#visited.add(this.#cacheKey(candidate, state), used)) continue
       this.#push(candidate, states.slice(i + 1), false)
       this.#apply(candidate, state, used)
       return true
@@ -228,8 +228,8 @@ class Search<State, Act> {
     this.#latest = Math.max(this.#latest, candidate)
   }
 
-  /** Takes back what was placed last where something is left to be tried, and returns what; null: nothing is left. */
-  #back(): number | null {
+  /** Undoes placements until one has an untried alternative. Returns the next candidate, or null if none is left. */
+  #backtrack(): number | null {
     for (let frame = this.#stack.pop(); frame !== undefined; frame = this.#stack.pop()) {
       if (frame.placed < this.#timeline.known.length) this.#timeline.putBack(frame.placed)
       this.#state = frame.state
@@ -238,17 +238,17 @@ class Search<State, Act> {
       this.#used = frame.used
       if (frame.forced) continue
       this.#endsFirst = this.#timeline.endsFirst()
-      if (this.#enter(frame.placed, frame.others)) return this.#arrive()
+      if (this.#place(frame.placed, frame.others)) return this.#expand()
       return this.#next(frame.placed)
     }
     return null
   }
 
   /**
-   * What is placed once this candidate is, and the state then, as text. The known ones that are placed are all up to
-   * the latest, but for those that are named: these overlap with it, so they are few.
+   * The cache key of the configuration after placing `candidate`. It encodes the placed known operations as the latest
+   * one and a list of the earlier ones that are still unplaced. Those overlap the latest one, so the list is short.
    */
-  #placeOf(candidate: number, state: State): string {
+  #cacheKey(candidate: number, state: State): string {
     const { known } = this.#timeline
     const latest = candidate < known.length ? Math.max(this.#latest, candidate) : this.#latest
     let place = `${this.#model.key(state)}|${latest}`

@@ -1,6 +1,6 @@
 /**
- * What Biome holds for the house, shown by planted violations: biome.json names its own rules, and the patterns beside this file (*.grit)
- * say what it has none for. Each sample lies where its path says, in a tree that Biome checks as it checks this one.
+ * Samples that test the Biome configuration: the built-in rules in biome.json and the GritQL plugins in this folder.
+ * Each sample is written to its path in a temporary tree, which Biome checks with this repository's configuration.
  */
 import { execFile } from 'node:child_process'
 import { cpSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs'
@@ -9,7 +9,7 @@ import type { Sample } from './rule.js'
 import { root } from './tree.js'
 
 export interface Violation extends Sample {
-  /** Part of what Biome says: the name of its rule, or the words of a pattern. */
+  /** A substring of the expected diagnostic: the name of a rule, or part of its message. */
   readonly says: string
 }
 
@@ -47,7 +47,7 @@ export const planted: readonly Violation[] = [
   ...violations('noRestrictedGlobals', 'protocol/x.ts', ['const now = new Date()']),
   ...violations('noRestrictedGlobals', 'server/raft/x.ts', ['const now = new Date()']),
   ...violations('noRestrictedGlobals', 'server/forecast/x.ts', ['const now = new Date()']),
-  ...violations('pure room', MACHINE, [
+  ...violations('synchronous and deterministic', MACHINE, [
     'const x = Math.random()',
     `const x = \`\${Math . random()}\``,
     'async function f() {}',
@@ -60,7 +60,7 @@ export const planted: readonly Violation[] = [
   ]),
   ...violations('no seed', TEST, ['const at = Math.random()']),
   ...violations('has a seed', 'test/x/x.ts', ["import fc from 'fast-check'"]),
-  ...violations('left out says why', TEST, [
+  ...violations('may be skipped only', TEST, [
     "t.skip('x', async () => {})",
     "t.only('x', async () => {})",
     "t.test('x', { skip: true }, async () => {})",
@@ -82,12 +82,12 @@ export const innocent: readonly Sample[] = [
   { path: 'test/x/model.ts', text: 'const x = { skip: n }' },
 ]
 
-/** What Biome says of each sample, with this repository's rules. `directory` is empty. */
+/** Runs Biome on the samples in the empty `directory`, and returns the diagnostics of each. */
 export async function judged(samples: readonly Sample[], directory: string): Promise<readonly (readonly string[])[]> {
   cpSync(join(root, 'biome.json'), join(directory, 'biome.json'))
   for (const name of readdirSync(join(root, 'test/tidy')).filter((name) => name.endsWith('.grit')))
     cpSync(join(root, 'test/tidy', name), join(directory, 'test/tidy', name))
-  // Each in a file of its own.
+  // Add the index to the file name, because samples share paths.
   const paths = samples.map(({ path }, i) => path.replace(/(?=\.)/, String(i)))
   for (const [i, { text }] of samples.entries()) {
     const file = join(directory, paths[i]!)
@@ -96,7 +96,7 @@ export async function judged(samples: readonly Sample[], directory: string): Pro
   }
   const options = ['lint', '--vcs-enabled=false', '--max-diagnostics=none', '--reporter=json']
   const said = await new Promise<string>((resolve) => {
-    execFile(join(root, 'node_modules/.bin/biome'), options, { cwd: directory }, (_found, out) => resolve(out))
+    execFile(join(root, 'node_modules/.bin/biome'), options, { cwd: directory }, (_error, out) => resolve(out))
   })
   const { diagnostics } = JSON.parse(said) as {
     diagnostics: readonly { category: string; message: string; location: { path: string } }[]

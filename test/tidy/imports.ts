@@ -1,17 +1,17 @@
 /**
- * Who may import whom. Rooms are listed with what they may import besides protocol and themselves; a room that is not
- * listed may import nothing, so that a new one has to be given its place first.
+ * The lint rule for imports between modules. `MODULES` lists what each module may import besides itself and the
+ * protocol package. An unlisted module is a violation, so a new module must be added to the table first.
  */
 import { type Finding, type HouseRule, isSource, isTest } from './rule.js'
 
 export interface Room {
-  /** Rooms whose values and types it may import. */
+  /** Modules whose values and types it may import. */
   readonly rooms: readonly string[]
-  /** Rooms and packages of which it may import types alone: these vanish when it is compiled. */
+  /** Modules and packages from which it may import only types. */
   readonly types: readonly string[]
-  /** Packages, a `*` at the end standing for anything. */
+  /** Packages that it may import. A trailing `*` is a wildcard. */
   readonly packages: readonly string[]
-  /** It may load a part of another room without the rest, past its index. */
+  /** Whether it may import a file of another module directly, bypassing that module's index. */
   readonly parts?: boolean
 }
 
@@ -37,13 +37,13 @@ export const ROOMS: Readonly<Record<string, Room>> = {
   protocol: room([], [], ['@msgpack/msgpack']),
   'server/ports': room([]),
   'server/forecast': room([]),
-  // It owns certificates and what is done with them, for both ports.
+  // Handles the certificates of both the client port and the peer port.
   'server/tls': room(['server/ports'], [], ['node:*']),
   'server/machine': room([]),
   'server/raft': room([]),
-  // The hash of the chains is a computation, no I/O. The machine's shapes are what storage writes down.
+  // node:crypto is only for the hash chains, and does no I/O. Storage persists the state machine's types.
   'server/storage': room(['server/ports'], ['server/machine'], ['@msgpack/msgpack', 'node:crypto']),
-  // It owns the sockets between members, as http/ owns those of clients.
+  // Owns the sockets between members, as http/ owns the client sockets.
   'server/peers': room(['server/ports', 'server/tls'], [], ['node:net', 'node:tls']),
   'server/leveldb': room(['server/storage', 'server/ports'], [], ['level', 'classic-level', 'node:*']),
   'server/log': room(['server/raft', 'server/ports'], ['server/machine', 'server/storage']),
@@ -83,7 +83,7 @@ export interface Import {
 const IMPORT =
   /\b(import|export)\b(\s+type\b)?(?:[^'"`;=()]*?\bfrom)?\s*['"]([^'"]+)['"]|\b(?:import|require)\s*\(\s*['"`]([^'"`]*)/g
 
-/** A line that is nothing but a comment. Nobody writes an import behind one. */
+/** Matches a line that starts with a comment. Such lines are assumed to contain no import. */
 const COMMENT = /^ *(?:\/\/|\/?\*).*$/gm
 
 export function importsOf(text: string): Import[] {
@@ -95,7 +95,7 @@ export function importsOf(text: string): Import[] {
   }))
 }
 
-/** The room that a file or a folder belongs to: the longest listed one, else its first two segments. */
+/** The module that contains `path`: its longest listed prefix, or else its first two segments. */
 export function roomOf(path: string): string {
   const segments = path.split('/')
   const two = segments.slice(0, 2).join('/')
@@ -111,7 +111,7 @@ function directions(path: string, text: string): Finding[] {
   if (!isSource(path) || !path.includes('/')) return []
   const from = roomOf(path)
   const rules = ROOMS[from]
-  if (rules === undefined) return [{ line: 1, says: `the room ${from} has no place in the table of imports` }]
+  if (rules === undefined) return [{ line: 1, says: `add the module ${from} to MODULES in test/tidy/imports.ts` }]
   return importsOf(text).flatMap((one) => {
     const says = one.from.startsWith('.') ? relativeFault(path, from, rules, one) : packageFault(from, rules, one)
     return says === null ? [] : [{ line: one.line, says }]
@@ -119,18 +119,18 @@ function directions(path: string, text: string): Finding[] {
 }
 
 function relativeFault(path: string, from: string, rules: Room, one: Import): string | null {
-  if (isTest(path) && !one.from.endsWith('.mjs') && !one.from.endsWith('.js')) return 'a relative import ends in .js'
+  if (isTest(path) && !one.from.endsWith('.mjs') && !one.from.endsWith('.js')) return 'a relative import must end in .js'
   const target = new URL(one.from, `file:///${path}`).pathname.slice(1)
   const to = roomOf(target)
   if (to === from) return null
   if (!allows(rules.rooms, to) && !(one.typeOnly && allows(rules.types, to))) {
-    const types = rules.types.includes(to) ? ' (its types alone: import type)' : ''
+    const types = rules.types.includes(to) ? ' (only import type is allowed)' : ''
     return `${from} must not import ${to}${types}`
   }
-  // The parts of the client are one package, and its index brings a socket along that a fence has no use for. Who wires
-  // rooms together may load a part of one without the rest.
+  // Only server modules require the index. The client's index would pull in the socket code, which fence/ does not
+  // need. Modules that wire others together may import single files.
   const met = !to.startsWith('server/') || target.endsWith('/index.js') || rules.parts === true
-  return met ? null : `rooms meet at their index: import ${to}/index.js, not ${target}`
+  return met ? null : `import ${to}/index.js instead of ${target}`
 }
 
 function packageFault(from: string, rules: Room, one: Import): string | null {
@@ -140,7 +140,7 @@ function packageFault(from: string, rules: Room, one: Import): string | null {
 }
 
 export const importRule: HouseRule = {
-  claim: 'every room imports what the table of imports allows, and nothing else',
+  claim: 'every module imports only what the import table allows',
   rule: directions,
   planted: [
     { path: 'protocol/x.ts', text: "import { readFileSync } from 'node:fs'" },
@@ -155,9 +155,9 @@ export const importRule: HouseRule = {
     { path: 'server/http/x.ts', text: "import { StoreImpl } from '../storage/store.js'" },
     { path: 'server/http/x.ts', text: "import { createIntake } from '../intake/intake.js'" },
     { path: 'server/http/x.ts', text: "import { connect } from 'node:net'" },
-    { path: 'server/log/x.ts', text: "import { Shell } from '../replica/index.js'" },
+    { path: 'server/log/x.ts', text: "import { Replica } from '../replica/index.js'" },
     { path: 'server/member/x.ts', text: "import { commands } from '../cli/index.js'" },
-    { path: 'server/newroom/x.ts', text: 'export const x = 1' },
+    { path: 'server/unlisted/x.ts', text: 'export const x = 1' },
     { path: 'client/x.ts', text: "import 'fastify'" },
     { path: 'client/x.ts', text: "import { Machine } from '@leasehold/server/machine'" },
     { path: 'client/x.ts', text: "import { world } from './testing/index.js'" },

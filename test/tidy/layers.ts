@@ -1,4 +1,4 @@
-/** Rules for imports inside one module: the client's layers, and no import cycles. Type imports count for both. */
+/** Lint rules for imports inside one module: the client's layers, and no import cycles. Both include type imports. */
 import { posix } from 'node:path'
 import { importsOf } from './imports.js'
 import { type HouseRule, isSource } from './rule.js'

@@ -1,4 +1,4 @@
-/** What the published packages bring along: exactly the lists of the design, and all that they import. */
+/** Lint rules for the dependencies of the published packages. */
 import { importsOf } from './imports.js'
 import { type HouseRule, isSource } from './rule.js'
 
@@ -13,7 +13,7 @@ const EXACT: Readonly<Record<string, { dependencies: string[]; peerDependencies:
 const keys = (value: unknown) => Object.keys((value ?? {}) as object).sort()
 
 export const dependencyRule: HouseRule = {
-  claim: 'the client and the protocol bring exactly the dependencies of the design',
+  claim: 'the client and the protocol have exactly the expected dependencies',
   rule(path, text) {
     const exact = EXACT[path]
     if (exact === undefined) return []
@@ -45,8 +45,8 @@ export const dependencyRule: HouseRule = {
 }
 
 /**
- * Packages that the files of a workspace import and its package.json does not name. `types` of a package count as it. The
- * siblings are needed to develop it alone: its tarball brings their code.
+ * Finds packages that a workspace imports but does not declare, ignoring type imports. A sibling workspace may be a
+ * development dependency, because the tarball bundles its code.
  */
 export function undeclared(workspace: string, files: ReadonlyMap<string, string>): string[] {
   const manifest = JSON.parse(files.get(`${workspace}/package.json`)!) as Record<string, Record<string, string>>
@@ -64,7 +64,7 @@ export function undeclared(workspace: string, files: ReadonlyMap<string, string>
   return missing
 }
 
-/** What the package `leasehold`, which holds all the workspaces, would lack or have otherwise than they. */
+/** Finds workspace dependencies that the combined package `leasehold` lacks or declares with another range. */
 export function differing(files: ReadonlyMap<string, string>, workspaces: readonly string[]): string[] {
   const dependenciesOf = (path: string) =>
     (JSON.parse(files.get(path)!) as { dependencies?: Record<string, string> }).dependencies ?? {}

@@ -1,6 +1,6 @@
 /**
- * The manual leads somewhere: its links, the files that it names, and the table of rooms. So whoever moves a file hears at once which
- * page still sends readers to the old place. Also where a page is installed with a package, its links find their pages there.
+ * Lint rules for the Markdown pages: links and file names must resolve, links in a published package must stay inside
+ * it, and the module table in ARCHITECTURE.md must match the import rules.
  */
 import { dirname, join, normalize } from 'node:path/posix'
 import { ROOMS, type Room } from './imports.js'
@@ -12,7 +12,7 @@ const TOP = /^(?:protocol|server|client|test|bench|packaging|scripts|docs)\//
 const isPage = (path: string) => path.endsWith('.md')
 const withoutBlocks = (text: string) => text.replace(/^```.*?^```/gms, (block) => block.replace(/[^\n]/g, ''))
 
-/** As GitHub names a heading in an address. */
+/** The anchor that GitHub generates for a heading. */
 const anchorOf = (heading: string) =>
   heading
     .toLowerCase()
@@ -24,7 +24,7 @@ const headingsOf = (text: string): ReadonlySet<string> =>
 
 interface Link {
   readonly line: number
-  /** From the root; the page itself where the link names none. */
+  /** Relative to the repository root. For a link that is only an anchor, the page itself. */
   readonly path: string
   readonly anchor: string
 }
@@ -41,23 +41,23 @@ function linksOf(page: string, text: string): Link[] {
     )
 }
 
-/** Links to what is not there, and names of files that are not there. */
+/** Finds broken links, and names of files that do not exist. */
 export function astray(tree: Tree): string[] {
   const found: string[] = []
   for (const [page, text] of tree) {
     if (!isPage(page)) continue
     for (const { line, path, anchor } of linksOf(page, text)) {
       const target = tree.get(path)
-      if (target === undefined) found.push(`${page}:${line} links to ${path}, which is not there`)
+      if (target === undefined) found.push(`${page}:${line} links to ${path}, which does not exist`)
       else if (anchor !== '' && !headingsOf(target).has(anchor)) found.push(`${page}:${line} ${path} has no #${anchor}`)
     }
     for (const [at, row] of withoutBlocks(text).split('\n').entries())
-      for (const name of strangers(tree, page, row)) found.push(`${page}:${at + 1} names ${name}, which is not there`)
+      for (const name of strangers(tree, page, row)) found.push(`${page}:${at + 1} names ${name}, which does not exist`)
   }
   return found
 }
 
-/** Capitals stand for any name: `server/ROOM/limits.ts`. */
+/** Uppercase letters are a wildcard, as in `server/MODULE/limits.ts`. */
 function isThere(tree: Tree, path: string): boolean {
   if (tree.has(path)) return true
   const any = path.replaceAll('.', '\\.').replaceAll(/[A-Z]+/g, '[^/]+')
@@ -65,7 +65,7 @@ function isThere(tree: Tree, path: string): boolean {
   return [...tree.keys()].some((file) => pattern.test(file))
 }
 
-/** A name without a folder stands beside the page, or in a folder that the same line has named. */
+/** Resolves each name against the root, the page's folder, and the folders named earlier on the same line. */
 function strangers(tree: Tree, page: string, row: string): string[] {
   const folders = ['', dirname(page)]
   return [...row.matchAll(/`([\w./-]+)`/g)].flatMap(([, name = '']) => {
@@ -76,7 +76,7 @@ function strangers(tree: Tree, page: string, row: string): string[] {
   })
 }
 
-/** Links of a package's pages to what is not installed with it. */
+/** Finds links from a package's pages to files that the package does not include. */
 export function leftBehind(tree: Tree, home: string): string[] {
   const { files } = JSON.parse(tree.get(`${home}package.json`)!) as { files: readonly string[] }
   const patterns = ['README.md', ...files].map(
@@ -101,7 +101,7 @@ function importsOf({ rooms, types }: Room): string {
   return parts.filter((part) => part !== '').join('; ') || '-'
 }
 
-/** Rooms of the server whose row in ARCHITECTURE.md is missing, or tells of other imports than are allowed. */
+/** Finds server modules whose row in ARCHITECTURE.md is missing or disagrees with `MODULES`. */
 export function misdrawn(tree: Tree): string[] {
   const page = tree.get('ARCHITECTURE.md')!
   return Object.entries(ROOMS).flatMap(([name, room]) => {

@@ -1,4 +1,4 @@
-/** What a rule of the house is: a function of one file that says where the file breaks it. */
+/** Types and helpers for lint rules. A rule is a function from one file to its violations. */
 
 export interface Finding {
   readonly line: number
@@ -13,7 +13,7 @@ export interface Sample {
   readonly text: string
 }
 
-/** A rule with what it must find, so that a rule that finds nothing any more is itself found out. */
+/** A rule with samples that it must reject and accept, so that a broken rule fails its own test. */
 export interface HouseRule {
   readonly claim: string
   readonly rule: Rule
@@ -21,7 +21,7 @@ export interface HouseRule {
   readonly innocent: readonly Sample[]
 }
 
-/** Every match of `pattern` (with the flag g), as a finding. */
+/** Returns a violation for each match of `pattern`, which must have the `g` flag. */
 export function matches(text: string, pattern: RegExp, says: (match: RegExpExecArray) => string): Finding[] {
   return [...text.matchAll(pattern)].map((match) => ({
     line: text.slice(0, match.index).split('\n').length,

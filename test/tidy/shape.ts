@@ -1,7 +1,7 @@
-/** Rules about the words of a file: its opening, and what must not stand in it. */
+/** Lint rules for comments: a header comment is required, and to-do markers and type suppressions are forbidden. */
 import { type Finding, type HouseRule, isSource, isTest, matches } from './rule.js'
 
-/** A comment before the first statement. An index that only re-exports says all there is to say. */
+/** Requires a comment before the first statement, except in tests and in files that only re-export. */
 function opening(path: string, text: string): Finding[] {
   if (!isSource(path) || isTest(path)) return []
   const start = text.replace(/^#!.*\n/, '').trimStart()
@@ -9,11 +9,11 @@ function opening(path: string, text: string): Finding[] {
   const onlyExports = start
     .split('\n')
     .every((line) => /^$|^export \{\}$|^export (?:type )?(?:\*|\{.*\}) from '.*'$/.test(line))
-  return onlyExports ? [] : [{ line: 1, says: 'a file opens with a comment on why it exists' }]
+  return onlyExports ? [] : [{ line: 1, says: 'start the file with a comment that says what it is' }]
 }
 
 export const openingRule: HouseRule = {
-  claim: 'every file opens with why it exists',
+  claim: 'every source file starts with a comment',
   rule: opening,
   planted: [
     { path: 'server/machine/x.ts', text: "import { a } from './a.js'\n/** Late. */\nexport const b = a" },
@@ -32,15 +32,15 @@ const LEFTOVER = new RegExp(
   ['TO' + 'DO', 'FIX' + 'ME', 'X' + 'XX', 'HA' + 'CK'].map((word) => `\\b${word}\\b`).join('|'),
   'g',
 )
-/** Biome itself asks for the reason of its own silencers. */
+/** Biome's own suppressions are allowed, because Biome requires a reason for each. */
 const SILENCER = /@ts-(?:ignore|nocheck|expect-error)/g
 
 export const leftoverRule: HouseRule = {
-  claim: 'nothing is left for later, and no error of types is silenced',
+  claim: 'no file has a to-do marker or suppresses a type error',
   rule(path, text) {
     return [
-      ...matches(text, LEFTOVER, (match) => `${match[0]}: do it, or file it`),
-      ...(isSource(path) ? matches(text, SILENCER, (match) => `${match[0]} silences a check`) : []),
+      ...matches(text, LEFTOVER, (match) => `${match[0]}: fix it or file an issue`),
+      ...(isSource(path) ? matches(text, SILENCER, (match) => `${match[0]} suppresses a type error`) : []),
     ]
   },
   planted: [

@@ -1,4 +1,4 @@
-/** The rules of the house, held over the whole tree. Each rule first shows on planted violations that it can fail. */
+/** Runs the lint rules on the whole repository. Each rule is also run on invalid samples, to show that it can fail. */
 import t from 'tap'
 import { innocent, judged, planted } from './biome.js'
 import { importRule } from './imports.js'
@@ -15,12 +15,12 @@ const rules: HouseRule[] = [importRule, layerRule, openingRule, leftoverRule, wo
 
 for (const { claim, rule, planted, innocent } of rules) {
   t.test(claim, async (t) => {
-    for (const { path, text } of planted) t.not(rule(path, text).length, 0, `caught: ${path}: ${text.slice(0, 60)}`)
-    for (const { path, text } of innocent) t.same(rule(path, text), [], `let pass: ${path}: ${text.slice(0, 60)}`)
+    for (const { path, text } of planted) t.not(rule(path, text).length, 0, `rejects ${path}: ${text.slice(0, 60)}`)
+    for (const { path, text } of innocent) t.same(rule(path, text), [], `accepts ${path}: ${text.slice(0, 60)}`)
     const found = [...tree].flatMap(([path, text]) =>
       rule(path, text).map(({ line, says }) => `${path}:${line} ${says}`),
     )
-    t.same(found, [], 'the tree keeps it')
+    t.same(found, [], 'the repository has no violations')
   })
 }
 
@@ -38,18 +38,18 @@ t.test('the listed folders have no import cycle, type imports included', async (
   t.same(importCycles(planted, ['y/']), [], 'two paths to one file are not a cycle')
 })
 
-t.test('Biome finds what its part of the rules is about', async (t) => {
+t.test('Biome rejects the invalid samples and accepts the valid ones', async (t) => {
   const said = await judged([...planted, ...innocent], t.testdir())
   const found = (at: number, says: string) => said[at]!.some((one) => one.includes(says))
   for (const [at, { says, path, text }] of planted.entries()) t.ok(found(at, says), `${path}: ${text.slice(0, 60)}`)
   const all = new Set(planted.map(({ says }) => says))
   for (const [at, { path, text }] of innocent.entries()) {
     const falsely = [...all].filter((says) => found(planted.length + at, says))
-    t.same(falsely, [], `let pass: ${path}: ${text.slice(0, 60)}`)
+    t.same(falsely, [], `accepts ${path}: ${text.slice(0, 60)}`)
   }
 })
 
-t.test('the tree is seen as a whole', async (t) => {
+t.test('the file scan covers the repository and skips generated files', async (t) => {
   for (const path of ['protocol/index.ts', 'server/machine/index.ts', 'client/index.ts', 'package.json', 'README.md']) {
     t.ok(tree.has(path), path)
   }
@@ -65,7 +65,7 @@ t.test('every workspace declares what it imports', async (t) => {
   t.same(undeclared('client', planted), ['client/x.ts imports lru-cache'])
 })
 
-t.test('the package leasehold depends on what its parts depend on', async (t) => {
+t.test('the leasehold package declares the dependencies of all workspaces', async (t) => {
   t.same(differing(tree, ['protocol', 'server', 'client']), [])
   const planted = new Map([
     ['package.json', '{"dependencies":{"ws":"1"}}'],
@@ -74,7 +74,7 @@ t.test('the package leasehold depends on what its parts depend on', async (t) =>
   t.same(differing(planted, ['client']), ['client depends on ws 2, leasehold on 1'])
 })
 
-t.test('links and names of files in the manual lead somewhere', async (t) => {
+t.test('links and file names in Markdown pages resolve', async (t) => {
   t.same(astray(tree), [])
   const planted = new Map([
     ['server/x/lease.ts', ''],
@@ -82,14 +82,14 @@ t.test('links and names of files in the manual lead somewhere', async (t) => {
     ['README.md', '`server/x/lease.ts`, `lease.ts`\n`lease.ts`, `server/y/`\n```\n[no](link)\n```'],
   ])
   t.same(astray(planted), [
-    'docs/a.md:2 links to docs/b.md, which is not there',
+    'docs/a.md:2 links to docs/b.md, which does not exist',
     'docs/a.md:2 docs/a.md has no #gone',
-    'README.md:2 names lease.ts, which is not there',
-    'README.md:2 names server/y/, which is not there',
+    'README.md:2 names lease.ts, which does not exist',
+    'README.md:2 names server/y/, which does not exist',
   ])
 })
 
-t.test('links of pages that are installed with a package lead to others that are', async (t) => {
+t.test('pages in a published package link only to files in that package', async (t) => {
   for (const home of ['', 'protocol/', 'server/', 'client/']) t.same(leftBehind(tree, home), [])
   const planted = new Map([
     ['package.json', '{"files":["docs","server/*/README.md"]}'],
@@ -99,7 +99,7 @@ t.test('links of pages that are installed with a package lead to others that are
   t.same(leftBehind(planted, ''), ['README.md:1 CHANGELOG.md is not in the package'])
 })
 
-t.test('the table of rooms in ARCHITECTURE.md says what each may import', async (t) => {
+t.test('the module table in ARCHITECTURE.md matches the import rules', async (t) => {
   t.same(misdrawn(tree), [])
   const planted = new Map([
     ['server/storage/x.ts', ''],

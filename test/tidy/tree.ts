@@ -1,14 +1,14 @@
-/** The files of the repository that people wrote: no outputs, no packages, no data. */
+/** Reads the repository's source and text files, skipping build output, dependencies and data. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative, sep } from 'node:path'
 
 const LEFT_OUT = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results', 'package-lock.json'])
 const READ = /\.(?:ts|mts|mjs|grit|json|md|txt|sh|yaml|yml|html|css)$|(?:^|\/)(?:Dockerfile|\.dockerignore|run)$/
 
-/** Where the repository stands: compiled tests live in test/dist/<room>/. */
+/** The repository root. This file runs from test/dist/tidy/. */
 export const root = join(import.meta.dirname, '..', '..', '..')
 
-/** Path (relative, forward slashes) and text of every file. */
+/** Maps each file's path (relative, with forward slashes) to its contents. */
 export function readTree(): Map<string, string> {
   const files = new Map<string, string>()
   const walk = (directory: string) => {

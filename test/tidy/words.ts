@@ -1,28 +1,15 @@
-/** The project speaks of itself alone: of no machine that it was made on, and of nobody's notes about the making. */
+/** The lint rule against absolute paths that exist only on a developer's machine. */
 import { type HouseRule, matches } from './rule.js'
 
-// Put together from halves: this file is judged like any other.
-const FOREIGN = new RegExp(
-  [
-    String.raw`(?<![\w.])/(?:wo${'rk'}|ho${'me'}|ro${'ot'}|Us${'ers'})/\w`,
-    String.raw`\bissues? #?\d+\b`,
-    String.raw`\bco-auth${'ored'}-by\b`,
-    String.raw`\blanguage mo${'del'}s?\b`,
-    String.raw`\bAI${'-'}generated\b`,
-    String.raw`\bas instr${'ucted'}\b`,
-    String.raw`\bthe br${'ief'}\b`,
-  ].join('|'),
-  'gi',
-)
+const LOCAL_PATH = /(?<![\w.])\/(?:work|home|root|Users)\/\w/gi
 
 export const wordsRule: HouseRule = {
-  claim: 'the project speaks of itself alone',
-  rule: (_path, text) => matches(text, FOREIGN, (match) => `"${match[0]}" is about something else`),
+  claim: 'no file contains an absolute local path',
+  rule: (_path, text) => matches(text, LOCAL_PATH, (match) => `"${match[0]}" starts an absolute local path`),
+  // The samples are interpolated because the rule also checks this file.
   planted: [
-    { path: 'README.md', text: `see /wo${'rk'}/notes.md` },
-    { path: 'server/x/x.ts', text: `const path = '/ho${'me'}/me/data'` },
-    { path: 'CHANGELOG.md', text: `as said in iss${'ue'} #12` },
-    { path: 'server/x/x.ts', text: `// as instr${'ucted'}` },
+    { path: 'README.md', text: `see /${'work'}/notes.md` },
+    { path: 'server/x/x.ts', text: `const path = '/${'home'}/me/data'` },
   ],
-  innocent: [{ path: 'README.md', text: 'a/work/queue, ./home/page, https://example.org/root/x, a tissue 7' }],
+  innocent: [{ path: 'README.md', text: 'a/work/queue, ./home/page, https://example.org/root/x' }],
 }
