@@ -1,13 +1,13 @@
 import { auditSeq } from '@leasehold/protocol'
 import t from 'tap'
-import type { Asked, Outcome } from '../kill/history.js'
-import { equalAudits, judgeChaos } from './checker.js'
+import type { RecordedRequest, Outcome } from '../kill/history.js'
+import { compareHistories, judgeChaos } from './checker.js'
 import { type ChaosHistory, type ChaosLook, PREFIX } from './history.js'
 
 const NONE = new Map()
 const now = () => 0
 
-function asked(op: Asked['op'], name: string, holder: string, atMs: number, outcome: Outcome | null, token = 0): Asked {
+function request(op: RecordedRequest['op'], name: string, holder: string, atMs: number, outcome: Outcome | null, token = 0): RecordedRequest {
   return {
     op,
     name,
@@ -22,7 +22,7 @@ function asked(op: Asked['op'], name: string, holder: string, atMs: number, outc
 }
 const granted = (token: number): Outcome => ({ kind: 'granted', token, remainingMs: 1_000 })
 const held: Outcome = { kind: 'refused', code: 'LEASE_HELD' }
-const look = (name: string, holder: string | null, token: number | null, atMs: number): ChaosLook => ({
+const read = (name: string, holder: string | null, token: number | null, atMs: number): ChaosLook => ({
   name,
   holder,
   token,
@@ -31,9 +31,9 @@ const look = (name: string, holder: string | null, token: number | null, atMs: n
 })
 
 /** Violations of the two models. These histories have no events, so other violations are filtered out. */
-function found(asked: readonly Asked[], looks: readonly ChaosLook[] = []): string[] {
-  const history: ChaosHistory = { asked, looks }
-  return judgeChaos(history, NONE, now).found.filter((one) => /^(lease|register)/.test(one))
+function modelViolations(asked: readonly RecordedRequest[], reads: readonly ChaosLook[] = []): string[] {
+  const history: ChaosHistory = { asked, looks: reads }
+  return judgeChaos(history, NONE, now).found.filter((line) => /^(lease|register)/.test(line))
 }
 
 const LEASE = 'chaos/lease/all/shared-0'
@@ -41,49 +41,49 @@ const REGISTER = 'chaos/register/0'
 
 t.test('a correct history passes both models', async (t) => {
   const all = [
-    asked('acquire', LEASE, 'a', 0, granted(1)),
-    asked('acquire', LEASE, 'b', 10, held),
-    asked('renew', LEASE, 'a', 20, granted(1), 1),
-    asked('release', LEASE, 'a', 30, { kind: 'ended' }, 1),
-    asked('acquire', LEASE, 'b', 40, granted(2)),
-    asked('acquire', REGISTER, 'a', 50, granted(3)),
-    asked('release', REGISTER, 'a', 60, null, 3),
-    asked('acquire', REGISTER, 'b', 70, granted(4)),
+    request('acquire', LEASE, 'a', 0, granted(1)),
+    request('acquire', LEASE, 'b', 10, held),
+    request('renew', LEASE, 'a', 20, granted(1), 1),
+    request('release', LEASE, 'a', 30, { kind: 'ended' }, 1),
+    request('acquire', LEASE, 'b', 40, granted(2)),
+    request('acquire', REGISTER, 'a', 50, granted(3)),
+    request('release', REGISTER, 'a', 60, null, 3),
+    request('acquire', REGISTER, 'b', 70, granted(4)),
   ]
-  t.same(found(all, [look(LEASE, 'b', 2, 45), look(REGISTER, 'b', 4, 80)]), [])
+  t.same(modelViolations(all, [read(LEASE, 'b', 2, 45), read(REGISTER, 'b', 4, 80)]), [])
 })
 
 t.test('detects two holders', async (t) => {
-  t.match(found([asked('acquire', LEASE, 'a', 0, granted(1)), asked('acquire', LEASE, 'b', 10, granted(2))]), [
+  t.match(modelViolations([request('acquire', LEASE, 'a', 0, granted(1)), request('acquire', LEASE, 'b', 10, granted(2))]), [
     'lease: not linearizable',
   ])
 })
 
 t.test('detects a stale read of a lease or a register', async (t) => {
-  const acquired = (name: string) => [asked('acquire', name, 'a', 0, granted(1))]
-  t.match(found(acquired(LEASE), [look(LEASE, null, null, 10)]), ['lease: not linearizable'])
-  t.match(found(acquired(REGISTER), [look(REGISTER, null, null, 10)]), ['register: not linearizable'])
+  const acquired = (name: string) => [request('acquire', name, 'a', 0, granted(1))]
+  t.match(modelViolations(acquired(LEASE), [read(LEASE, null, null, 10)]), ['lease: not linearizable'])
+  t.match(modelViolations(acquired(REGISTER), [read(REGISTER, null, null, 10)]), ['register: not linearizable'])
 })
 
 t.test('detects the loss of an acknowledged grant', async (t) => {
-  const all = [asked('acquire', REGISTER, 'a', 0, granted(1)), asked('acquire', REGISTER, 'b', 10, granted(2))]
-  t.match(found(all), ['register: not linearizable'])
+  const all = [request('acquire', REGISTER, 'a', 0, granted(1)), request('acquire', REGISTER, 'b', 10, granted(2))]
+  t.match(modelViolations(all), ['register: not linearizable'])
 })
 
 t.test('a request with an unknown outcome may take effect late or never', async (t) => {
   const all = [
-    asked('acquire', REGISTER, 'a', 0, null),
-    asked('acquire', REGISTER, 'b', 10, granted(2)),
-    asked('release', REGISTER, 'b', 20, { kind: 'ended' }, 2),
+    request('acquire', REGISTER, 'a', 0, null),
+    request('acquire', REGISTER, 'b', 10, granted(2)),
+    request('release', REGISTER, 'b', 20, { kind: 'ended' }, 2),
   ]
-  t.same(found(all, [look(REGISTER, 'a', 3, 30)]), [])
-  t.same(found(all, [look(REGISTER, null, null, 30)]), [])
-  t.match(found(all, [look(REGISTER, 'b', 2, 30)]), ['register: not linearizable'])
+  t.same(modelViolations(all, [read(REGISTER, 'a', 3, 30)]), [])
+  t.same(modelViolations(all, [read(REGISTER, null, null, 30)]), [])
+  t.match(modelViolations(all, [read(REGISTER, 'b', 2, 30)]), ['register: not linearizable'])
 })
 
 t.test('detects event histories that differ or are missing', async (t) => {
   const event = (seq: number, hash: string) => ({ seq: auditSeq(seq), hash })
-  const differ = (...audits: [string, ReturnType<typeof event>[]][]) => equalAudits(new Map(audits))
+  const differ = (...histories: [string, ReturnType<typeof event>[]][]) => compareHistories(new Map(histories))
   t.same(differ(), ['history: no events'])
   t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'b')]]), [/^history: event 1 of n2 differs/])
   t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'a'), event(2, 'b')]]), [
@@ -92,13 +92,13 @@ t.test('detects event histories that differ or are missing', async (t) => {
 })
 
 t.test('transfers of contended leases are checked against the lease model', async (t) => {
-  const name = `${PREFIX.rival}0`
-  const passed: Asked[] = [
-    asked('acquire', name, 'a', 0, { kind: 'granted', token: 5, remainingMs: 1_500 }),
-    { ...asked('transfer', name, 'a', 10, { kind: 'ended' }, 5), to: 'b' },
+  const name = `${PREFIX.contended}0`
+  const transferred: RecordedRequest[] = [
+    request('acquire', name, 'a', 0, { kind: 'granted', token: 5, remainingMs: 1_500 }),
+    { ...request('transfer', name, 'a', 10, { kind: 'ended' }, 5), to: 'b' },
   ]
-  const told = (more: readonly Asked[]) => judgeChaos({ asked: [...passed, ...more], looks: [] }, NONE, now).found
-  const again = asked('renew', name, 'a', 20, { kind: 'granted', token: 5, remainingMs: 1_500 }, 5)
-  t.notMatch(told([]).join(), /not linearizable/)
-  t.match(told([again]).join(), /lease: not linearizable/)
+  const check = (more: readonly RecordedRequest[]) => judgeChaos({ asked: [...transferred, ...more], looks: [] }, NONE, now).found
+  const staleRenewal = request('renew', name, 'a', 20, { kind: 'granted', token: 5, remainingMs: 1_500 }, 5)
+  t.notMatch(check([]).join(), /not linearizable/)
+  t.match(check([staleRenewal]).join(), /lease: not linearizable/)
 })

@@ -3,14 +3,14 @@
  * and occasionally after a rejection. It keeps its session ID, so the cluster can deduplicate its retries.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Over, type PlayersClient } from '../kill/workload.js'
+import { StoppedError, type WorkerClient } from '../kill/workload.js'
 import { RawSession } from '../support/raw-session.js'
 
 /** How long a connection with pending requests may stay silent. Longer than any queue wait in the workloads. */
 const SILENCE_MS_MAX = 4_000
-const LOOK_EVERY_MS = 250
+const STALL_CHECK_INTERVAL_MS = 250
 const CONNECT_MS_MAX = 2_000
-const PAUSE_MS = 20
+const BACKOFF_MS = 20
 
 export interface ChaosClientOptions {
   readonly name: string
@@ -19,7 +19,7 @@ export interface ChaosClientOptions {
   readonly random: () => number
 }
 
-export class ChaosClient implements PlayersClient {
+export class ChaosClient implements WorkerClient {
   readonly name: string
   readonly #sessionId: string
   readonly #urls: readonly string[]
@@ -37,7 +37,7 @@ export class ChaosClient implements PlayersClient {
     this.#sessionId = number.toString(16).padStart(32, '0')
     this.#urls = urls
     this.#random = random
-    this.#stallTimer = setInterval(() => this.#checkForStall(), LOOK_EVERY_MS)
+    this.#stallTimer = setInterval(() => this.#checkForStall(), STALL_CHECK_INTERVAL_MS)
   }
 
   nextSeq(): number {
@@ -51,13 +51,13 @@ export class ChaosClient implements PlayersClient {
       })
       await this.#connecting
     }
-    if (this.#stopped) throw new Over()
+    if (this.#stopped) throw new StoppedError()
     return this.#session!
   }
 
-  async refused(): Promise<void> {
+  async backOff(): Promise<void> {
     if (this.#random() < 0.05) this.#session?.terminate()
-    await sleep(PAUSE_MS * (0.5 + this.#random()))
+    await sleep(BACKOFF_MS * (0.5 + this.#random()))
   }
 
   /** Makes one attempt to connect to a random member. */
@@ -75,7 +75,7 @@ export class ChaosClient implements PlayersClient {
       (late) => late.terminate(),
       () => {},
     )
-    await sleep(PAUSE_MS)
+    await sleep(BACKOFF_MS)
   }
 
   #checkForStall(): void {
@@ -88,7 +88,7 @@ export class ChaosClient implements PlayersClient {
   }
 
   /** Stops the workers: pending and future calls of `session` throw `StoppedError`. */
-  over(): void {
+  stop(): void {
     this.#stopped = true
     clearInterval(this.#stallTimer)
     this.#session?.terminate()

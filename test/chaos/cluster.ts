@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
-import { Member } from './member.js'
+import { ChaosMember } from './member.js'
 import { SmallDisk } from './small-disk.js'
 
-export interface WorldOptions {
+export interface ChaosClusterOptions {
   readonly members: number
   /** An existing folder that only this cluster uses. */
   readonly folder: string
@@ -21,19 +21,19 @@ const CLIENT_PORT = 7420
 const PEER_PORT = 7421
 const LEADER_MS_MAX = 15_000
 
-export class World {
-  readonly members: readonly Member[]
+export class ChaosCluster {
+  readonly members: readonly ChaosMember[]
   readonly network: Network | null
   readonly disks: readonly SmallDisk[]
 
-  private constructor(members: readonly Member[], network: Network | null, disks: readonly SmallDisk[]) {
+  private constructor(members: readonly ChaosMember[], network: Network | null, disks: readonly SmallDisk[]) {
     this.members = members
     this.network = network
     this.disks = disks
   }
 
   /** Resolves once all members are ready. */
-  static async open({ members: count, folder, network, smallDisks }: WorldOptions): Promise<World> {
+  static async open({ members: count, folder, network, smallDisks }: ChaosClusterOptions): Promise<ChaosCluster> {
     const numbers = Array.from({ length: count }, (_, i) => i + 1)
     const ports = network === null ? await freePorts(2 * count) : []
     const clientAt = (n: number) =>
@@ -47,10 +47,10 @@ export class World {
       const insecure = network === null ? [] : ['--insecure']
       const flags = ['--listen', clientAt(number), '--log-format', 'json', ...peering, ...insecure]
       const dataPath = join(folder, `n${number}`, 'data')
-      const under = network?.under(number) ?? []
-      return new Member({ number, dataPath, url: `http://${clientAt(number)}`, flags, under })
+      const commandPrefix = network?.under(number) ?? []
+      return new ChaosMember({ number, dataPath, url: `http://${clientAt(number)}`, flags, commandPrefix })
     })
-    const world = new World(members, network, disks)
+    const cluster = new ChaosCluster(members, network, disks)
     try {
       for (const { name } of members) {
         const path = join(folder, name)
@@ -59,32 +59,32 @@ export class World {
       }
       for (const member of members) member.start()
       await Promise.all(members.map((member) => member.ready()))
-      return world
+      return cluster
     } catch (error) {
-      await world.close()
+      await cluster.close()
       throw error
     }
   }
 
   /** Waits until a majority of members report the same leader, and returns it. */
-  async leader(): Promise<Member> {
+  async leader(): Promise<ChaosMember> {
     const endMs = performance.now() + LEADER_MS_MAX
     while (performance.now() < endMs) {
       // A majority must agree, because a deposed leader still reports itself for a while.
-      const said = await Promise.all(this.members.map((member) => (member.alive ? member.leader() : null)))
-      const led = this.members.find(({ name }) => said.filter((one) => one === name).length > this.members.length / 2)
-      if (led !== undefined) return led
+      const reported = await Promise.all(this.members.map((member) => (member.alive ? member.leader() : null)))
+      const leader = this.members.find(({ name }) => reported.filter((leaderName) => leaderName === name).length > this.members.length / 2)
+      if (leader !== undefined) return leader
       await sleep(30)
     }
     throw new Error('no leader was elected in time')
   }
 
-  others(of: Member): Member[] {
-    return this.members.filter((member) => member !== of)
+  others(excluded: ChaosMember): ChaosMember[] {
+    return this.members.filter((member) => member !== excluded)
   }
 
   /** Undoes all faults, and resolves once all members are ready. */
-  async mend(): Promise<void> {
+  async heal(): Promise<void> {
     this.network?.heal()
     for (const disk of this.disks) disk.free()
     for (const member of this.members) {
@@ -95,8 +95,8 @@ export class World {
   }
 
   /** Exit status and last output of each member process that exited unexpectedly. */
-  get endings(): string[] {
-    return this.members.flatMap(({ endings }) => endings)
+  get unexpectedExits(): string[] {
+    return this.members.flatMap(({ unexpectedExits: endings }) => endings)
   }
 
   async close(): Promise<void> {

@@ -3,37 +3,37 @@
  * clients run in one process, so all times come from one clock.
  */
 import { LIMITS } from '@leasehold/protocol'
-import type { Asked, Look } from '../kill/history.js'
+import type { RecordedRequest, RecordedRead } from '../kill/history.js'
 import { type Told, writeLines } from '../linearizability/write-lines.js'
 
-export interface ChaosLook extends Look {
+export interface ChaosLook extends RecordedRead {
   readonly holder: string | null
 }
 
 export interface ChaosHistory {
-  readonly asked: readonly Asked[]
+  readonly asked: readonly RecordedRequest[]
   readonly looks: readonly ChaosLook[]
 }
 
 /** A lease name's prefix selects its workload (workloads.ts) and the model that it is checked against. */
-export const PREFIX = { lease: 'chaos/lease/', register: 'chaos/register/', rival: 'chaos/contended/' } as const
+export const PREFIX = { lease: 'chaos/lease/', register: 'chaos/register/', contended: 'chaos/contended/' } as const
 /** How long a contender waits for its lease. */
-export const RIVAL_WAIT_MS = 2_000
+export const CONTENDER_WAIT_MS = 2_000
 /** Longer than any run. */
 export const REGISTER_TTL_MS = 3_600_000
 
 /** Returns the JSON lines of the operations that belong to `model`. */
-export function linesOf(model: 'lease' | 'register', history: ChaosHistory, ttlMsOf: (asked: Asked) => number): string {
+export function formatHistory(model: 'lease' | 'register', history: ChaosHistory, ttlMsOf: (request: RecordedRequest) => number): string {
   // Contended leases, with their waits and transfers, are also checked against the lease model.
-  const prefixes = model === 'lease' ? [PREFIX.lease, PREFIX.rival] : [PREFIX.register]
-  const isOf = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix))
+  const prefixes = model === 'lease' ? [PREFIX.lease, PREFIX.contended] : [PREFIX.register]
+  const belongsToModel = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix))
   const operations: Told[] = []
-  for (const one of history.asked) {
-    if (!isOf(one.name)) continue
-    operations.push(model === 'lease' ? leaseOperation(one, ttlMsOf(one)) : registerOperation(one))
+  for (const request of history.asked) {
+    if (!belongsToModel(request.name)) continue
+    operations.push(model === 'lease' ? leaseOperation(request, ttlMsOf(request)) : registerOperation(request))
   }
   for (const { name, token, holder, sentMs, answeredMs } of history.looks) {
-    if (!isOf(name)) continue
+    if (!belongsToModel(name)) continue
     const value = model === 'lease' ? token : holder
     const f = model === 'lease' ? 'get' : 'read'
     operations.push({ f, key: name, input: null, calledMs: sentMs, end: { atMs: answeredMs, type: 'ok', value } })
@@ -41,40 +41,40 @@ export function linesOf(model: 'lease' | 'register', history: ChaosHistory, ttlM
   return writeLines(operations)
 }
 
-const endOf = (one: Asked, value: unknown): Told['end'] =>
-  one.answeredMs === null ? null : { atMs: one.answeredMs, type: 'ok', value }
+const succeeded = (request: RecordedRequest, value: unknown): Told['end'] =>
+  request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'ok', value }
 /** The result of a request that was rejected for a reason other than the lease's state, and so had no effect. */
-const failed = (one: Asked): Told['end'] => (one.answeredMs === null ? null : { atMs: one.answeredMs, type: 'fail' })
+const failed = (request: RecordedRequest): Told['end'] => (request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'fail' })
 
-function leaseOperation(one: Asked, ttlMs: number): Told {
-  const { op, name: key, token, firstSentMs: calledMs, outcome } = one
-  const waits = key.startsWith(PREFIX.rival)
-  const wish = { ttlMs, ...(waits ? { waitMs: RIVAL_WAIT_MS, holder: one.holder } : {}) }
-  const input = { acquire: wish, renew: { token, ttlMs }, release: { token }, transfer: { token, to: one.to } }[op]
+function leaseOperation(request: RecordedRequest, ttlMs: number): Told {
+  const { op, name: key, token, firstSentMs: calledMs, outcome } = request
+  const waits = key.startsWith(PREFIX.contended)
+  const acquireInput = { ttlMs, ...(waits ? { waitMs: CONTENDER_WAIT_MS, holder: request.holder } : {}) }
+  const input = { acquire: acquireInput, renew: { token, ttlMs }, release: { token }, transfer: { token, to: request.to } }[op]
   const base = { f: op, key, input, calledMs }
   if (outcome === null) return { ...base, end: null }
   if (op === 'acquire') {
-    if (outcome.kind === 'granted') return { ...base, end: endOf(one, outcome.token) }
+    if (outcome.kind === 'granted') return { ...base, end: succeeded(request, outcome.token) }
     if (outcome.kind === 'offered') {
       const claimWithinMs = Math.min(LIMITS.claimWithinMs, ttlMs)
-      return { ...base, end: endOf(one, { token: outcome.token, claimWithinMs }) }
+      return { ...base, end: succeeded(request, { token: outcome.token, claimWithinMs }) }
     }
     if (outcome.kind === 'refused')
-      return { ...base, end: outcome.code === 'LEASE_HELD' ? endOf(one, null) : failed(one) }
+      return { ...base, end: outcome.code === 'LEASE_HELD' ? succeeded(request, null) : failed(request) }
     // The lease was granted and has since been lost, at an unknown time.
     return { ...base, end: null }
   }
-  if (outcome.kind === 'refused') return { ...base, end: failed(one) }
-  return { ...base, end: endOf(one, outcome.kind !== 'lost') }
+  if (outcome.kind === 'refused') return { ...base, end: failed(request) }
+  return { ...base, end: succeeded(request, outcome.kind !== 'lost') }
 }
 
 /** Maps an acquire to a compare-and-swap from null to the holder, and a release to the reverse. */
-function registerOperation(one: Asked): Told {
-  const { op, name: key, holder, firstSentMs: calledMs, outcome } = one
+function registerOperation(request: RecordedRequest): Told {
+  const { op, name: key, holder, firstSentMs: calledMs, outcome } = request
   const base = { f: 'cas', key, input: op === 'acquire' ? [null, holder] : [holder, null], calledMs }
   if (outcome === null) return { ...base, end: null }
-  if (outcome.kind === 'granted' || outcome.kind === 'ended') return { ...base, end: endOf(one, true) }
+  if (outcome.kind === 'granted' || outcome.kind === 'ended') return { ...base, end: succeeded(request, true) }
   if (outcome.kind === 'refused')
-    return { ...base, end: outcome.code === 'LEASE_HELD' ? endOf(one, false) : failed(one) }
-  return { ...base, end: op === 'acquire' ? null : endOf(one, false) }
+    return { ...base, end: outcome.code === 'LEASE_HELD' ? succeeded(request, false) : failed(request) }
+  return { ...base, end: op === 'acquire' ? null : succeeded(request, false) }
 }

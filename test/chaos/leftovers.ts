@@ -14,7 +14,7 @@ export function atExit(task: () => void): () => void {
 }
 
 /** Kills `child` if it is still running when this process exits. */
-export function endWithUs(child: ChildProcess): void {
-  const forget = atExit(() => child.kill('SIGKILL'))
-  child.once('close', forget)
+export function killAtExit(child: ChildProcess): void {
+  const cancel = atExit(() => child.kill('SIGKILL'))
+  child.once('close', cancel)
 }

@@ -4,12 +4,12 @@
  */
 import { writeFileSync } from 'node:fs'
 import { Recorder } from '../kill/recorder.js'
-import { Over, seeded } from '../kill/workload.js'
+import { StoppedError, seeded } from '../kill/workload.js'
 import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosLook, PREFIX, REGISTER_TTL_MS } from './history.js'
 import type { Take } from './quota-checker.js'
-import { Takers } from './quota-workload.js'
-import { Life, leaseLife, registerLife, rivalLife } from './workloads.js'
+import { QuotaWorkload } from './quota-workload.js'
+import { ChaosWorker, runLeaseWorker, runRegisterWorker, runContender } from './workloads.js'
 
 export interface LoadConfig {
   readonly urls: readonly string[]
@@ -18,7 +18,7 @@ export interface LoadConfig {
 }
 
 /** One line of progress output. */
-export interface LoadSays {
+export interface LoadProgress {
   /** The number of acknowledged writes of each client. */
   readonly acknowledged: readonly number[]
 }
@@ -29,80 +29,80 @@ export interface LoadFile extends ChaosHistory {
   readonly undecided: number
   readonly denied: number
   /** Errors of workers that stopped before the end of the run. Each one is a violation. */
-  readonly died: readonly string[]
+  readonly workerErrors: readonly string[]
 }
 
 const CLIENTS = 6
-const SAY_EVERY_MS = 250
+const PROGRESS_INTERVAL_MS = 250
 const SHARED_NAMES = 3
 const REGISTERS = 3
-const RIVAL_NAMES = 2
+const CONTENDED_NAMES = 2
 export const LEASE_TTL_MS = 1_000
 /** TTLs of uncontended leases. The short ones expire during an outage. */
-export const OWN_TTL_MS = { short: 500, long: 20_000 } as const
-const RIVAL_TTL_MS = 1_500
+export const UNCONTENDED_TTL_MS = { short: 500, long: 20_000 } as const
+const CONTENDED_TTL_MS = 1_500
 
 /** The TTL that the workloads use for this lease name. */
 export function ttlMsOf(name: string): number {
   if (name.startsWith(PREFIX.register)) return REGISTER_TTL_MS
-  if (name.startsWith(PREFIX.rival)) return RIVAL_TTL_MS
+  if (name.startsWith(PREFIX.contended)) return CONTENDED_TTL_MS
   if (name.includes('/shared-')) return LEASE_TTL_MS
-  return name.includes('/short-') ? OWN_TTL_MS.short : OWN_TTL_MS.long
+  return name.includes('/short-') ? UNCONTENDED_TTL_MS.short : UNCONTENDED_TTL_MS.long
 }
 
 function run({ urls, seed, file }: LoadConfig): void {
   const random = seeded(seed)
   const recorders = Array.from({ length: CLIENTS }, () => new Recorder())
-  const looks: ChaosLook[] = []
-  const died: string[] = []
+  const reads: ChaosLook[] = []
+  const workerErrors: string[] = []
   const clients = recorders.map((_, i) => {
-    const own = seeded(Math.floor(random() * 2 ** 31))
-    return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: own })
+    const ownRandom = seeded(Math.floor(random() * 2 ** 31))
+    return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: ownRandom })
   })
-  const takers = new Takers(urls)
-  const lives = [...clients.flatMap((client, i) => livesOf(client, recorders[i]!, looks, random)), ...takers.lives()]
-  for (const life of lives) {
-    life.catch((error: unknown) => {
-      if (!(error instanceof Over)) died.push(String(error))
+  const quotaWorkload = new QuotaWorkload(urls)
+  const workers = [...clients.flatMap((client, i) => startWorkers(client, recorders[i]!, reads, random)), ...quotaWorkload.start()]
+  for (const worker of workers) {
+    worker.catch((error: unknown) => {
+      if (!(error instanceof StoppedError)) workerErrors.push(String(error))
     })
   }
-  const say = setInterval(() => {
-    const says: LoadSays = { acknowledged: recorders.map(({ acknowledged }) => acknowledged) }
-    process.stdout.write(`${JSON.stringify(says)}\n`)
-  }, SAY_EVERY_MS)
+  const progressTimer = setInterval(() => {
+    const progress: LoadProgress = { acknowledged: recorders.map(({ acknowledged }) => acknowledged) }
+    process.stdout.write(`${JSON.stringify(progress)}\n`)
+  }, PROGRESS_INTERVAL_MS)
   process.once('SIGTERM', () => {
-    clearInterval(say)
-    const asked = recorders.flatMap((recorder) => recorder.asked)
-    const { takes, unknown, denied } = takers
-    const all: LoadFile = { asked, looks, takes, undecided: unknown, denied, died: [...died] }
+    clearInterval(progressTimer)
+    const requests = recorders.flatMap((recorder) => recorder.asked)
+    const { takes, unknown, denied } = quotaWorkload
+    const all: LoadFile = { asked: requests, looks: reads, takes, undecided: unknown, denied, workerErrors: [...workerErrors] }
     writeFileSync(file, JSON.stringify(all))
-    for (const client of clients) client.over()
+    for (const client of clients) client.stop()
     process.exit(0)
   })
 }
 
-function livesOf(client: ChaosClient, recorder: Recorder, looks: ChaosLook[], random: () => number): Promise<never>[] {
-  const lifeAs = (holder: string, name: string): Life => {
-    const own = seeded(Math.floor(random() * 2 ** 31))
-    return new Life({ client, recorder, looks, random: own, holder, ttlMs: ttlMsOf(name) })
+function startWorkers(client: ChaosClient, recorder: Recorder, reads: ChaosLook[], random: () => number): Promise<never>[] {
+  const createWorker = (holder: string, name: string): ChaosWorker => {
+    const ownRandom = seeded(Math.floor(random() * 2 ** 31))
+    return new ChaosWorker({ client, recorder, reads, random: ownRandom, holder, ttlMs: ttlMsOf(name) })
   }
   const all: Promise<never>[] = []
   for (const kind of ['short', 'long']) {
     const name = `${PREFIX.lease}${client.name}/${kind}-0`
-    all.push(leaseLife(lifeAs(`${client.name}/${kind}`, name), name))
+    all.push(runLeaseWorker(createWorker(`${client.name}/${kind}`, name), name))
   }
   for (let n = 0; n < SHARED_NAMES; n++) {
     const name = `${PREFIX.lease}all/shared-${n}`
-    all.push(leaseLife(lifeAs(`${client.name}/shared-${n}`, name), name))
+    all.push(runLeaseWorker(createWorker(`${client.name}/shared-${n}`, name), name))
   }
   for (let n = 0; n < REGISTERS; n++) {
     const name = `${PREFIX.register}${n}`
-    all.push(registerLife((turn) => lifeAs(`${client.name}/register-${n}/${turn}`, name), name))
+    all.push(runRegisterWorker((turn) => createWorker(`${client.name}/register-${n}/${turn}`, name), name))
   }
-  for (let n = 0; n < RIVAL_NAMES; n++) {
-    const name = `${PREFIX.rival}${n}`
-    const rivals = Array.from({ length: CLIENTS }, (_, i) => `client-${i}/contender-${n}`)
-    all.push(rivalLife(lifeAs(`${client.name}/contender-${n}`, name), name, rivals))
+  for (let n = 0; n < CONTENDED_NAMES; n++) {
+    const name = `${PREFIX.contended}${n}`
+    const contenders = Array.from({ length: CLIENTS }, (_, i) => `client-${i}/contender-${n}`)
+    all.push(runContender(createWorker(`${client.name}/contender-${n}`, name), name, contenders))
   }
   return all
 }

@@ -4,13 +4,13 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MAIN } from '../support/server-process.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
-import { endWithUs } from './leftovers.js'
+import { killAtExit } from './leftovers.js'
 
 const READY_MS_MAX = 30_000
 const OUTPUT_CHARS_MAX = 16_384
-const ASK_MS = 500
+const HTTP_TIMEOUT_MS = 500
 
-export interface MemberOptions {
+export interface ChaosMemberOptions {
   /** Starts at 1. */
   readonly number: number
   readonly dataPath: string
@@ -18,23 +18,23 @@ export interface MemberOptions {
   readonly url: string
   readonly flags: readonly string[]
   /** A command prefix, such as `ip netns exec NAME`. */
-  readonly under: readonly string[]
+  readonly commandPrefix: readonly string[]
 }
 
-export class Member {
+export class ChaosMember {
   readonly number: number
   readonly name: string
   readonly url: string
   readonly dataPath: string
   /** Set while an injected fault may make the process exit. */
-  mayEnd = false
+  mayExit = false
   /** Exit status and last output for each exit that no fault explains. */
-  readonly endings: string[] = []
-  readonly #options: MemberOptions
+  readonly unexpectedExits: string[] = []
+  readonly #options: ChaosMemberOptions
   #child: ChildProcess | null = null
   #output = ''
 
-  constructor(options: MemberOptions) {
+  constructor(options: ChaosMemberOptions) {
     this.#options = options
     this.number = options.number
     this.name = `n${options.number}`
@@ -51,20 +51,20 @@ export class Member {
   }
 
   start(): void {
-    const { flags, under, dataPath } = this.#options
+    const { flags, commandPrefix, dataPath } = this.#options
     const program = [process.execPath, MAIN, 'serve', '--name', this.name, '--data', dataPath, ...flags]
-    const [command, ...args] = [...under, ...WITHOUT_RUNNER, ...program]
+    const [command, ...args] = [...commandPrefix, ...WITHOUT_RUNNER, ...program]
     const child = spawn(command!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
     this.#child = child
-    endWithUs(child)
-    this.mayEnd = false
+    killAtExit(child)
+    this.mayExit = false
     const keep = (data: Buffer) => {
       this.#output = (this.#output + data).slice(-OUTPUT_CHARS_MAX)
     }
     child.stdout!.on('data', keep)
     child.stderr!.on('data', keep)
     child.once('close', (code, signal) => {
-      if (!this.mayEnd) this.endings.push(`${this.name} exited unexpectedly (${code ?? signal}): ${this.#output.slice(-2_000)}`)
+      if (!this.mayExit) this.unexpectedExits.push(`${this.name} exited unexpectedly (${code ?? signal}): ${this.#output.slice(-2_000)}`)
     })
   }
 
@@ -80,19 +80,19 @@ export class Member {
 
   /** The leader according to this member, or null if it does not respond or knows of none. */
   async leader(): Promise<string | null> {
-    const answer = await this.#get('/v1/cluster')
-    if (!answer?.ok) return null
-    return ((await answer.json().catch(() => ({}))) as { leader?: string | null }).leader ?? null
+    const response = await this.#get('/v1/cluster')
+    if (!response?.ok) return null
+    return ((await response.json().catch(() => ({}))) as { leader?: string | null }).leader ?? null
   }
 
   /** The member's cluster status and the tail of its log, for debugging. */
-  async view(): Promise<string> {
+  async diagnostics(): Promise<string> {
     const view = (await (await this.#get('/v1/cluster'))?.text()) ?? 'no answer'
     return `${view}\n${this.#output.slice(-3_000)}`
   }
 
   #get(path: string): Promise<Response | null> {
-    return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(ASK_MS) }).catch(() => null)
+    return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(HTTP_TIMEOUT_MS) }).catch(() => null)
   }
 
   signal(signal: 'SIGSTOP' | 'SIGCONT'): void {
@@ -101,7 +101,7 @@ export class Member {
 
   async end(signal: 'SIGKILL' | 'SIGTERM'): Promise<void> {
     if (!this.alive) return
-    this.mayEnd = true
+    this.mayExit = true
     const closed = once(this.#child!, 'close')
     process.kill(this.pid, 'SIGCONT')
     process.kill(this.pid, signal)
@@ -109,7 +109,7 @@ export class Member {
   }
 
   /** Waits up to `withinMs` for the process to exit, and returns whether it did. */
-  async ended(withinMs: number): Promise<boolean> {
+  async waitForExit(withinMs: number): Promise<boolean> {
     const endMs = performance.now() + withinMs
     while (this.alive && performance.now() < endMs) await sleep(20)
     return !this.alive

@@ -3,211 +3,211 @@
  * up, and `ChaosCluster.heal` then undoes whatever is left.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { World } from './cluster.js'
-import type { Member } from './member.js'
-import { inject } from './strace.js'
+import type { ChaosCluster } from './cluster.js'
+import type { ChaosMember } from './member.js'
+import { injectSyncFault } from './strace.js'
 
-export type Need = 'three members' | 'network' | 'small disks' | 'strace'
+export type Requirement = 'three members' | 'network' | 'small disks' | 'strace'
 
 /** Which members a fault affected. */
-export type Struck = 'leader' | 'follower' | 'several'
+export type FaultTarget = 'leader' | 'follower' | 'several'
 
 export interface Nemesis {
   readonly name: string
-  readonly needs: readonly Need[]
+  readonly requires: readonly Requirement[]
   /** Whether it alternates between the leader and a follower. */
-  readonly inTurn?: boolean
+  readonly alternates?: boolean
   /** Injects the fault once. `turn` increases by one with each call. */
-  strike(world: World, random: () => number, pauseMsMax: number, turn: number): Promise<Strike>
+  inject(cluster: ChaosCluster, random: () => number, pauseMsMax: number, turn: number): Promise<InjectedFault>
 }
 
-export interface Strike {
+export interface InjectedFault {
   readonly kind: string
-  readonly struck: Struck
+  readonly target: FaultTarget
 }
 
-const pick = <T>(random: () => number, of: readonly T[]): T => of[Math.floor(random() * of.length)]!
+const pick = <T>(random: () => number, items: readonly T[]): T => items[Math.floor(random() * items.length)]!
 
 /** Picks the leader on even turns and a follower on odd ones. A single member is always the leader. */
-async function inTurn(world: World, random: () => number, turn: number): Promise<{ member: Member; struck: Struck }> {
-  const leader = await world.leader()
-  const others = world.others(leader)
-  if (others.length === 0 || turn % 2 === 0) return { member: leader, struck: 'leader' }
-  return { member: pick(random, others), struck: 'follower' }
+async function pickAlternating(cluster: ChaosCluster, random: () => number, turn: number): Promise<{ member: ChaosMember; target: FaultTarget }> {
+  const leader = await cluster.leader()
+  const others = cluster.others(leader)
+  if (others.length === 0 || turn % 2 === 0) return { member: leader, target: 'leader' }
+  return { member: pick(random, others), target: 'follower' }
 }
 
-const aFollower = async (world: World, random: () => number): Promise<Member> =>
-  pick(random, world.others(await world.leader()))
+const pickFollower = async (cluster: ChaosCluster, random: () => number): Promise<ChaosMember> =>
+  pick(random, cluster.others(await cluster.leader()))
 
 /** Creates a nemesis whose target is always the same. */
-function always(
+function withFixedTarget(
   name: string,
-  needs: readonly Need[],
-  struck: Struck,
-  strike: (world: World, random: () => number, pauseMsMax: number) => Promise<void>,
+  requires: readonly Requirement[],
+  target: FaultTarget,
+  injectFault: (cluster: ChaosCluster, random: () => number, pauseMsMax: number) => Promise<void>,
 ): Nemesis {
   return {
     name,
-    needs,
-    async strike(world, random, pauseMsMax) {
-      await strike(world, random, pauseMsMax)
-      return { kind: name, struck }
+    requires,
+    async inject(cluster, random, pauseMsMax) {
+      await injectFault(cluster, random, pauseMsMax)
+      return { kind: name, target }
     },
   }
 }
 
-async function killAndRestart(members: readonly Member[], random: () => number): Promise<void> {
+async function killAndRestart(members: readonly ChaosMember[], random: () => number): Promise<void> {
   await Promise.all(members.map((member) => member.end('SIGKILL')))
   await sleep(random() * 800)
   for (const member of members) member.start()
   await Promise.all(members.map((member) => member.ready()))
 }
 
-async function pause(member: Member, random: () => number, pauseMsMax: number): Promise<void> {
+async function pause(member: ChaosMember, random: () => number, pauseMsMax: number): Promise<void> {
   member.signal('SIGSTOP')
   // Log-uniform between 100 ms and `pauseMsMax`.
   await sleep(100 * (pauseMsMax / 100) ** random())
   member.signal('SIGCONT')
 }
 
-async function cutFor(world: World, random: () => number, cut: () => void): Promise<void> {
+async function partitionBriefly(cluster: ChaosCluster, random: () => number, cut: () => void): Promise<void> {
   cut()
   await sleep(300 + random() * 3_000)
-  world.network!.heal()
+  cluster.network!.heal()
 }
 
 const kills: readonly Nemesis[] = [
-  always('kill -9 the leader', [], 'leader', async (world, random) => killAndRestart([await world.leader()], random)),
-  always('kill -9 a follower', ['three members'], 'follower', async (world, random) =>
-    killAndRestart([await aFollower(world, random)], random),
+  withFixedTarget('kill -9 the leader', [], 'leader', async (cluster, random) => killAndRestart([await cluster.leader()], random)),
+  withFixedTarget('kill -9 a follower', ['three members'], 'follower', async (cluster, random) =>
+    killAndRestart([await pickFollower(cluster, random)], random),
   ),
-  always('kill -9 two members', ['three members'], 'several', (world, random) =>
-    killAndRestart(world.others(pick(random, world.members)), random),
+  withFixedTarget('kill -9 two members', ['three members'], 'several', (cluster, random) =>
+    killAndRestart(cluster.others(pick(random, cluster.members)), random),
   ),
-  always('kill -9 all members', ['three members'], 'several', (world, random) => killAndRestart(world.members, random)),
+  withFixedTarget('kill -9 all members', ['three members'], 'several', (cluster, random) => killAndRestart(cluster.members, random)),
 ]
 
 const pauses: readonly Nemesis[] = [
-  always('pause the leader', [], 'leader', async (world, random, pauseMsMax) =>
-    pause(await world.leader(), random, pauseMsMax),
+  withFixedTarget('pause the leader', [], 'leader', async (cluster, random, pauseMsMax) =>
+    pause(await cluster.leader(), random, pauseMsMax),
   ),
-  always('pause a follower', ['three members'], 'follower', async (world, random, pauseMsMax) =>
-    pause(await aFollower(world, random), random, pauseMsMax),
+  withFixedTarget('pause a follower', ['three members'], 'follower', async (cluster, random, pauseMsMax) =>
+    pause(await pickFollower(cluster, random), random, pauseMsMax),
   ),
 ]
 
-const NETWORK: readonly Need[] = ['three members', 'network']
+const NETWORK: readonly Requirement[] = ['three members', 'network']
 
-async function cutOff(world: World, random: () => number, member: Member): Promise<void> {
-  await cutFor(world, random, () => {
-    for (const other of world.others(member)) world.network!.cut(member.number, other.number)
+async function isolate(cluster: ChaosCluster, random: () => number, member: ChaosMember): Promise<void> {
+  await partitionBriefly(cluster, random, () => {
+    for (const other of cluster.others(member)) cluster.network!.cut(member.number, other.number)
   })
 }
 
-const cuts: readonly Nemesis[] = [
-  always('isolate the leader', NETWORK, 'leader', async (world, random) => cutOff(world, random, await world.leader())),
-  always('isolate a follower', NETWORK, 'follower', async (world, random) =>
-    cutOff(world, random, await aFollower(world, random)),
+const partitions: readonly Nemesis[] = [
+  withFixedTarget('isolate the leader', NETWORK, 'leader', async (cluster, random) => isolate(cluster, random, await cluster.leader())),
+  withFixedTarget('isolate a follower', NETWORK, 'follower', async (cluster, random) =>
+    isolate(cluster, random, await pickFollower(cluster, random)),
   ),
-  always('one-way partition of leader and follower', NETWORK, 'several', async (world, random) => {
-    const leader = await world.leader()
-    const other = pick(random, world.others(leader))
+  withFixedTarget('one-way partition of leader and follower', NETWORK, 'several', async (cluster, random) => {
+    const leader = await cluster.leader()
+    const other = pick(random, cluster.others(leader))
     const [from, to] = random() < 0.5 ? [leader, other] : [other, leader]
-    await cutFor(world, random, () => world.network!.cutOneWay(from.number, to.number))
+    await partitionBriefly(cluster, random, () => cluster.network!.cutOneWay(from.number, to.number))
   }),
   {
     name: 'isolate a member in one direction',
-    needs: NETWORK,
-    inTurn: true,
-    async strike(world, random, _pauseMsMax, turn) {
-      const { member, struck } = await inTurn(world, random, turn)
-      const deaf = random() < 0.5
-      await cutFor(world, random, () => {
-        for (const { number } of world.others(member))
-          world.network!.cutOneWay(deaf ? number : member.number, deaf ? member.number : number)
+    requires: NETWORK,
+    alternates: true,
+    async inject(cluster, random, _pauseMsMax, turn) {
+      const { member, target } = await pickAlternating(cluster, random, turn)
+      const dropsIncoming = random() < 0.5
+      await partitionBriefly(cluster, random, () => {
+        for (const { number } of cluster.others(member))
+          cluster.network!.cutOneWay(dropsIncoming ? number : member.number, dropsIncoming ? member.number : number)
       })
-      return { kind: this.name, struck }
+      return { kind: this.name, target }
     },
   },
-  always('bridge: two members reach only the third', NETWORK, 'several', async (world, random) => {
-    const [a, b] = world.others(pick(random, world.members))
-    await cutFor(world, random, () => world.network!.cut(a!.number, b!.number))
+  withFixedTarget('bridge: two members reach only the third', NETWORK, 'several', async (cluster, random) => {
+    const [a, b] = cluster.others(pick(random, cluster.members))
+    await partitionBriefly(cluster, random, () => cluster.network!.cut(a!.number, b!.number))
   }),
-  always('isolate all members', NETWORK, 'several', async (world, random) => {
-    await cutFor(world, random, () => {
-      for (const a of world.members)
-        for (const b of world.members) if (a.number < b.number) world.network!.cut(a.number, b.number)
+  withFixedTarget('isolate all members', NETWORK, 'several', async (cluster, random) => {
+    await partitionBriefly(cluster, random, () => {
+      for (const a of cluster.members)
+        for (const b of cluster.members) if (a.number < b.number) cluster.network!.cut(a.number, b.number)
     })
   }),
 ]
 
-const disks: readonly Nemesis[] = [
+const diskFaults: readonly Nemesis[] = [
   {
     name: 'fill the disk of a member',
-    needs: ['small disks'],
-    inTurn: true,
-    async strike(world, random, _pauseMsMax, turn) {
-      const { member, struck } = await inTurn(world, random, turn)
-      const disk = world.disks[world.members.indexOf(member)]!
-      member.mayEnd = true
+    requires: ['small disks'],
+    alternates: true,
+    async inject(cluster, random, _pauseMsMax, turn) {
+      const { member, target } = await pickAlternating(cluster, random, turn)
+      const disk = cluster.disks[cluster.members.indexOf(member)]!
+      member.mayExit = true
       disk.fill()
-      await member.ended(1_000 + random() * 2_000)
+      await member.waitForExit(1_000 + random() * 2_000)
       disk.free()
-      await restarted(member)
-      return { kind: this.name, struck }
+      await ensureRunning(member)
+      return { kind: this.name, target }
     },
   },
   {
     name: 'fail disk syncs',
-    needs: ['strace'],
-    inTurn: true,
-    async strike(world, random, _pauseMsMax, turn) {
-      const { member, struck } = await inTurn(world, random, turn)
-      member.mayEnd = true
-      const injection = await inject(member.pid, 'error=EIO')
+    requires: ['strace'],
+    alternates: true,
+    async inject(cluster, random, _pauseMsMax, turn) {
+      const { member, target } = await pickAlternating(cluster, random, turn)
+      member.mayExit = true
+      const injection = await injectSyncFault(member.pid, 'error=EIO')
       // A member must exit after a failed write.
-      const ended = await member.ended(10_000)
+      const exited = await member.waitForExit(10_000)
       await injection.stop()
-      if (!ended) throw new Error(`${member.name} kept running after EIO`)
-      await restarted(member)
-      return { kind: this.name, struck }
+      if (!exited) throw new Error(`${member.name} kept running after EIO`)
+      await ensureRunning(member)
+      return { kind: this.name, target }
     },
   },
   {
     name: 'delay disk syncs',
-    needs: ['strace'],
-    inTurn: true,
-    async strike(world, random, _pauseMsMax, turn) {
-      const { member, struck } = await inTurn(world, random, turn)
+    requires: ['strace'],
+    alternates: true,
+    async inject(cluster, random, _pauseMsMax, turn) {
+      const { member, target } = await pickAlternating(cluster, random, turn)
       const ms = pick(random, [5, 50, 300, 1_500])
-      const injection = await inject(member.pid, `delay_enter=${ms * 1_000}`)
+      const injection = await injectSyncFault(member.pid, `delay_enter=${ms * 1_000}`)
       await sleep(1_000 + random() * 2_000)
       await injection.stop()
-      return { kind: this.name, struck }
+      return { kind: this.name, target }
     },
   },
 ]
 
 /** Starts the member if it has exited, and waits until it is ready. */
-async function restarted(member: Member): Promise<void> {
+async function ensureRunning(member: ChaosMember): Promise<void> {
   if (!member.alive) member.start()
   await member.ready()
-  member.mayEnd = false
+  member.mayExit = false
 }
 
-const alone: readonly Nemesis[] = [...kills, ...pauses, ...cuts, ...disks]
+const singleFaults: readonly Nemesis[] = [...kills, ...pauses, ...partitions, ...diskFaults]
 
 /** The nemesis that picks a random fault each time. Each injection is counted under that fault's name. */
 export const MIXED = 'mixed faults'
 
 export const NEMESES: readonly Nemesis[] = [
-  ...alone,
+  ...singleFaults,
   {
     name: MIXED,
-    needs: ['three members'],
-    strike(world, random, pauseMsMax, turn) {
-      const possible = [...kills, ...pauses, ...(world.network === null ? [] : cuts)]
-      return pick(random, possible).strike(world, random, Math.min(pauseMsMax, 2_000), turn)
+    requires: ['three members'],
+    inject(cluster, random, pauseMsMax, turn) {
+      const possible = [...kills, ...pauses, ...(cluster.network === null ? [] : partitions)]
+      return pick(random, possible).inject(cluster, random, Math.min(pauseMsMax, 2_000), turn)
     },
   },
 ]

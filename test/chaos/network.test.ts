@@ -7,7 +7,7 @@ import { until } from '../support/until.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const PORT = 7_420
-const why = networkMissing()
+const skipReason = networkMissing()
 
 /** Prints each datagram that it receives. */
 const LISTENER = `
@@ -21,62 +21,62 @@ const socket = require('node:dgram').createSocket('udp4')
 socket.send(text, ${PORT}, address, () => socket.close())`
 
 /** Runs a Node script in a network namespace. */
-function inSpace(space: string, code: string, ...args: string[]): ChildProcess {
-  const [command, ...before] = WITHOUT_RUNNER
-  const node = [...before, 'ip', 'netns', 'exec', space, process.execPath, '-e', code, ...args]
+function spawnInNamespace(namespace: string, code: string, ...args: string[]): ChildProcess {
+  const [command, ...prefixArgs] = WITHOUT_RUNNER
+  const node = [...prefixArgs, 'ip', 'netns', 'exec', namespace, process.execPath, '-e', code, ...args]
   return spawn(command, node, { stdio: ['ignore', 'pipe', 'inherit'] })
 }
 
 /** Listens in a network namespace. The returned function lists the datagrams received so far. */
-async function listen(t: Test, space: string): Promise<() => string[]> {
-  const child = inSpace(space, LISTENER)
+async function listen(t: Test, namespace: string): Promise<() => string[]> {
+  const child = spawnInNamespace(namespace, LISTENER)
   t.teardown(async () => {
     const closed = once(child, 'close')
     child.kill('SIGKILL')
     await closed
   })
-  let heard = ''
+  let received = ''
   await new Promise<void>((resolve) => {
     child.stdout!.on('data', (data) => {
-      heard += data
-      if (heard.includes('bound')) resolve()
+      received += data
+      if (received.includes('bound')) resolve()
     })
   })
-  return () => heard.split('\n').filter((line) => line !== 'bound' && line !== '')
+  return () => received.split('\n').filter((line) => line !== 'bound' && line !== '')
 }
 
 async function send(from: string, to: string, text: string): Promise<void> {
-  await once(inSpace(from, SENDER, to, text), 'close')
+  await once(spawnInNamespace(from, SENDER, to, text), 'close')
 }
 
-t.test('a one-way partition drops packets in that direction until it is healed', { skip: why ?? false }, async (t) => {
+t.test('a one-way partition drops packets in that direction until it is healed', { skip: skipReason ?? false }, async (t) => {
   const maker = new NetworkMaker(2)
   t.teardown(() => maker.close())
   const network = new Network(process.pid)
   const [one, two] = [memberSpace(process.pid, 1), memberSpace(process.pid, 2)]
   const [atOne, atTwo] = [await listen(t, one), await listen(t, two)]
   /** Sends `text` between the members in both directions, and from the hub, where clients run, to member 1. */
-  const say = async (text: string) => {
+  const broadcast = async (text: string) => {
     await send(one, memberAddress(2), text)
     await send(two, memberAddress(1), text)
     await send(maker.hub, memberAddress(1), `hub ${text}`)
     await until(() => atOne().includes(`hub ${text}`))
   }
-  await say('a')
+  await broadcast('a')
   network.cutOneWay(1, 2)
-  await say('b')
+  await broadcast('b')
   network.cutOneWay(2, 1)
-  await say('c')
+  await broadcast('c')
   network.heal()
-  await say('d')
+  await broadcast('d')
   await until(() => atTwo().includes('d'))
   t.same(atTwo(), ['a', 'd'])
   t.same(atOne(), ['a', 'hub a', 'b', 'hub b', 'hub c', 'd', 'hub d'])
 })
 
-t.test('closing a network removes its namespaces and kills their processes', { skip: why ?? false }, async (t) => {
+t.test('closing a network removes its namespaces and kills their processes', { skip: skipReason ?? false }, async (t) => {
   const maker = new NetworkMaker(1)
-  const child = inSpace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
+  const child = spawnInNamespace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
   await once(child.stdout!, 'data')
   const closed = once(child, 'close')
   maker.close()

@@ -20,15 +20,15 @@ export const QUOTAS: readonly ChaosQuota[] = [
   { name: `${PARENT}/b`, tokens: 80, perMs: 1_000, burst: 20, parent: PARENT },
 ]
 /** The quotas that the workload takes from. */
-export const TAKEN: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
+export const LEAF_QUOTAS: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
 
 /** One admission. `quota` indexes `LEAF_QUOTAS`. The two times are equal if a client decided locally. */
 export type Take = readonly [quota: number, tokens: number, fromMs: number, untilMs: number]
 
 /** Returns one violation for each overdrawn quota, describing its worst window. */
-export function judgeTakes(takes: readonly Take[]): string[] {
+export function checkTakes(takes: readonly Take[]): string[] {
   return QUOTAS.flatMap((quota) => {
-    const own = takes.filter(([at]) => TAKEN[at]!.name === quota.name || TAKEN[at]!.parent === quota.name)
+    const own = takes.filter(([at]) => LEAF_QUOTAS[at]!.name === quota.name || LEAF_QUOTAS[at]!.parent === quota.name)
     const worst = worstWindow(quota, own)
     if (worst === null) return []
     const { tokens, admitted, fromMs, untilMs } = worst
@@ -48,19 +48,19 @@ function worstWindow({ tokens, perMs, burst }: Bandwidth, takes: readonly Take[]
     for (const [, count, from, untilMs] of byEnd) {
       if (from < fromMs) continue
       admitted += count
-      const over = admitted - burst - ((untilMs - fromMs) * tokens) / perMs
-      if (over > SLACK * burst && over > (worst?.tokens ?? 0)) worst = { tokens: over, admitted, fromMs, untilMs }
+      const excess = admitted - burst - ((untilMs - fromMs) * tokens) / perMs
+      if (excess > SLACK * burst && excess > (worst?.tokens ?? 0)) worst = { tokens: excess, admitted, fromMs, untilMs }
     }
   }
   return worst
 }
 
 /** Reports quotas that admitted nothing, for which the run proves nothing. */
-export function untaken(takes: readonly Take[]): string[] {
+export function findUnusedQuotas(takes: readonly Take[]): string[] {
   const taken = new Set(takes.map(([at]) => at))
-  return TAKEN.flatMap(({ name }, at) => (taken.has(at) ? [] : [`quota ${name}: no tokens were admitted`]))
+  return LEAF_QUOTAS.flatMap(({ name }, at) => (taken.has(at) ? [] : [`quota ${name}: no tokens were admitted`]))
 }
 
-export function admittedOf(takes: readonly Take[]): number {
+export function totalAdmitted(takes: readonly Take[]): number {
   return takes.reduce((sum, [, tokens]) => sum + tokens, 0)
 }

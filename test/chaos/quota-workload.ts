@@ -1,13 +1,13 @@
 /** The quota workload: clients take as much as they can, both from prefetched tokens and by calling a member. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient, LeaseholdError } from '@leasehold/client'
-import { QUOTAS, TAKEN, type Take } from './quota-checker.js'
+import { QUOTAS, LEAF_QUOTAS, type Take } from './quota-checker.js'
 
 const CLIENTS = 3
-const EVERY_MS = 5
-const AT_ONCE = 16
+const TICK_MS = 5
+const TAKES_PER_TICK = 16
 
-export class Takers {
+export class QuotaWorkload {
   readonly takes: Take[] = []
   /** Requests to a member whose outcome is unknown. */
   unknown = 0
@@ -25,28 +25,28 @@ export class Takers {
   }
 
   /** Starts the workers. They run until the process exits, so a rejected promise is a failure. */
-  lives(): Promise<never>[] {
+  start(): Promise<never>[] {
     return this.#clients.flatMap((client, i) => [
       this.#takeLocally(client, i === 0),
-      ...TAKEN.map((_, quota) => this.#takeRemotely(client, quota)),
+      ...LEAF_QUOTAS.map((_, quota) => this.#takeRemotely(client, quota)),
     ])
   }
 
-  async #takeLocally(client: Client, sets: boolean): Promise<never> {
+  async #takeLocally(client: Client, createsQuotas: boolean): Promise<never> {
     // `QUOTAS` lists a parent before its children.
-    for (const { name, parent, tokens, perMs, burst } of sets ? QUOTAS : [])
-      await again(() => client.setQuota(name, { bandwidths: [{ tokens, perMs, burst }], parent }))
+    for (const { name, parent, tokens, perMs, burst } of createsQuotas ? QUOTAS : [])
+      await retry(() => client.setQuota(name, { bandwidths: [{ tokens, perMs, burst }], parent }))
     for (;;) {
-      for (const [at, { name, burst }] of TAKEN.entries()) {
+      for (const [at, { name, burst }] of LEAF_QUOTAS.entries()) {
         const quota = client.quota(name)
-        for (let times = 0; times < AT_ONCE; times++) {
+        for (let times = 0; times < TAKES_PER_TICK; times++) {
           const tokens = 1 + (times % Math.min(4, burst))
           if (!quota.tryTake(tokens).ok) break
           const nowMs = performance.now()
           this.takes.push([at, tokens, nowMs, nowMs])
         }
       }
-      await sleep(EVERY_MS)
+      await sleep(TICK_MS)
     }
   }
 
@@ -54,7 +54,7 @@ export class Takers {
     for (;;) {
       const fromMs = performance.now()
       try {
-        const admission = await client.admit(TAKEN[at]!.name)
+        const admission = await client.admit(LEAF_QUOTAS[at]!.name)
         if (admission.admitted) this.takes.push([at, admission.taken, fromMs, performance.now()])
         else {
           this.denied++
@@ -63,20 +63,20 @@ export class Takers {
       } catch (error) {
         if (!(error instanceof LeaseholdError)) throw error
         if (error.executed === 'unknown') this.unknown++
-        await sleep(10 * EVERY_MS)
+        await sleep(10 * TICK_MS)
       }
     }
   }
 }
 
 /** Retries on retryable errors, because the cluster may have no leader yet. */
-async function again<T>(task: () => Promise<T>): Promise<T> {
+async function retry<T>(task: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await task()
     } catch (error) {
       if (!(error instanceof LeaseholdError) || !error.retryable) throw error
-      await sleep(10 * EVERY_MS)
+      await sleep(10 * TICK_MS)
     }
   }
 }

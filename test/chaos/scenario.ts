@@ -11,13 +11,13 @@ import { seeded } from '../kill/workload.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { wholeAudits } from './audit.js'
 import { judgeChaos } from './checker.js'
-import { World } from './cluster.js'
-import { endWithUs } from './leftovers.js'
-import type { LoadConfig, LoadFile, LoadSays } from './load.js'
-import type { Nemesis, Strike } from './nemeses.js'
-import { admittedOf, judgeTakes, untaken } from './quota-checker.js'
+import { ChaosCluster } from './cluster.js'
+import { killAtExit } from './leftovers.js'
+import type { LoadConfig, LoadFile, LoadProgress } from './load.js'
+import type { Nemesis, InjectedFault } from './nemeses.js'
+import { totalAdmitted, checkTakes, findUnusedQuotas } from './quota-checker.js'
 
-export interface SceneOptions {
+export interface ScenarioOptions {
   readonly nemesis: Nemesis
   readonly members: number
   readonly seed: number
@@ -25,15 +25,15 @@ export interface SceneOptions {
   readonly folder: string
   readonly network: Network | null
   /** How long faults are injected. */
-  readonly troubleMs: number
+  readonly faultMs: number
   readonly pauseMsMax: number
   /** The minimum number of injections, even if they take longer than `faultMs`. Defaults to 1. */
-  readonly strikesMin?: number
+  readonly injectionsMin?: number
 }
 
-export interface SceneResult {
-  readonly found: readonly string[]
-  readonly strikes: readonly Strike[]
+export interface ScenarioResult {
+  readonly violations: readonly string[]
+  readonly injections: readonly InjectedFault[]
   /** Requests that clients sent, including reads. */
   readonly requests: number
   /** Writes whose outcome the client never learned. */
@@ -48,67 +48,67 @@ const STEADY_MS = 1_000
 const PROGRESS_MS_MAX = 20_000
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 
-export async function playScene(options: SceneOptions): Promise<SceneResult> {
+export async function runScenario(options: ScenarioOptions): Promise<ScenarioResult> {
   const { folder, network, members, nemesis, seed } = options
   await mkdir(folder, { recursive: true })
-  const smallDisks = nemesis.needs.includes('small disks')
-  const world = await World.open({ members, folder, network, smallDisks })
-  const load = new Load({ urls: world.members.map(({ url }) => url), seed, file: join(folder, 'history.json') })
+  const smallDisks = nemesis.requires.includes('small disks')
+  const cluster = await ChaosCluster.open({ members, folder, network, smallDisks })
+  const load = new LoadProcess({ urls: cluster.members.map(({ url }) => url), seed, file: join(folder, 'history.json') })
   try {
-    const { strikes, found } = await trouble(world, load, options)
+    const { injections, violations } = await injectFaults(cluster, load, options)
     const history = await load.stop()
-    const audits = await wholeAudits(world.members)
-    const judged = judgeChaos(history, audits, () => performance.now())
-    const views = judged.found.some((one) => one.startsWith('history:'))
-      ? await Promise.all(world.members.map(async (member) => `view of ${member.name}: ${await member.view()}`))
+    const histories = await wholeAudits(cluster.members)
+    const checked = judgeChaos(history, histories, () => performance.now())
+    const views = checked.found.some((line) => line.startsWith('history:'))
+      ? await Promise.all(cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`))
       : []
-    const { takes, died } = history
-    const taken = [...judgeTakes(takes), ...untaken(takes)]
-    const all = [...found, ...views, ...world.endings, ...died.map((why) => `load: ${why}`), ...judged.found, ...taken]
-    if (taken.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
-    for (const [model, lines] of Object.entries(judged.lines))
+    const { takes, workerErrors } = history
+    const quotaViolations = [...checkTakes(takes), ...findUnusedQuotas(takes)]
+    const all = [...violations, ...views, ...cluster.unexpectedExits, ...workerErrors.map((error) => `load: ${error}`), ...checked.found, ...quotaViolations]
+    if (quotaViolations.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
+    for (const [model, lines] of Object.entries(checked.lines))
       if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)
-    const acknowledged = load.acknowledged.reduce((sum, one) => sum + one, 0)
+    const acknowledged = load.acknowledged.reduce((sum, line) => sum + line, 0)
     const requests = history.asked.length + history.looks.length
     const unknown = history.asked.filter(({ outcome }) => outcome === null).length
-    const tokens = { admitted: admittedOf(takes), denied: history.denied, undecided: history.undecided }
-    return { found: all, strikes, requests, unknown, operations: judged.operations, acknowledged, tokens }
+    const tokens = { admitted: totalAdmitted(takes), denied: history.denied, undecided: history.undecided }
+    return { violations: all, injections, requests, unknown, operations: checked.operations, acknowledged, tokens }
   } finally {
     await load.close()
-    await world.close()
+    await cluster.close()
   }
 }
 
 /** Injects faults until the time is up, heals the cluster, and waits until every client makes progress. */
-async function trouble(
-  world: World,
-  load: Load,
-  { nemesis, seed, troubleMs, pauseMsMax, strikesMin = 1 }: SceneOptions,
-): Promise<{ strikes: Strike[]; found: string[] }> {
+async function injectFaults(
+  cluster: ChaosCluster,
+  load: LoadProcess,
+  { nemesis, seed, faultMs, pauseMsMax, injectionsMin = 1 }: ScenarioOptions,
+): Promise<{ injections: InjectedFault[]; violations: string[] }> {
   const random = seeded(seed)
-  const found: string[] = []
-  const strikes: Strike[] = []
-  await load.progress()
+  const violations: string[] = []
+  const injections: InjectedFault[] = []
+  await load.waitForProgress()
   await sleep(STEADY_MS)
-  const endMs = performance.now() + troubleMs
+  const endMs = performance.now() + faultMs
   try {
-    while (performance.now() < endMs || strikes.length < strikesMin) {
+    while (performance.now() < endMs || injections.length < injectionsMin) {
       // Adding the seed varies whether the leader or a follower is the first target.
-      strikes.push(await nemesis.strike(world, random, pauseMsMax, seed + strikes.length))
+      injections.push(await nemesis.inject(cluster, random, pauseMsMax, seed + injections.length))
       await sleep(random() * 1_000)
     }
-    await world.mend()
-    await load.progress()
+    await cluster.heal()
+    await load.waitForProgress()
     await sleep(STEADY_MS)
   } catch (error) {
-    found.push(`fault injection: ${(error as Error).message}`)
-    await world.mend().catch((mending: Error) => found.push(`healing: ${mending.message}`))
+    violations.push(`fault injection: ${(error as Error).message}`)
+    await cluster.heal().catch((healError: Error) => violations.push(`healing: ${healError.message}`))
   }
-  return { strikes, found }
+  return { injections, violations }
 }
 
 /** A handle on the load generator process (load.ts). */
-class Load {
+class LoadProcess {
   acknowledged: readonly number[] = []
   readonly #child: ChildProcess
   readonly #file: string
@@ -119,12 +119,12 @@ class Load {
     const [command, ...before] = WITHOUT_RUNNER
     const args = [...before, process.execPath, LOAD, JSON.stringify(config)]
     this.#child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
-    endWithUs(this.#child)
+    killAtExit(this.#child)
     this.#child.stderr!.on('data', (data) => {
       this.#stderr = (this.#stderr + data).slice(-4_096)
     })
     createInterface({ input: this.#child.stdout! }).on('line', (line) => {
-      this.acknowledged = (JSON.parse(line) as LoadSays).acknowledged
+      this.acknowledged = (JSON.parse(line) as LoadProgress).acknowledged
     })
   }
 
@@ -133,7 +133,7 @@ class Load {
   }
 
   /** Resolves once every client has had new writes acknowledged. Rejects after `PROGRESS_MS_MAX`. */
-  async progress(): Promise<void> {
+  async waitForProgress(): Promise<void> {
     const endMs = performance.now() + PROGRESS_MS_MAX
     const before = this.acknowledged
     const behind = (): number[] => this.acknowledged.flatMap((count, i) => (count > (before[i] ?? 0) + 1 ? [] : [i]))

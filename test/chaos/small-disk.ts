@@ -38,7 +38,7 @@ export class SmallDisk {
   fill(): void {
     const file = openSync(this.#filler, 'a')
     try {
-      for (const bytes of [CHUNK_BYTES, 512]) while (wrote(file, Buffer.alloc(bytes))) {}
+      for (const bytes of [CHUNK_BYTES, 512]) while (tryWrite(file, Buffer.alloc(bytes))) {}
     } finally {
       closeSync(file)
     }
@@ -56,7 +56,7 @@ export class SmallDisk {
   }
 }
 
-function wrote(file: number, bytes: Buffer): boolean {
+function tryWrite(file: number, bytes: Buffer): boolean {
   try {
     return writeSync(file, bytes) > 0
   } catch {

@@ -2,17 +2,17 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { endWithUs } from './leftovers.js'
+import { killAtExit } from './leftovers.js'
 
 const ATTACH_MS = 300
 
 /** Returns why strace cannot inject faults here, or null if it can. */
 export function straceMissing(): string | null {
-  const tried = spawnSync('strace', ['-f', '-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_enter=1', 'true'], {
+  const probe = spawnSync('strace', ['-f', '-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_enter=1', 'true'], {
     encoding: 'utf8',
   })
-  if (tried.error !== undefined) return 'disk faults require strace'
-  return tried.status === 0 ? null : `strace cannot trace here: ${tried.stderr.trim().split('\n')[0]}`
+  if (probe.error !== undefined) return 'disk faults require strace'
+  return probe.status === 0 ? null : `strace cannot trace here: ${probe.stderr.trim().split('\n')[0]}`
 }
 
 export interface Injection {
@@ -21,17 +21,17 @@ export interface Injection {
 }
 
 /** Injects `fault`, in strace syntax such as `error=EIO`, into every fdatasync and fsync. */
-export async function inject(pid: number, how: string): Promise<Injection> {
-  const faults = ['fdatasync', 'fsync'].flatMap((call) => ['-e', `inject=${call}:${how}`])
+export async function injectSyncFault(pid: number, fault: string): Promise<Injection> {
+  const faults = ['fdatasync', 'fsync'].flatMap((call) => ['-e', `inject=${call}:${fault}`])
   const args = ['-f', '-qq', '-o', '/dev/null', '-p', String(pid), '-e', 'trace=fdatasync,fsync', ...faults]
   const child = spawn('strace', args, { stdio: 'ignore' })
-  endWithUs(child)
-  const gone = once(child, 'close')
+  killAtExit(child)
+  const closed = once(child, 'close')
   await sleep(ATTACH_MS)
   return {
     async stop() {
       if (child.exitCode === null && child.signalCode === null) child.kill('SIGTERM')
-      await gone
+      await closed
     },
   }
 }

@@ -1,18 +1,18 @@
 import t from 'tap'
-import type { Strike, Struck } from './nemeses.js'
-import { Tally } from './tally.js'
+import type { InjectedFault, FaultTarget } from './nemeses.js'
+import { ChaosTally } from './tally.js'
 
-const inTurn = (name: string) => ({ name, inTurn: true })
+const alternating = (name: string) => ({ name, alternates: true })
 const named = (...names: string[]) => names.map((name) => ({ name }))
-const strike = (kind: string, struck: Struck): Strike => ({ kind, struck })
+const injected = (kind: string, target: FaultTarget): InjectedFault => ({ kind, target })
 const tokens = { admitted: 7, denied: 5, undecided: 1 }
-const scene = (strikes: Strike[], found: string[] = []) => ({ strikes, requests: 10, unknown: 2, found, tokens })
+const scenario = (injections: InjectedFault[], violations: string[] = []) => ({ injections, requests: 10, unknown: 2, violations, tokens })
 
 t.test('counts injections by fault and by target', async (t) => {
-  const tally = new Tally(named('a', 'b', 'mixed faults'), true)
-  tally.add(scene([strike('a', 'leader'), strike('a', 'follower'), strike('a', 'follower')]))
+  const tally = new ChaosTally(named('a', 'b', 'mixed faults'), true)
+  tally.add(scenario([injected('a', 'leader'), injected('a', 'follower'), injected('a', 'follower')]))
   tally.add(
-    scene([strike('b', 'several'), strike('a', 'leader')], ['lease: two holders', 'key "a": these', '  lines 1 to 2']),
+    scenario([injected('b', 'several'), injected('a', 'leader')], ['lease: two holders', 'key "a": these', '  lines 1 to 2']),
   )
   t.same(
     tally.lines.map((line) => line.replaceAll(/ +/g, ' ')),
@@ -27,19 +27,19 @@ t.test('counts injections by fault and by target', async (t) => {
 })
 
 t.test('reports supported faults and targets that the run did not cover', async (t) => {
-  const tally = new Tally(named('a', 'b'), true)
-  tally.add(scene([strike('a', 'leader')]))
+  const tally = new ChaosTally(named('a', 'b'), true)
+  tally.add(scenario([injected('a', 'leader')]))
   t.same(tally.missing, ['never injected: b', 'never injected into a follower'])
-  const one = new Tally(named('a'), true)
-  t.same(one.missing, ['never injected: a'])
-  one.add(scene([strike('a', 'leader')]))
-  t.same(one.missing, [], 'a run of a single fault need not cover both roles')
-  const turns = new Tally([inTurn('a')], true)
-  turns.add(scene([strike('a', 'leader')]))
+  const singleFault = new ChaosTally(named('a'), true)
+  t.same(singleFault.missing, ['never injected: a'])
+  singleFault.add(scenario([injected('a', 'leader')]))
+  t.same(singleFault.missing, [], 'a run of a single fault need not cover both roles')
+  const turns = new ChaosTally([alternating('a')], true)
+  turns.add(scenario([injected('a', 'leader')]))
   t.same(turns.missing, ['never injected into a follower: a'])
-  turns.add(scene([strike('a', 'follower')]))
+  turns.add(scenario([injected('a', 'follower')]))
   t.same(turns.missing, [])
-  const alone = new Tally(named('a', 'b'), false)
-  alone.add(scene([strike('a', 'leader'), strike('b', 'leader')]))
-  t.same(alone.missing, [], 'a single server has no followers')
+  const singleMember = new ChaosTally(named('a', 'b'), false)
+  singleMember.add(scenario([injected('a', 'leader'), injected('b', 'leader')]))
+  t.same(singleMember.missing, [], 'a single server has no followers')
 })

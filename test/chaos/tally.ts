@@ -1,40 +1,40 @@
 /** Totals over the scenarios of a chaos run: injections by fault and target, requests and violations. */
-import { MIXED, type Nemesis, type Struck } from './nemeses.js'
-import type { SceneResult } from './scenario.js'
+import { MIXED, type Nemesis, type FaultTarget } from './nemeses.js'
+import type { ScenarioResult } from './scenario.js'
 
-const STRUCK: readonly Struck[] = ['leader', 'follower', 'several']
+const TARGETS: readonly FaultTarget[] = ['leader', 'follower', 'several']
 
 /** Matches lines that add detail to the preceding violation. */
-const EXPLAINS = /^(?:\s|key "|view of )/
+const DETAIL_LINE = /^(?:\s|key "|view of )/
 
-export class Tally {
+export class ChaosTally {
   readonly #supported: readonly string[]
   readonly #alternating: ReadonlySet<string>
   readonly #hasFollowers: boolean
-  readonly #injections = new Map<string, Record<Struck, number>>()
+  readonly #injections = new Map<string, Record<FaultTarget, number>>()
   #requests = 0
   #unknown = 0
   #violations = 0
   #tokens = { admitted: 0, denied: 0, undecided: 0 }
 
   /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
-  constructor(possible: readonly Pick<Nemesis, 'name' | 'inTurn'>[], roles: boolean) {
-    this.#supported = possible.map(({ name }) => name).filter((name) => name !== MIXED)
-    this.#alternating = new Set(possible.filter(({ inTurn }) => roles && inTurn === true).map(({ name }) => name))
-    this.#hasFollowers = roles
+  constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates'>[], hasFollowers: boolean) {
+    this.#supported = supported.map(({ name }) => name).filter((name) => name !== MIXED)
+    this.#alternating = new Set(supported.filter(({ alternates }) => hasFollowers && alternates === true).map(({ name }) => name))
+    this.#hasFollowers = hasFollowers
     for (const name of this.#supported) this.#injections.set(name, { leader: 0, follower: 0, several: 0 })
   }
 
-  add({ strikes, requests, unknown, found, tokens }: Omit<SceneResult, 'operations' | 'acknowledged'>): void {
-    for (const { kind, struck } of strikes) {
+  add({ injections, requests, unknown, violations, tokens }: Omit<ScenarioResult, 'operations' | 'acknowledged'>): void {
+    for (const { kind, target } of injections) {
       const counts = this.#injections.get(kind) ?? { leader: 0, follower: 0, several: 0 }
-      counts[struck]++
+      counts[target]++
       this.#injections.set(kind, counts)
     }
     this.#requests += requests
     this.#unknown += unknown
     for (const kind of ['admitted', 'denied', 'undecided'] as const) this.#tokens[kind] += tokens[kind]
-    this.#violations += found.filter((line) => !EXPLAINS.test(line)).length
+    this.#violations += violations.filter((line) => !DETAIL_LINE.test(line)).length
   }
 
   /** Supported faults and targets that the run did not cover. A run of a single fault need not cover both roles. */
@@ -51,7 +51,7 @@ export class Tally {
 
   get lines(): string[] {
     const kinds = [...this.#injections].map(([name, counts]) => {
-      const to = STRUCK.filter((role) => counts[role] > 0).map((role) => `${role} ${counts[role]}`)
+      const to = TARGETS.filter((role) => counts[role] > 0).map((role) => `${role} ${counts[role]}`)
       return `${name.padEnd(44)} ${String(this.#count(name)).padStart(5)}  ${to.join(', ')}`.trimEnd()
     })
     const { requests, unknown, violations } = {
@@ -72,7 +72,7 @@ export class Tally {
     return leader + follower + several
   }
 
-  #countByTarget(role: Struck): number {
+  #countByTarget(role: FaultTarget): number {
     return [...this.#injections.values()].reduce((sum, counts) => sum + counts[role], 0)
   }
 }

@@ -26,8 +26,8 @@ export const emptyFolder = (): string => mkdtempSync(join(scratch, 'folder-'))
 
 /** Runs a command and returns its stdout. If it fails, the error includes its output. */
 export async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
-  const [program, ...before] = WITHOUT_RUNNER
-  const { stdout } = await promisify(execFile)(program, [...before, command, ...args], { cwd, env, maxBuffer: 2 ** 26 })
+  const [program, ...prefixArgs] = WITHOUT_RUNNER
+  const { stdout } = await promisify(execFile)(program, [...prefixArgs, command, ...args], { cwd, env, maxBuffer: 2 ** 26 })
   return stdout
 }
 
@@ -35,8 +35,8 @@ export async function run(cwd: string, command: string, ...args: string[]): Prom
 export async function repository(): Promise<string> {
   const folder = emptyFolder()
   const files = await run(ROOT, 'git', 'ls-files', '-z', '--cached', '--others', '--exclude-standard', '--deduplicate')
-  const gone = new Set((await run(ROOT, 'git', 'ls-files', '-z', '--deleted')).split('\0'))
-  for (const file of files.split('\0')) if (!gone.has(file)) cpSync(join(ROOT, file), join(folder, file))
+  const deleted = new Set((await run(ROOT, 'git', 'ls-files', '-z', '--deleted')).split('\0'))
+  for (const file of files.split('\0')) if (!deleted.has(file)) cpSync(join(ROOT, file), join(folder, file))
   await run(folder, 'git', 'init', '--quiet')
   await run(folder, 'git', 'add', '--all')
   const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost']
@@ -79,8 +79,8 @@ export async function tools(...packages: string[]): Promise<Tools> {
 /** Starts a server with `command`. The result's `end` sends SIGTERM and resolves with the exit code. */
 export async function serve(t: Test, cwd: string, command: string, ...args: string[]): Promise<Server> {
   const flags = ['serve', '--listen', '127.0.0.1:0', '--data', join(emptyFolder(), 'data'), '--log-format', 'json']
-  const [program, ...before] = WITHOUT_RUNNER
-  const child = spawn(program, [...before, command, ...args, ...flags], {
+  const [program, ...prefixArgs] = WITHOUT_RUNNER
+  const child = spawn(program, [...prefixArgs, command, ...args, ...flags], {
     cwd,
     env,
     stdio: ['ignore', 'pipe', 'inherit'],

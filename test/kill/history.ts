@@ -3,7 +3,7 @@ import type { ChainedEvent } from '@leasehold/protocol'
 
 export type KillOp = 'acquire' | 'renew' | 'release' | 'transfer'
 
-export interface Asked {
+export interface RecordedRequest {
   readonly op: KillOp
   readonly name: string
   readonly holder: string
@@ -28,7 +28,7 @@ export type Outcome =
   | { readonly kind: 'refused'; readonly code: string }
 
 /** A read of one lease. `token` is null if the lease was free. */
-export interface Look {
+export interface RecordedRead {
   readonly name: string
   readonly token: number | null
   readonly sentMs: number
@@ -36,8 +36,8 @@ export interface Look {
 }
 
 export interface KillHistory {
-  readonly asked: readonly Asked[]
-  readonly looks: readonly Look[]
+  readonly requests: readonly RecordedRequest[]
+  readonly reads: readonly RecordedRead[]
   /** The server's complete event history. */
   readonly events: readonly ChainedEvent[]
 }

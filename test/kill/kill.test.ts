@@ -5,18 +5,18 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { ACKNOWLEDGED_MIN, surviveKills } from './killed.js'
-import { killRounds } from './rounds.js'
+import { ACKNOWLEDGED_MIN, defineKillTest } from './killed.js'
+import { runKillRounds } from './rounds.js'
 
 t.setTimeout(600_000)
 
-surviveKills(1, 1)
+defineKillTest(1, 1)
 
 t.test('a mutant that replies before it writes loses its log tail and refuses to restart', async (t) => {
   const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
   t.teardown(() => rm(dataPath, { recursive: true, force: true }))
   const late = fileURLToPath(new URL('../../kill/late.mjs', import.meta.url))
   const program = ['--import', late, MAIN]
-  const killed = killRounds({ rounds: 3, seed: 1, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, program })
+  const killed = runKillRounds({ rounds: 3, seed: 1, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, program })
   await t.rejects(killed, /before it served/)
 })

@@ -3,10 +3,10 @@
  * history includes requests that never got a reply.
  */
 import { ERRORS, errorOfWire, OFFERED, OK, type Reply } from '@leasehold/protocol'
-import type { Asked, KillHistory, KillOp, Look, Outcome } from './history.js'
+import type { RecordedRequest, KillHistory, KillOp, RecordedRead, Outcome } from './history.js'
 
 /** A recorded request that the recorder still updates on a retry or reply. */
-export interface Recorded extends Asked {
+export interface TrackedRequest extends RecordedRequest {
   sentMs: number
   answeredMs: number | null
   outcome: Outcome | null
@@ -21,11 +21,11 @@ export interface Wish {
 }
 
 /** Error codes that guarantee that the request was not executed and can be retried. */
-const NOTHING_DONE = new Set<number>([ERRORS.OVERLOADED.wire, ERRORS.SHUTTING_DOWN.wire, ERRORS.NO_QUORUM.wire])
+const NOT_EXECUTED = new Set<number>([ERRORS.OVERLOADED.wire, ERRORS.SHUTTING_DOWN.wire, ERRORS.NO_QUORUM.wire])
 
 export class Recorder {
-  readonly asked: Recorded[] = []
-  readonly looks: Look[] = []
+  readonly asked: TrackedRequest[] = []
+  readonly reads: RecordedRead[] = []
   /** The number of acknowledged writes. */
   acknowledged = 0
   readonly now: () => number
@@ -35,10 +35,10 @@ export class Recorder {
     this.now = now
   }
 
-  sending(wish: Wish): Recorded {
+  sending(spec: Wish): TrackedRequest {
     const nowMs = this.now()
-    const { op, name, holder, token = null, to = null } = wish
-    const one: Recorded = {
+    const { op, name, holder, token = null, to = null } = spec
+    const request: TrackedRequest = {
       op,
       name,
       holder,
@@ -49,30 +49,30 @@ export class Recorder {
       answeredMs: null,
       outcome: null,
     }
-    this.asked.push(one)
-    return one
+    this.asked.push(request)
+    return request
   }
 
-  again(one: Recorded): void {
-    one.sentMs = this.now()
+  recordRetry(request: TrackedRequest): void {
+    request.sentMs = this.now()
   }
 
   /** Returns the outcome, or null if the request was not executed. */
-  answered(one: Recorded, reply: Reply): Outcome | null {
-    if (NOTHING_DONE.has(reply.code)) return null
-    one.answeredMs = this.now()
-    one.outcome = outcomeOf(one.op, reply)
-    if (one.outcome.kind !== 'refused' && one.outcome.kind !== 'lost') this.acknowledged++
-    return one.outcome
+  recordReply(request: TrackedRequest, reply: Reply): Outcome | null {
+    if (NOT_EXECUTED.has(reply.code)) return null
+    request.answeredMs = this.now()
+    request.outcome = outcomeOf(request.op, reply)
+    if (request.outcome.kind !== 'refused' && request.outcome.kind !== 'lost') this.acknowledged++
+    return request.outcome
   }
 
   /** The number of requests without an outcome. */
   get unknown(): number {
-    return this.asked.filter((one) => one.outcome === null).length
+    return this.asked.filter((request) => request.outcome === null).length
   }
 
   history(events: KillHistory['events']): KillHistory {
-    return { asked: this.asked, looks: this.looks, events }
+    return { requests: this.asked, reads: this.reads, events }
   }
 }
 

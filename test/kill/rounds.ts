@@ -16,13 +16,13 @@ import { RawSession } from '../support/raw-session.js'
 import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
 import { Recorder } from './recorder.js'
-import { KillClient, Over, Player, rivalLife, seeded, soloLife } from './workload.js'
+import { KillClient, StoppedError, LeaseWorker, runContender, seeded, runUncontendedWorker } from './workload.js'
 
 const CLIENTS = 4
-const SOLOS = 8
-const RIVALS = 3
-const RIVAL_NAMES = 2
-const LOOKS_MAX = 200
+const UNCONTENDED_WORKERS = 8
+const CONTENDERS = 3
+const CONTENDED_NAMES = 2
+const READS_MAX = 200
 const ROUND_MS_MAX = 120_000
 
 export interface RoundsOptions {
@@ -41,16 +41,16 @@ export interface Round {
   readonly startMs: number
 }
 
-export interface Killed {
+export interface KillResult {
   readonly history: KillHistory
   readonly rounds: readonly Round[]
 }
 
-export async function killRounds(options: RoundsOptions): Promise<Killed> {
+export async function runKillRounds(options: RoundsOptions): Promise<KillResult> {
   const random = seeded(options.seed)
   const recorder = new Recorder()
   const clients = Array.from({ length: CLIENTS }, (_, i) => new KillClient(`client-${i}`, i + 1))
-  const lives = play(clients, recorder, random)
+  const workers = runWorkers(clients, recorder, random)
   const rounds: Round[] = []
   const program = options.program === undefined ? {} : { program: options.program }
   let server: ServerProcess | null = null
@@ -59,49 +59,49 @@ export async function killRounds(options: RoundsOptions): Promise<Killed> {
       const startedMs = recorder.now()
       server = await ServerProcess.start({ dataPath: options.dataPath, ...program })
       const startMs = recorder.now() - startedMs
-      if (number > 0) await look(server.url, recorder)
+      if (number > 0) await readRecentLeases(server.url, recorder)
       const before = recorder.acknowledged
       await Promise.all(clients.map((client) => client.connect(server!.url)))
       const unanswered = await killUnderLoad(server, clients, recorder, before + options.acknowledgedMin, random)
       rounds.push({ acknowledged: recorder.acknowledged - before, unanswered, startMs })
     }
-    for (const client of clients) client.over()
-    await lives
+    for (const client of clients) client.stop()
+    await workers
     server = await ServerProcess.start({ dataPath: options.dataPath, ...program })
-    await look(server.url, recorder)
-    const history = recorder.history(await wholeAudit(server.url))
+    await readRecentLeases(server.url, recorder)
+    const history = recorder.history(await fetchHistory(server.url))
     await server.end('SIGTERM')
     return { history, rounds }
   } finally {
-    for (const client of clients) client.over()
+    for (const client of clients) client.stop()
     await server?.end('SIGKILL')
-    await lives
+    await workers
   }
 }
 
 /** Runs all workers until they stop. Rejects if one fails with anything other than `StoppedError`. */
-async function play(clients: readonly KillClient[], recorder: Recorder, random: () => number): Promise<void> {
-  const lives: Promise<never>[] = []
-  const player = (client: KillClient, holder: string, ttlMs: number): Player =>
-    new Player({ client, recorder, random: seeded(Math.floor(random() * 2 ** 31)), holder, ttlMs })
+async function runWorkers(clients: readonly KillClient[], recorder: Recorder, random: () => number): Promise<void> {
+  const workers: Promise<never>[] = []
+  const createWorker = (client: KillClient, holder: string, ttlMs: number): LeaseWorker =>
+    new LeaseWorker({ client, recorder, random: seeded(Math.floor(random() * 2 ** 31)), holder, ttlMs })
   for (const client of clients) {
-    for (let i = 0; i < SOLOS; i++) {
+    for (let i = 0; i < UNCONTENDED_WORKERS; i++) {
       // Leases with the short TTL sometimes expire around a restart.
       const ttlMs = i % 4 === 0 ? 400 : 10_000
-      lives.push(soloLife(player(client, `${client.name}/solo-${i}`, ttlMs), `kill/${client.name}/${i}`))
+      workers.push(runUncontendedWorker(createWorker(client, `${client.name}/solo-${i}`, ttlMs), `kill/${client.name}/${i}`))
     }
   }
-  for (let n = 0; n < RIVAL_NAMES; n++) {
+  for (let n = 0; n < CONTENDED_NAMES; n++) {
     const holders = clients.flatMap((client) =>
-      Array.from({ length: RIVALS }, (_, i) => `${client.name}/contender-${n}-${i}`),
+      Array.from({ length: CONTENDERS }, (_, i) => `${client.name}/contender-${n}-${i}`),
     )
     for (const holder of holders) {
       const client = clients.find(({ name }) => holder.startsWith(`${name}/`))!
-      lives.push(rivalLife(player(client, holder, 1_500), `kill/contended/${n}`, holders))
+      workers.push(runContender(createWorker(client, holder, 1_500), `kill/contended/${n}`, holders))
     }
   }
-  const ends = await Promise.allSettled(lives)
-  for (const end of ends) if (end.status === 'rejected' && !(end.reason instanceof Over)) throw end.reason
+  const ends = await Promise.allSettled(workers)
+  for (const end of ends) if (end.status === 'rejected' && !(end.reason instanceof StoppedError)) throw end.reason
 }
 
 /** Waits for enough acknowledgements, then kills the server at a random time. Returns the requests in flight. */
@@ -113,36 +113,36 @@ async function killUnderLoad(
   random: () => number,
 ): Promise<number> {
   const endMs = recorder.now() + ROUND_MS_MAX
-  const owed = (): number => clients.reduce((sum, client) => sum + client.pending, 0)
+  const inFlight = (): number => clients.reduce((sum, client) => sum + client.pending, 0)
   while (recorder.acknowledged < enough) {
     if (recorder.now() > endMs) throw new Error(`only ${recorder.acknowledged} of ${enough} acknowledgements in time`)
     await sleep(2)
   }
   await sleep(random() * 80)
-  while (owed() === 0) await sleep(0)
-  const unanswered = owed()
+  while (inFlight() === 0) await sleep(0)
+  const unanswered = inFlight()
   process.kill(server.pid, 'SIGKILL')
   await server.exited
   return unanswered
 }
 
 /** Reads the most recently used leases from the restarted server. */
-async function look(url: string, recorder: Recorder): Promise<void> {
+async function readRecentLeases(url: string, recorder: Recorder): Promise<void> {
   const session = await RawSession.connect(url, 'reader', 'e'.repeat(32))
-  const names = [...new Set(recorder.asked.slice(-LOOKS_MAX * 10).map(({ name }) => name))].slice(-LOOKS_MAX)
+  const names = [...new Set(recorder.asked.slice(-READS_MAX * 10).map(({ name }) => name))].slice(-READS_MAX)
   const sentMs = recorder.now()
   await Promise.all(
     names.map(async (name) => {
       const { code, fields } = await session.send(OP.get, [name]).last
       if (code !== OK && code !== ERRORS.LEASE_NOT_FOUND.wire) throw new Error(`get ${name}: ${code} ${fields}`)
       const view = code === OK ? (fields[0] as LeaseView) : null
-      recorder.looks.push({ name, token: view?.[2] ?? null, sentMs, answeredMs: recorder.now() })
+      recorder.reads.push({ name, token: view?.[2] ?? null, sentMs, answeredMs: recorder.now() })
     }),
   )
   session.terminate()
 }
 
-async function wholeAudit(url: string): Promise<ChainedEvent[]> {
+async function fetchHistory(url: string): Promise<ChainedEvent[]> {
   const session = await RawSession.connect(url, 'reader', 'e'.repeat(32))
   const events: ChainedEvent[] = []
   let cursor: string | null = null
@@ -150,7 +150,7 @@ async function wholeAudit(url: string): Promise<ChainedEvent[]> {
     const { code, fields } = await session.send(OP.history, [null, null, cursor, 1_000]).last
     if (code !== OK) throw new Error(`history: ${code} ${fields}`)
     const [page, next] = fields as unknown as HistoryFields
-    for (const one of page) events.push(chainedFromFields(one))
+    for (const eventFields of page) events.push(chainedFromFields(eventFields))
     cursor = next
   } while (cursor !== null)
   session.terminate()

@@ -3,8 +3,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { judge } from './checker.js'
-import { killRounds } from './rounds.js'
+import { checkKillHistory } from './checker.js'
+import { runKillRounds } from './rounds.js'
 
 const ACKNOWLEDGED_MIN = 200
 
@@ -17,21 +17,21 @@ if (!Number.isSafeInteger(rounds) || rounds < 1 || !Number.isSafeInteger(seed)) 
 }
 const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
 try {
-  const killed = await killRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
-  const least = (of: (round: (typeof killed.rounds)[number]) => number) => Math.min(...killed.rounds.map(of))
-  const found = judge(killed.history)
-  const weak = killed.rounds.filter((round) => round.acknowledged < ACKNOWLEDGED_MIN || round.unanswered < 1).length
-  for (const line of found) console.log(line)
-  const { asked, events, looks } = killed.history
-  const unknown = asked.filter((one) => one.outcome === null).length
+  const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
+  const minimum = (measure: (round: (typeof result.rounds)[number]) => number) => Math.min(...result.rounds.map(measure))
+  const violations = checkKillHistory(result.history)
+  const weak = result.rounds.filter((round) => round.acknowledged < ACKNOWLEDGED_MIN || round.unanswered < 1).length
+  for (const line of violations) console.log(line)
+  const { requests, events, reads } = result.history
+  const unknown = requests.filter((request) => request.outcome === null).length
   console.log(
-    `${rounds} rounds: ${asked.length} requests, ${unknown} of unknown outcome, ${events.length} events, ${looks.length} reads`,
+    `${rounds} rounds: ${requests.length} requests, ${unknown} of unknown outcome, ${events.length} events, ${reads.length} reads`,
   )
   console.log(
-    `minimum per round: ${least((r) => r.acknowledged)} acknowledgements, ${least((r) => r.unanswered)} in flight at the kill`,
+    `minimum per round: ${minimum((r) => r.acknowledged)} acknowledgements, ${minimum((r) => r.unanswered)} in flight at the kill`,
   )
-  console.log(`${found.length} violations, ${weak} rounds too weak to count (seed ${seed})`)
-  process.exitCode = found.length + weak > 0 ? 1 : 0
+  console.log(`${violations.length} violations, ${weak} rounds too weak to count (seed ${seed})`)
+  process.exitCode = violations.length + weak > 0 ? 1 : 0
 } finally {
   await rm(dataPath, { recursive: true, force: true })
 }

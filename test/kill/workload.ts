@@ -5,7 +5,7 @@
 import { ERRORS, OP, type Reply } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import type { Outcome } from './history.js'
-import type { Recorded, Recorder, Wish } from './recorder.js'
+import type { TrackedRequest, Recorder, Wish } from './recorder.js'
 
 /** A generator of numbers in [0, 1) from a seed (mulberry32, by Tommy Ettinger, public domain). */
 export function seeded(seed: number): () => number {
@@ -19,19 +19,19 @@ export function seeded(seed: number): () => number {
 }
 
 /** Thrown to stop a worker at the end of the test. */
-export class Over extends Error {}
+export class StoppedError extends Error {}
 
 /** The client interface that a worker uses. */
-export interface PlayersClient {
+export interface WorkerClient {
   /** Waits for a connected session. Throws `StoppedError` once the client is stopped. */
   session(): Promise<RawSession>
   nextSeq(): number
   /** Called after a request was rejected without being executed. Resolves when it is time to retry. */
-  refused(): Promise<void>
+  backOff(): Promise<void>
 }
 
 /** A client whose session ID survives reconnects and server restarts. */
-export class KillClient implements PlayersClient {
+export class KillClient implements WorkerClient {
   readonly name: string
   readonly #sessionId: string
   #session: RawSession | null = null
@@ -51,7 +51,7 @@ export class KillClient implements PlayersClient {
   }
 
   /** Stops the workers: pending and future calls of `session` throw `StoppedError`. */
-  over(): void {
+  stop(): void {
     this.#stopped = true
     this.#session?.terminate()
     this.#wake()
@@ -68,7 +68,7 @@ export class KillClient implements PlayersClient {
 
   async session(): Promise<RawSession> {
     while (!this.#stopped && !this.#session?.open) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    if (this.#stopped) throw new Over()
+    if (this.#stopped) throw new StoppedError()
     return this.#session!
   }
 
@@ -76,11 +76,11 @@ export class KillClient implements PlayersClient {
     return ++this.#seq
   }
 
-  async refused(): Promise<void> {}
+  async backOff(): Promise<void> {}
 }
 
-export interface PlayerOptions {
-  readonly client: PlayersClient
+export interface LeaseWorkerOptions {
+  readonly client: WorkerClient
   readonly recorder: Recorder
   readonly random: () => number
   readonly holder: string
@@ -88,14 +88,14 @@ export interface PlayerOptions {
 }
 
 /** Sends, retries and records the requests of one holder. Each method returns null if the outcome stays unknown. */
-export class Player {
+export class LeaseWorker {
   readonly holder: string
   readonly random: () => number
-  readonly #client: PlayersClient
+  readonly #client: WorkerClient
   readonly #recorder: Recorder
   readonly #ttlMs: number
 
-  constructor(options: PlayerOptions) {
+  constructor(options: LeaseWorkerOptions) {
     this.#client = options.client
     this.#recorder = options.recorder
     this.random = options.random
@@ -113,66 +113,66 @@ export class Player {
     })
   }
   renew(name: string, token: number): Promise<Outcome | null> {
-    const wish: Wish = { op: 'renew', name, holder: this.holder, token }
-    return this.#request(wish, (session, attempt) => session.send(OP.renew, [name, token], attempt).last)
+    const spec: Wish = { op: 'renew', name, holder: this.holder, token }
+    return this.#request(spec, (session, attempt) => session.send(OP.renew, [name, token], attempt).last)
   }
   release(name: string, token: number): Promise<Outcome | null> {
-    const wish: Wish = { op: 'release', name, holder: this.holder, token }
-    return this.#request(wish, (session, attempt) => session.send(OP.release, [name, token], attempt).last)
+    const spec: Wish = { op: 'release', name, holder: this.holder, token }
+    return this.#request(spec, (session, attempt) => session.send(OP.release, [name, token], attempt).last)
   }
   transfer(name: string, token: number, to: string): Promise<Outcome | null> {
-    const wish: Wish = { op: 'transfer', name, holder: this.holder, token, to }
-    return this.#request(wish, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
+    const spec: Wish = { op: 'transfer', name, holder: this.holder, token, to }
+    return this.#request(spec, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
   }
 
-  async #request(wish: Wish, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
+  async #request(spec: Wish, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
     let session = await this.#client.session()
-    const one: Recorded = this.#recorder.sending(wish)
+    const request: TrackedRequest = this.#recorder.sending(spec)
     for (let attempt = 1; ; attempt++) {
       try {
         const reply = await send(session, attempt)
         if (reply.code === ERRORS.OUTCOME_UNKNOWN.wire) throw new Error('the member replied OUTCOME_UNKNOWN')
-        const outcome = this.#recorder.answered(one, reply)
+        const outcome = this.#recorder.recordReply(request, reply)
         if (outcome !== null) return outcome
-        await this.#client.refused()
+        await this.#client.backOff()
       } catch (error) {
-        if (error instanceof Over) throw error
+        if (error instanceof StoppedError) throw error
         // After a broken connection or OUTCOME_UNKNOWN, abandon half of the requests.
         if (this.random() < 0.5) return null
       }
       session = await this.#client.session()
-      this.#recorder.again(one)
+      this.#recorder.recordRetry(request)
     }
   }
 }
 
 /** Repeatedly acquires, renews and releases an uncontended lease. Switches to a new name if its state is unknown. */
-export async function soloLife(player: Player, prefix: string): Promise<never> {
+export async function runUncontendedWorker(worker: LeaseWorker, prefix: string): Promise<never> {
   for (let turn = 0; ; turn++) {
     const name = `${prefix}/${turn}`
     for (let grants = 0; grants < 50; grants++) {
-      const grant = await player.acquire(name)
+      const grant = await worker.acquire(name)
       if (grant?.kind !== 'granted') break
-      let known = true
-      for (let renewals = Math.floor(player.random() * 3); renewals > 0 && known; renewals--)
-        known = (await player.renew(name, grant.token))?.kind === 'granted'
-      if (!known) break
+      let held = true
+      for (let renewals = Math.floor(worker.random() * 3); renewals > 0 && held; renewals--)
+        held = (await worker.renew(name, grant.token))?.kind === 'granted'
+      if (!held) break
       // Let some leases expire.
-      if (player.random() < 0.05 || (await player.release(name, grant.token)) === null) break
+      if (worker.random() < 0.05 || (await worker.release(name, grant.token)) === null) break
     }
   }
 }
 
 /** Repeatedly waits for a contended lease, claims it, and then releases it or transfers it to a contender. */
-export async function rivalLife(player: Player, name: string, rivals: readonly string[]): Promise<never> {
+export async function runContender(worker: LeaseWorker, name: string, contenders: readonly string[]): Promise<never> {
   for (;;) {
-    const first = await player.acquire(name, 2_000)
+    const first = await worker.acquire(name, 2_000)
     if (first === null || first.kind === 'ended' || first.kind === 'refused' || first.kind === 'lost') continue
     const { token } = first
-    if (first.kind === 'offered' && (await player.renew(name, token))?.kind !== 'granted') continue
-    if (player.random() < 0.5 && (await player.renew(name, token))?.kind !== 'granted') continue
-    const to = rivals[Math.floor(player.random() * rivals.length)]!
-    const passed = player.random() < 0.3 ? await player.transfer(name, token, to) : null
-    if (passed?.kind !== 'ended') await player.release(name, token)
+    if (first.kind === 'offered' && (await worker.renew(name, token))?.kind !== 'granted') continue
+    if (worker.random() < 0.5 && (await worker.renew(name, token))?.kind !== 'granted') continue
+    const to = contenders[Math.floor(worker.random() * contenders.length)]!
+    const transfer = worker.random() < 0.3 ? await worker.transfer(name, token, to) : null
+    if (transfer?.kind !== 'ended') await worker.release(name, token)
   }
 }

@@ -2,21 +2,21 @@
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
 
-export function bruteForce<State, Act>(model: Model<State, Act>, operations: readonly Operation<Act>[]): boolean {
-  const known = (one: Operation<Act>): boolean => one.endedAt !== Number.POSITIVE_INFINITY
-  const from = (state: State, fromMs: number, left: readonly Operation<Act>[]): boolean => {
-    const due = left.filter(known)
-    if (due.length === 0) return true
-    const firstEnd = Math.min(...due.map(({ endedAt }) => endedAt))
-    const untilMs = Math.min(...due.map(({ endedMs }) => endedMs))
-    return left.some((one) => {
-      if (one.calledAt > firstEnd) return false
-      const sinceMs = Math.max(fromMs, one.calledMs)
-      const states = model.step(state, one.act, { fromMs: sinceMs, untilMs: Math.min(untilMs, one.endedMs) })
-      const rest = left.filter((other) => other !== one)
-      const movesOn = model.observes(one.act) ? fromMs : sinceMs
-      return states.some((next) => from(next, movesOn, rest))
+export function bruteForce<State, Action>(model: Model<State, Action>, operations: readonly Operation<Action>[]): boolean {
+  const isKnown = (operation: Operation<Action>): boolean => operation.endedAt !== Number.POSITIVE_INFINITY
+  const canOrder = (state: State, fromMs: number, remaining: readonly Operation<Action>[]): boolean => {
+    const required = remaining.filter(isKnown)
+    if (required.length === 0) return true
+    const firstEnd = Math.min(...required.map(({ endedAt }) => endedAt))
+    const untilMs = Math.min(...required.map(({ endedMs }) => endedMs))
+    return remaining.some((operation) => {
+      if (operation.calledAt > firstEnd) return false
+      const sinceMs = Math.max(fromMs, operation.calledMs)
+      const states = model.step(state, operation.action, { fromMs: sinceMs, untilMs: Math.min(untilMs, operation.endedMs) })
+      const rest = remaining.filter((other) => other !== operation)
+      const nextFromMs = model.isReadOnly(operation.action) ? fromMs : sinceMs
+      return states.some((next) => canOrder(next, nextFromMs, rest))
     })
   }
-  return from(model.initial, Number.NEGATIVE_INFINITY, operations)
+  return canOrder(model.initial, Number.NEGATIVE_INFINITY, operations)
 }

@@ -3,7 +3,7 @@
  * hide a stale read, so such numbers are kept as digit strings.
  */
 
-export class Exact {
+export class ExactNumber {
   /** The canonical form, without redundant zeros, so that equal numbers have equal strings. */
   readonly digits: string
   constructor(digits: string) {
@@ -18,21 +18,21 @@ const NUMBER = /^(-?)(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i
 
 /** Like `JSON.parse`, but returns an `ExactNumber` for each number that would be rounded. Throws `SyntaxError`. */
 export function parseExactly(text: string): unknown {
-  const said: unknown = JSON.parse(text)
+  const parsed: unknown = JSON.parse(text)
   // A number with fewer digits and no exponent is never rounded.
-  if (!/\d{16}|\d[eE]|\.\d{15}/.test(text)) return said
+  if (!/\d{16}|\d[eE]|\.\d{15}/.test(text)) return parsed
   let rounded = false
   const marked = text.replaceAll(TOKEN, (token) => {
-    if (token.startsWith('"') || written(token) === written(String(Number(token)))) return token
+    if (token.startsWith('"') || canonicalize(token) === canonicalize(String(Number(token)))) return token
     rounded = true
-    return JSON.stringify({ [MARK]: written(token) })
+    return JSON.stringify({ [MARK]: canonicalize(token) })
   })
   return rounded
-    ? JSON.parse(marked, (_, value) => (value?.[MARK] === undefined ? value : new Exact(value[MARK])))
-    : said
+    ? JSON.parse(marked, (_, value) => (value?.[MARK] === undefined ? value : new ExactNumber(value[MARK])))
+    : parsed
 }
 
-function written(number: string): string {
+function canonicalize(number: string): string {
   const [, sign, whole = '', fraction = '', exponent = '0'] = NUMBER.exec(number) ?? []
   const digits = `${whole}${fraction}`.replace(/^0+/, '')
   const bare = digits.replace(/0+$/, '')
@@ -41,4 +41,4 @@ function written(number: string): string {
 }
 
 /** Returns a string that is equal for two scalar values exactly when the values are equal. */
-export const textOf = (value: unknown): string => (value instanceof Exact ? value.digits : JSON.stringify(value))
+export const canonicalText = (value: unknown): string => (value instanceof ExactNumber ? value.digits : JSON.stringify(value))

@@ -1,11 +1,11 @@
 /** Generators for lease histories with queueing, transfers, revocation and lock-delay. */
-import type { Random, Thing, Wish } from './generate.js'
+import type { Random, ReferenceObject, ModelRequest } from './generate.js'
 import type { Value } from './model.js'
 
 const CLAIM_MS = 4
 const HOLDERS = ['a', 'b']
 
-interface Asked {
+interface LeaseInput {
   readonly token?: number
   readonly ttlMs?: number
   readonly lockDelayMs?: number
@@ -24,20 +24,20 @@ export class QueuedLease {
   /** When the lock-delay ends. */
   #delayEndMs = 0
   #offeredTo: string | null = null
-  #queue: Asked[] = []
+  #queue: LeaseInput[] = []
 
-  readonly thing: Thing = (f, input, nowMs) => {
-    const asked = (input ?? {}) as Asked
+  readonly apply: ReferenceObject = (f, input, nowMs) => {
+    const args = (input ?? {}) as LeaseInput
     if (this.#token !== 0 && this.#endMs <= nowMs) this.#endUncleanly(this.#endMs)
     if (f === 'get') return this.#token || null
-    if (f === 'acquire') return this.#acquire(asked, nowMs)
-    if (f === 'await') return this.#await(asked.ticket!, nowMs)
+    if (f === 'acquire') return this.#acquire(args, nowMs)
+    if (f === 'await') return this.#await(args.ticket!, nowMs)
     if (f === 'revoke') return this.#revoke(nowMs)
-    if (asked.token !== this.#token) return false
-    if (f === 'transfer') return this.#transfer(asked.to!, nowMs)
+    if (args.token !== this.#token) return false
+    if (f === 'transfer') return this.#transfer(args.to!, nowMs)
     if (f === 'release') this.#token = 0
     else {
-      this.#endMs = Math.max(this.#endMs, nowMs + asked.ttlMs!)
+      this.#endMs = Math.max(this.#endMs, nowMs + args.ttlMs!)
       this.#claimed = true
       this.#offeredTo = null
     }
@@ -51,7 +51,7 @@ export class QueuedLease {
     this.#token = 0
     if (this.#claimed) this.#delayEndMs = endMs + this.#delayMs
   }
-  #grant(to: Asked, lastsMs: number, nowMs: number): number {
+  #grant(to: LeaseInput, lastsMs: number, nowMs: number): number {
     this.#token = ++this.#counter
     this.#endMs = nowMs + lastsMs
     this.#claimed = lastsMs === to.ttlMs
@@ -60,18 +60,18 @@ export class QueuedLease {
     return this.#token
   }
 
-  #acquire(asked: Asked, nowMs: number): Value {
+  #acquire(args: LeaseInput, nowMs: number): Value {
     if (this.#isFree(nowMs)) {
       this.#queue = []
-      return this.#grant(asked, asked.ttlMs!, nowMs)
+      return this.#grant(args, args.ttlMs!, nowMs)
     }
-    if (asked.ticket === undefined) return null
-    this.#queue.push(asked)
+    if (args.ticket === undefined) return null
+    this.#queue.push(args)
     return 'queued'
   }
 
   #await(ticket: string, nowMs: number): Value | undefined {
-    const place = this.#queue.findIndex((one) => one.ticket === ticket)
+    const place = this.#queue.findIndex((queued) => queued.ticket === ticket)
     const waiter = this.#queue[place]
     if (waiter !== undefined && this.#token !== 0 && this.#offeredTo === waiter.holder) {
       this.#queue.splice(place, 1)
@@ -94,7 +94,7 @@ export class QueuedLease {
   }
 
   #transfer(to: string, nowMs: number): Value | undefined {
-    const waiter = this.#queue.find((one) => one.holder === to)
+    const waiter = this.#queue.find((queued) => queued.holder === to)
     if (this.#token === 0) return false
     if (waiter === undefined) return undefined
     this.#grant(waiter, CLAIM_MS, nowMs)
@@ -105,10 +105,10 @@ export class QueuedLease {
   }
 }
 
-const pick = <T>(random: Random, of: readonly T[]): T => of[Math.floor(random() * of.length)]!
+const pick = <T>(random: Random, items: readonly T[]): T => items[Math.floor(random() * items.length)]!
 
 /** Returns a request generator for one history. It numbers the tickets. */
-export function queueWishes(): (random: Random) => Wish {
+export function queueRequestGenerator(): (random: Random) => ModelRequest {
   let tickets = 0
   return (random) => {
     const f = pick(random, ['acquire', 'acquire', 'await', 'await', 'renew', 'release', 'transfer', 'revoke', 'get'])
@@ -119,14 +119,14 @@ export function queueWishes(): (random: Random) => Wish {
     if (f === 'transfer') return { f, input: { token, to: pick(random, HOLDERS) } }
     if (f === 'release') return { f, input: { token } }
     if (f === 'renew') return { f, input: { token, ttlMs } }
-    const asked = { ttlMs, holder: pick(random, HOLDERS), ...(random() < 0.3 ? { lockDelayMs: 10 } : {}) }
+    const args = { ttlMs, holder: pick(random, HOLDERS), ...(random() < 0.3 ? { lockDelayMs: 10 } : {}) }
     const waits = random() < 0.6
-    return { f, input: waits ? { ...asked, waitMs: 1_000, ticket: `t${tickets++}` } : asked }
+    return { f, input: waits ? { ...args, waitMs: 1_000, ticket: `t${tickets++}` } : args }
   }
 }
 
 /** A random, well-formed result for operation `f`. */
-export function queueResult(f: string, random: Random): Value {
+export function randomQueueResult(f: string, random: Random): Value {
   if (f === 'renew' || f === 'release' || f === 'transfer') return random() < 0.5
   const token = pick(random, [null, 1, 2, 3, 4, 5])
   if (f !== 'await' || token === null || random() < 0.3) return token

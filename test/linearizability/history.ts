@@ -1,12 +1,12 @@
 /** Pairs the call and completion lines of a history into operations, grouped by key. Reports inconsistent lines. */
-import { textOf } from './exact.js'
-import type { Fault, Line } from './lines.js'
-import { Complaint, type Model, type Recorded } from './model.js'
+import { canonicalText } from './exact.js'
+import type { LineError, Line } from './lines.js'
+import { InvalidOperation, type Model, type RecordedOperation } from './model.js'
 import type { Operation } from './operation.js'
 
-export interface History<Act> {
+export interface History<Action> {
   /** Indexed by the key's JSON, or by '' if the history has no keys. Omits failed operations, which had no effect. */
-  readonly byKey: ReadonlyMap<string, readonly Operation<Act>[]>
+  readonly byKey: ReadonlyMap<string, readonly Operation<Action>[]>
   readonly operations: number
   readonly failed: number
   /** The number of operations with an unknown outcome. */
@@ -19,20 +19,20 @@ interface Pair {
   end: Line | null
 }
 
-export function pairUp<State, Act>(
+export function pairUp<State, Action>(
   lines: readonly Line[],
-  model: Model<State, Act>,
-): { history: History<Act>; faults: Fault[] } {
-  const faults: Fault[] = []
-  const pairs = pairsOf(lines, model.functions, faults)
-  const byKey = new Map<string, Operation<Act>[]>()
+  model: Model<State, Action>,
+): { history: History<Action>; faults: LineError[] } {
+  const faults: LineError[] = []
+  const pairs = matchPairs(lines, model.functions, faults)
+  const byKey = new Map<string, Operation<Action>[]>()
   let [failed, unknown] = [0, 0]
   for (const { call, end } of pairs) {
     const known = end?.type === 'ok'
-    const recorded: Recorded = { f: call.f, input: call.value, output: known ? { value: end.value } : null }
-    const act = model.read(recorded)
-    if (act instanceof Complaint) {
-      faults.push({ line: known ? end.number : call.number, says: act.says })
+    const recorded: RecordedOperation = { f: call.f, input: call.value, output: known ? { value: end.value } : null }
+    const action = model.parse(recorded)
+    if (action instanceof InvalidOperation) {
+      faults.push({ line: known ? end.number : call.number, says: action.message })
       continue
     }
     if (end?.type === 'fail') {
@@ -40,38 +40,38 @@ export function pairUp<State, Act>(
       continue
     }
     if (!known) unknown++
-    const operation: Operation<Act> = {
+    const operation: Operation<Action> = {
       process: call.process,
-      act,
+      action,
       calledAt: call.number,
       endedAt: known ? end.number : Number.POSITIVE_INFINITY,
       calledMs: call.timeMs ?? Number.NEGATIVE_INFINITY,
       endedMs: (known ? end.timeMs : null) ?? Number.POSITIVE_INFINITY,
     }
-    const key = call.key === undefined ? '' : textOf(call.key)
-    const alike = byKey.get(key)
-    if (alike === undefined) byKey.set(key, [operation])
-    else alike.push(operation)
+    const key = call.key === undefined ? '' : canonicalText(call.key)
+    const sameKey = byKey.get(key)
+    if (sameKey === undefined) byKey.set(key, [operation])
+    else sameKey.push(operation)
   }
   faults.sort((a, b) => a.line - b.line)
   return { history: { byKey, operations: pairs.length, failed, unknown }, faults }
 }
 
-function pairsOf(lines: readonly Line[], functions: readonly string[], faults: Fault[]): Pair[] {
+function matchPairs(lines: readonly Line[], functions: readonly string[], faults: LineError[]): Pair[] {
   const pairs: Pair[] = []
   /** The open call of each process, or null if the process may call again. */
   const open = new Map<number | string, Pair | null>()
-  const whole = new Whole()
+  const consistency = new ConsistencyCheck()
   for (const line of lines) {
     const pair = open.get(line.process) ?? null
-    const says =
-      whole.complaint(line) ??
+    const message =
+      consistency.check(line) ??
       (functions.includes(line.f)
         ? null
         : `unknown f ${JSON.stringify(line.f)}: the model has ${functions.join(', ')}`) ??
-      (line.type === 'invoke' ? callComplaint(line, pair) : endComplaint(line, pair))
-    if (says !== null) {
-      faults.push({ line: line.number, says })
+      (line.type === 'invoke' ? checkCall(line, pair) : checkCompletion(line, pair))
+    if (message !== null) {
+      faults.push({ line: line.number, says: message })
       continue
     }
     if (line.type === 'invoke') {
@@ -87,19 +87,19 @@ function pairsOf(lines: readonly Line[], functions: readonly string[], faults: F
   return pairs
 }
 
-const who = ({ process }: Line): string => `process ${JSON.stringify(process)}`
+const describeProcess = ({ process }: Line): string => `process ${JSON.stringify(process)}`
 
-function callComplaint(line: Line, open: Pair | null): string | null {
+function checkCall(line: Line, open: Pair | null): string | null {
   if (open === null) return null
-  if (open.end === null) return `${who(line)} calls while its call on line ${open.call.number} is open`
-  return `${who(line)} calls after an unknown outcome on line ${open.end.number}: use a new process ID`
+  if (open.end === null) return `${describeProcess(line)} calls while its call on line ${open.call.number} is open`
+  return `${describeProcess(line)} calls after an unknown outcome on line ${open.end.number}: use a new process ID`
 }
 
-function endComplaint(line: Line, open: Pair | null): string | null {
-  if (open === null || open.end !== null) return `${line.type} of ${who(line)}, which has no open call`
+function checkCompletion(line: Line, open: Pair | null): string | null {
+  if (open === null || open.end !== null) return `${line.type} of ${describeProcess(line)}, which has no open call`
   const { call } = open
   if (call.f !== line.f) return `${line.type} of ${line.f}, but line ${call.number} called ${call.f}`
-  if (line.key !== undefined && textOf(line.key) !== textOf(call.key))
+  if (line.key !== undefined && canonicalText(line.key) !== canonicalText(call.key))
     return `the key differs from that of the call on line ${call.number}`
   if (line.type !== 'ok' && line.value !== null && JSON.stringify(line.value) !== JSON.stringify(call.value))
     return `${line.type} with a value: only ok can carry a result`
@@ -107,12 +107,12 @@ function endComplaint(line: Line, open: Pair | null): string | null {
 }
 
 /** Checks that all lines or none have a time, that time never decreases, and that all calls or none have a key. */
-class Whole {
+class ConsistencyCheck {
   #timed: boolean | null = null
   #timeMs = 0
   #keyed: boolean | null = null
 
-  complaint({ type, key, timeMs }: Line): string | null {
+  check({ type, key, timeMs }: Line): string | null {
     this.#timed ??= timeMs !== null
     if (this.#timed !== (timeMs !== null))
       return this.#timed ? 'no time, but earlier lines have one' : 'has a time, but earlier lines do not'

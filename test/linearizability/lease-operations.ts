@@ -1,18 +1,18 @@
 /** Parses and validates the operations of the lease model. */
-import { Complaint, type Recorded, type Value } from './model.js'
+import { InvalidOperation, type RecordedOperation, type Value } from './model.js'
 
 export const TTL_MS_MAX = 86_400_000
 const NAME_CHARS_MAX = 255
 
 /** The terms of a grant: its holder, its TTL, and the lock-delay that follows expiry or revocation. */
-export interface Holding {
+export interface GrantTerms {
   /** Null if the history does not name it. */
   readonly holder: string | null
   readonly ttlMs: number
   readonly delayMs: number
 }
 
-export interface LeaseAct extends Holding {
+export interface LeaseAction extends GrantTerms {
   readonly f: 'acquire' | 'await' | 'renew' | 'release' | 'transfer' | 'revoke' | 'get'
   /** For renew, release and transfer: the fencing token that the caller presented. */
   readonly token: number
@@ -24,7 +24,7 @@ export interface LeaseAct extends Holding {
   /** For await, and for an acquire that can be awaited. */
   readonly ticket: string | null
   /** For acquire and await: how long the grant or offer lasts at least without a renewal. 0 means its TTL. */
-  readonly forMs: number
+  readonly durationMs: number
   /** Whether the result is an offer, which a renewal must claim. */
   readonly offered: boolean
   /**
@@ -34,7 +34,7 @@ export interface LeaseAct extends Holding {
   readonly output: number | null
 }
 /** The output of an acquire that returned "queued". */
-export const UNTOLD = -2
+export const QUEUED = -2
 
 type Fields = { readonly [name: string]: Value }
 type Check = (value: Value) => boolean
@@ -44,17 +44,17 @@ export const isToken = (value: Value | undefined): value is number =>
 const isDuration: Check = (value) => isToken(value) && value <= TTL_MS_MAX
 const isName: Check = (value) => typeof value === 'string' && value.length > 0 && value.length <= NAME_CHARS_MAX
 
-const duration = (name: string) => `${name} must be an integer from 1 to ${TTL_MS_MAX}`
-const text = (name: string) => `${name} must be a string of 1 to ${NAME_CHARS_MAX} characters`
+const durationMessage = (name: string) => `${name} must be an integer from 1 to ${TTL_MS_MAX}`
+const stringMessage = (name: string) => `${name} must be a string of 1 to ${NAME_CHARS_MAX} characters`
 /** The validator and error message of each field. */
 const FIELDS: Readonly<Record<string, readonly [Check, string]>> = {
   token: [isToken, 'token must be an integer from 1'],
-  ttlMs: [isDuration, duration('ttlMs')],
-  waitMs: [isDuration, duration('waitMs')],
-  lockDelayMs: [isDuration, duration('lockDelayMs')],
-  holder: [isName, text('holder')],
-  to: [isName, text('to')],
-  ticket: [isName, text('ticket')],
+  ttlMs: [isDuration, durationMessage('ttlMs')],
+  waitMs: [isDuration, durationMessage('waitMs')],
+  lockDelayMs: [isDuration, durationMessage('lockDelayMs')],
+  holder: [isName, stringMessage('holder')],
+  to: [isName, stringMessage('to')],
+  ticket: [isName, stringMessage('ticket')],
   priority: [(value) => Number.isSafeInteger(value), 'priority must be an integer'],
 }
 /** The required and optional input fields of each operation. */
@@ -68,29 +68,29 @@ const SHAPES: Readonly<Record<string, readonly [must: readonly string[], may: re
   get: [[], []],
 }
 
-export function read({ f, input, output }: Recorded): LeaseAct | Complaint {
-  const [must, may] = SHAPES[f]!
+export function parseLeaseAction({ f, input, output }: RecordedOperation): LeaseAction | InvalidOperation {
+  const [required, optional] = SHAPES[f]!
   const fields = fieldsOf(input)
   const names = fields === null ? [] : Object.keys(fields)
-  const known = names.every((name) => must.includes(name) || may.includes(name))
-  if (fields === null || !known || must.some((name) => !names.includes(name))) {
-    const shape = must.length === 0 ? 'without a value' : `with {${must.map((name) => `"${name}"`).join(', ')}}`
-    const more = may.length === 0 ? '' : `, and optionally ${may.join(', ')}`
-    return new Complaint(`${f} must be invoked ${shape}${more}`)
+  const known = names.every((name) => required.includes(name) || optional.includes(name))
+  if (fields === null || !known || required.some((name) => !names.includes(name))) {
+    const shape = required.length === 0 ? 'without a value' : `with {${required.map((name) => `"${name}"`).join(', ')}}`
+    const more = optional.length === 0 ? '' : `, and optionally ${optional.join(', ')}`
+    return new InvalidOperation(`${f} must be invoked ${shape}${more}`)
   }
   for (const name of names) {
-    const [check, says] = FIELDS[name]!
-    if (!check(fields[name]!)) return new Complaint(says)
+    const [check, message] = FIELDS[name]!
+    if (!check(fields[name]!)) return new InvalidOperation(message)
   }
   if (names.includes('ticket') && f === 'acquire' && !names.includes('waitMs'))
-    return new Complaint('ticket requires waitMs')
-  return actOf(f as LeaseAct['f'], fields, output)
+    return new InvalidOperation('ticket requires waitMs')
+  return buildAction(f as LeaseAction['f'], fields, output)
 }
 
-function actOf(f: LeaseAct['f'], fields: Fields, output: Recorded['output']): LeaseAct | Complaint {
+function buildAction(f: LeaseAction['f'], fields: Fields, output: RecordedOperation['output']): LeaseAction | InvalidOperation {
   const { token = 0, ttlMs = 0, waitMs = 0, lockDelayMs = 0, priority = 0 } = fields as Record<string, number>
   const { holder = null, to = null, ticket = null } = fields as Record<string, string>
-  const act = {
+  const action = {
     f,
     token,
     to,
@@ -100,25 +100,25 @@ function actOf(f: LeaseAct['f'], fields: Fields, output: Recorded['output']): Le
     priority,
     ticket,
     waits: waitMs > 0,
-    forMs: ttlMs,
+    durationMs: ttlMs,
     offered: false,
   }
-  if (output === null) return { ...act, output: null }
+  if (output === null) return { ...action, output: null }
   const { value } = output
   if (f === 'renew' || f === 'release' || f === 'transfer')
     return typeof value === 'boolean'
-      ? { ...act, output: Number(value) }
-      : new Complaint(`${f} must return true or false`)
-  if (value === null) return { ...act, output: 0 }
-  if (isToken(value)) return { ...act, output: value }
-  if (f === 'acquire' && value === 'queued' && ticket !== null) return { ...act, output: UNTOLD }
-  const offer = f === 'await' || act.waits ? offerOf(value) : null
-  if (offer !== null) return { ...act, output: offer.token, forMs: offer.claimWithinMs, offered: true }
+      ? { ...action, output: Number(value) }
+      : new InvalidOperation(`${f} must return true or false`)
+  if (value === null) return { ...action, output: 0 }
+  if (isToken(value)) return { ...action, output: value }
+  if (f === 'acquire' && value === 'queued' && ticket !== null) return { ...action, output: QUEUED }
+  const offer = f === 'await' || action.waits ? parseOffer(value) : null
+  if (offer !== null) return { ...action, output: offer.token, durationMs: offer.claimWithinMs, offered: true }
   const others = { acquire: ', an offer if it has waitMs, or "queued" if it has a ticket', await: ', an offer' }
-  return new Complaint(`${f} must return a token or null${others[f as 'acquire' | 'await'] ?? ''}`)
+  return new InvalidOperation(`${f} must return a token or null${others[f as 'acquire' | 'await'] ?? ''}`)
 }
 
-function offerOf(value: Value): { token: number; claimWithinMs: number } | null {
+function parseOffer(value: Value): { token: number; claimWithinMs: number } | null {
   const fields = fieldsOf(value)
   if (fields === null || Object.keys(fields).sort().join() !== 'claimWithinMs,token') return null
   const { token, claimWithinMs } = fields

@@ -5,54 +5,54 @@ import { pairUp } from './history.js'
 import { readLines } from './lines.js'
 import { MODELS } from './models.js'
 
-const NEVER = { stepsMax: 1_000_000, over: () => false }
+const LIMITS = { stepsMax: 1_000_000, over: () => false }
 
 /** One operation with its call time, return time, input and result. Without a result, its outcome is unknown. */
-type Told = readonly [calledMs: number, endedMs: number, f: string, asked: object | null, answer?: unknown]
+type Step = readonly [calledMs: number, endedMs: number, f: string, input: object | null, result?: unknown]
 
-function verdictOf(...told: readonly Told[]): string {
-  const lines = told.flatMap(([calledMs, endedMs, f, value, answer], process) => {
+function verdictOf(...steps: readonly Step[]): string {
+  const lines = steps.flatMap(([calledMs, endedMs, f, value, result], process) => {
     const call = { at: calledMs, text: { type: 'invoke', process, f, value, time: calledMs } }
-    const end = { at: endedMs + 0.5, text: { type: 'ok', process, f, value: answer, time: endedMs } }
-    return answer === undefined ? [call] : [call, end]
+    const end = { at: endedMs + 0.5, text: { type: 'ok', process, f, value: result, time: endedMs } }
+    return result === undefined ? [call] : [call, end]
   })
   lines.sort((a, b) => a.at - b.at)
   const text = lines.map((line) => `${JSON.stringify(line.text)}\n`).join('')
   const { lines: read, faults } = readLines(new TextEncoder().encode(text))
   const paired = pairUp(read, MODELS.lease!)
-  const said = [...faults, ...paired.faults].map(({ says }) => says)
-  if (said.length > 0) return said.join('; ')
-  const { verdict, reasons } = judge(MODELS.lease!, paired.history, NEVER)
+  const messages = [...faults, ...paired.faults].map(({ says }) => says)
+  if (messages.length > 0) return messages.join('; ')
+  const { verdict, reasons } = judge(MODELS.lease!, paired.history, LIMITS)
   return verdict === 'linearizable' ? verdict : [verdict, ...reasons].join('\n')
 }
 
-const acquire = (atMs: number, answer: unknown, more: object = {}): Told => [
+const acquire = (atMs: number, result: unknown, more: object = {}): Step => [
   atMs,
   atMs + 1,
   'acquire',
   { ttlMs: 1_000, ...more },
-  answer,
+  result,
 ]
 /** An acquire that is queued under `ticket` at `fromMs`, and an await that returns `result` at `untilMs`. */
-const waits = (ticket: string, fromMs: number, untilMs: number, answer: unknown, more: object = {}): Told[] => [
+const waits = (ticket: string, fromMs: number, untilMs: number, result: unknown, more: object = {}): Step[] => [
   [fromMs, fromMs + 1, 'acquire', { ttlMs: 1_000, waitMs: 9_000, ticket, ...more }, 'queued'],
-  [fromMs, untilMs, 'await', { ticket }, answer],
+  [fromMs, untilMs, 'await', { ticket }, result],
 ]
-const release = (atMs: number, token: number, answer: unknown = true): Told => [
+const release = (atMs: number, token: number, result: unknown = true): Step => [
   atMs,
   atMs + 1,
   'release',
   { token },
-  answer,
+  result,
 ]
-const transfer = (atMs: number, token: number, to: string): Told => [atMs, atMs + 1, 'transfer', { token, to }, true]
-const get = (atMs: number, answer: unknown): Told => [atMs, atMs + 1, 'get', null, answer]
-const renew = (atMs: number, token: number, answer: boolean): Told => [
+const transfer = (atMs: number, token: number, to: string): Step => [atMs, atMs + 1, 'transfer', { token, to }, true]
+const get = (atMs: number, result: unknown): Step => [atMs, atMs + 1, 'get', null, result]
+const renew = (atMs: number, token: number, result: boolean): Step => [
   atMs,
   atMs + 1,
   'renew',
   { token, ttlMs: 1_000 },
-  answer,
+  result,
 ]
 const offer = (token: number) => ({ token, claimWithinMs: 1_000 })
 
@@ -110,20 +110,20 @@ t.test('a waiter is granted the lease only once, and only when it is free', asyn
 })
 
 t.test('waiting acquires without a ticket may be granted in any order', async (t) => {
-  const may = (fromMs: number, untilMs: number, answer: unknown): Told => [
+  const waitingAcquire = (fromMs: number, untilMs: number, result: unknown): Step => [
     fromMs,
     untilMs,
     'acquire',
     { ttlMs: 1_000, waitMs: 9_000 },
-    answer,
+    result,
   ]
   const before = [acquire(0, 1), release(100, 1), release(190, 2)]
-  t.equal(verdictOf(...before, may(10, 300, offer(3)), may(20, 150, offer(2))), 'linearizable')
-  t.match(verdictOf(acquire(0, 1), may(10, 90, 2), release(100, 1)), /^not linearizable[\s\S]*waiting if necessary/)
+  t.equal(verdictOf(...before, waitingAcquire(10, 300, offer(3)), waitingAcquire(20, 150, offer(2))), 'linearizable')
+  t.match(verdictOf(acquire(0, 1), waitingAcquire(10, 90, 2), release(100, 1)), /^not linearizable[\s\S]*waiting if necessary/)
 })
 
 t.test('a revoked lease is free', async (t) => {
-  const revoke = (atMs: number, answer: unknown): Told => [atMs, atMs + 1, 'revoke', null, answer]
+  const revoke = (atMs: number, result: unknown): Step => [atMs, atMs + 1, 'revoke', null, result]
   t.equal(verdictOf(acquire(0, 1), revoke(10, 1), renew(20, 1, false), acquire(30, 2)), 'linearizable')
   t.match(verdictOf(acquire(0, 1), revoke(10, 1), renew(20, 1, true)), /^not linearizable[\s\S]*renews token 1/)
   t.match(
@@ -148,7 +148,7 @@ t.test('a lease cannot expire before its TTL, nor an offer before its claim wind
 
 t.test('lock-delay blocks grants after expiry or revocation', async (t) => {
   const delayed = { lockDelayMs: 500 }
-  const revoke: Told = [10, 11, 'revoke', null, 1]
+  const revoke: Step = [10, 11, 'revoke', null, 1]
   t.match(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, 2)), /^not linearizable[\s\S]*gets token 2/)
   t.equal(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, null), acquire(600, 2)), 'linearizable')
   t.match(verdictOf(acquire(0, 1), revoke, acquire(400, null)), /^not linearizable[\s\S]*finds it held/)

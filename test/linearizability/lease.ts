@@ -7,16 +7,16 @@
  * The model allows whatever clients cannot observe, so a waiter may leave the queue at any time. A waiter that was
  * skipped must have left, so a later grant to it is a violation.
  */
-import { type Holding, type LeaseAct, read, UNTOLD } from './lease-operations.js'
-import type { Model, Moment } from './model.js'
+import { type GrantTerms, type LeaseAction, parseLeaseAction, QUEUED } from './lease-operations.js'
+import type { Model, DecisionInterval } from './model.js'
 
 /** The server's clock and the recording clock may each be off by 0.5%, in opposite directions. */
-const RATE = 0.99
+const CLOCK_RATE_MIN = 0.99
 /** Allows for timestamps being rounded to whole milliseconds. */
 const ROUNDING_MS = 2
 
 /** A queued acquire. The ticket identifies it within the history only. */
-interface Waiter extends Holding {
+interface Waiter extends GrantTerms {
   readonly ticket: string
   readonly priority: number
 }
@@ -27,7 +27,7 @@ interface LeaseState {
   /** New tokens must exceed this one. An unknown token counts as its lowest possible value. */
   readonly highest: number
   /** If the lease is held, its earliest expiry. If it is free, the earliest time of the next grant. */
-  readonly endsFromMs: number
+  readonly earliestEndMs: number
   /** The lock-delay of the current grant, or of the last one if that expired or was revoked. */
   readonly delayMs: number
   /** Whether the current grant is known to be claimed. Otherwise the lock-delay may not apply. */
@@ -35,91 +35,91 @@ interface LeaseState {
   /** The recipient of a transfer, until the offer is seen to reach it. */
   readonly offeredTo: string | null
   /** The last release (`5`) or transfer (`5>name`). Repeating it succeeds again. */
-  readonly last: string
+  readonly lastRelease: string
   /** The known waiters, in order. Some may have left. */
   readonly queue: readonly Waiter[]
 }
 const FREE = 0
 const UNKNOWN = -1
 
-const added = ({ fromMs }: Moment, ms: number): number => fromMs + ms * RATE - ROUNDING_MS
+const earliestAfter = ({ fromMs }: DecisionInterval, ms: number): number => fromMs + ms * CLOCK_RATE_MIN - ROUNDING_MS
 
 /** Whether the lease is free or may have expired by the end of the interval. */
-const mayBeFree = (state: LeaseState, { untilMs }: Moment): boolean =>
-  state.token === FREE || state.endsFromMs <= untilMs
+const mayBeFree = (state: LeaseState, { untilMs }: DecisionInterval): boolean =>
+  state.token === FREE || state.earliestEndMs <= untilMs
 
 /** Whether a new grant is possible by the end of the interval, allowing for the lock-delay. */
-function mayBeGranted(state: LeaseState, { untilMs }: Moment): boolean {
-  if (state.token === FREE) return state.endsFromMs <= untilMs
-  return state.endsFromMs + (state.claimed ? state.delayMs * RATE : 0) <= untilMs
+function mayBeGranted(state: LeaseState, { untilMs }: DecisionInterval): boolean {
+  if (state.token === FREE) return state.earliestEndMs <= untilMs
+  return state.earliestEndMs + (state.claimed ? state.delayMs * CLOCK_RATE_MIN : 0) <= untilMs
 }
 
-const given = (state: LeaseState, last: string): LeaseState => ({
+const afterRelease = (state: LeaseState, last: string): LeaseState => ({
   ...state,
   token: FREE,
-  endsFromMs: Number.NEGATIVE_INFINITY,
+  earliestEndMs: Number.NEGATIVE_INFINITY,
   delayMs: 0,
   claimed: false,
   offeredTo: null,
-  last,
+  lastRelease: last,
 })
 
 /** The state after expiry or revocation at `endMs`, which starts the lock-delay. */
-const ended = (state: LeaseState, endMs: number): LeaseState => ({
-  ...given(state, state.last),
-  endsFromMs: state.delayMs > 0 && state.claimed ? endMs + state.delayMs * RATE : Number.NEGATIVE_INFINITY,
+const afterUncleanEnd = (state: LeaseState, endMs: number): LeaseState => ({
+  ...afterRelease(state, state.lastRelease),
+  earliestEndMs: state.delayMs > 0 && state.claimed ? endMs + state.delayMs * CLOCK_RATE_MIN : Number.NEGATIVE_INFINITY,
   delayMs: state.delayMs,
 })
 
-const expired = (state: LeaseState): LeaseState => (state.token === FREE ? state : ended(state, state.endsFromMs))
+const afterExpiry = (state: LeaseState): LeaseState => (state.token === FREE ? state : afterUncleanEnd(state, state.earliestEndMs))
 
 /** Returns the state with `token` as the current token, or null if it cannot be the current one. */
-function bound(state: LeaseState, token: number): LeaseState | null {
+function bindToken(state: LeaseState, token: number): LeaseState | null {
   if (state.token === token) return state
   if (state.token !== UNKNOWN || token < state.highest) return null
   return { ...state, token, highest: token }
 }
 
 /** The state after a new grant that lasts at least `lastsMs`. Empty if its token is not higher than all before. */
-function granted(state: LeaseState, act: LeaseAct, to: Holding, lastsMs: number, moment: Moment): LeaseState[] {
-  const token = act.output
+function grant(state: LeaseState, action: LeaseAction, to: GrantTerms, lastsMs: number, interval: DecisionInterval): LeaseState[] {
+  const token = action.output
   const highest = token ?? state.highest + 1
   if (highest <= state.highest) return []
   const { delayMs } = to
-  const claimed = token !== null && !act.offered
-  const endsFromMs = added(moment, lastsMs)
-  const { last, queue } = state
-  return [{ token: token ?? UNKNOWN, highest, endsFromMs, delayMs, claimed, offeredTo: null, last, queue }]
+  const claimed = token !== null && !action.offered
+  const earliestEndMs = earliestAfter(interval, lastsMs)
+  const { lastRelease: last, queue } = state
+  return [{ token: token ?? UNKNOWN, highest, earliestEndMs, delayMs, claimed, offeredTo: null, lastRelease: last, queue }]
 }
 
 /** The state after the offer from a transfer reaches `waiter`, or null if there is no offer for it. */
-function accepted(state: LeaseState, { output, forMs }: LeaseAct, by: Holding): LeaseState | null {
-  const isFor = state.offeredTo !== null && (by.holder === null || state.offeredTo === by.holder)
-  const live = isFor && output !== null && output > FREE ? bound(state, output) : null
+function acceptOffer(state: LeaseState, { output, durationMs }: LeaseAction, waiter: GrantTerms): LeaseState | null {
+  const isFor = state.offeredTo !== null && (waiter.holder === null || state.offeredTo === waiter.holder)
+  const live = isFor && output !== null && output > FREE ? bindToken(state, output) : null
   // The offer's claim window starts no earlier than the transfer.
-  return live && { ...live, endsFromMs: live.endsFromMs + forMs * RATE, delayMs: by.delayMs, offeredTo: null }
+  return live && { ...live, earliestEndMs: live.earliestEndMs + durationMs * CLOCK_RATE_MIN, delayMs: waiter.delayMs, offeredTo: null }
 }
 
-function acquire(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
-  const { output, forMs, waits } = act
+function acquire(state: LeaseState, action: LeaseAction, interval: DecisionInterval): LeaseState[] {
+  const { output, durationMs, waits } = action
   // "Held" is also the result for a waiter that times out, and for any acquire during a lock-delay.
   if (output === FREE) return state.token === FREE && state.delayMs === 0 ? [] : [state]
   const states: LeaseState[] = []
-  if (output === UNTOLD || (output === null && act.ticket !== null)) {
-    if (state.token !== FREE || state.delayMs > 0) states.push(enqueued(state, act))
-    if (output === UNTOLD) return states
+  if (output === QUEUED || (output === null && action.ticket !== null)) {
+    if (state.token !== FREE || state.delayMs > 0) states.push(enqueue(state, action))
+    if (output === QUEUED) return states
   }
-  const offer = waits ? accepted(state, act, act) : null
+  const offer = waits ? acceptOffer(state, action, action) : null
   if (offer !== null) return [offer]
-  if (!mayBeGranted(state, moment)) return states
+  if (!mayBeGranted(state, interval)) return states
   // A waiting acquire with an unknown outcome may have received an offer, whose claim window is unknown.
-  const lastsMs = output === null && waits ? 0 : forMs
+  const lastsMs = output === null && waits ? 0 : durationMs
   // A grant that bypasses the queue implies that all waiters had left.
-  const known = waits && act.ticket === null ? state : { ...state, queue: [] }
-  return [...states, ...granted(known, act, act, lastsMs, moment)]
+  const known = waits && action.ticket === null ? state : { ...state, queue: [] }
+  return [...states, ...grant(known, action, action, lastsMs, interval)]
 }
 
-function enqueued(state: LeaseState, { ticket, priority, holder, ttlMs, delayMs }: LeaseAct): LeaseState {
+function enqueue(state: LeaseState, { ticket, priority, holder, ttlMs, delayMs }: LeaseAction): LeaseState {
   const waiter: Waiter = { ticket: ticket!, priority, holder, ttlMs, delayMs }
   const behind = state.queue.findIndex((other) => other.priority < priority)
   const at = behind === -1 ? state.queue.length : behind
@@ -127,63 +127,63 @@ function enqueued(state: LeaseState, { ticket, priority, holder, ttlMs, delayMs 
 }
 
 /** Applies the result of a wait. */
-function awaited(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
-  const { output, ticket } = act
+function completeWait(state: LeaseState, action: LeaseAction, interval: DecisionInterval): LeaseState[] {
+  const { output, ticket } = action
   if (output === FREE) return state.token === FREE && state.delayMs === 0 ? [] : [state]
   const place = state.queue.findIndex((waiter) => waiter.ticket === ticket)
   const waiter = state.queue[place]
   if (waiter === undefined) return []
-  const offer = accepted(state, act, waiter)
+  const offer = acceptOffer(state, action, waiter)
   if (offer !== null) return [{ ...offer, queue: offer.queue.toSpliced(place, 1) }]
-  if (!mayBeGranted(state, moment)) return []
-  const lastsMs = output === null ? 0 : act.forMs || waiter.ttlMs
+  if (!mayBeGranted(state, interval)) return []
+  const lastsMs = output === null ? 0 : action.durationMs || waiter.ttlMs
   // The waiters ahead of this one must have left.
-  return granted({ ...state, queue: state.queue.slice(place + 1) }, act, waiter, lastsMs, moment)
+  return grant({ ...state, queue: state.queue.slice(place + 1) }, action, waiter, lastsMs, interval)
 }
 
 /** Applies a release or transfer that succeeded or has an unknown outcome. */
-function give(state: LeaseState, { f, token, to, output }: LeaseAct, moment: Moment): LeaseState[] {
+function releaseOrTransfer(state: LeaseState, { f, token, to, output }: LeaseAction, interval: DecisionInterval): LeaseState[] {
   const last = f === 'release' ? `${token}` : `${token}>${to}`
-  const live = bound(state, token)
-  if (live === null) return output !== null && state.last === last ? [state] : []
-  const free = given(live, last)
+  const live = bindToken(state, token)
+  if (live === null) return output !== null && state.lastRelease === last ? [state] : []
+  const free = afterRelease(live, last)
   if (f === 'release') return [free]
   // The claim window is not known yet, so the offer may expire at any time.
-  return [{ ...free, token: UNKNOWN, highest: live.highest + 1, endsFromMs: moment.fromMs, offeredTo: to }]
+  return [{ ...free, token: UNKNOWN, highest: live.highest + 1, earliestEndMs: interval.fromMs, offeredTo: to }]
 }
 
-function revoke(state: LeaseState, { output }: LeaseAct, moment: Moment): LeaseState[] {
-  if (output === FREE) return mayBeFree(state, moment) ? [expired(state)] : []
-  const live = output === null ? (state.token === FREE ? null : state) : bound(state, output)
-  return live === null ? [] : [ended(live, added(moment, 0))]
+function revoke(state: LeaseState, { output }: LeaseAction, interval: DecisionInterval): LeaseState[] {
+  if (output === FREE) return mayBeFree(state, interval) ? [afterExpiry(state)] : []
+  const live = output === null ? (state.token === FREE ? null : state) : bindToken(state, output)
+  return live === null ? [] : [afterUncleanEnd(live, earliestAfter(interval, 0))]
 }
 
 /** Applies a get, a renewal, or a failed release or transfer. Each reveals whether a token is the current one. */
-function looked(state: LeaseState, act: LeaseAct, moment: Moment): LeaseState[] {
-  if (act.output === null) return [state]
-  const shown = act.f === 'get' ? act.output : act.token
-  if (act.output === FREE) {
+function observeToken(state: LeaseState, action: LeaseAction, interval: DecisionInterval): LeaseState[] {
+  if (action.output === null) return [state]
+  const presented = action.f === 'get' ? action.output : action.token
+  if (action.output === FREE) {
     // A stale token always fails. If the current token fails, the lease must have expired.
-    const another = act.f !== 'get' && state.token !== FREE && state.token !== shown
-    if (another) return [state]
-    return mayBeFree(state, moment) ? [expired(state)] : []
+    const isStale = action.f !== 'get' && state.token !== FREE && state.token !== presented
+    if (isStale) return [state]
+    return mayBeFree(state, interval) ? [afterExpiry(state)] : []
   }
-  const live = bound(state, shown)
+  const live = bindToken(state, presented)
   if (live === null) return []
-  if (act.f === 'get') return [live]
-  const endsFromMs = Math.max(live.endsFromMs, added(moment, act.ttlMs))
-  return [{ ...live, endsFromMs, claimed: true, offeredTo: null }]
+  if (action.f === 'get') return [live]
+  const earliestEndMs = Math.max(live.earliestEndMs, earliestAfter(interval, action.ttlMs))
+  return [{ ...live, earliestEndMs, claimed: true, offeredTo: null }]
 }
 
-function step(state: LeaseState, act: LeaseAct, moment: Moment): readonly LeaseState[] {
-  if (act.f === 'acquire') return acquire(state, act, moment)
-  if (act.f === 'await') return awaited(state, act, moment)
-  if (act.f === 'revoke') return revoke(state, act, moment)
-  const gives = (act.f === 'release' || act.f === 'transfer') && act.output !== FREE
-  return gives ? give(state, act, moment) : looked(state, act, moment)
+function step(state: LeaseState, action: LeaseAction, interval: DecisionInterval): readonly LeaseState[] {
+  if (action.f === 'acquire') return acquire(state, action, interval)
+  if (action.f === 'await') return completeWait(state, action, interval)
+  if (action.f === 'revoke') return revoke(state, action, interval)
+  const releases = (action.f === 'release' || action.f === 'transfer') && action.output !== FREE
+  return releases ? releaseOrTransfer(state, action, interval) : observeToken(state, action, interval)
 }
 
-function asked({ f, ttlMs, token, to, ticket, waits }: LeaseAct): string {
+function describeRequest({ f, ttlMs, token, to, ticket, waits }: LeaseAction): string {
   if (f === 'acquire') return `acquires for ${ttlMs} ms${waits ? ', waiting if necessary' : ''}`
   if (f === 'await') return `waits under ticket ${ticket}`
   if (f === 'get') return 'reads it'
@@ -191,47 +191,47 @@ function asked({ f, ttlMs, token, to, ticket, waits }: LeaseAct): string {
   return `${f}s token ${token}${to === null ? '' : ` to ${to}`}`
 }
 
-function describe(act: LeaseAct): string {
-  const { f, output } = act
-  if (output === null) return `${asked(act)}, with unknown outcome`
-  if (output === UNTOLD) return `${asked(act)} and is queued under ticket ${act.ticket}`
+function describe(action: LeaseAction): string {
+  const { f, output } = action
+  if (output === null) return `${describeRequest(action)}, with unknown outcome`
+  if (output === QUEUED) return `${describeRequest(action)} and is queued under ticket ${action.ticket}`
   if (f === 'acquire' || f === 'await')
-    return `${asked(act)} and ${output === FREE ? 'finds it held' : `gets token ${output}`}`
+    return `${describeRequest(action)} and ${output === FREE ? 'finds it held' : `gets token ${output}`}`
   if (f === 'get') return output === FREE ? 'finds it free' : `finds it held under token ${output}`
-  if (f === 'revoke') return `${asked(act)} ${output === FREE ? 'and finds it free' : `from token ${output}`}`
-  return output === 1 ? asked(act) : `${asked(act)} and finds it lost`
+  if (f === 'revoke') return `${describeRequest(action)} ${output === FREE ? 'and finds it free' : `from token ${output}`}`
+  return output === 1 ? describeRequest(action) : `${describeRequest(action)} and finds it lost`
 }
 
 function describeState({ token, highest, offeredTo, queue }: LeaseState): string {
   const waiting = queue.length === 0 ? '' : `, with ${queue.map(({ ticket }) => ticket).join(', ')} in its queue`
   if (token === FREE) return `${highest === 0 ? 'free' : `free after token ${highest}`}${waiting}`
-  const whose = offeredTo === null ? '' : `, offered to ${offeredTo}`
-  return `held under ${token === UNKNOWN ? `an unknown token from ${highest}` : `token ${token}`}${whose}${waiting}`
+  const offer = offeredTo === null ? '' : `, offered to ${offeredTo}`
+  return `held under ${token === UNKNOWN ? `an unknown token from ${highest}` : `token ${token}`}${offer}${waiting}`
 }
 
-export const lease: Model<LeaseState, LeaseAct> = {
+export const lease: Model<LeaseState, LeaseAction> = {
   name: 'lease',
   functions: ['acquire', 'await', 'renew', 'release', 'transfer', 'revoke', 'get'],
   initial: {
     token: FREE,
     highest: 0,
-    endsFromMs: Number.NEGATIVE_INFINITY,
+    earliestEndMs: Number.NEGATIVE_INFINITY,
     delayMs: 0,
     claimed: false,
     offeredTo: null,
-    last: '',
+    lastRelease: '',
     queue: [],
   },
-  read,
+  parse: parseLeaseAction,
   step,
   // A renewal with an unknown outcome counts as a read: it can only extend the lease, and expiry may be late anyway.
-  observes: ({ f, output }) => f === 'get' || output === FREE || (f === 'renew' && output === null),
-  forgotten: (act) => ({ ...act, output: null }),
-  key: ({ token, highest, endsFromMs, delayMs, claimed, offeredTo, last, queue }) => {
+  isReadOnly: ({ f, output }) => f === 'get' || output === FREE || (f === 'renew' && output === null),
+  withUnknownOutcome: (action) => ({ ...action, output: null }),
+  key: ({ token, highest, earliestEndMs, delayMs, claimed, offeredTo, lastRelease: last, queue }) => {
     const rest = offeredTo === null && queue.length === 0 ? last : JSON.stringify([offeredTo, last, queue])
-    return `${token} ${highest} ${endsFromMs} ${delayMs} ${claimed} ${rest}`
+    return `${token} ${highest} ${earliestEndMs} ${delayMs} ${claimed} ${rest}`
   },
-  actKey: ({ f, token, to, ttlMs, delayMs, holder, ticket, priority, waits }) =>
+  actionKey: ({ f, token, to, ttlMs, delayMs, holder, ticket, priority, waits }) =>
     JSON.stringify([f, token, to, ttlMs, delayMs, holder, ticket, priority, waits]),
   describe,
   describeState,

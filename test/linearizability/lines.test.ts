@@ -1,6 +1,6 @@
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { parseExactly, textOf } from './exact.js'
+import { parseExactly, canonicalText } from './exact.js'
 import { pairUp } from './history.js'
 import { LINE_BYTES_MAX, readLines } from './lines.js'
 import { MODELS } from './models.js'
@@ -8,16 +8,16 @@ import { MODELS } from './models.js'
 const bytes = (text: string) => new TextEncoder().encode(text)
 
 /** All input errors of a history, as `line: message`. */
-function complaints(model: string, ...lines: string[]): string[] {
+function inputErrors(model: string, ...lines: string[]): string[] {
   const { lines: read, faults } = readLines(bytes(lines.join('\n')))
   return [...faults, ...pairUp(read, MODELS[model]!).faults].map(({ line, says }) => `${line}: ${says}`)
 }
 
-const call = (over: object = {}) => JSON.stringify({ type: 'invoke', process: 1, f: 'write', value: 1, ...over })
-const ok = (over: object = {}) => JSON.stringify({ type: 'ok', process: 1, f: 'write', ...over })
+const call = (overrides: object = {}) => JSON.stringify({ type: 'invoke', process: 1, f: 'write', value: 1, ...overrides })
+const ok = (overrides: object = {}) => JSON.stringify({ type: 'ok', process: 1, f: 'write', ...overrides })
 
 t.test('reports malformed lines with their line numbers', async (t) => {
-  const first = (text: string): string => complaints('register', call(), ok(), text)[0]!.replace(/^3: /, '')
+  const first = (text: string): string => inputErrors('register', call(), ok(), text)[0]!.replace(/^3: /, '')
   t.equal(first('{'), 'not JSON')
   t.equal(first('[]'), 'not a JSON object')
   t.equal(first('null'), 'not a JSON object')
@@ -37,51 +37,51 @@ t.test('reports malformed lines with their line numbers', async (t) => {
 })
 
 t.test('reports inconsistent lines with their line numbers', async (t) => {
-  t.same(complaints('register', ok()), ['1: ok of process 1, which has no open call'])
-  t.same(complaints('register', call(), call()), ['2: process 1 calls while its call on line 1 is open'])
-  t.same(complaints('register', call(), ok({ type: 'info' }), call()), [
+  t.same(inputErrors('register', ok()), ['1: ok of process 1, which has no open call'])
+  t.same(inputErrors('register', call(), call()), ['2: process 1 calls while its call on line 1 is open'])
+  t.same(inputErrors('register', call(), ok({ type: 'info' }), call()), [
     '3: process 1 calls after an unknown outcome on line 2: use a new process ID',
   ])
-  t.same(complaints('register', call(), ok({ type: 'info' }), ok()), ['3: ok of process 1, which has no open call'])
-  t.same(complaints('register', call(), ok({ f: 'read' })), ['2: ok of read, but line 1 called write'])
-  t.match(complaints('register', call({ f: 'acquire' })), [/^1: unknown f "acquire"/])
-  t.same(complaints('register', call({ key: 'a' }), ok({ key: 'b' })), ['2: the key differs from that of the call on line 1'])
-  t.same(complaints('register', call({ key: 'a' }), call({ process: 2 })), ['2: no key, but earlier calls have one'])
-  t.same(complaints('register', call(), ok({ time: 1 })), ['2: has a time, but earlier lines do not'])
-  t.same(complaints('register', call({ time: 2 }), ok({ time: 1 })), ['2: time decreases from 2 to 1'])
-  t.match(complaints('register', call(), ok({ type: 'fail', value: 7 })), [/^2: fail with a value/])
+  t.same(inputErrors('register', call(), ok({ type: 'info' }), ok()), ['3: ok of process 1, which has no open call'])
+  t.same(inputErrors('register', call(), ok({ f: 'read' })), ['2: ok of read, but line 1 called write'])
+  t.match(inputErrors('register', call({ f: 'acquire' })), [/^1: unknown f "acquire"/])
+  t.same(inputErrors('register', call({ key: 'a' }), ok({ key: 'b' })), ['2: the key differs from that of the call on line 1'])
+  t.same(inputErrors('register', call({ key: 'a' }), call({ process: 2 })), ['2: no key, but earlier calls have one'])
+  t.same(inputErrors('register', call(), ok({ time: 1 })), ['2: has a time, but earlier lines do not'])
+  t.same(inputErrors('register', call({ time: 2 }), ok({ time: 1 })), ['2: time decreases from 2 to 1'])
+  t.match(inputErrors('register', call(), ok({ type: 'fail', value: 7 })), [/^2: fail with a value/])
 })
 
 t.test('rejects operations that are invalid for the model', async (t) => {
-  t.match(complaints('register', call({ value: {} })), [/^1: a register value must be/])
-  t.match(complaints('register', call(), ok({ value: 2 })), [/^2: a write must return no value/])
-  t.match(complaints('register', call({ f: 'read' })), [/^1: a read must be invoked without a value/])
-  t.match(complaints('register', call({ f: 'cas', value: [1] })), [/^1: a cas must be invoked with/])
-  t.match(complaints('register', call({ f: 'cas', value: [1, 2] }), ok({ f: 'cas' })), [/^2: a cas must return true/])
-  t.match(complaints('lease', call({ f: 'acquire', value: {} })), [/^1: acquire must be invoked with {"ttlMs"}/])
-  t.match(complaints('lease', call({ f: 'acquire', value: { ttlMs: 0 } })), [/^1: ttlMs must be an integer/])
-  t.match(complaints('lease', call({ f: 'release', value: { token: 1.5 } })), [/^1: token must be an integer/])
-  t.match(complaints('lease', call({ f: 'get', value: null }), ok({ f: 'get', value: 'x' })), [/^2: get must return/])
-  t.match(complaints('lease', call({ f: 'release', value: { token: 1 } }), ok({ f: 'release', value: 1 })), [
+  t.match(inputErrors('register', call({ value: {} })), [/^1: a register value must be/])
+  t.match(inputErrors('register', call(), ok({ value: 2 })), [/^2: a write must return no value/])
+  t.match(inputErrors('register', call({ f: 'read' })), [/^1: a read must be invoked without a value/])
+  t.match(inputErrors('register', call({ f: 'cas', value: [1] })), [/^1: a cas must be invoked with/])
+  t.match(inputErrors('register', call({ f: 'cas', value: [1, 2] }), ok({ f: 'cas' })), [/^2: a cas must return true/])
+  t.match(inputErrors('lease', call({ f: 'acquire', value: {} })), [/^1: acquire must be invoked with {"ttlMs"}/])
+  t.match(inputErrors('lease', call({ f: 'acquire', value: { ttlMs: 0 } })), [/^1: ttlMs must be an integer/])
+  t.match(inputErrors('lease', call({ f: 'release', value: { token: 1.5 } })), [/^1: token must be an integer/])
+  t.match(inputErrors('lease', call({ f: 'get', value: null }), ok({ f: 'get', value: 'x' })), [/^2: get must return/])
+  t.match(inputErrors('lease', call({ f: 'release', value: { token: 1 } }), ok({ f: 'release', value: 1 })), [
     /^2: release must return true or false/,
   ])
 })
 
 t.test('nested fields and braces in strings are not mistaken for duplicate fields', async (t) => {
   t.same(
-    complaints('lease', '{"value":{"ttlMs":5},"type":"invoke","f":"acquire","process":"{\\"type\\":","error":"type"}'),
+    inputErrors('lease', '{"value":{"ttlMs":5},"type":"invoke","f":"acquire","process":"{\\"type\\":","error":"type"}'),
     [],
   )
 })
 
 t.test('ignores byte-order marks, and reads UTF-16 that starts with one', async (t) => {
   const history = `${call()}\r\n${ok()}\r\n`
-  t.same(complaints('register', `\ufeff${history}\ufeff${history}`), [])
+  t.same(inputErrors('register', `\ufeff${history}\ufeff${history}`), [])
   t.equal(readLines(Buffer.from(`\ufeff${history}`, 'utf16le')).lines.length, 2)
 })
 
 t.test('compares numbers exactly, however many digits they have', async (t) => {
-  const same = (a: string, b: string) => textOf(parseExactly(a)) === textOf(parseExactly(b))
+  const same = (a: string, b: string) => canonicalText(parseExactly(a)) === canonicalText(parseExactly(b))
   t.notOk(same('9007199254740993', '9007199254740992'))
   t.notOk(same('-12345678901234567891', '-12345678901234567890'))
   t.notOk(same('0.10000000000000000001', '0.1'))
@@ -109,18 +109,18 @@ t.test('reports arbitrary garbage as input errors, without throwing or accepting
         },
         { requiredKeys: ['type', 'process', 'f'] },
       )
-      .map((said) => JSON.stringify(said)),
+      .map((record) => JSON.stringify(record)),
   )
   fc.assert(
     fc.property(fc.array(line, { maxLength: 8 }), fc.constantFrom('register', 'lease'), (lines, model) => {
       const { lines: read, faults } = readLines(bytes(lines.join('\n')))
       const paired = pairUp(read, MODELS[model]!)
-      const told = new Set([...faults, ...paired.faults].map((fault) => fault.line))
+      const reported = new Set([...faults, ...paired.faults].map((fault) => fault.line))
       // Every line is part of an operation, reported as an error, or blank.
       const used = paired.history.operations
       if (used > read.length) throw new Error('more operations than lines')
       if (faults.some(({ line }) => read.some(({ number }) => number === line))) throw new Error('a line was both rejected and accepted')
-      if (told.size === 0 && read.length === 0 && lines.join('').trim() !== '') throw new Error('a line was silently ignored')
+      if (reported.size === 0 && read.length === 0 && lines.join('').trim() !== '') throw new Error('a line was silently ignored')
     }),
     { numRuns: 500 },
   )

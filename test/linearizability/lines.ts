@@ -3,10 +3,10 @@
  * that deviates from docs/check-history.md is reported with its number.
  */
 import { TextDecoder } from 'node:util'
-import { Exact, parseExactly } from './exact.js'
+import { ExactNumber, parseExactly } from './exact.js'
 import type { Value } from './model.js'
 
-export const LINES_BYTES_MAX = 256 * 1024 * 1024
+export const HISTORY_BYTES_MAX = 256 * 1024 * 1024
 export const LINE_BYTES_MAX = 16 * 1024
 export const LINES_MAX = 4_000_000
 
@@ -23,7 +23,7 @@ export interface Line {
   readonly timeMs: number | null
 }
 
-export interface Fault {
+export interface LineError {
   readonly line: number
   readonly says: string
 }
@@ -33,13 +33,13 @@ const FIELDS = new Set(['type', 'process', 'f', 'key', 'value', 'time', 'error']
 const NAME_CHARS_MAX = 255
 
 /** Throws `RangeError` if the history has too many bytes or lines. */
-export function readLines(given: Uint8Array): { lines: Line[]; faults: Fault[] } {
-  if (given.length > LINES_BYTES_MAX) throw new RangeError(`a history has at most ${LINES_BYTES_MAX} bytes`)
+export function readLines(input: Uint8Array): { lines: Line[]; faults: LineError[] } {
+  if (input.length > HISTORY_BYTES_MAX) throw new RangeError(`a history has at most ${HISTORY_BYTES_MAX} bytes`)
   // Some shells write redirected output as UTF-16.
-  const isUtf16 = given[0] === 0xff && given[1] === 0xfe
-  const bytes = isUtf16 ? new TextEncoder().encode(new TextDecoder('utf-16le').decode(given)) : given
+  const isUtf16 = input[0] === 0xff && input[1] === 0xfe
+  const bytes = isUtf16 ? new TextEncoder().encode(new TextDecoder('utf-16le').decode(input)) : input
   const lines: Line[] = []
-  const faults: Fault[] = []
+  const faults: LineError[] = []
   // Decoding each line separately also strips the byte-order marks in the middle of concatenated files.
   const decoder = new TextDecoder('utf-8', { fatal: true })
   let from = 0
@@ -47,7 +47,7 @@ export function readLines(given: Uint8Array): { lines: Line[]; faults: Fault[] }
     if (number > LINES_MAX) throw new RangeError(`a history has at most ${LINES_MAX} lines`)
     const found = bytes.indexOf(10, from)
     const end = found === -1 ? bytes.length : found
-    const line = lineOf(bytes.subarray(from, end), number, decoder)
+    const line = parseLine(bytes.subarray(from, end), number, decoder)
     if (typeof line === 'string') faults.push({ line: number, says: line })
     else if (line !== null) lines.push(line)
     from = end + 1
@@ -56,7 +56,7 @@ export function readLines(given: Uint8Array): { lines: Line[]; faults: Fault[] }
 }
 
 /** Returns the parsed line, an error message, or null if the line is blank. */
-function lineOf(bytes: Uint8Array, number: number, decoder: TextDecoder): Line | string | null {
+function parseLine(bytes: Uint8Array, number: number, decoder: TextDecoder): Line | string | null {
   if (bytes.length > LINE_BYTES_MAX) return `longer than ${LINE_BYTES_MAX} bytes`
   let text: string
   try {
@@ -65,22 +65,22 @@ function lineOf(bytes: Uint8Array, number: number, decoder: TextDecoder): Line |
     return 'not UTF-8'
   }
   if (text.trim() === '') return null
-  let said: unknown
+  let parsed: unknown
   try {
-    said = parseExactly(text)
+    parsed = parseExactly(text)
   } catch {
     return 'not JSON'
   }
-  if (said === null || typeof said !== 'object' || Array.isArray(said)) return 'not a JSON object'
-  const twice = repeatedField(text)
-  if (twice !== null) return `the field ${JSON.stringify(twice)} appears twice`
-  return fieldsOf(said as Record<string, unknown>, number)
+  if (parsed === null || typeof parsed !== 'object' || Array.isArray(parsed)) return 'not a JSON object'
+  const duplicate = findDuplicateField(text)
+  if (duplicate !== null) return `the field ${JSON.stringify(duplicate)} appears twice`
+  return parseFields(parsed as Record<string, unknown>, number)
 }
 
-function fieldsOf(said: Record<string, unknown>, number: number): Line | string {
-  const stranger = Object.keys(said).find((field) => !FIELDS.has(field))
-  if (stranger !== undefined) return `unknown field ${JSON.stringify(stranger)}`
-  const { type, process, f, key, value = null, time = null, error } = said
+function parseFields(parsed: Record<string, unknown>, number: number): Line | string {
+  const unknownField = Object.keys(parsed).find((field) => !FIELDS.has(field))
+  if (unknownField !== undefined) return `unknown field ${JSON.stringify(unknownField)}`
+  const { type, process, f, key, value = null, time = null, error } = parsed
   if (typeof type !== 'string' || !TYPES.has(type)) return 'type must be invoke, ok, fail or info'
   const named = typeof process === 'string' && process.length > 0 && process.length <= NAME_CHARS_MAX
   if (!named && !(Number.isSafeInteger(process) && (process as number) >= 0))
@@ -88,7 +88,7 @@ function fieldsOf(said: Record<string, unknown>, number: number): Line | string 
   if (typeof f !== 'string' || f === '') return 'f must name the operation'
   if (time !== null && !(Number.isFinite(time) && (time as number) >= 0)) return 'time must be milliseconds from 0'
   if (error !== undefined && typeof error !== 'string') return 'error must be a string'
-  if (key !== undefined && !(key instanceof Exact) && !['string', 'number', 'boolean'].includes(typeof key))
+  if (key !== undefined && !(key instanceof ExactNumber) && !['string', 'number', 'boolean'].includes(typeof key))
     return 'key must be a string, a number, true or false'
   return {
     number,
@@ -102,7 +102,7 @@ function fieldsOf(said: Record<string, unknown>, number: number): Line | string 
 }
 
 /** Finds a duplicate field of the top-level object. `JSON.parse` would silently keep the last one. */
-function repeatedField(text: string): string | null {
+function findDuplicateField(text: string): string | null {
   const names = new Set<string>()
   let depth = 0
   let awaitsName = false

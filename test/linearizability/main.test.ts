@@ -8,7 +8,7 @@ import t, { type Test } from 'tap'
 import { seeded } from '../kill/workload.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { blocksOf } from '../tour/blocks.js'
-import { lived, registerWish, trueRegister } from './generate.js'
+import { simulateHistory, randomRegisterRequest, referenceRegister } from './generate.js'
 
 const MAIN = fileURLToPath(new URL('./main.js', import.meta.url))
 const PAGE = fileURLToPath(new URL('../../../docs/check-history.md', import.meta.url))
@@ -19,8 +19,8 @@ async function run(t: Test, args: string[], history: string | null) {
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   const file = join(folder, 'history.jsonl')
   if (history !== null) writeFileSync(file, history)
-  const [program, ...before] = WITHOUT_RUNNER
-  const { status, stdout, stderr } = spawnSync(program, [...before, process.execPath, MAIN, ...args, file], {
+  const [program, ...prefixArgs] = WITHOUT_RUNNER
+  const { status, stdout, stderr } = spawnSync(program, [...prefixArgs, process.execPath, MAIN, ...args, file], {
     encoding: 'utf8',
   })
   return { status, stdout, stderr }
@@ -29,8 +29,8 @@ t.test('the example in the documentation prints the documented output', async (t
   const [history, , output] = blocksOf(readFileSync(PAGE, 'utf8'), '## An example')
   const { status, stdout } = await run(t, ['--model', 'register'], history!.text)
   t.equal(status, 1)
-  const settled = (text: string) => text.replace(/, \d+ steps, [\d.]+ s$/m, ', N steps, N s').trim()
-  t.equal(settled(stdout), settled(output!.text))
+  const normalize = (text: string) => text.replace(/, \d+ steps, [\d.]+ s$/m, ', N steps, N s').trim()
+  t.equal(normalize(stdout), normalize(output!.text))
 })
 
 t.test('verdicts and exit codes: 0, 1, 2, 3', async (t) => {
@@ -74,11 +74,11 @@ t.test('invalid flags, an empty file and a missing file are bad input', async (t
 t.test('checks 10,000 operations on 100 keys', async (t) => {
   const lines: { at: number; text: string }[] = []
   for (let key = 0; key < 100; key++) {
-    const raw = lived(trueRegister(), registerWish, { operations: 100, processes: 4, unknownShare: 0.02 }, seeded(key))
+    const raw = simulateHistory(referenceRegister(), randomRegisterRequest, { operations: 100, processes: 4, unknownShare: 0.02 }, seeded(key))
     for (const { f, input, output, process, calledAt, endedAt } of raw) {
-      const said = { process: `${key}/${process}`, f }
-      lines.push({ at: calledAt, text: JSON.stringify({ type: 'invoke', ...said, key, value: input }) })
-      if (output !== null) lines.push({ at: endedAt, text: JSON.stringify({ type: 'ok', ...said, ...output }) })
+      const common = { process: `${key}/${process}`, f }
+      lines.push({ at: calledAt, text: JSON.stringify({ type: 'invoke', ...common, key, value: input }) })
+      if (output !== null) lines.push({ at: endedAt, text: JSON.stringify({ type: 'ok', ...common, ...output }) })
     }
   }
   lines.sort((a, b) => a.at - b.at)

@@ -6,22 +6,22 @@ import { readFile, stat } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
 import { judge } from './check.js'
 import { pairUp } from './history.js'
-import { type Fault, LINES_BYTES_MAX, readLines } from './lines.js'
+import { type LineError, HISTORY_BYTES_MAX, readLines } from './lines.js'
 import { MODELS } from './models.js'
 
 const EXIT = { linearizable: 0, 'not linearizable': 1, 'bad input': 2, unknown: 3 } as const
 const STEPS_DEFAULT = 5_000_000
 const SECONDS_DEFAULT = 120
-const MOST = 1_000_000_000
+const FLAG_VALUE_MAX = 1_000_000_000
 
-interface Wish {
+interface CheckOptions {
   readonly model: string
   readonly stepsMax: number
   readonly seconds: number
   readonly file: string
 }
 
-function wishOf(args: string[]): Wish | string {
+function parseOptions(args: string[]): CheckOptions | string {
   const text = { type: 'string' } as const
   let parsed: ReturnType<typeof parse>
   const parse = () => parseArgs({ args, allowPositionals: true, options: { model: text, steps: text, seconds: text } })
@@ -33,32 +33,32 @@ function wishOf(args: string[]): Wish | string {
   const { values, positionals } = parsed
   const { model = '', steps = String(STEPS_DEFAULT), seconds = String(SECONDS_DEFAULT) } = values
   if (!Object.hasOwn(MODELS, model)) return `--model must be one of ${Object.keys(MODELS).join(', ')}`
-  const bad = [steps, seconds].find((given) => !/^[1-9]\d*$/.test(given) || Number(given) > MOST)
-  if (bad !== undefined) return `${JSON.stringify(bad)} is not an integer from 1 to ${MOST}`
+  const bad = [steps, seconds].find((given) => !/^[1-9]\d*$/.test(given) || Number(given) > FLAG_VALUE_MAX)
+  if (bad !== undefined) return `${JSON.stringify(bad)} is not an integer from 1 to ${FLAG_VALUE_MAX}`
   const [file, ...more] = positionals
   if (file === undefined || more.length > 0) return 'specify exactly one history file'
   return { model, stepsMax: Number(steps), seconds: Number(seconds), file }
 }
 
 async function main(): Promise<number> {
-  const wish = wishOf(process.argv.slice(2))
-  if (typeof wish === 'string') {
-    console.error(`${wish}\nusage: npm run check-history -- --model NAME [--steps N] [--seconds S] FILE`)
+  const options = parseOptions(process.argv.slice(2))
+  if (typeof options === 'string') {
+    console.error(`${options}\nusage: npm run check-history -- --model NAME [--steps N] [--seconds S] FILE`)
     return EXIT['bad input']
   }
   let bytes: Uint8Array
   try {
-    const { size } = await stat(wish.file)
-    if (size > LINES_BYTES_MAX) throw new RangeError(`a history has at most ${LINES_BYTES_MAX} bytes, not ${size}`)
-    bytes = await readFile(wish.file)
+    const { size } = await stat(options.file)
+    if (size > HISTORY_BYTES_MAX) throw new RangeError(`a history has at most ${HISTORY_BYTES_MAX} bytes, not ${size}`)
+    bytes = await readFile(options.file)
   } catch (error) {
-    console.error(`${wish.file}: ${(error as Error).message}`)
+    console.error(`${options.file}: ${(error as Error).message}`)
     return EXIT['bad input']
   }
-  return check(bytes, wish)
+  return check(bytes, options)
 }
 
-function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: Wish): number {
+function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: CheckOptions): number {
   const model = MODELS[name]!
   const startMs = performance.now()
   let read: ReturnType<typeof readLines>
@@ -69,17 +69,17 @@ function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: Wish
     return EXIT['bad input']
   }
   const { history, faults } = pairUp(read.lines, model)
-  if (read.faults.length + faults.length > 0) return complain([...read.faults, ...faults])
-  if (history.operations === 0) return complain([{ line: 1, says: 'the history is empty' }])
-  const over = () => performance.now() - startMs > seconds * 1_000
-  const { verdict, bad, unknown, steps, reasons } = judge(model, history, { stepsMax, over })
+  if (read.faults.length + faults.length > 0) return reportErrors([...read.faults, ...faults])
+  if (history.operations === 0) return reportErrors([{ line: 1, says: 'the history is empty' }])
+  const timedOut = () => performance.now() - startMs > seconds * 1_000
+  const { verdict, bad, unknown, steps, reasons } = judge(model, history, { stepsMax, over: timedOut })
   for (const line of reasons) console.log(line)
-  if (bad.length > 0) console.log(`not linearizable: ${named(bad)}`)
-  if (unknown.length > 0) console.log(`search limit reached (raise --steps or --seconds): ${named(unknown)}`)
+  if (bad.length > 0) console.log(`not linearizable: ${formatKeys(bad)}`)
+  if (unknown.length > 0) console.log(`search limit reached (raise --steps or --seconds): ${formatKeys(unknown)}`)
   const took = ((performance.now() - startMs) / 1_000).toFixed(1)
   const { operations, failed, unknown: open, byKey } = history
   console.log(
-    `${operations} operations (${failed} failed, ${open} of unknown outcome) on ${counted(byKey.size, 'key')}, ${steps} steps, ${took} s`,
+    `${operations} operations (${failed} failed, ${open} of unknown outcome) on ${pluralize(byKey.size, 'key')}, ${steps} steps, ${took} s`,
   )
   console.log(verdict)
   return EXIT[verdict]
@@ -87,19 +87,19 @@ function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: Wish
 
 const KEYS_NAMED_MAX = 100
 
-function named(keys: readonly string[]): string {
+function formatKeys(keys: readonly string[]): string {
   if (keys[0] === '') return 'the history'
   const more = keys.length > KEYS_NAMED_MAX ? ' ...' : ''
-  return `${counted(keys.length, 'key')}: ${keys.slice(0, KEYS_NAMED_MAX).join(' ')}${more}`
+  return `${pluralize(keys.length, 'key')}: ${keys.slice(0, KEYS_NAMED_MAX).join(' ')}${more}`
 }
 
-const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
+const pluralize = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
 /** Prints the input errors in line order, and returns the exit code. */
-function complain(faults: readonly Fault[]): number {
+function reportErrors(faults: readonly LineError[]): number {
   const all = [...faults].sort((a, b) => a.line - b.line)
   console.error(all.map(({ line, says }) => `line ${line}: ${says}`).join('\n'))
-  console.error(`bad input: ${counted(all.length, 'error')}`)
+  console.error(`bad input: ${pluralize(all.length, 'error')}`)
   return EXIT['bad input']
 }
 

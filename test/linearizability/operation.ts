@@ -1,8 +1,8 @@
 /** One operation on one key, from its call to its completion. */
 
-export interface Operation<Act> {
+export interface Operation<Action> {
   readonly process: number | string
-  readonly act: Act
+  readonly action: Action
   /** The line number of the call. */
   readonly calledAt: number
   /** The line number of the completion, or Infinity if the outcome is unknown. */

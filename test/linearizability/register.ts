@@ -2,16 +2,16 @@
  * The sequential model of a register. `read` returns its value, initially null, and `write` sets it. `cas` takes
  * [from, to] and returns whether it swapped.
  */
-import { Exact, textOf } from './exact.js'
-import { Complaint, type Model, type Recorded, type Value } from './model.js'
+import { ExactNumber, canonicalText } from './exact.js'
+import { InvalidOperation, type Model, type RecordedOperation, type Value } from './model.js'
 
 /** Values are stored and compared as JSON strings. */
 type Text = string
 
-interface RegisterAct {
+interface RegisterAction {
   readonly f: 'read' | 'write' | 'cas'
   /** For read: the result, or null if unknown. For write: the new value. For cas: the expected value. */
-  readonly a: Text | null
+  readonly value: Text | null
   /** For cas: the new value. */
   readonly to: Text | null
   /** For cas: whether it swapped, or null if unknown. */
@@ -19,58 +19,58 @@ interface RegisterAct {
 }
 
 /** Only scalars are allowed, because equal objects can have different JSON strings. */
-const scalar = (value: Value): Text | Complaint =>
-  value !== null && typeof value === 'object' && !(value instanceof Exact)
-    ? new Complaint('a register value must be null, true, false, a number or a string')
-    : textOf(value)
+const scalar = (value: Value): Text | InvalidOperation =>
+  value !== null && typeof value === 'object' && !(value instanceof ExactNumber)
+    ? new InvalidOperation('a register value must be null, true, false, a number or a string')
+    : canonicalText(value)
 
-function read({ f, input, output }: Recorded): RegisterAct | Complaint {
+function parse({ f, input, output }: RecordedOperation): RegisterAction | InvalidOperation {
   if (f === 'read') {
-    if (input !== null) return new Complaint('a read must be invoked without a value')
-    const given = output === null ? null : scalar(output.value)
-    return given instanceof Complaint ? given : { f, a: given, to: null, changed: null }
+    if (input !== null) return new InvalidOperation('a read must be invoked without a value')
+    const result = output === null ? null : scalar(output.value)
+    return result instanceof InvalidOperation ? result : { f, value: result, to: null, changed: null }
   }
   if (f === 'write') {
     const written = scalar(input)
-    if (written instanceof Complaint) return written
-    if (output !== null && output.value !== null && textOf(output.value) !== written)
-      return new Complaint('a write must return no value, or the value that it wrote')
-    return { f, a: written, to: null, changed: null }
+    if (written instanceof InvalidOperation) return written
+    if (output !== null && output.value !== null && canonicalText(output.value) !== written)
+      return new InvalidOperation('a write must return no value, or the value that it wrote')
+    return { f, value: written, to: null, changed: null }
   }
-  if (!Array.isArray(input) || input.length !== 2) return new Complaint('a cas must be invoked with [from, to]')
+  if (!Array.isArray(input) || input.length !== 2) return new InvalidOperation('a cas must be invoked with [from, to]')
   const [from, to] = [scalar(input[0] as Value), scalar(input[1] as Value)]
-  if (from instanceof Complaint) return from
-  if (to instanceof Complaint) return to
-  if (output !== null && typeof output.value !== 'boolean') return new Complaint('a cas must return true or false')
-  return { f: 'cas', a: from, to, changed: output === null ? null : (output.value as boolean) }
+  if (from instanceof InvalidOperation) return from
+  if (to instanceof InvalidOperation) return to
+  if (output !== null && typeof output.value !== 'boolean') return new InvalidOperation('a cas must return true or false')
+  return { f: 'cas', value: from, to, changed: output === null ? null : (output.value as boolean) }
 }
 
-function step(state: Text, { f, a, to, changed }: RegisterAct): readonly Text[] {
+function step(state: Text, { f, value: a, to, changed }: RegisterAction): readonly Text[] {
   if (f === 'read') return a === null || a === state ? [state] : []
   if (f === 'write') return [a!]
-  const fits = a === state
-  if (changed === null) return [fits ? to! : state]
-  if (changed !== fits) return []
-  return [fits ? to! : state]
+  const matches = a === state
+  if (changed === null) return [matches ? to! : state]
+  if (changed !== matches) return []
+  return [matches ? to! : state]
 }
 
-function describe({ f, a, to, changed }: RegisterAct): string {
+function describe({ f, value: a, to, changed }: RegisterAction): string {
   if (f === 'read') return a === null ? 'reads, with unknown outcome' : `reads ${a}`
   if (f === 'write') return `writes ${a}`
   if (changed === null) return `changes ${a} to ${to}, with unknown outcome`
   return changed ? `changes ${a} to ${to}` : `does not change ${a} to ${to}, because the value differs`
 }
 
-export const register: Model<Text, RegisterAct> = {
+export const register: Model<Text, RegisterAction> = {
   name: 'register',
   functions: ['read', 'write', 'cas'],
   initial: 'null',
-  read,
+  parse,
   step,
-  observes: ({ f, changed }) => f === 'read' || changed === false,
-  forgotten: (act) => (act.f === 'read' ? { ...act, a: null } : { ...act, changed: null }),
+  isReadOnly: ({ f, changed }) => f === 'read' || changed === false,
+  withUnknownOutcome: (action) => (action.f === 'read' ? { ...action, value: null } : { ...action, changed: null }),
   key: (state) => state,
-  actKey: ({ f, a, to }) => JSON.stringify([f, a, to]),
+  actionKey: ({ f, value: a, to }) => JSON.stringify([f, a, to]),
   describe,
   describeState: (state) => state,
 }

@@ -3,25 +3,25 @@ import { seeded } from '../kill/workload.js'
 import fc from '../support/fast-check.js'
 import { bruteForce } from './brute-force.js'
 import {
-  leaseResult,
-  leaseWish,
-  lived,
-  loose,
-  readAll,
-  registerResult,
-  registerWish,
-  type Shape,
-  trueLease,
-  trueRegister,
+  randomLeaseResult,
+  randomLeaseRequest,
+  simulateHistory,
+  randomHistory,
+  parseAll,
+  randomRegisterResult,
+  randomRegisterRequest,
+  type HistoryShape,
+  referenceLease,
+  referenceRegister,
 } from './generate.js'
-import { QueuedLease, queueResult, queueWishes } from './generate-queue.js'
+import { QueuedLease, randomQueueResult, queueRequestGenerator } from './generate-queue.js'
 import { lease } from './lease.js'
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
 import { register } from './register.js'
 import { search } from './search.js'
 
-const BOUNDS = { stepsMax: 5_000_000, over: () => false }
+const LIMITS = { stepsMax: 5_000_000, over: () => false }
 const seed = fc.integer({ min: 0, max: 2 ** 31 - 1 })
 const small = fc.record({
   operations: fc.integer({ min: 1, max: 7 }),
@@ -34,62 +34,62 @@ const large = fc.record({
   unknownShare: fc.constantFrom(0, 0.02, 0.1),
 })
 
-const verdict = <State, Act>(model: Model<State, Act>, operations: readonly Operation<Act>[]) =>
-  search(model, operations, BOUNDS).verdict
+const verdict = <State, Action>(model: Model<State, Action>, operations: readonly Operation<Action>[]) =>
+  search(model, operations, LIMITS).verdict
 
 /** Compares the search with brute force. Returns the count of each verdict, so callers can check that both occur. */
-function agree<State, Act>(model: Model<State, Act>, make: (shape: Shape, seed: number) => Operation<Act>[]): number[] {
-  const met = [0, 0]
+function compareWithBruteForce<State, Action>(model: Model<State, Action>, make: (shape: HistoryShape, seed: number) => Operation<Action>[]): number[] {
+  const counts = [0, 0]
   fc.assert(
     fc.property(small, seed, (shape, seed) => {
       const operations = make(shape, seed)
       const expected = bruteForce(model, operations)
-      met[Number(expected)]!++
-      const found = verdict(model, operations)
-      if (found !== (expected ? 'linearizable' : 'not linearizable'))
-        throw new Error(`${found}, but brute force returned ${expected}`)
+      counts[Number(expected)]!++
+      const result = verdict(model, operations)
+      if (result !== (expected ? 'linearizable' : 'not linearizable'))
+        throw new Error(`${result}, but brute force returned ${expected}`)
     }),
     { numRuns: 600 },
   )
-  return met
+  return counts
 }
 
 t.test('the search agrees with brute force on random register histories', async (t) => {
-  const met = agree(register, (shape, seed) =>
-    readAll(register, loose(registerWish, registerResult, shape, seeded(seed))),
+  const counts = compareWithBruteForce(register, (shape, seed) =>
+    parseAll(register, randomHistory(randomRegisterRequest, randomRegisterResult, shape, seeded(seed))),
   )
-  t.ok(Math.min(...met) > 100, `${met}`)
+  t.ok(Math.min(...counts) > 100, `${counts}`)
 })
 
 t.test('the search agrees with brute force on random lease histories', async (t) => {
-  const met = agree(lease, (shape, seed) => readAll(lease, loose(leaseWish, leaseResult, shape, seeded(seed))))
-  t.ok(Math.min(...met) > 100, `${met}`)
+  const counts = compareWithBruteForce(lease, (shape, seed) => parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seeded(seed))))
+  t.ok(Math.min(...counts) > 100, `${counts}`)
 })
 
 t.test('the search agrees with brute force on correct lease histories with one altered result', async (t) => {
-  const met = agree(lease, (shape, seed) => {
+  const counts = compareWithBruteForce(lease, (shape, seed) => {
     const random = seeded(seed)
-    const raw = lived(trueLease(), leaseWish, shape, random)
+    const raw = simulateHistory(referenceLease(), randomLeaseRequest, shape, random)
     const wrong = Math.floor(random() * raw.length)
-    const other = raw.map((one, i) =>
-      i === wrong && one.output !== null ? { ...one, output: { value: leaseResult(one.f, random) } } : one,
+    const other = raw.map((operation, i) =>
+      i === wrong && operation.output !== null ? { ...operation, output: { value: randomLeaseResult(operation.f, random) } } : operation,
     )
-    return readAll(lease, other)
+    return parseAll(lease, other)
   })
-  t.ok(Math.min(...met) > 100, `${met}`)
+  t.ok(Math.min(...counts) > 100, `${counts}`)
 })
 
 t.test('the search agrees with brute force on lease histories with a queue', async (t) => {
-  const met = agree(lease, (shape, seed) => {
+  const counts = compareWithBruteForce(lease, (shape, seed) => {
     const random = seeded(seed)
-    const raw = lived(new QueuedLease().thing, queueWishes(), shape, random)
+    const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, random)
     const wrong = Math.floor(random() * raw.length)
-    const other = raw.map((one, i) =>
-      i === wrong && one.output !== null ? { ...one, output: { value: queueResult(one.f, random) } } : one,
+    const other = raw.map((operation, i) =>
+      i === wrong && operation.output !== null ? { ...operation, output: { value: randomQueueResult(operation.f, random) } } : operation,
     )
-    return readAll(lease, other)
+    return parseAll(lease, other)
   })
-  t.ok(Math.min(...met) > 100, `${met}`)
+  t.ok(Math.min(...counts) > 100, `${counts}`)
 })
 
 t.test('histories of a correct lease with a queue are linearizable', async () => {
@@ -100,9 +100,9 @@ t.test('histories of a correct lease with a queue are linearizable', async () =>
   })
   fc.assert(
     fc.property(queued, seed, (shape, seed) => {
-      const raw = lived(new QueuedLease().thing, queueWishes(), shape, seeded(seed))
-      const found = verdict(lease, readAll(lease, raw))
-      if (found !== 'linearizable') throw new Error(found)
+      const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, seeded(seed))
+      const result = verdict(lease, parseAll(lease, raw))
+      if (result !== 'linearizable') throw new Error(result)
     }),
     { numRuns: 300 },
   )
@@ -111,9 +111,9 @@ t.test('histories of a correct lease with a queue are linearizable', async () =>
 t.test('histories of a correct register and a correct lease are linearizable', async () => {
   fc.assert(
     fc.property(large, seed, (shape, seed) => {
-      const ofRegister = readAll(register, lived(trueRegister(), registerWish, shape, seeded(seed)))
+      const ofRegister = parseAll(register, simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed)))
       if (verdict(register, ofRegister) !== 'linearizable') throw new Error('register')
-      const ofLease = readAll(lease, lived(trueLease(), leaseWish, shape, seeded(seed)))
+      const ofLease = parseAll(lease, simulateHistory(referenceLease(), randomLeaseRequest, shape, seeded(seed)))
       if (verdict(lease, ofLease) !== 'linearizable') throw new Error('lease')
     }),
     { numRuns: 300 },
@@ -123,12 +123,12 @@ t.test('histories of a correct register and a correct lease are linearizable', a
 t.test('detects a single read of a value that was never written', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
-      const raw = lived(trueRegister(), registerWish, shape, seeded(seed))
+      const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed))
       const reads = raw.filter(({ f, output }) => f === 'read' && output !== null)
       fc.pre(reads.length > 0)
       const wrong = reads[where % reads.length]!
-      const mutated = raw.map((one) => (one === wrong ? { ...one, output: { value: 99 } } : one))
-      if (verdict(register, readAll(register, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
+      const mutated = raw.map((operation) => (operation === wrong ? { ...operation, output: { value: 99 } } : operation))
+      if (verdict(register, parseAll(register, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )
@@ -137,14 +137,14 @@ t.test('detects a single read of a value that was never written', async () => {
 t.test('detects a single fencing token that does not increase', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
-      const raw = lived(trueLease(), leaseWish, { ...shape, unknownShare: 0 }, seeded(seed))
+      const raw = simulateHistory(referenceLease(), randomLeaseRequest, { ...shape, unknownShare: 0 }, seeded(seed))
       const grants = raw.filter(({ f, output }) => f === 'acquire' && typeof output?.value === 'number')
       fc.pre(grants.length > 1)
       grants.sort((a, b) => (a.output!.value as number) - (b.output!.value as number))
       const wrong = grants[1 + (where % (grants.length - 1))]!
       const value = (wrong.output!.value as number) - 1
-      const mutated = raw.map((one) => (one === wrong ? { ...one, output: { value } } : one))
-      if (verdict(lease, readAll(lease, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
+      const mutated = raw.map((operation) => (operation === wrong ? { ...operation, output: { value } } : operation))
+      if (verdict(lease, parseAll(lease, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )
@@ -152,23 +152,23 @@ t.test('detects a single fencing token that does not increase', async () => {
 
 t.test('checks 100,000 operations without overflowing the stack', async (t) => {
   const shape = { operations: 100_000, processes: 4, unknownShare: 0 }
-  const operations = readAll(register, lived(trueRegister(), registerWish, shape, seeded(1)))
-  const found = search(register, operations, BOUNDS)
-  t.equal(found.verdict, 'linearizable')
-  t.ok(found.steps < 20 * shape.operations, `${found.steps} steps`)
+  const operations = parseAll(register, simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(1)))
+  const result = search(register, operations, LIMITS)
+  t.equal(result.verdict, 'linearizable')
+  t.ok(result.steps < 20 * shape.operations, `${result.steps} steps`)
 })
 
 t.test('one slow operation that overlaps thousands of others keeps the search linear', async (t) => {
   const shape = { operations: 10_000, processes: 4, unknownShare: 0 }
-  const raw = lived(trueRegister(), registerWish, shape, seeded(2))
+  const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(2))
   const slow = { f: 'write', input: 77, output: { value: null }, process: 99, calledAt: 0, endedAt: 1_000_000 }
-  const found = search(register, readAll(register, [...raw, slow]), BOUNDS)
-  t.equal(found.verdict, 'linearizable')
-  t.ok(found.steps < 40 * shape.operations, `${found.steps} steps`)
+  const result = search(register, parseAll(register, [...raw, slow]), LIMITS)
+  t.equal(result.verdict, 'linearizable')
+  t.ok(result.steps < 40 * shape.operations, `${result.steps} steps`)
 })
 
 /** Concurrent writes, followed by a read of a value that was never written. */
-function hopeless(writes: number, unknown: boolean): Operation<ReturnType<typeof actOf>>[] {
+function concurrentWritesThenBadRead(writes: number, unknown: boolean): Operation<ReturnType<typeof sampleAction>>[] {
   const all = Array.from({ length: writes }, (_, i) => ({
     f: 'write',
     input: i,
@@ -177,23 +177,23 @@ function hopeless(writes: number, unknown: boolean): Operation<ReturnType<typeof
     calledAt: i,
     endedAt: unknown ? Number.POSITIVE_INFINITY : 1_000 + i,
   }))
-  const look = { f: 'read', input: null, output: { value: 'x' }, process: 999, calledAt: 5_000, endedAt: 5_001 }
-  return readAll(register, [...all, look])
+  const badRead = { f: 'read', input: null, output: { value: 'x' }, process: 999, calledAt: 5_000, endedAt: 5_001 }
+  return parseAll(register, [...all, badRead])
 }
-const actOf = () => readAll(register, [])[0]!.act
+const sampleAction = () => parseAll(register, [])[0]!.action
 
 t.test('the verdict is unknown when a search limit is reached', async (t) => {
-  const operations = hopeless(30, false)
-  const found = search(register, operations, { stepsMax: 50_000, over: () => false })
-  t.equal(found.verdict, 'unknown')
-  t.ok(found.steps < 51_000)
-  let looks = 0
-  const timed = search(register, operations, { stepsMax: 5_000_000, over: () => ++looks > 2 })
+  const operations = concurrentWritesThenBadRead(30, false)
+  const result = search(register, operations, { stepsMax: 50_000, over: () => false })
+  t.equal(result.verdict, 'unknown')
+  t.ok(result.steps < 51_000)
+  let clockChecks = 0
+  const timed = search(register, operations, { stepsMax: 5_000_000, over: () => ++clockChecks > 2 })
   t.equal(timed.verdict, 'unknown')
 })
 
 t.test('a hundred writes of unknown outcome do not hide a wrong read', async (t) => {
-  const found = search(register, hopeless(100, true), BOUNDS)
-  t.equal(found.verdict, 'not linearizable')
-  t.ok(found.steps < 200_000, `${found.steps} steps`)
+  const result = search(register, concurrentWritesThenBadRead(100, true), LIMITS)
+  t.equal(result.verdict, 'not linearizable')
+  t.ok(result.steps < 200_000, `${result.steps} steps`)
 })

@@ -8,30 +8,30 @@
  */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
-import { Seen, type Used } from './seen.js'
+import { VisitedCache, type UsedCounts } from './seen.js'
 import { Timeline } from './timeline.js'
 
-export interface Bounds {
+export interface SearchLimits {
   /** The maximum number of model steps for one key. */
   readonly stepsMax: number
   /** Polled periodically. Returns true once the time limit has passed. */
   readonly over: () => boolean
 }
 
-export type Finding<State, Act> =
+export type SearchResult<State, Action> =
   | { readonly verdict: 'linearizable'; readonly steps: number }
   | { readonly verdict: 'unknown'; readonly steps: number }
   | {
       readonly verdict: 'not linearizable'
       readonly steps: number
       /** The first operation whose completion no order gets past. */
-      readonly stuckAt: Operation<Act>
+      readonly stuckAt: Operation<Action>
       /** Some of the states in which the search got stuck at `stuckAt`. */
       readonly states: readonly State[]
     }
 
-const STATES_TOLD_MAX = 3
-const STEPS_A_LOOK = 1_024
+const STUCK_STATES_MAX = 3
+const STEPS_PER_CLOCK_CHECK = 1_024
 
 /** One placement, its untried alternatives, and the search state to restore when backtracking. */
 interface Frame<State> {
@@ -44,24 +44,24 @@ interface Frame<State> {
   readonly state: State
   readonly fromMs: number
   readonly latest: number
-  readonly used: Used
+  readonly used: UsedCounts
 }
 
-export function search<State, Act>(
-  model: Model<State, Act>,
-  operations: readonly Operation<Act>[],
-  bounds: Bounds,
-): Finding<State, Act> {
-  return new Search(model, operations, bounds).run()
+export function search<State, Action>(
+  model: Model<State, Action>,
+  operations: readonly Operation<Action>[],
+  limits: SearchLimits,
+): SearchResult<State, Action> {
+  return new Search(model, operations, limits).run()
 }
 
-class Search<State, Act> {
-  readonly #model: Model<State, Act>
-  readonly #limits: Bounds
-  readonly #timeline: Timeline<Act>
+class Search<State, Action> {
+  readonly #model: Model<State, Action>
+  readonly #limits: SearchLimits
+  readonly #timeline: Timeline<Action>
   /** Unknown operations, in groups of interchangeable ones. Each group is in call order. */
-  readonly #unknown: readonly (readonly Operation<Act>[])[]
-  readonly #visited = new Seen()
+  readonly #unknown: readonly (readonly Operation<Action>[])[]
+  readonly #visited = new VisitedCache()
   readonly #stack: Frame<State>[] = []
   #steps = 0
   /** The unplaced known operation that completes first. The next operation must have been called before that. */
@@ -72,31 +72,31 @@ class Search<State, Act> {
   /** The placed known operation that was called last, or -1. */
   #latest = -1
   /** Shared with frames, so never modified in place. */
-  #used: Used
-  #stuckAt: Operation<Act> | null = null
+  #used: UsedCounts
+  #stuckAt: Operation<Action> | null = null
   #stuckStates = new Map<string, State>()
 
-  constructor(model: Model<State, Act>, operations: readonly Operation<Act>[], bounds: Bounds) {
+  constructor(model: Model<State, Action>, operations: readonly Operation<Action>[], limits: SearchLimits) {
     this.#model = model
-    this.#limits = bounds
+    this.#limits = limits
     const byCall = [...operations].sort((a, b) => a.calledAt - b.calledAt)
     this.#timeline = new Timeline(byCall.filter(({ endedAt }) => endedAt !== Number.POSITIVE_INFINITY))
-    const classes = new Map<string, Operation<Act>[]>()
+    const groups = new Map<string, Operation<Action>[]>()
     for (const one of byCall) {
       if (one.endedAt !== Number.POSITIVE_INFINITY) continue
       // A read with an unknown outcome constrains nothing.
-      if (model.observes(one.act)) continue
-      const key = model.actKey(one.act)
-      const alike = classes.get(key)
-      if (alike === undefined) classes.set(key, [one])
-      else alike.push(one)
+      if (model.isReadOnly(one.action)) continue
+      const key = model.actionKey(one.action)
+      const group = groups.get(key)
+      if (group === undefined) groups.set(key, [one])
+      else group.push(one)
     }
-    this.#unknown = [...classes.values()]
+    this.#unknown = [...groups.values()]
     this.#used = new Uint32Array(this.#unknown.length)
     this.#state = model.initial
   }
 
-  run(): Finding<State, Act> {
+  run(): SearchResult<State, Action> {
     let candidate = this.#expand()
     while (!this.#timeline.empty) {
       if (this.#isOverLimit()) return { verdict: 'unknown', steps: this.#steps }
@@ -120,7 +120,7 @@ class Search<State, Act> {
 
   #isOverLimit(): boolean {
     if (this.#steps > this.#limits.stepsMax) return true
-    return this.#steps % STEPS_A_LOOK === 0 && this.#limits.over()
+    return this.#steps % STEPS_PER_CLOCK_CHECK === 0 && this.#limits.over()
   }
 
   /** Candidates are numbered: first the known operations, then the groups of unknown ones. */
@@ -136,7 +136,7 @@ class Search<State, Act> {
   }
 
   /** The candidate's operation, or null if it cannot come next. */
-  #operation(candidate: number): Operation<Act> | null {
+  #operation(candidate: number): Operation<Action> | null {
     const { known } = this.#timeline
     if (candidate < known.length) return known[candidate]!
     const group = candidate - known.length
@@ -149,28 +149,28 @@ class Search<State, Act> {
     for (;;) {
       if (this.#timeline.empty) return this.#candidateCount
       this.#endsFirst = this.#timeline.endsFirst()
-      const look = this.#findMatchingRead()
-      if (look === -1) return this.#timeline.first()
-      this.#push(look, [], true)
-      this.#apply(look, this.#state, this.#used)
+      const read = this.#findMatchingRead()
+      if (read === -1) return this.#timeline.first()
+      this.#push(read, [], true)
+      this.#apply(read, this.#state, this.#used)
     }
   }
 
   #findMatchingRead(): number {
-    const here = this.#model.key(this.#state)
+    const stateKey = this.#model.key(this.#state)
     for (let one = this.#timeline.first(); one !== -1; one = this.#timeline.after(one)) {
       const operation = this.#timeline.known[one]!
-      if (!this.#model.observes(operation.act)) continue
-      if (this.#outcomes(operation).some((state) => this.#model.key(state) === here)) return one
+      if (!this.#model.isReadOnly(operation.action)) continue
+      if (this.#outcomes(operation).some((state) => this.#model.key(state) === stateKey)) return one
     }
     return -1
   }
 
-  #outcomes(operation: Operation<Act>): readonly State[] {
+  #outcomes(operation: Operation<Action>): readonly State[] {
     this.#steps++
     const fromMs = Math.max(this.#fromMs, operation.calledMs)
     const untilMs = this.#timeline.known[this.#endsFirst]!.endedMs
-    return this.#model.step(this.#state, operation.act, { fromMs, untilMs })
+    return this.#model.step(this.#state, operation.action, { fromMs, untilMs })
   }
 
   /** Places the candidate if possible, and returns the next candidate to try. */
@@ -184,13 +184,13 @@ class Search<State, Act> {
    * If the last placed operation is an unknown one, drops the states that are also reachable without it. The search
    * also tries the branch that omits that operation, and has more choices left there.
    */
-  #dropRedundant(operation: Operation<Act>, states: readonly State[]): readonly State[] {
+  #dropRedundant(operation: Operation<Action>, states: readonly State[]): readonly State[] {
     const before = this.#stack.at(-1)
     if (states.length === 0 || before === undefined || before.placed < this.#timeline.known.length) return states
     this.#steps++
     const fromMs = Math.max(before.fromMs, operation.calledMs)
     const untilMs = this.#timeline.known[this.#endsFirst]!.endedMs
-    const without = this.#model.step(before.state, operation.act, { fromMs, untilMs })
+    const without = this.#model.step(before.state, operation.action, { fromMs, untilMs })
     const keys = new Set(without.map((state) => this.#model.key(state)))
     return states.filter((state) => !keys.has(this.#model.key(state)))
   }
@@ -217,12 +217,12 @@ class Search<State, Act> {
     this.#stack.push({ placed, others, forced, state, fromMs, latest, used })
   }
 
-  #apply(candidate: number, state: State, used: Used): void {
+  #apply(candidate: number, state: State, used: UsedCounts): void {
     const { known } = this.#timeline
     const operation = this.#operation(candidate)!
     this.#state = state
     this.#used = used
-    if (!this.#model.observes(operation.act)) this.#fromMs = Math.max(this.#fromMs, operation.calledMs)
+    if (!this.#model.isReadOnly(operation.action)) this.#fromMs = Math.max(this.#fromMs, operation.calledMs)
     if (candidate >= known.length) return
     this.#timeline.lift(candidate)
     this.#latest = Math.max(this.#latest, candidate)
@@ -251,10 +251,10 @@ class Search<State, Act> {
   #cacheKey(candidate: number, state: State): string {
     const { known } = this.#timeline
     const latest = candidate < known.length ? Math.max(this.#latest, candidate) : this.#latest
-    let place = `${this.#model.key(state)}|${latest}`
+    let key = `${this.#model.key(state)}|${latest}`
     for (let one = this.#timeline.first(); one !== -1 && one < latest; one = this.#timeline.after(one))
-      if (one !== candidate) place += `,${one}`
-    return place
+      if (one !== candidate) key += `,${one}`
+    return key
   }
 
   #noteStuck(): void {
@@ -262,11 +262,11 @@ class Search<State, Act> {
     if (this.#stuckAt !== null && at.endedAt < this.#stuckAt.endedAt) return
     if (at !== this.#stuckAt) this.#stuckStates.clear()
     this.#stuckAt = at
-    if (this.#stuckStates.size < STATES_TOLD_MAX) this.#stuckStates.set(this.#model.key(this.#state), this.#state)
+    if (this.#stuckStates.size < STUCK_STATES_MAX) this.#stuckStates.set(this.#model.key(this.#state), this.#state)
   }
 }
 
-function withOneMore(used: Used, group: number): Used {
+function withOneMore(used: UsedCounts, group: number): UsedCounts {
   const more = used.slice()
   more[group] = more[group]! + 1
   return more

@@ -5,24 +5,24 @@
  */
 
 /** How many operations of each group of interchangeable unknown operations have been placed. */
-export type Used = Uint32Array
+export type UsedCounts = Uint32Array
 
-export class Seen {
-  readonly #minimal = new Map<string, Used[]>()
+export class VisitedCache {
+  readonly #minimal = new Map<string, UsedCounts[]>()
   /** The number of stored configurations. */
   size = 0
 
   /** Stores the configuration and returns true, unless a stored one covers it. `used` must not change afterwards. */
-  add(place: string, used: Used): boolean {
-    const known = this.#minimal.get(place)
+  add(key: string, used: UsedCounts): boolean {
+    const known = this.#minimal.get(key)
     if (known === undefined) {
-      this.#minimal.set(place, [used])
+      this.#minimal.set(key, [used])
       this.size++
       return true
     }
-    for (const one of known) if (covers(one, used)) return false
+    for (const stored of known) if (covers(stored, used)) return false
     let kept = 0
-    for (const one of known) if (!covers(used, one)) known[kept++] = one
+    for (const stored of known) if (!covers(used, stored)) known[kept++] = stored
     this.size += kept + 1 - known.length
     known.length = kept
     known.push(used)
@@ -31,7 +31,7 @@ export class Seen {
 }
 
 /** Whether `a` used at most as many operations of each group as `b`. */
-function covers(a: Used, b: Used): boolean {
+function covers(a: UsedCounts, b: UsedCounts): boolean {
   for (let i = 0; i < a.length; i++) if (a[i]! > b[i]!) return false
   return true
 }

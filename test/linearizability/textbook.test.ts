@@ -29,7 +29,7 @@ function verdictOf(model: string, text: string): { verdict: string; reasons: rea
   return judge(MODELS[model]!, history, { stepsMax: 5_000_000, over: () => false })
 }
 
-const KNOWN: readonly [claim: string, model: string, verdict: 'linearizable' | 'not linearizable', history: string][] =
+const KNOWN: readonly [title: string, model: string, verdict: 'linearizable' | 'not linearizable', history: string][] =
   [
     ['a read concurrent with a write returns the old value', 'register', 'linearizable', 'a write 1\nb read\nb ok null\na ok'],
     ['a read concurrent with a write returns the new value', 'register', 'linearizable', 'a write 1\nb read\nb ok 1\na ok'],
@@ -148,8 +148,8 @@ const KNOWN: readonly [claim: string, model: string, verdict: 'linearizable' | '
     ['a free lease reported as held', 'lease', 'not linearizable', 'b acquire {"ttlMs":1000}\nb ok null'],
   ]
 
-for (const [claim, model, verdict, history] of KNOWN) {
-  t.test(`${claim}: ${verdict}`, async (t) => {
+for (const [title, model, verdict, history] of KNOWN) {
+  t.test(`${title}: ${verdict}`, async (t) => {
     t.equal(verdictOf(model, history).verdict, verdict)
   })
 }

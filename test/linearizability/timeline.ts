@@ -7,13 +7,13 @@ import type { Operation } from './operation.js'
 
 const HEAD = 0
 
-export class Timeline<Act> {
-  readonly known: readonly Operation<Act>[]
+export class Timeline<Action> {
+  readonly known: readonly Operation<Action>[]
   /** Operation i has its call at entry 2i + 1 and its completion at 2i + 2. The list is circular through `HEAD`. */
   readonly #next: Int32Array
   readonly #previous: Int32Array
 
-  constructor(known: readonly Operation<Act>[]) {
+  constructor(known: readonly Operation<Action>[]) {
     this.known = known
     this.#next = new Int32Array(2 * known.length + 1)
     this.#previous = new Int32Array(2 * known.length + 1)
@@ -65,9 +65,9 @@ export class Timeline<Act> {
   }
 
   #unlink(entry: number): void {
-    const [before, next] = [this.#previous[entry]!, this.#next[entry]!]
-    this.#next[before] = next
-    this.#previous[next] = before
+    const [previous, next] = [this.#previous[entry]!, this.#next[entry]!]
+    this.#next[previous] = next
+    this.#previous[next] = previous
   }
 
   #link(entry: number): void {

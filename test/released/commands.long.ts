@@ -21,9 +21,9 @@ function shell(t: Test, server: Server): Run {
 
 t.test('lease, history and cluster commands', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
-  const wish = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 5s --json'
+  const flags = '--ttl 1h --wait 1s --priority 1 --lock-delay 0ms --meta m --key k --timeout 5s --json'
   const granted = { name: 'a/b', holder: 'host-1', token: 1, ttlMs: 3_600_000 }
-  t.match(await run(0, `lease acquire a/b ${wish}`), granted)
+  t.match(await run(0, `lease acquire a/b ${flags}`), granted)
   t.match(await run(1, 'lease acquire a/b --holder host-2 --json'), { code: 'LEASE_HELD' })
   t.match(await run(0, 'lease get a/b'), /^name +a\/b\nholder +host-1\ntoken +1\n/)
   await run(0, 'lease renew a/b --token 1')
@@ -38,8 +38,8 @@ t.test('lease, history and cluster commands', async (t) => {
   await run(2, 'lease acquire a --ttl never')
   await run(3, 'status --url http://127.0.0.1:1 --timeout 300ms')
 
-  const told = await run(0, 'history a/b --limit 5')
-  t.match(told, /^AT +CHANGE +NAME +HOLDER +TOKEN +WHY\n.*granted +a\/b +host-1 +1 +acquire\n/)
+  const text = await run(0, 'history a/b --limit 5')
+  t.match(text, /^AT +CHANGE +NAME +HOLDER +TOKEN +WHY\n.*granted +a\/b +host-1 +1 +acquire\n/)
   const lines = (await run(0, 'history --all --prefix a')).trim().split('\n')
   t.ok(lines.length > 2)
   t.match(await run(0, 'history --verify'), /^verified \d+ changes/)
@@ -74,9 +74,9 @@ t.test('quotas', async (t) => {
 
 t.test('running a command under a lease', async (t) => {
   const run = shell(t, await serving(t, scratch(t)))
-  const told =
+  const text =
     'test "$LEASEHOLD_NAME" = job && test "$LEASEHOLD_TOKEN" -gt 0 && test -n "$LEASEHOLD_HOLDER$LEASEHOLD_URL"'
-  await run(7, 'run job --ttl 5s --wait 1s --priority 1 -- sh -c', [`${told}; exit 7`])
+  await run(7, 'run job --ttl 5s --wait 1s --priority 1 -- sh -c', [`${text}; exit 7`])
   await run(127, 'run job -- no-such-command')
   await run(0, 'lease acquire job --ttl 1h --holder other')
   await run(75, 'run job -- true')

@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
-import { getsAccess, goesOn, ReleasedData, same } from './opened.js'
+import { assertAuthCanBeEnabled, assertUsable, ReleasedData, assertSameState } from './opened.js'
 import { stateAt } from './workload.js'
 
 t.setTimeout(120_000)
@@ -13,9 +13,9 @@ const { seen } = released
 for (const which of ['stopped', 'killed'] as const) {
   t.test(`a server that was ${which}`, async (t) => {
     const { url } = await serving(t, released.unpack(which, scratch(t)))
-    await same(t, url, seen[which])
-    await goesOn(t, url, seen[which])
-    await getsAccess(t, url, seen[which])
+    await assertSameState(t, url, seen[which])
+    await assertUsable(t, url, seen[which])
+    await assertAuthCanBeEnabled(t, url, seen[which])
   })
 }
 

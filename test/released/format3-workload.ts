@@ -1,7 +1,7 @@
 /** Writes and reads back, over HTTP, what format 3 added: pools, per-key usage and plans, API keys and roles. */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ADMIN_KEY, ask, type Body, DAY_MS } from './workload.js'
+import { ADMIN_KEY, request, type Body, DAY_MS } from './workload.js'
 
 /** The API key of the principal `billing`, whose role covers only leases under `billing/`. */
 export const BILLING_KEY = 'billing-key-of-the-test-data-0123456789abcdef'
@@ -19,20 +19,20 @@ const TENANTS = Array.from({ length: 12 }, (_, at) => `tenant-${at}`)
 const hashOf = (key: string): string => createHash('sha256').update(key).digest('hex')
 
 export async function enableAccess(url: string): Promise<void> {
-  await ask(url, 'POST', '/v1/access/init', { hash: hashOf(ADMIN_KEY) })
-  await ask(url, 'PUT', '/v1/access/roles/billing', { rules: [{ prefix: 'billing/', verbs: ['lease:hold'] }] })
-  await ask(url, 'POST', '/v1/access/keys', { principal: 'billing', roles: ['billing'], hash: hashOf(BILLING_KEY) })
-  const revoked = await ask(url, 'POST', '/v1/access/keys', { principal: 'former' })
-  await ask(url, 'DELETE', `/v1/access/keys/${revoked.id}`)
+  await request(url, 'POST', '/v1/access/init', { hash: hashOf(ADMIN_KEY) })
+  await request(url, 'PUT', '/v1/access/roles/billing', { rules: [{ prefix: 'billing/', verbs: ['lease:hold'] }] })
+  await request(url, 'POST', '/v1/access/keys', { principal: 'billing', roles: ['billing'], hash: hashOf(BILLING_KEY) })
+  const revoked = await request(url, 'POST', '/v1/access/keys', { principal: 'former' })
+  await request(url, 'DELETE', `/v1/access/keys/${revoked.id}`)
 }
 
 /** Creates and uses a per-key quota that refills too slowly to gain a token during a test. */
 export async function useKeys(url: string): Promise<void> {
   const slow = (burst: number) => ({ bandwidths: [{ tokens: 1, perMs: 31 * DAY_MS, burst }] })
-  await ask(url, 'PUT', CUSTOMERS, { ...slow(100), perKey: true, plans: { pro: slow(1_000) } })
-  await ask(url, 'PUT', `${CUSTOMERS}/keys/acme`, { plan: 'pro' })
-  for (const [at, key] of KEYS.entries()) await ask(url, 'POST', `${CUSTOMERS}/take`, { key, cost: 10 * (at + 1) })
-  await ask(url, 'POST', `${CUSTOMERS}/settle`, { key: 'globex', reserved: 20, actual: 55 })
+  await request(url, 'PUT', CUSTOMERS, { ...slow(100), perKey: true, plans: { pro: slow(1_000) } })
+  await request(url, 'PUT', `${CUSTOMERS}/keys/acme`, { plan: 'pro' })
+  for (const [at, key] of KEYS.entries()) await request(url, 'POST', `${CUSTOMERS}/take`, { key, cost: 10 * (at + 1) })
+  await request(url, 'POST', `${CUSTOMERS}/settle`, { key: 'globex', reserved: 20, actual: 55 })
 }
 
 /** Creates a pool of each class, in which one worker leaves and three others expire in turn and are replaced. */
@@ -44,11 +44,11 @@ export async function runPools(url: string): Promise<void> {
   ]) {
     const pool = `/v1/pools/${name}`
     const join = (at: number, ttlMs = DAY_MS) =>
-      ask(url, 'PUT', `${pool}/workers/w${at}`, { zone: `zone-${at % 3}`, weight: 1 + (at % 2), ttlMs })
-    await ask(url, 'PUT', pool, { ...spec, class: kind })
+      request(url, 'PUT', `${pool}/workers/w${at}`, { zone: `zone-${at % 3}`, weight: 1 + (at % 2), ttlMs })
+    await request(url, 'PUT', pool, { ...spec, class: kind })
     for (let at = 0; at < 18; at++) await join(at)
-    if (kind === 'isolated') for (const tenant of TENANTS) await ask(url, 'PUT', `${pool}/shards/${tenant}`)
-    await ask(url, 'DELETE', `${pool}/workers/w4`)
+    if (kind === 'isolated') for (const tenant of TENANTS) await request(url, 'PUT', `${pool}/shards/${tenant}`)
+    await request(url, 'DELETE', `${pool}/workers/w4`)
     for (const at of [18, 19, 20]) {
       await join(at, 500)
       await sleep(2_500)
@@ -63,11 +63,11 @@ export async function format3StateAt(url: string): Promise<Format3State> {
   )
   const replicated: Record<string, Body> = {}
   for (const path of [...paths, '/v1/access/keys', '/v1/access/roles'])
-    replicated[path] = withoutTimeLeft(await ask(url, 'GET', path))
+    replicated[path] = withoutTimeLeft(await request(url, 'GET', path))
   const remaining: Record<string, unknown> = {}
   for (const key of KEYS) {
     const path = `${CUSTOMERS}/keys/${encodeURIComponent(key)}`
-    const bucket = await ask(url, 'GET', path)
+    const bucket = await request(url, 'GET', path)
     replicated[path] = { plan: bucket.plan, limit: bucket.limit }
     remaining[key] = bucket.remaining
   }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { type Format3State, format3StateAt } from './format3-workload.js'
-import { goesOn, ReleasedData, same, sameFormat3 } from './opened.js'
+import { assertUsable, ReleasedData, assertSameState, assertSameFormat3State } from './opened.js'
 import { type State, stateAt } from './workload.js'
 
 t.setTimeout(120_000)
@@ -14,9 +14,9 @@ const { seen } = released
 for (const which of ['stopped', 'killed'] as const) {
   t.test(`a server that was ${which}`, async (t) => {
     const { url } = await serving(t, released.unpack(which, scratch(t)))
-    await same(t, url, seen[which])
-    await sameFormat3(t, url, seen[which])
-    await goesOn(t, url, seen[which])
+    await assertSameState(t, url, seen[which])
+    await assertSameFormat3State(t, url, seen[which])
+    await assertUsable(t, url, seen[which])
   })
 }
 

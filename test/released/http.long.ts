@@ -4,31 +4,31 @@ import { scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)
 
-type Said = Record<string, unknown>
+type Json = Record<string, unknown>
 
 /** Returns a function that sends a request and checks the status and the given fields of the body. */
-function asker(t: Test, url: string) {
-  return async (status: number, request: string, body?: Said | null, fields?: Said, headers: Said = {}) => {
+function createExpect(t: Test, url: string) {
+  return async (status: number, request: string, body?: Json | null, fields?: Json, headers: Json = {}) => {
     const [method = '', path = ''] = request.split(' ')
     const sent = { ...(body && { 'content-type': 'application/json' }), ...headers } as Record<string, string>
-    const answer = await fetch(url + path, { method, headers: sent, ...(body && { body: JSON.stringify(body) }) })
-    const text = await answer.text()
-    const said = (answer.headers.get('content-type')?.includes('json') ? JSON.parse(text) : { text }) as Said
-    t.equal(answer.status, status, `${request}: ${answer.status} ${text.slice(0, 200)}`)
+    const response = await fetch(url + path, { method, headers: sent, ...(body && { body: JSON.stringify(body) }) })
+    const text = await response.text()
+    const said = (response.headers.get('content-type')?.includes('json') ? JSON.parse(text) : { text }) as Json
+    t.equal(response.status, status, `${request}: ${response.status} ${text.slice(0, 200)}`)
     if (fields !== undefined) t.match(said, fields, request)
-    return { said, headers: answer.headers }
+    return { said, headers: response.headers }
   }
 }
 
 t.test('leases', async (t) => {
   const { url } = await serving(t, scratch(t))
-  const expect = asker(t, url)
-  const wish = { holder: 'host-1', ttlMs: 600_000, waitMs: 0, priority: 0, lockDelayMs: 0, meta: 'm' }
+  const expect = createExpect(t, url)
+  const acquireBody = { holder: 'host-1', ttlMs: 600_000, waitMs: 0, priority: 0, lockDelayMs: 0, meta: 'm' }
   const key = { 'idempotency-key': '5b2c', 'leasehold-client': 'billing' }
   const granted = { name: 'a/b', holder: 'host-1', token: 1, ttlMs: 600_000, remainingMs: Number }
-  await expect(200, 'PUT /v1/leases/a%2Fb', wish, { ...granted, replayed: false }, key)
-  await expect(200, 'PUT /v1/leases/a%2Fb', wish, { ...granted, replayed: true }, key)
-  await expect(422, 'PUT /v1/leases/a%2Fb', { ...wish, ttlMs: 1_000 }, { code: 'IDEMPOTENCY_MISMATCH' }, key)
+  await expect(200, 'PUT /v1/leases/a%2Fb', acquireBody, { ...granted, replayed: false }, key)
+  await expect(200, 'PUT /v1/leases/a%2Fb', acquireBody, { ...granted, replayed: true }, key)
+  await expect(422, 'PUT /v1/leases/a%2Fb', { ...acquireBody, ttlMs: 1_000 }, { code: 'IDEMPOTENCY_MISMATCH' }, key)
   const refused = { code: 'LEASE_HELD', holder: 'host-1', remainingMs: Number, meta: 'm', retryable: true, status: 409 }
   await expect(409, 'PUT /v1/leases/a%2Fb', { holder: 'host-2' }, refused)
   await expect(200, 'POST /v1/leases/a%2Fb/renew', { token: 1 }, granted)
@@ -37,8 +37,8 @@ t.test('leases', async (t) => {
   await expect(200, 'GET /v1/leases?prefix=a%2F&limit=10&after=a', null, { leases: [lease], next: null })
   await expect(404, 'GET /v1/leases/none', null, { code: 'LEASE_NOT_FOUND' })
 
-  const waits = expect(202, 'PUT /v1/leases/a%2Fb', { ...wish, holder: 'host-2', waitMs: 60_000 })
-  const waiting = async () => ((await (await fetch(`${url}/v1/leases/a%2Fb`)).json()) as Said).waiters === 1
+  const waits = expect(202, 'PUT /v1/leases/a%2Fb', { ...acquireBody, holder: 'host-2', waitMs: 60_000 })
+  const waiting = async () => ((await (await fetch(`${url}/v1/leases/a%2Fb`)).json()) as Json).waiters === 1
   while (!(await waiting())) await new Promise((go) => setTimeout(go, 20))
   await expect(409, 'POST /v1/leases/a%2Fb/transfer', { token: 1, to: 'host-3' }, { code: 'NO_SUCH_WAITER' })
   await expect(200, 'POST /v1/leases/a%2Fb/transfer', { token: 1, to: 'host-2' }, { released: true, offered: true })
@@ -52,13 +52,13 @@ t.test('leases', async (t) => {
     { code: 'LEASE_LOST', token: 1, reason: 'transferred' },
   )
   await expect(200, 'POST /v1/leases/a%2Fb/release', { token: 2 }, { released: true })
-  await expect(200, 'PUT /v1/leases/c', wish, { token: 3 })
+  await expect(200, 'PUT /v1/leases/c', acquireBody, { token: 3 })
   await expect(200, 'DELETE /v1/leases/c', null, { revoked: true, token: 3 })
 })
 
 t.test('history and watch', async (t) => {
   const { url } = await serving(t, scratch(t))
-  const expect = asker(t, url)
+  const expect = createExpect(t, url)
   const key = { 'leasehold-client': 'billing' }
   await expect(200, 'PUT /v1/leases/a%2Fb', { holder: 'host-1' }, { token: 1 }, key)
   await expect(200, 'POST /v1/leases/a%2Fb/release', { token: 1 })
@@ -82,7 +82,7 @@ t.test('history and watch', async (t) => {
 
 t.test('quotas', async (t) => {
   const { url } = await serving(t, scratch(t))
-  const expect = asker(t, url)
+  const expect = createExpect(t, url)
   const bandwidths = [{ tokens: 10, perMs: 60_000, burst: 20 }]
   const whole = { parent: null, weight: 1, guaranteedPercent: 0, borrow: true, initial: null, perKey: false }
   const spec = { bandwidths, ...whole, shadow: false, whenUnavailable: 'deny', keys: [] }
@@ -106,7 +106,7 @@ t.test('quotas', async (t) => {
 
 t.test('cluster routes and rejected requests', async (t) => {
   const { url } = await serving(t, scratch(t))
-  const expect = asker(t, url)
+  const expect = createExpect(t, url)
   const member = {
     id: 'n1',
     role: 'leader',

@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
-import { goesOn, ReleasedData, same, sameFormat3 } from './opened.js'
+import { assertUsable, ReleasedData, assertSameState, assertSameFormat3State } from './opened.js'
 import { ADMIN_KEY, type State } from './workload.js'
 
 t.setTimeout(300_000)
@@ -15,18 +15,18 @@ async function restart(t: Test, released: ReleasedData): Promise<string> {
   for (const name of names) released.unpack(name, cluster.folder)
   for (const name of names) cluster.start(name)
   await cluster.settled(...names)
-  for (const name of names) await same(t, cluster.url(name), released.seen.members)
+  for (const name of names) await assertSameState(t, cluster.url(name), released.seen.members)
   return cluster.url('n2')
 }
 
 t.test('three members of 0.1.0 that were killed together', async (t) => {
   const released = new ReleasedData(2)
-  await goesOn(t, await restart(t, released), released.seen.members)
+  await assertUsable(t, await restart(t, released), released.seen.members)
 })
 
 t.test('three members of 0.2.0 that were killed together', async (t) => {
   const released = new ReleasedData<State & Format3State>(3)
   const url = await restart(t, released)
-  await sameFormat3(t, url, released.seen.members)
-  await goesOn(t, url, released.seen.members)
+  await assertSameFormat3State(t, url, released.seen.members)
+  await assertUsable(t, url, released.seen.members)
 })

@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib'
 import type { Test } from 'tap'
 import { inProcess } from '../cli/support/process.js'
 import { BILLING_KEY, type Format3State, format3StateAt } from './format3-workload.js'
-import { ADMIN_KEY, ask, type State, stateAt } from './workload.js'
+import { ADMIN_KEY, request, type State, stateAt } from './workload.js'
 
 /** The data that one release wrote, and the state that it served at the time. */
 export class ReleasedData<S extends State = State> {
@@ -29,18 +29,18 @@ export class ReleasedData<S extends State = State> {
 }
 
 /** Checks that leases, quotas and events are unchanged. A restart may append events. */
-export async function same(t: Test, url: string, was: State): Promise<void> {
-  const is = await stateAt(url)
-  t.same(is.leases, was.leases, `${was.leases.length} leases`)
-  t.same(is.quotas, was.quotas, `${was.quotas.length} quotas with their balances`)
-  t.same(is.events.slice(0, was.events.length), was.events, `${was.events.length} events`)
+export async function assertSameState(t: Test, url: string, expected: State): Promise<void> {
+  const actual = await stateAt(url)
+  t.same(actual.leases, expected.leases, `${expected.leases.length} leases`)
+  t.same(actual.quotas, expected.quotas, `${expected.quotas.length} quotas with their balances`)
+  t.same(actual.events.slice(0, expected.events.length), expected.events, `${expected.events.length} events`)
 }
 
 /** Pools, shards, key plans, per-key usage, API keys and roles are unchanged, and the roles are enforced. */
-export async function sameFormat3(t: Test, url: string, was: Format3State): Promise<void> {
-  const is = await format3StateAt(url)
-  t.same(is.replicated, was.replicated, 'pools, plans, keys and roles')
-  t.same(is.remaining, was.remaining, 'per-key usage')
+export async function assertSameFormat3State(t: Test, url: string, expected: Format3State): Promise<void> {
+  const actual = await format3StateAt(url)
+  t.same(actual.replicated, expected.replicated, 'pools, plans, keys and roles')
+  t.same(actual.remaining, expected.remaining, 'per-key usage')
   const acquire = (name: string, env = {}) => inProcess(['lease', 'acquire', name, '--url', url], env)
   t.match(await acquire('billing/a'), { code: 1, err: /UNAUTHENTICATED/ })
   t.match(await acquire('billing/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 0 })
@@ -48,21 +48,21 @@ export async function sameFormat3(t: Test, url: string, was: Format3State): Prom
 }
 
 /** Checks that old fencing tokens still renew, retries are deduplicated, new tokens are higher, and pools work. */
-export async function goesOn(t: Test, url: string, { leases }: State): Promise<void> {
+export async function assertUsable(t: Test, url: string, { leases }: State): Promise<void> {
   const tokenOf = (name: string) => leases.find((lease) => lease.name === name)!.token as number
-  const renewed = await ask(url, 'POST', '/v1/leases/renewed/renew', { token: tokenOf('renewed') })
+  const renewed = await request(url, 'POST', '/v1/leases/renewed/renew', { token: tokenOf('renewed') })
   t.equal(renewed.remainingMs, 86_400_000)
   const once = { holder: 'host-1', ttlMs: 86_400_000 }
-  t.match(await ask(url, 'PUT', '/v1/leases/once', once, 'once-only'), { token: tokenOf('once'), replayed: true })
-  const { token } = await ask(url, 'PUT', '/v1/leases/new', { holder: 'host-9' })
+  t.match(await request(url, 'PUT', '/v1/leases/once', once, 'once-only'), { token: tokenOf('once'), replayed: true })
+  const { token } = await request(url, 'PUT', '/v1/leases/new', { holder: 'host-9' })
   t.ok((token as number) > Math.max(...leases.map((lease) => lease.token as number)), 'fencing tokens keep increasing')
-  await hasPools(t, url)
+  await assertPoolsWork(t, url)
   const verified = await inProcess(['history', '--verify', '--url', url], { LEASEHOLD_CREDENTIAL: ADMIN_KEY })
   t.equal(verified.code, 0, verified.err)
 }
 
 /** Enables authentication, and checks that renewing an existing lease then requires an API key. */
-export async function getsAccess(t: Test, url: string, { leases }: State): Promise<void> {
+export async function assertAuthCanBeEnabled(t: Test, url: string, { leases }: State): Promise<void> {
   const { out: key } = await inProcess(['access', 'init', '--url', url])
   const renew = ['lease', 'renew', 'renewed', '--token', String(leases.find(({ name }) => name === 'renewed')!.token)]
   t.match(await inProcess(renew, { LEASEHOLD_URL: url }), { code: 1, err: /UNAUTHENTICATED/ })
@@ -71,7 +71,7 @@ export async function getsAccess(t: Test, url: string, { leases }: State): Promi
 }
 
 /** Checks that the cluster upgrades to the format that pools need, once every member supports it. */
-async function hasPools(t: Test, url: string): Promise<void> {
+async function assertPoolsWork(t: Test, url: string): Promise<void> {
   const shared = { url: `${url}/v1/pools/workers`, body: JSON.stringify({ shardSize: 2 }) }
   const set = () =>
     fetch(shared.url, {
@@ -79,11 +79,11 @@ async function hasPools(t: Test, url: string): Promise<void> {
       headers: { 'content-type': 'application/json', authorization: `Bearer ${ADMIN_KEY}` },
       body: shared.body,
     })
-  let answer = await set()
-  for (let turn = 0; answer.status === 503 && turn < 100; turn++) {
-    t.match(await answer.json(), { code: 'UPGRADE_PENDING' })
+  let response = await set()
+  for (let turn = 0; response.status === 503 && turn < 100; turn++) {
+    t.match(await response.json(), { code: 'UPGRADE_PENDING' })
     await new Promise((resolve) => setTimeout(resolve, 100))
-    answer = await set()
+    response = await set()
   }
-  t.match([answer.status, await answer.json()], [200, { name: 'workers', shardSize: 2 }])
+  t.match([response.status, await response.json()], [200, { name: 'workers', shardSize: 2 }])
 }

@@ -18,72 +18,72 @@ export interface State {
 export type Body = Record<string, unknown>
 
 /** Sends a request as the administrator and returns the JSON body. Rejects unless the status is 2xx. */
-export async function ask(url: string, method: string, path: string, body?: Body, key?: string): Promise<Body> {
+export async function request(url: string, method: string, path: string, body?: Body, key?: string): Promise<Body> {
   const headers: Record<string, string> = { 'leasehold-client': 'keeper', authorization: `Bearer ${ADMIN_KEY}` }
   if (body !== undefined) headers['content-type'] = 'application/json'
   if (key !== undefined) headers['idempotency-key'] = key
-  const answer = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })
-  const said = (await answer.json()) as Body
-  if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${JSON.stringify(said)}`)
-  return said
+  const response = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })
+  const json = (await response.json()) as Body
+  if (!response.ok) throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(json)}`)
+  return json
 }
 
 const lease = (name: string) => `/v1/leases/${encodeURIComponent(name)}`
 const quota = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`
 
 /** Creates held leases, leases that ended in each possible way, and partly used quotas. */
-export async function live(url: string): Promise<void> {
+export async function runWorkload(url: string): Promise<void> {
   const held = { holder: 'host-1', ttlMs: DAY_MS }
   for (let shop = 0; shop < 40; shop++)
-    await ask(url, 'PUT', lease(`shops/${shop}/till`), { ...held, meta: `http://till-${shop}:8080/ä` })
-  await ask(url, 'PUT', lease('once'), held, 'once-only')
+    await request(url, 'PUT', lease(`shops/${shop}/till`), { ...held, meta: `http://till-${shop}:8080/ä` })
+  await request(url, 'PUT', lease('once'), held, 'once-only')
 
-  const renewed = await ask(url, 'PUT', lease('renewed'), held)
-  for (let times = 0; times < 5; times++) await ask(url, 'POST', `${lease('renewed')}/renew`, { token: renewed.token })
-  const released = await ask(url, 'PUT', lease('released'), held)
-  await ask(url, 'POST', `${lease('released')}/release`, { token: released.token })
-  await ask(url, 'PUT', lease('revoked'), { ...held, lockDelayMs: 3_600_000 })
-  await ask(url, 'DELETE', lease('revoked'))
-  await ask(url, 'PUT', lease('expired'), { holder: 'host-2', ttlMs: 100 })
+  const renewed = await request(url, 'PUT', lease('renewed'), held)
+  for (let times = 0; times < 5; times++) await request(url, 'POST', `${lease('renewed')}/renew`, { token: renewed.token })
+  const released = await request(url, 'PUT', lease('released'), held)
+  await request(url, 'POST', `${lease('released')}/release`, { token: released.token })
+  await request(url, 'PUT', lease('revoked'), { ...held, lockDelayMs: 3_600_000 })
+  await request(url, 'DELETE', lease('revoked'))
+  await request(url, 'PUT', lease('expired'), { holder: 'host-2', ttlMs: 100 })
 
-  const given = await ask(url, 'PUT', lease('transferred'), held)
-  const next = ask(url, 'PUT', lease('transferred'), { holder: 'host-3', ttlMs: DAY_MS, waitMs: 60_000 })
-  while ((await ask(url, 'GET', lease('transferred'))).waiters !== 1) await pause(20)
-  await ask(url, 'POST', `${lease('transferred')}/transfer`, { token: given.token, to: 'host-3' })
-  await ask(url, 'POST', `${lease('transferred')}/renew`, { token: (await next).token })
+  const given = await request(url, 'PUT', lease('transferred'), held)
+  const next = request(url, 'PUT', lease('transferred'), { holder: 'host-3', ttlMs: DAY_MS, waitMs: 60_000 })
+  while ((await request(url, 'GET', lease('transferred'))).waiters !== 1) await pause(20)
+  await request(url, 'POST', `${lease('transferred')}/transfer`, { token: given.token, to: 'host-3' })
+  await request(url, 'POST', `${lease('transferred')}/renew`, { token: (await next).token })
 
   const slow = { tokens: 10, perMs: 31 * DAY_MS, burst: 100 }
-  await ask(url, 'PUT', quota('mail'), { bandwidths: [slow, { tokens: 1_000, perMs: 1_000 }] })
-  await ask(url, 'PUT', quota('mail/news'), { bandwidths: [{ ...slow, burst: 50 }], parent: 'mail', weight: 3 })
-  await ask(url, 'PUT', quota('gold'), { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
+  await request(url, 'PUT', quota('mail'), { bandwidths: [slow, { tokens: 1_000, perMs: 1_000 }] })
+  await request(url, 'PUT', quota('mail/news'), { bandwidths: [{ ...slow, burst: 50 }], parent: 'mail', weight: 3 })
+  await request(url, 'PUT', quota('gold'), { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
   const keys = [['acme', 'gold']]
-  await ask(url, 'PUT', quota('api'), { bandwidths: [{ tokens: 5, perMs: 1_000 }], perKey: true, keys, shadow: true })
-  await ask(url, 'PUT', quota('gone'), { bandwidths: [slow] })
-  await ask(url, 'DELETE', quota('gone'))
-  await ask(url, 'POST', `${quota('mail/news')}/take`, { cost: 20 })
-  await ask(url, 'POST', `${quota('mail')}/take`, { cost: 15 })
-  while ((await ask(url, 'GET', '/v1/leases?prefix=expired')).leases?.toString() !== '') await pause(50)
+  await request(url, 'PUT', quota('api'), { bandwidths: [{ tokens: 5, perMs: 1_000 }], perKey: true, keys, shadow: true })
+  await request(url, 'PUT', quota('gone'), { bandwidths: [slow] })
+  await request(url, 'DELETE', quota('gone'))
+  await request(url, 'POST', `${quota('mail/news')}/take`, { cost: 20 })
+  await request(url, 'POST', `${quota('mail')}/take`, { cost: 15 })
+  while ((await request(url, 'GET', '/v1/leases?prefix=expired')).leases?.toString() !== '') await pause(50)
   // Wait until members have returned their prefetched quota tokens and unclaimed offers have expired.
   await pause(7_000)
 }
 
 /** Reads the complete state from the server at `url`. */
 export async function stateAt(url: string): Promise<State> {
-  const leases = await pages(url, '/v1/leases', 'leases')
-  const quotas = await pages(url, '/v1/quotas', 'quotas')
-  const events = await pages(url, '/v1/history', 'events')
+  const leases = await fetchAllPages(url, '/v1/leases', 'leases')
+  const quotas = await fetchAllPages(url, '/v1/quotas', 'quotas')
+  const events = await fetchAllPages(url, '/v1/history', 'events')
   return {
-    leases: leases.map(({ remainingMs: _, waiters: __, ...stays }) => stays),
-    quotas: await Promise.all(quotas.map(({ name }) => ask(url, 'GET', quota(String(name))))),
+    leases: leases.map(({ remainingMs: _, waiters: __, ...stable }) => stable),
+    quotas: await Promise.all(quotas.map(({ name }) => request(url, 'GET', quota(String(name))))),
     events,
   }
 }
 
-async function pages(url: string, path: string, field: string): Promise<Body[]> {
+async function fetchAllPages(url: string, path: string, field: string): Promise<Body[]> {
   const all: Body[] = []
   let after = ''
   for (;;) {
-    const page = await ask(url, 'GET', `${path}?limit=100${after}`)
+    const page = await request(url, 'GET', `${path}?limit=100${after}`)
     all.push(...(page[field] as Body[]))
     if (page.next === null) return all
     after = `&after=${encodeURIComponent(String(page.next))}`

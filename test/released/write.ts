@@ -13,7 +13,7 @@ import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { freePorts } from '#bench/system/ports.js'
 import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
-import { ADMIN_KEY, live, type State, stateAt } from './workload.js'
+import { ADMIN_KEY, runWorkload, type State, stateAt } from './workload.js'
 
 const [checkout, folder, format] = process.argv.slice(2)
 if (checkout === undefined || folder === undefined || (format !== '2' && format !== '3'))
@@ -34,13 +34,13 @@ async function serve(name: string, listen: number, more: readonly string[] = [])
   return { url: `http://127.0.0.1:${listen}`, child }
 }
 
-async function ready({ url }: Member): Promise<void> {
-  const answers = () =>
+async function waitUntilReady({ url }: Member): Promise<void> {
+  const isReady = () =>
     fetch(`${url}/readyz`).then(
       ({ ok }) => ok,
       () => false,
     )
-  while (!(await answers())) await new Promise((go) => setTimeout(go, 50))
+  while (!(await isReady())) await new Promise((go) => setTimeout(go, 50))
 }
 
 async function end({ child }: Member, signal: NodeJS.Signals): Promise<void> {
@@ -57,21 +57,21 @@ function pack(name: string, from = scratch): void {
 /** Runs the workload of the format at one member, and returns the state as another one serves it. */
 async function fill(url: string, readUrl = url): Promise<State> {
   if (format === '2') {
-    await live(url)
+    await runWorkload(url)
     return stateAt(readUrl)
   }
   await enableAccess(url)
   // First, because per-key usage reaches the disk only every 10 s.
   await useKeys(url)
   await runPools(url)
-  await live(url)
+  await runWorkload(url)
   return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl))
 }
 
-async function alone(name: string, signal: NodeJS.Signals): Promise<State> {
+async function writeSingleServer(name: string, signal: NodeJS.Signals): Promise<State> {
   const [port] = await freePorts(1)
   const server = await serve(name, port!)
-  await ready(server)
+  await waitUntilReady(server)
   const state = await fill(server.url)
   if (signal === 'SIGTERM')
     execFileSync(process.execPath, [command, 'backup', join(target, 'backup'), '--url', server.url], {
@@ -83,13 +83,13 @@ async function alone(name: string, signal: NodeJS.Signals): Promise<State> {
   return state
 }
 
-async function three(): Promise<State> {
+async function writeCluster(): Promise<State> {
   const names = ['n1', 'n2', 'n3']
   const ports = await freePorts(6)
   const cluster = names.map((name, at) => `${name}=127.0.0.1:${ports[3 + at]}`).join()
   const flags = (name: string) => ['--name', name, '--cluster', cluster]
   const members = await Promise.all(names.map((name, at) => serve(name, ports[at]!, flags(name))))
-  await Promise.all(members.map(ready))
+  await Promise.all(members.map(waitUntilReady))
   const state = await fill(members[1]!.url, members[2]!.url)
   await Promise.all(members.map((member) => end(member, 'SIGKILL')))
   for (const name of names) pack(name)
@@ -98,9 +98,9 @@ async function three(): Promise<State> {
 
 try {
   const [stopped, killed, members] = await Promise.all([
-    alone('stopped', 'SIGTERM'),
-    alone('killed', 'SIGKILL'),
-    three(),
+    writeSingleServer('stopped', 'SIGTERM'),
+    writeSingleServer('killed', 'SIGKILL'),
+    writeCluster(),
   ])
   writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members })))
 } finally {

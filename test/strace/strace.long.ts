@@ -1,16 +1,16 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { CONNECTIONS, skip, TURNS, traced } from './traced.js'
+import { CONNECTIONS, skip, TURNS, traceServer } from './traced.js'
 
-const plant = (name: string): string => fileURLToPath(new URL(`../../strace/${name}.mjs`, import.meta.url))
+const mutantPath = (name: string): string => fileURLToPath(new URL(`../../strace/${name}.mjs`, import.meta.url))
 
-for (const [planted, name] of [
+for (const [defect, name] of [
   ['writes without a sync', 'nosync'],
   ['does not wait for its syncs', 'nowait'],
 ] as const) {
-  t.test(`detects a server that ${planted}`, { skip }, async (t) => {
-    const { replies, violations } = await traced(['--import', plant(name), MAIN])
+  t.test(`detects a server that ${defect}`, { skip }, async (t) => {
+    const { replies, violations } = await traceServer(['--import', mutantPath(name), MAIN])
     t.equal(replies, CONNECTIONS * TURNS * 3)
     t.ok(violations.length > 0, `${violations.length} of ${replies} replies without a sync of their own`)
   })

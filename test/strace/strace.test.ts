@@ -1,9 +1,9 @@
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { CONNECTIONS, skip, TURNS, traced } from './traced.js'
+import { CONNECTIONS, skip, TURNS, traceServer } from './traced.js'
 
 t.test('every reply follows a sync that began after its request', { skip }, async (t) => {
-  const { replies, syncs, violations } = await traced([MAIN])
+  const { replies, syncs, violations } = await traceServer([MAIN])
   t.equal(replies, CONNECTIONS * TURNS * 3, 'all replies were seen')
   t.ok(syncs > TURNS)
   t.same(violations, [])

@@ -17,10 +17,10 @@ export interface TraceOptions {
   /** Only syncs of files under this folder count. */
   readonly syncedUnder: string
   /** The number of initial exchanges to ignore on each connection: the WebSocket upgrade and the handshake. */
-  readonly greetings: number
+  readonly handshakes: number
 }
 
-export interface Verdict {
+export interface TraceResult {
   /** The number of replies checked. */
   readonly replies: number
   readonly syncs: number
@@ -29,9 +29,9 @@ export interface Verdict {
 }
 
 /** Assumes that each connection has at most one request in flight. */
-export function judgeTrace(lines: Iterable<string>, options: TraceOptions): Verdict {
-  const steps = [...stepsOf(lines, options.syncedUnder)]
-  const connections = new Map<string, { asked: number; greeted: number }>()
+export function checkTrace(lines: Iterable<string>, options: TraceOptions): TraceResult {
+  const steps = [...parseSteps(lines, options.syncedUnder)]
+  const connections = new Map<string, { requestAt: number; handshakes: number }>()
   /** The latest start of any completed sync, as an index into `steps`. */
   let newestSynced = -1
   const begun = new Map<string, number>()
@@ -48,48 +48,48 @@ export function judgeTrace(lines: Iterable<string>, options: TraceOptions): Verd
       newestSynced = Math.max(newestSynced, begun.get(step.thread) ?? -1)
       return
     }
-    const known = connections.get(step.connection) ?? { asked: -1, greeted: 0 }
-    connections.set(step.connection, known)
+    const connection = connections.get(step.connection) ?? { requestAt: -1, handshakes: 0 }
+    connections.set(step.connection, connection)
     if (step.kind === 'request') {
-      known.asked = at
+      connection.requestAt = at
       return
     }
-    if (known.asked < 0) return
-    if (known.greeted < options.greetings) known.greeted++
+    if (connection.requestAt < 0) return
+    if (connection.handshakes < options.handshakes) connection.handshakes++
     else {
       replies++
-      if (newestSynced < known.asked)
+      if (newestSynced < connection.requestAt)
         violations.push(`reply ${replies} on ${step.connection} has no sync that began after its request`)
     }
-    known.asked = -1
+    connection.requestAt = -1
   })
   return { replies, syncs, violations }
 }
 
-function* stepsOf(lines: Iterable<string>, syncedUnder: string): Iterable<Step> {
+function* parseSteps(lines: Iterable<string>, syncedUnder: string): Iterable<Step> {
   /** The unfinished call of each thread. */
   const open = new Map<string, string>()
   for (const line of lines) {
-    const parted = /^(\d+)\s+(.*)$/.exec(line)
-    if (parted === null) continue
-    const thread = parted[1]!
-    const text = parted[2]!
+    const match = /^(\d+)\s+(.*)$/.exec(line)
+    if (match === null) continue
+    const thread = match[1]!
+    const text = match[2]!
     const unfinished = text.endsWith('<unfinished ...>')
     const resumed = text.startsWith('<... ')
     const call = resumed ? open.get(thread) : text
     if (unfinished) open.set(thread, text)
     if (resumed) open.delete(thread)
-    if (call !== undefined) yield* stepsOfCall(thread, call, text, { begins: !resumed, ends: !unfinished, syncedUnder })
+    if (call !== undefined) yield* parseCall(thread, call, text, { begins: !resumed, ends: !unfinished, syncedUnder })
   }
 }
 
-interface Ends {
+interface CallPhase {
   readonly begins: boolean
   readonly ends: boolean
   readonly syncedUnder: string
 }
 
-function* stepsOfCall(thread: string, call: string, text: string, { begins, ends, syncedUnder }: Ends): Iterable<Step> {
+function* parseCall(thread: string, call: string, text: string, { begins, ends, syncedUnder }: CallPhase): Iterable<Step> {
   const path = SYNC.exec(call)?.[1]
   if (path !== undefined) {
     if (!path.startsWith(syncedUnder)) return

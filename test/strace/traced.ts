@@ -9,21 +9,21 @@ import { join } from 'node:path'
 import { OK, OP } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import { ServerProcess } from '../support/server-process.js'
-import { judgeTrace, type Verdict } from './trace.js'
+import { checkTrace, type TraceResult } from './trace.js'
 
 export const CONNECTIONS = 6
 export const TURNS = 12
 /** The WebSocket upgrade and the handshake. */
-const GREETINGS = 2
+const HANDSHAKES = 2
 const CALLS = 'trace=read,write,writev,sendmsg,fdatasync,fsync'
 
-const works = spawnSync('strace', ['-e', 'trace=none', 'true']).status === 0
-export const skip = works
+const straceWorks = spawnSync('strace', ['-e', 'trace=none', 'true']).status === 0
+export const skip = straceWorks
   ? false
   : 'strace does not work here, so syncs are not checked (see scripts/install-test-tools.sh)'
 
 /** Runs a server under strace, with one request in flight on each of several connections, and checks the trace. */
-export async function traced(program: readonly string[]): Promise<Verdict> {
+export async function traceServer(program: readonly string[]): Promise<TraceResult> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-strace-'))
   const trace = join(folder, 'trace')
   const dataPath = join(folder, 'data')
@@ -31,19 +31,19 @@ export async function traced(program: readonly string[]): Promise<Verdict> {
     const under = ['strace', '-f', '-yy', '-s', '0', '-e', CALLS, '-o', trace]
     const server = await ServerProcess.start({ dataPath, under, program })
     try {
-      await Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => live(server.url, i)))
+      await Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => runClient(server.url, i)))
     } finally {
       await server.end('SIGKILL')
     }
     const lines = (await readFile(trace, 'latin1')).split('\n')
-    return judgeTrace(lines, { syncedUnder: dataPath, greetings: GREETINGS })
+    return checkTrace(lines, { syncedUnder: dataPath, handshakes: HANDSHAKES })
   } finally {
     await rm(folder, { recursive: true, force: true })
   }
 }
 
 /** Acquires, renews and releases, one request at a time. */
-async function live(url: string, number: number): Promise<void> {
+async function runClient(url: string, number: number): Promise<void> {
   const session = await RawSession.connect(url, `client-${number}`, String(number).padStart(32, '0'))
   for (let turn = 1; turn <= TURNS; turn++) {
     const name = `strace/${number}`

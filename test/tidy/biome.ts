@@ -8,23 +8,23 @@ import { dirname, join } from 'node:path'
 import type { Sample } from './rule.js'
 import { root } from './tree.js'
 
-export interface Violation extends Sample {
+export interface InvalidSample extends Sample {
   /** A substring of the expected diagnostic: the name of a rule, or part of its message. */
-  readonly says: string
+  readonly expected: string
 }
 
-const violations = (says: string, path: string, texts: readonly string[]): Violation[] =>
-  texts.map((text) => ({ says, path, text }))
+const samplesFor = (expected: string, path: string, texts: readonly string[]): InvalidSample[] =>
+  texts.map((text) => ({ expected, path, text }))
 
 const MACHINE = 'server/machine/x.ts'
 const TEST = 'test/x/x.test.ts'
 const body = (lines: number) => '  step()\n'.repeat(lines)
 
-export const planted: readonly Violation[] = [
-  ...violations('useFilenamingConvention', 'server/x/twoWords.ts', ['/** Why. */\n']),
-  ...violations('noExplicitAny', MACHINE, ['const x = y as any', 'function f(x: any) {}', 'new Map<any, string>()']),
-  ...violations('suppressions/parse', MACHINE, [`// biome-${'ignore'} lint/a/b\nx()`]),
-  ...violations('fewer than 100 lines', MACHINE, [
+export const INVALID_SAMPLES: readonly InvalidSample[] = [
+  ...samplesFor('useFilenamingConvention', 'server/x/twoWords.ts', ['/** Why. */\n']),
+  ...samplesFor('noExplicitAny', MACHINE, ['const x = y as any', 'function f(x: any) {}', 'new Map<any, string>()']),
+  ...samplesFor('suppressions/parse', MACHINE, [`// biome-${'ignore'} lint/a/b\nx()`]),
+  ...samplesFor('fewer than 100 lines', MACHINE, [
     `function long() {\n${body(98)}}`,
     `class A {\n  async #long(a: () => void): Promise<Map<string, number>> {\n${body(98)}}\n}`,
     `const long = (a: number) => {\n${body(98)}}`,
@@ -33,7 +33,7 @@ export const planted: readonly Violation[] = [
     `t.test('long', async (t) => {\n${body(98)}})`,
     `const a = {\n  get long() {\n${body(98)}  },\n}`,
   ]),
-  ...violations('noRestrictedGlobals', MACHINE, [
+  ...samplesFor('noRestrictedGlobals', MACHINE, [
     'const now = Date.now()',
     'const t = performance.now()',
     'setTimeout(() => {}, 1)',
@@ -44,10 +44,10 @@ export const planted: readonly Violation[] = [
     "globalThis['Date'].now()",
     'console.log(1)',
   ]),
-  ...violations('noRestrictedGlobals', 'protocol/x.ts', ['const now = new Date()']),
-  ...violations('noRestrictedGlobals', 'server/raft/x.ts', ['const now = new Date()']),
-  ...violations('noRestrictedGlobals', 'server/forecast/x.ts', ['const now = new Date()']),
-  ...violations('synchronous and deterministic', MACHINE, [
+  ...samplesFor('noRestrictedGlobals', 'protocol/x.ts', ['const now = new Date()']),
+  ...samplesFor('noRestrictedGlobals', 'server/raft/x.ts', ['const now = new Date()']),
+  ...samplesFor('noRestrictedGlobals', 'server/forecast/x.ts', ['const now = new Date()']),
+  ...samplesFor('synchronous and deterministic', MACHINE, [
     'const x = Math.random()',
     `const x = \`\${Math . random()}\``,
     'async function f() {}',
@@ -58,9 +58,9 @@ export const planted: readonly Violation[] = [
     'names.sort((a, b) => a.localeCompare(b))',
     'time.toLocaleString()',
   ]),
-  ...violations('no seed', TEST, ['const at = Math.random()']),
-  ...violations('has a seed', 'test/x/x.ts', ["import fc from 'fast-check'"]),
-  ...violations('may be skipped only', TEST, [
+  ...samplesFor('no seed', TEST, ['const at = Math.random()']),
+  ...samplesFor('has a seed', 'test/x/x.ts', ["import fc from 'fast-check'"]),
+  ...samplesFor('may be skipped only', TEST, [
     "t.skip('x', async () => {})",
     "t.only('x', async () => {})",
     "t.test('x', { skip: true }, async () => {})",
@@ -69,7 +69,7 @@ export const planted: readonly Violation[] = [
   ]),
 ]
 
-export const innocent: readonly Sample[] = [
+export const VALID_SAMPLES: readonly Sample[] = [
   { path: 'server/x/two-words.ts', text: '/** Why. */\n' },
   { path: MACHINE, text: `function short() {\n${body(97)}}` },
   { path: MACHINE, text: `class A {\n${'  short() {\n    step()\n  }\n'.repeat(40)}}` },
@@ -83,7 +83,7 @@ export const innocent: readonly Sample[] = [
 ]
 
 /** Runs Biome on the samples in the empty `directory`, and returns the diagnostics of each. */
-export async function judged(samples: readonly Sample[], directory: string): Promise<readonly (readonly string[])[]> {
+export async function runBiome(samples: readonly Sample[], directory: string): Promise<readonly (readonly string[])[]> {
   cpSync(join(root, 'biome.json'), join(directory, 'biome.json'))
   for (const name of readdirSync(join(root, 'test/tidy')).filter((name) => name.endsWith('.grit')))
     cpSync(join(root, 'test/tidy', name), join(directory, 'test/tidy', name))
@@ -95,10 +95,10 @@ export async function judged(samples: readonly Sample[], directory: string): Pro
     writeFileSync(file, text)
   }
   const options = ['lint', '--vcs-enabled=false', '--max-diagnostics=none', '--reporter=json']
-  const said = await new Promise<string>((resolve) => {
+  const output = await new Promise<string>((resolve) => {
     execFile(join(root, 'node_modules/.bin/biome'), options, { cwd: directory }, (_error, out) => resolve(out))
   })
-  const { diagnostics } = JSON.parse(said) as {
+  const { diagnostics } = JSON.parse(output) as {
     diagnostics: readonly { category: string; message: string; location: { path: string } }[]
   }
   return paths.map((path) =>

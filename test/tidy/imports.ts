@@ -2,21 +2,21 @@
  * The lint rule for imports between modules. `MODULES` lists what each module may import besides itself and the
  * protocol package. An unlisted module is a violation, so a new module must be added to the table first.
  */
-import { type Finding, type HouseRule, isSource, isTest } from './rule.js'
+import { type Violation, type LintRule, isSource, isTest } from './rule.js'
 
-export interface Room {
+export interface ImportPolicy {
   /** Modules whose values and types it may import. */
-  readonly rooms: readonly string[]
+  readonly modules: readonly string[]
   /** Modules and packages from which it may import only types. */
   readonly types: readonly string[]
   /** Packages that it may import. A trailing `*` is a wildcard. */
   readonly packages: readonly string[]
   /** Whether it may import a file of another module directly, bypassing that module's index. */
-  readonly parts?: boolean
+  readonly deepImports?: boolean
 }
 
-const room = (rooms: string[], types: string[] = [], packages: string[] = []): Room => ({ rooms, types, packages })
-const ANY: Room = { ...room(['*'], [], ['*']), parts: true }
+const policy = (modules: string[], types: string[] = [], packages: string[] = []): ImportPolicy => ({ modules, types, packages })
+const ANY: ImportPolicy = { ...policy(['*'], [], ['*']), deepImports: true }
 const BELOW_MEMBER = [
   'ports',
   'tls',
@@ -33,42 +33,42 @@ const BELOW_MEMBER = [
 ].map((name) => `server/${name}`)
 const CLIENT_PACKAGES = ['@leasehold/protocol', 'ws', '@msgpack/msgpack', 'lru-cache', 'node:*']
 
-export const ROOMS: Readonly<Record<string, Room>> = {
-  protocol: room([], [], ['@msgpack/msgpack']),
-  'server/ports': room([]),
-  'server/forecast': room([]),
+export const MODULES: Readonly<Record<string, ImportPolicy>> = {
+  protocol: policy([], [], ['@msgpack/msgpack']),
+  'server/ports': policy([]),
+  'server/forecast': policy([]),
   // Handles the certificates of both the client port and the peer port.
-  'server/tls': room(['server/ports'], [], ['node:*']),
-  'server/machine': room([]),
-  'server/raft': room([]),
+  'server/tls': policy(['server/ports'], [], ['node:*']),
+  'server/machine': policy([]),
+  'server/raft': policy([]),
   // node:crypto is only for the hash chains, and does no I/O. Storage persists the state machine's types.
-  'server/storage': room(['server/ports'], ['server/machine'], ['@msgpack/msgpack', 'node:crypto']),
+  'server/storage': policy(['server/ports'], ['server/machine'], ['@msgpack/msgpack', 'node:crypto']),
   // Owns the sockets between members, as http/ owns the client sockets.
-  'server/peers': room(['server/ports', 'server/tls'], [], ['node:net', 'node:tls']),
-  'server/leveldb': room(['server/storage', 'server/ports'], [], ['level', 'classic-level', 'node:*']),
-  'server/log': room(['server/raft', 'server/ports'], ['server/machine', 'server/storage']),
-  'server/replica': room(['server/machine', 'server/log', 'server/ports'], ['server/storage']),
-  'server/quota': room(['server/replica', 'server/ports']),
-  'server/publish': room(['server/replica', 'server/ports']),
-  'server/intake': room(['server/quota', 'server/replica', 'server/ports'], ['server/storage']),
-  'server/access': room(
+  'server/peers': policy(['server/ports', 'server/tls'], [], ['node:net', 'node:tls']),
+  'server/leveldb': policy(['server/storage', 'server/ports'], [], ['level', 'classic-level', 'node:*']),
+  'server/log': policy(['server/raft', 'server/ports'], ['server/machine', 'server/storage']),
+  'server/replica': policy(['server/machine', 'server/log', 'server/ports'], ['server/storage']),
+  'server/quota': policy(['server/replica', 'server/ports']),
+  'server/publish': policy(['server/replica', 'server/ports']),
+  'server/intake': policy(['server/quota', 'server/replica', 'server/ports'], ['server/storage']),
+  'server/access': policy(
     ['server/intake', 'server/tls'],
     ['server/machine', 'server/replica', 'server/ports'],
     ['node:crypto', 'jose', 'lru-cache'],
   ),
-  'server/session': room(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
-  'server/http': room(
+  'server/session': policy(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
+  'server/http': policy(
     ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast'],
     ['server/ports', 'server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
-  'server/member': { ...room(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), parts: true },
+  'server/member': { ...policy(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), deepImports: true },
   'server/cli': ANY,
   'server/bin': ANY,
-  client: room([], [], CLIENT_PACKAGES),
-  'client/fence': room(['client'], [], CLIENT_PACKAGES),
-  'client/ratelimit': room(['client'], [], CLIENT_PACKAGES),
-  'client/testing': room(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
+  client: policy([], [], CLIENT_PACKAGES),
+  'client/fence': policy(['client'], [], CLIENT_PACKAGES),
+  'client/ratelimit': policy(['client'], [], CLIENT_PACKAGES),
+  'client/testing': policy(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
   packaging: ANY,
   bench: ANY,
   test: ANY,
@@ -86,7 +86,7 @@ const IMPORT =
 /** Matches a line that starts with a comment. Such lines are assumed to contain no import. */
 const COMMENT = /^ *(?:\/\/|\/?\*).*$/gm
 
-export function importsOf(text: string): Import[] {
+export function parseImports(text: string): Import[] {
   const code = text.replace(COMMENT, '')
   return [...code.matchAll(IMPORT)].map((match) => ({
     line: code.slice(0, match.index).split('\n').length,
@@ -96,53 +96,53 @@ export function importsOf(text: string): Import[] {
 }
 
 /** The module that contains `path`: its longest listed prefix, or else its first two segments. */
-export function roomOf(path: string): string {
+export function moduleOf(path: string): string {
   const segments = path.split('/')
   const two = segments.slice(0, 2).join('/')
-  if (two in ROOMS) return two
-  const one = segments[0]!
-  return one in ROOMS ? one : two
+  if (two in MODULES) return two
+  const statement = segments[0]!
+  return statement in MODULES ? statement : two
 }
 
 const allows = (list: readonly string[], name: string) =>
   list.some((item) => item === name || (item.endsWith('*') && name.startsWith(item.slice(0, -1))))
 
-function directions(path: string, text: string): Finding[] {
+function checkImports(path: string, text: string): Violation[] {
   if (!isSource(path) || !path.includes('/')) return []
-  const from = roomOf(path)
-  const rules = ROOMS[from]
-  if (rules === undefined) return [{ line: 1, says: `add the module ${from} to MODULES in test/tidy/imports.ts` }]
-  return importsOf(text).flatMap((one) => {
-    const says = one.from.startsWith('.') ? relativeFault(path, from, rules, one) : packageFault(from, rules, one)
-    return says === null ? [] : [{ line: one.line, says }]
+  const from = moduleOf(path)
+  const rules = MODULES[from]
+  if (rules === undefined) return [{ line: 1, message: `add the module ${from} to MODULES in test/tidy/imports.ts` }]
+  return parseImports(text).flatMap((statement) => {
+    const message = statement.from.startsWith('.') ? checkRelativeImport(path, from, rules, statement) : checkPackageImport(from, rules, statement)
+    return message === null ? [] : [{ line: statement.line, message }]
   })
 }
 
-function relativeFault(path: string, from: string, rules: Room, one: Import): string | null {
-  if (isTest(path) && !one.from.endsWith('.mjs') && !one.from.endsWith('.js')) return 'a relative import must end in .js'
-  const target = new URL(one.from, `file:///${path}`).pathname.slice(1)
-  const to = roomOf(target)
+function checkRelativeImport(path: string, from: string, rules: ImportPolicy, statement: Import): string | null {
+  if (isTest(path) && !statement.from.endsWith('.mjs') && !statement.from.endsWith('.js')) return 'a relative import must end in .js'
+  const target = new URL(statement.from, `file:///${path}`).pathname.slice(1)
+  const to = moduleOf(target)
   if (to === from) return null
-  if (!allows(rules.rooms, to) && !(one.typeOnly && allows(rules.types, to))) {
+  if (!allows(rules.modules, to) && !(statement.typeOnly && allows(rules.types, to))) {
     const types = rules.types.includes(to) ? ' (only import type is allowed)' : ''
     return `${from} must not import ${to}${types}`
   }
   // Only server modules require the index. The client's index would pull in the socket code, which fence/ does not
   // need. Modules that wire others together may import single files.
-  const met = !to.startsWith('server/') || target.endsWith('/index.js') || rules.parts === true
-  return met ? null : `import ${to}/index.js instead of ${target}`
+  const allowed = !to.startsWith('server/') || target.endsWith('/index.js') || rules.deepImports === true
+  return allowed ? null : `import ${to}/index.js instead of ${target}`
 }
 
-function packageFault(from: string, rules: Room, one: Import): string | null {
-  if (/^@leasehold\/protocol(?:\/core)?$/.test(one.from) && from !== 'protocol') return null
-  if (one.typeOnly && allows(rules.types, one.from)) return null
-  return allows(rules.packages, one.from) ? null : `${from} must not import ${one.from}`
+function checkPackageImport(from: string, rules: ImportPolicy, statement: Import): string | null {
+  if (/^@leasehold\/protocol(?:\/core)?$/.test(statement.from) && from !== 'protocol') return null
+  if (statement.typeOnly && allows(rules.types, statement.from)) return null
+  return allows(rules.packages, statement.from) ? null : `${from} must not import ${statement.from}`
 }
 
-export const importRule: HouseRule = {
-  claim: 'every module imports only what the import table allows',
-  rule: directions,
-  planted: [
+export const importRule: LintRule = {
+  title: 'every module imports only what the import table allows',
+  rule: checkImports,
+  invalid: [
     { path: 'protocol/x.ts', text: "import { readFileSync } from 'node:fs'" },
     { path: 'protocol/x.ts', text: "import { Machine } from '@leasehold/server/machine'" },
     { path: 'protocol/x.ts', text: "export * from 'lru-cache'" },
@@ -163,7 +163,7 @@ export const importRule: HouseRule = {
     { path: 'client/x.ts', text: "import { world } from './testing/index.js'" },
     { path: 'client/fence/x.ts', text: "import type { FastifyInstance } from 'fastify'" },
   ],
-  innocent: [
+  valid: [
     { path: 'client/fence/x.ts', text: "import { LeaseholdError } from '../errors.js'" },
     { path: 'protocol/x.ts', text: "// import 'node:fs'\nimport { Encoder } from '@msgpack/msgpack'\nimport './y.js'" },
     { path: 'server/storage/x.ts', text: "import type { Entry } from '../machine/index.js'" },

@@ -1,7 +1,7 @@
 /** Lint rules for imports inside one module: the client's layers, and no import cycles. Both include type imports. */
 import { posix } from 'node:path'
-import { importsOf } from './imports.js'
-import { type HouseRule, isSource } from './rule.js'
+import { parseImports } from './imports.js'
+import { type LintRule, isSource } from './rule.js'
 
 /** The client's layers, lowest first. A file may import from its own entry, and from any entry of a lower layer. */
 const CLIENT_LAYERS: readonly (readonly string[])[] = [
@@ -21,7 +21,7 @@ const CLIENT_LAYERS: readonly (readonly string[])[] = [
 
 /** The source files that a file imports by relative path. */
 function relativeImports(path: string, text: string): { line: number; target: string }[] {
-  return importsOf(text)
+  return parseImports(text)
     .filter(({ from }) => from.startsWith('.'))
     .map(({ line, from }) => ({ line, target: posix.join(posix.dirname(path), from).replace(/\.js$/, '.ts') }))
 }
@@ -30,17 +30,17 @@ function relativeImports(path: string, text: string): { line: number; target: st
 const entryOf = (path: string): string => /^client\/([^/]+\/?)/.exec(path)?.[1] ?? path
 const layerOf = (entry: string): number => CLIENT_LAYERS.findIndex((layer) => layer.includes(entry))
 
-export const layerRule: HouseRule = {
-  claim: 'no import in the client runs upward or sideways between its layers',
+export const layerRule: LintRule = {
+  title: 'no import in the client runs upward or sideways between its layers',
   rule(path, text) {
     if (!path.startsWith('client/') || !isSource(path)) return []
     const from = entryOf(path)
-    if (layerOf(from) < 0) return [{ line: 1, says: `add ${from} to the table of the client's layers` }]
+    if (layerOf(from) < 0) return [{ line: 1, message: `add ${from} to the table of the client's layers` }]
     return relativeImports(path, text)
       .filter(({ target }) => entryOf(target) !== from && layerOf(entryOf(target)) >= layerOf(from))
-      .map(({ line, target }) => ({ line, says: `${from} must not import ${target}, which is not in a lower layer` }))
+      .map(({ line, target }) => ({ line, message: `${from} must not import ${target}, which is not in a lower layer` }))
   },
-  planted: [
+  invalid: [
     { path: 'client/time/x.ts', text: "import { Call } from '../rpc/call.js'" },
     { path: 'client/transport/x.ts', text: "import type { Call } from '../rpc/call.js'" },
     { path: 'client/lease/x.ts', text: "import type { Core } from '../core/assemble.js'" },
@@ -48,7 +48,7 @@ export const layerRule: HouseRule = {
     { path: 'client/errors.ts', text: "export type { Lease } from './lease/lease.js'" },
     { path: 'client/unlisted/x.ts', text: 'export const x = 1' },
   ],
-  innocent: [
+  valid: [
     {
       path: 'client/rpc/x.ts',
       text: "import { Call } from './call.js'\nimport { Alarm } from '../time/timer-wheel.js'",

@@ -1,6 +1,6 @@
 /** Lint rules for the dependencies of the published packages. */
-import { importsOf } from './imports.js'
-import { type HouseRule, isSource } from './rule.js'
+import { parseImports } from './imports.js'
+import { type LintRule, isSource } from './rule.js'
 
 const EXACT: Readonly<Record<string, { dependencies: string[]; peerDependencies: string[] }>> = {
   'protocol/package.json': { dependencies: ['@msgpack/msgpack'], peerDependencies: [] },
@@ -12,8 +12,8 @@ const EXACT: Readonly<Record<string, { dependencies: string[]; peerDependencies:
 
 const keys = (value: unknown) => Object.keys((value ?? {}) as object).sort()
 
-export const dependencyRule: HouseRule = {
-  claim: 'the client and the protocol have exactly the expected dependencies',
+export const dependencyRule: LintRule = {
+  title: 'the client and the protocol have exactly the expected dependencies',
   rule(path, text) {
     const exact = EXACT[path]
     if (exact === undefined) return []
@@ -26,10 +26,10 @@ export const dependencyRule: HouseRule = {
     return Object.entries(lists).flatMap(([list, wanted]) =>
       keys(manifest[list]).join() === wanted.join()
         ? []
-        : [{ line: 1, says: `${list} must be [${wanted.join(', ')}], not [${keys(manifest[list]).join(', ')}]` }],
+        : [{ line: 1, message: `${list} must be [${wanted.join(', ')}], not [${keys(manifest[list]).join(', ')}]` }],
     )
   },
-  planted: [
+  invalid: [
     { path: 'protocol/package.json', text: '{"dependencies":{"@msgpack/msgpack":"1","left-pad":"1"}}' },
     { path: 'protocol/package.json', text: '{}' },
     { path: 'client/package.json', text: '{"dependencies":{"@msgpack/msgpack":"1"}}' },
@@ -38,7 +38,7 @@ export const dependencyRule: HouseRule = {
       text: '{"dependencies":{"@msgpack/msgpack":"1"},"optionalDependencies":{"x":"1"}}',
     },
   ],
-  innocent: [
+  valid: [
     { path: 'protocol/package.json', text: '{"dependencies":{"@msgpack/msgpack":"1"}}' },
     { path: 'server/package.json', text: '{"dependencies":{"fastify":"1"}}' },
   ],
@@ -48,14 +48,14 @@ export const dependencyRule: HouseRule = {
  * Finds packages that a workspace imports but does not declare, ignoring type imports. A sibling workspace may be a
  * development dependency, because the tarball bundles its code.
  */
-export function undeclared(workspace: string, files: ReadonlyMap<string, string>): string[] {
+export function findUndeclaredImports(workspace: string, files: ReadonlyMap<string, string>): string[] {
   const manifest = JSON.parse(files.get(`${workspace}/package.json`)!) as Record<string, Record<string, string>>
   const siblings = keys(manifest.devDependencies).filter((name) => name.startsWith('@leasehold/'))
   const declared = new Set([...keys(manifest.dependencies), ...siblings, manifest.name])
   const missing: string[] = []
   for (const [path, text] of files) {
     if (!path.startsWith(`${workspace}/`) || !isSource(path)) continue
-    for (const { from, typeOnly } of importsOf(text)) {
+    for (const { from, typeOnly } of parseImports(text)) {
       if (from.startsWith('.') || from.startsWith('node:') || typeOnly) continue
       const name = from.split('/', from.startsWith('@') ? 2 : 1).join('/')
       if (!declared.has(name)) missing.push(`${path} imports ${name}`)
@@ -65,7 +65,7 @@ export function undeclared(workspace: string, files: ReadonlyMap<string, string>
 }
 
 /** Finds workspace dependencies that the combined package `leasehold` lacks or declares with another range. */
-export function differing(files: ReadonlyMap<string, string>, workspaces: readonly string[]): string[] {
+export function findMismatchedDependencies(files: ReadonlyMap<string, string>, workspaces: readonly string[]): string[] {
   const dependenciesOf = (path: string) =>
     (JSON.parse(files.get(path)!) as { dependencies?: Record<string, string> }).dependencies ?? {}
   const all = dependenciesOf('package.json')

@@ -3,7 +3,7 @@
  * it, and the module table in ARCHITECTURE.md must match the import rules.
  */
 import { dirname, join, normalize } from 'node:path/posix'
-import { ROOMS, type Room } from './imports.js'
+import { MODULES, type ImportPolicy } from './imports.js'
 
 type Tree = ReadonlyMap<string, string>
 
@@ -29,7 +29,7 @@ interface Link {
   readonly anchor: string
 }
 
-function linksOf(page: string, text: string): Link[] {
+function parseLinks(page: string, text: string): Link[] {
   return withoutBlocks(text)
     .split('\n')
     .flatMap((row, at) =>
@@ -42,23 +42,23 @@ function linksOf(page: string, text: string): Link[] {
 }
 
 /** Finds broken links, and names of files that do not exist. */
-export function astray(tree: Tree): string[] {
-  const found: string[] = []
+export function findBrokenReferences(tree: Tree): string[] {
+  const violations: string[] = []
   for (const [page, text] of tree) {
     if (!isPage(page)) continue
-    for (const { line, path, anchor } of linksOf(page, text)) {
+    for (const { line, path, anchor } of parseLinks(page, text)) {
       const target = tree.get(path)
-      if (target === undefined) found.push(`${page}:${line} links to ${path}, which does not exist`)
-      else if (anchor !== '' && !headingsOf(target).has(anchor)) found.push(`${page}:${line} ${path} has no #${anchor}`)
+      if (target === undefined) violations.push(`${page}:${line} links to ${path}, which does not exist`)
+      else if (anchor !== '' && !headingsOf(target).has(anchor)) violations.push(`${page}:${line} ${path} has no #${anchor}`)
     }
     for (const [at, row] of withoutBlocks(text).split('\n').entries())
-      for (const name of strangers(tree, page, row)) found.push(`${page}:${at + 1} names ${name}, which does not exist`)
+      for (const name of findMissingFiles(tree, page, row)) violations.push(`${page}:${at + 1} names ${name}, which does not exist`)
   }
-  return found
+  return violations
 }
 
 /** Uppercase letters are a wildcard, as in `server/MODULE/limits.ts`. */
-function isThere(tree: Tree, path: string): boolean {
+function pathExists(tree: Tree, path: string): boolean {
   if (tree.has(path)) return true
   const any = path.replaceAll('.', '\\.').replaceAll(/[A-Z]+/g, '[^/]+')
   const pattern = new RegExp(`^${any}${path.endsWith('/') ? '' : '$'}`)
@@ -66,52 +66,52 @@ function isThere(tree: Tree, path: string): boolean {
 }
 
 /** Resolves each name against the root, the page's folder, and the folders named earlier on the same line. */
-function strangers(tree: Tree, page: string, row: string): string[] {
+function findMissingFiles(tree: Tree, page: string, row: string): string[] {
   const folders = ['', dirname(page)]
   return [...row.matchAll(/`([\w./-]+)`/g)].flatMap(([, name = '']) => {
     if (!TOP.test(name) && !name.endsWith('.ts')) return []
-    const place = folders.map((folder) => normalize(join(folder, name))).find((path) => isThere(tree, path))
+    const place = folders.map((folder) => normalize(join(folder, name))).find((path) => pathExists(tree, path))
     if (place !== undefined) folders.push(place.endsWith('/') ? place : dirname(place))
     return place === undefined ? [name] : []
   })
 }
 
 /** Finds links from a package's pages to files that the package does not include. */
-export function leftBehind(tree: Tree, home: string): string[] {
-  const { files } = JSON.parse(tree.get(`${home}package.json`)!) as { files: readonly string[] }
+export function findUnpackagedLinks(tree: Tree, packageRoot: string): string[] {
+  const { files } = JSON.parse(tree.get(`${packageRoot}package.json`)!) as { files: readonly string[] }
   const patterns = ['README.md', ...files].map(
-    (one) => new RegExp(`^${home}${one.replaceAll('.', '\\.').replaceAll(/\*+/g, '[^/]*')}(?:/|$)`),
+    (entry) => new RegExp(`^${packageRoot}${entry.replaceAll('.', '\\.').replaceAll(/\*+/g, '[^/]*')}(?:/|$)`),
   )
-  const brought = (path: string) => patterns.some((pattern) => pattern.test(path))
+  const isPackaged = (path: string) => patterns.some((pattern) => pattern.test(path))
   return [...tree]
-    .filter(([path]) => isPage(path) && brought(path))
+    .filter(([path]) => isPage(path) && isPackaged(path))
     .flatMap(([page, text]) =>
-      linksOf(page, text)
-        .filter(({ path }) => !brought(path))
+      parseLinks(page, text)
+        .filter(({ path }) => !isPackaged(path))
         .map(({ line, path }) => `${page}:${line} ${path} is not in the package`),
     )
 }
 
-const PLAIN = (name: string) => name.replace('server/', '')
+const shortName = (name: string) => name.replace('server/', '')
 
-function importsOf({ rooms, types }: Room): string {
-  if (rooms.includes('*')) return 'all'
-  const of = types.filter((name) => name.startsWith('server/')).map(PLAIN)
-  const parts = [rooms.map(PLAIN).join(', '), of.length > 0 ? `types of ${of.join(', ')}` : '']
+function describeImports({ modules, types }: ImportPolicy): string {
+  if (modules.includes('*')) return 'all'
+  const typeModules = types.filter((name) => name.startsWith('server/')).map(shortName)
+  const parts = [modules.map(shortName).join(', '), typeModules.length > 0 ? `types of ${typeModules.join(', ')}` : '']
   return parts.filter((part) => part !== '').join('; ') || '-'
 }
 
 /** Finds server modules whose row in ARCHITECTURE.md is missing or disagrees with `MODULES`. */
-export function misdrawn(tree: Tree): string[] {
+export function findModuleTableErrors(tree: Tree): string[] {
   const page = tree.get('ARCHITECTURE.md')!
-  return Object.entries(ROOMS).flatMap(([name, room]) => {
-    const there = name.startsWith('server/') && [...tree.keys()].some((path) => path.startsWith(`${name}/`))
-    if (!there || name === 'server/bin') return []
-    const row = page.split('\n').find((line) => new RegExp(`^\\| \\[?\`${PLAIN(name)}/\``).test(line))
-    const wanted = importsOf({ ...room, types: room.types.filter((one) => isRoom(tree, one)) })
-    const told = row?.split('|').at(-2)?.trim()
-    return told === wanted ? [] : [`${name} imports "${wanted}", and its row says "${told}"`]
+  return Object.entries(MODULES).flatMap(([name, policy]) => {
+    const exists = name.startsWith('server/') && [...tree.keys()].some((path) => path.startsWith(`${name}/`))
+    if (!exists || name === 'server/bin') return []
+    const row = page.split('\n').find((line) => new RegExp(`^\\| \\[?\`${shortName(name)}/\``).test(line))
+    const expected = describeImports({ ...policy, types: policy.types.filter((entry) => moduleExists(tree, entry)) })
+    const documented = row?.split('|').at(-2)?.trim()
+    return documented === expected ? [] : [`${name} imports "${expected}", but its row lists "${documented}"`]
   })
 }
 
-const isRoom = (tree: Tree, name: string) => [...tree.keys()].some((path) => path.startsWith(`${name}/`))
+const moduleExists = (tree: Tree, name: string) => [...tree.keys()].some((path) => path.startsWith(`${name}/`))

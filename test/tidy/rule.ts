@@ -1,12 +1,12 @@
 /** Types and helpers for lint rules. A rule is a function from one file to its violations. */
 
-export interface Finding {
+export interface Violation {
   readonly line: number
-  readonly says: string
+  readonly message: string
 }
 
 /** `path` is relative to the repository, with forward slashes. */
-export type Rule = (path: string, text: string) => Finding[]
+export type Rule = (path: string, text: string) => Violation[]
 
 export interface Sample {
   readonly path: string
@@ -14,18 +14,18 @@ export interface Sample {
 }
 
 /** A rule with samples that it must reject and accept, so that a broken rule fails its own test. */
-export interface HouseRule {
-  readonly claim: string
+export interface LintRule {
+  readonly title: string
   readonly rule: Rule
-  readonly planted: readonly Sample[]
-  readonly innocent: readonly Sample[]
+  readonly invalid: readonly Sample[]
+  readonly valid: readonly Sample[]
 }
 
 /** Returns a violation for each match of `pattern`, which must have the `g` flag. */
-export function matches(text: string, pattern: RegExp, says: (match: RegExpExecArray) => string): Finding[] {
+export function matches(text: string, pattern: RegExp, message: (match: RegExpExecArray) => string): Violation[] {
   return [...text.matchAll(pattern)].map((match) => ({
     line: text.slice(0, match.index).split('\n').length,
-    says: says(match),
+    message: message(match),
   }))
 }
 

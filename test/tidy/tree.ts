@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative, sep } from 'node:path'
 
-const LEFT_OUT = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results', 'package-lock.json'])
-const READ = /\.(?:ts|mts|mjs|grit|json|md|txt|sh|yaml|yml|html|css)$|(?:^|\/)(?:Dockerfile|\.dockerignore|run)$/
+const IGNORED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results', 'package-lock.json'])
+const INCLUDED = /\.(?:ts|mts|mjs|grit|json|md|txt|sh|yaml|yml|html|css)$|(?:^|\/)(?:Dockerfile|\.dockerignore|run)$/
 
 /** The repository root. This file runs from test/dist/tidy/. */
 export const root = join(import.meta.dirname, '..', '..', '..')
@@ -13,11 +13,11 @@ export function readTree(): Map<string, string> {
   const files = new Map<string, string>()
   const walk = (directory: string) => {
     for (const entry of readdirSync(directory, { withFileTypes: true })) {
-      if (LEFT_OUT.has(entry.name)) continue
+      if (IGNORED.has(entry.name)) continue
       const full = join(directory, entry.name)
       const path = relative(root, full).split(sep).join('/')
       if (entry.isDirectory()) walk(full)
-      else if (READ.test(path)) files.set(path, readFileSync(full, 'utf8'))
+      else if (INCLUDED.test(path)) files.set(path, readFileSync(full, 'utf8'))
     }
   }
   walk(root)

@@ -1,7 +1,7 @@
 /** Real members with a hung disk must respond within two seconds, and clients must fail over. */
 import { createClient } from '@leasehold/client'
 import t from 'tap'
-import { inject, straceMissing } from '../../chaos/strace.js'
+import { injectSyncFault, straceMissing } from '../../chaos/strace.js'
 import { TestCluster } from '../support/cluster.js'
 
 t.setTimeout(300_000)
@@ -23,7 +23,7 @@ t.test('a leader or follower with a hung disk responds in time', { skip: missing
       endpoints: [stuck, ...NAMES.filter((name) => name !== stuck)].map((name) => cluster.url(name)),
     })
     await client.acquire(`${role}-before`)
-    const injection = await inject(cluster.running.get(stuck)!.pid, 'delay_enter=12000000')
+    const injection = await injectSyncFault(cluster.running.get(stuck)!.pid, 'delay_enter=12000000')
     const timedRequest = async (method: string, name: string) => {
       const startedMs = performance.now()
       const body = method === 'PUT' ? { body: '{"holder":"h","ttlMs":60000}' } : {}

@@ -7,7 +7,7 @@ import type { MembershipChange } from '@leasehold/server/replica'
 import { type ChaosLook, PREFIX } from '../../chaos/history.js'
 import { ttlMsOf } from '../../chaos/load.js'
 import type { Outcome } from '../../kill/history.js'
-import { type Recorded, Recorder, type Wish } from '../../kill/recorder.js'
+import { type TrackedRequest, Recorder, type Wish } from '../../kill/recorder.js'
 import { seeded } from '../../kill/workload.js'
 import type { Cluster, Member } from './cluster.js'
 import { acquire, release, renew } from './commands.js'
@@ -87,17 +87,17 @@ export class ResizedClients {
     command: Parameters<Member['submit']>[0],
     random: () => number,
   ): Promise<Outcome | null> {
-    const one: Recorded = this.recorder.sending(operation)
+    const one: TrackedRequest = this.recorder.sending(operation)
     for (let attempt = 1; ; attempt++) {
       const member = this.#randomMember(random)
       const reply = await this.#reply(member, member.submit(command, attempt).last)
-      const outcome = reply === null || inDoubt(reply) ? null : this.recorder.answered(one, reply)
+      const outcome = reply === null || inDoubt(reply) ? null : this.recorder.recordReply(one, reply)
       if (outcome !== null) return this.#acknowledged(member, outcome)
       // After an unknown outcome, a client either gives up or retries the same request.
       if (reply === null && random() < 0.5) return null
       if (reply !== null && inDoubt(reply) && random() < 0.5) return null
       await this.#sleep(2 * INTERVAL_MS)
-      this.recorder.again(one)
+      this.recorder.recordRetry(one)
     }
   }
 
