@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MAIN } from '../support/server-process.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
-import { killAtExit } from './leftovers.js'
+import { killAtExit } from './exit-hooks.js'
 
 const READY_MS_MAX = 30_000
 const OUTPUT_CHARS_MAX = 16_384

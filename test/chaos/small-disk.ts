@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { atExit } from './leftovers.js'
+import { atExit } from './exit-hooks.js'
 
 const MB = 192
 const CHUNK_BYTES = 65_536

@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { killAtExit } from './leftovers.js'
+import { killAtExit } from './exit-hooks.js'
 
 const ATTACH_MS = 300
 

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { ACKNOWLEDGED_MIN, defineKillTest } from './killed.js'
+import { ACKNOWLEDGED_MIN, defineKillTest } from './define-kill-test.js'
 import { runKillRounds } from './rounds.js'
 
 t.setTimeout(600_000)

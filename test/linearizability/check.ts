@@ -1,5 +1,5 @@
 /** Checks a history key by key. Each key is a separate object, so the history is linearizable if every key is. */
-import { findCounterexample, formatCounterexample } from './explain.js'
+import { findCounterexample, formatCounterexample } from './counterexample.js'
 import type { History } from './history.js'
 import type { Model } from './model.js'
 import { type SearchLimits, search } from './search.js'

@@ -1,5 +1,5 @@
 /** Pairs the call and completion lines of a history into operations, grouped by key. Reports inconsistent lines. */
-import { canonicalText } from './exact.js'
+import { canonicalText } from './exact-number.js'
 import type { LineError, Line } from './lines.js'
 import { InvalidOperation, type Model, type RecordedOperation } from './model.js'
 import type { Operation } from './operation.js'

@@ -1,6 +1,6 @@
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { parseExactly, canonicalText } from './exact.js'
+import { parseExactly, canonicalText } from './exact-number.js'
 import { pairUp } from './history.js'
 import { LINE_BYTES_MAX, readLines } from './lines.js'
 import { MODELS } from './models.js'

@@ -3,7 +3,7 @@
  * that deviates from docs/check-history.md is reported with its number.
  */
 import { TextDecoder } from 'node:util'
-import { ExactNumber, parseExactly } from './exact.js'
+import { ExactNumber, parseExactly } from './exact-number.js'
 import type { Value } from './model.js'
 
 export const HISTORY_BYTES_MAX = 256 * 1024 * 1024

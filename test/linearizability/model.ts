@@ -2,7 +2,7 @@
  * The interface of a sequential model of one object, which a history is checked against. Its methods must be pure and
  * its states immutable, because the search backtracks to earlier states.
  */
-import type { ExactNumber } from './exact.js'
+import type { ExactNumber } from './exact-number.js'
 
 /** A JSON value. */
 export type Value = null | boolean | number | string | ExactNumber | readonly Value[] | { readonly [name: string]: Value }

@@ -2,7 +2,7 @@
  * The sequential model of a register. `read` returns its value, initially null, and `write` sets it. `cas` takes
  * [from, to] and returns whether it swapped.
  */
-import { ExactNumber, canonicalText } from './exact.js'
+import { ExactNumber, canonicalText } from './exact-number.js'
 import { InvalidOperation, type Model, type RecordedOperation, type Value } from './model.js'
 
 /** Values are stored and compared as JSON strings. */

@@ -8,7 +8,7 @@
  */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
-import { VisitedCache, type UsedCounts } from './seen.js'
+import { VisitedCache, type UsedCounts } from './visited-cache.js'
 import { Timeline } from './timeline.js'
 
 export interface SearchLimits {

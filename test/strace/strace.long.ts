@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { CONNECTIONS, skip, TURNS, traceServer } from './traced.js'
+import { CONNECTIONS, skip, TURNS, traceServer } from './trace-server.js'
 
 const mutantPath = (name: string): string => fileURLToPath(new URL(`../../strace/${name}.mjs`, import.meta.url))
 

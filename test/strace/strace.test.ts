@@ -1,6 +1,6 @@
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { CONNECTIONS, skip, TURNS, traceServer } from './traced.js'
+import { CONNECTIONS, skip, TURNS, traceServer } from './trace-server.js'
 
 t.test('every reply follows a sync that began after its request', { skip }, async (t) => {
   const { replies, syncs, violations } = await traceServer([MAIN])

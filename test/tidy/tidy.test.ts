@@ -6,9 +6,9 @@ import { ACYCLIC_FOLDERS, importCycles, layerRule } from './layers.js'
 import { dependencyRule, findMismatchedDependencies, findUndeclaredImports } from './packages.js'
 import { findBrokenReferences, findUnpackagedLinks, findModuleTableErrors } from './pages.js'
 import type { LintRule } from './rule.js'
-import { leftoverRule, headerRule } from './shape.js'
+import { leftoverRule, headerRule } from './comments.js'
 import { readTree } from './tree.js'
-import { localPathRule } from './words.js'
+import { localPathRule } from './local-paths.js'
 
 const tree = readTree()
 const rules: LintRule[] = [importRule, layerRule, headerRule, leftoverRule, localPathRule, dependencyRule]

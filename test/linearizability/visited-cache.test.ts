@@ -1,6 +1,6 @@
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { VisitedCache } from './seen.js'
+import { VisitedCache } from './visited-cache.js'
 
 const used = (...counts: number[]) => Uint32Array.from(counts)
 
