@@ -1,13 +1,20 @@
 import { auditSeq } from '@leasehold/protocol'
 import t from 'tap'
-import type { RecordedRequest, Outcome } from '../kill/history.js'
+import type { Outcome, RecordedRequest } from '../kill/history.js'
 import { compareHistories, judgeChaos } from './checker.js'
 import { type ChaosHistory, type ChaosLook, PREFIX } from './history.js'
 
 const NONE = new Map()
 const now = () => 0
 
-function request(op: RecordedRequest['op'], name: string, holder: string, atMs: number, outcome: Outcome | null, token = 0): RecordedRequest {
+function request(
+  op: RecordedRequest['op'],
+  name: string,
+  holder: string,
+  atMs: number,
+  outcome: Outcome | null,
+  token = 0,
+): RecordedRequest {
   return {
     op,
     name,
@@ -54,9 +61,10 @@ t.test('a correct history passes both models', async (t) => {
 })
 
 t.test('detects two holders', async (t) => {
-  t.match(modelViolations([request('acquire', LEASE, 'a', 0, granted(1)), request('acquire', LEASE, 'b', 10, granted(2))]), [
-    'lease: not linearizable',
-  ])
+  t.match(
+    modelViolations([request('acquire', LEASE, 'a', 0, granted(1)), request('acquire', LEASE, 'b', 10, granted(2))]),
+    ['lease: not linearizable'],
+  )
 })
 
 t.test('detects a stale read of a lease or a register', async (t) => {
@@ -97,7 +105,8 @@ t.test('transfers of contended leases are checked against the lease model', asyn
     request('acquire', name, 'a', 0, { kind: 'granted', token: 5, remainingMs: 1_500 }),
     { ...request('transfer', name, 'a', 10, { kind: 'ended' }, 5), to: 'b' },
   ]
-  const check = (more: readonly RecordedRequest[]) => judgeChaos({ asked: [...transferred, ...more], looks: [] }, NONE, now).found
+  const check = (more: readonly RecordedRequest[]) =>
+    judgeChaos({ asked: [...transferred, ...more], looks: [] }, NONE, now).found
   const staleRenewal = request('renew', name, 'a', 20, { kind: 'granted', token: 5, remainingMs: 1_500 }, 5)
   t.notMatch(check([]).join(), /not linearizable/)
   t.match(check([staleRenewal]).join(), /lease: not linearizable/)

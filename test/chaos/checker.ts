@@ -39,7 +39,11 @@ export function judgeChaos(
   return { found: violations, lines, operations }
 }
 
-function checkModel(model: 'lease' | 'register', text: string, now: () => number): { violations: string[]; operations: number } {
+function checkModel(
+  model: 'lease' | 'register',
+  text: string,
+  now: () => number,
+): { violations: string[]; operations: number } {
   const { lines, faults } = readLines(new TextEncoder().encode(text))
   const paired = pairUp(lines, MODELS[model]!)
   const inputErrors = [...faults, ...paired.faults].map(({ line, says }) => `${model}: line ${line}: ${says}`)
@@ -49,12 +53,15 @@ function checkModel(model: 'lease' | 'register', text: string, now: () => number
   const { verdict, reasons, unknown } = judgeOrder(MODELS[model]!, paired.history, bounds)
   const { operations } = paired.history
   if (verdict === 'linearizable') return { violations: [], operations }
-  if (verdict === 'unknown') return { violations: [`${model}: search limit reached for ${unknown.join(' ')}`], operations }
+  if (verdict === 'unknown')
+    return { violations: [`${model}: search limit reached for ${unknown.join(' ')}`], operations }
   return { violations: [`${model}: not linearizable`, ...reasons], operations }
 }
 
 /** Checks that all members have the same events, hash for hash. */
-export function compareHistories(histories: ReadonlyMap<string, readonly Pick<ChainedEvent, 'seq' | 'hash'>[]>): string[] {
+export function compareHistories(
+  histories: ReadonlyMap<string, readonly Pick<ChainedEvent, 'seq' | 'hash'>[]>,
+): string[] {
   const violations: string[] = []
   const [first, ...rest] = histories
   if (first === undefined || first[1].length === 0) return ['history: no events']

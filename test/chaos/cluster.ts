@@ -72,7 +72,9 @@ export class ChaosCluster {
     while (performance.now() < endMs) {
       // A majority must agree, because a deposed leader still reports itself for a while.
       const reported = await Promise.all(this.members.map((member) => (member.alive ? member.leader() : null)))
-      const leader = this.members.find(({ name }) => reported.filter((leaderName) => leaderName === name).length > this.members.length / 2)
+      const leader = this.members.find(
+        ({ name }) => reported.filter((leaderName) => leaderName === name).length > this.members.length / 2,
+      )
       if (leader !== undefined) return leader
       await sleep(30)
     }
@@ -96,7 +98,7 @@ export class ChaosCluster {
 
   /** Exit status and last output of each member process that exited unexpectedly. */
   get unexpectedExits(): string[] {
-    return this.members.flatMap(({ unexpectedExits: endings }) => endings)
+    return this.members.flatMap(({ unexpectedExits }) => unexpectedExits)
   }
 
   async close(): Promise<void> {

@@ -3,7 +3,7 @@
  * clients run in one process, so all times come from one clock.
  */
 import { LIMITS } from '@leasehold/protocol'
-import type { RecordedRequest, RecordedRead } from '../kill/history.js'
+import type { RecordedRead, RecordedRequest } from '../kill/history.js'
 import { type Told, writeLines } from '../linearizability/write-lines.js'
 
 export interface ChaosLook extends RecordedRead {
@@ -23,7 +23,11 @@ export const CONTENDER_WAIT_MS = 2_000
 export const REGISTER_TTL_MS = 3_600_000
 
 /** Returns the JSON lines of the operations that belong to `model`. */
-export function formatHistory(model: 'lease' | 'register', history: ChaosHistory, ttlMsOf: (request: RecordedRequest) => number): string {
+export function formatHistory(
+  model: 'lease' | 'register',
+  history: ChaosHistory,
+  ttlMsOf: (request: RecordedRequest) => number,
+): string {
   // Contended leases, with their waits and transfers, are also checked against the lease model.
   const prefixes = model === 'lease' ? [PREFIX.lease, PREFIX.contended] : [PREFIX.register]
   const belongsToModel = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix))
@@ -44,13 +48,19 @@ export function formatHistory(model: 'lease' | 'register', history: ChaosHistory
 const succeeded = (request: RecordedRequest, value: unknown): Told['end'] =>
   request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'ok', value }
 /** The result of a request that was rejected for a reason other than the lease's state, and so had no effect. */
-const failed = (request: RecordedRequest): Told['end'] => (request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'fail' })
+const failed = (request: RecordedRequest): Told['end'] =>
+  request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'fail' }
 
 function leaseOperation(request: RecordedRequest, ttlMs: number): Told {
   const { op, name: key, token, firstSentMs: calledMs, outcome } = request
   const waits = key.startsWith(PREFIX.contended)
   const acquireInput = { ttlMs, ...(waits ? { waitMs: CONTENDER_WAIT_MS, holder: request.holder } : {}) }
-  const input = { acquire: acquireInput, renew: { token, ttlMs }, release: { token }, transfer: { token, to: request.to } }[op]
+  const input = {
+    acquire: acquireInput,
+    renew: { token, ttlMs },
+    release: { token },
+    transfer: { token, to: request.to },
+  }[op]
   const base = { f: op, key, input, calledMs }
   if (outcome === null) return { ...base, end: null }
   if (op === 'acquire') {

@@ -9,7 +9,7 @@ import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosLook, PREFIX, REGISTER_TTL_MS } from './history.js'
 import type { Take } from './quota-checker.js'
 import { QuotaWorkload } from './quota-workload.js'
-import { ChaosWorker, runLeaseWorker, runRegisterWorker, runContender } from './workloads.js'
+import { ChaosWorker, runContender, runLeaseWorker, runRegisterWorker } from './workloads.js'
 
 export interface LoadConfig {
   readonly urls: readonly string[]
@@ -60,7 +60,10 @@ function run({ urls, seed, file }: LoadConfig): void {
     return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: ownRandom })
   })
   const quotaWorkload = new QuotaWorkload(urls)
-  const workers = [...clients.flatMap((client, i) => startWorkers(client, recorders[i]!, reads, random)), ...quotaWorkload.start()]
+  const workers = [
+    ...clients.flatMap((client, i) => startWorkers(client, recorders[i]!, reads, random)),
+    ...quotaWorkload.start(),
+  ]
   for (const worker of workers) {
     worker.catch((error: unknown) => {
       if (!(error instanceof StoppedError)) workerErrors.push(String(error))
@@ -74,14 +77,26 @@ function run({ urls, seed, file }: LoadConfig): void {
     clearInterval(progressTimer)
     const requests = recorders.flatMap((recorder) => recorder.asked)
     const { takes, unknown, denied } = quotaWorkload
-    const all: LoadFile = { asked: requests, looks: reads, takes, undecided: unknown, denied, workerErrors: [...workerErrors] }
+    const all: LoadFile = {
+      asked: requests,
+      looks: reads,
+      takes,
+      undecided: unknown,
+      denied,
+      workerErrors: [...workerErrors],
+    }
     writeFileSync(file, JSON.stringify(all))
     for (const client of clients) client.stop()
     process.exit(0)
   })
 }
 
-function startWorkers(client: ChaosClient, recorder: Recorder, reads: ChaosLook[], random: () => number): Promise<never>[] {
+function startWorkers(
+  client: ChaosClient,
+  recorder: Recorder,
+  reads: ChaosLook[],
+  random: () => number,
+): Promise<never>[] {
   const createWorker = (holder: string, name: string): ChaosWorker => {
     const ownRandom = seeded(Math.floor(random() * 2 ** 31))
     return new ChaosWorker({ client, recorder, reads, random: ownRandom, holder, ttlMs: ttlMsOf(name) })

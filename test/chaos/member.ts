@@ -64,7 +64,8 @@ export class ChaosMember {
     child.stdout!.on('data', keep)
     child.stderr!.on('data', keep)
     child.once('close', (code, signal) => {
-      if (!this.mayExit) this.unexpectedExits.push(`${this.name} exited unexpectedly (${code ?? signal}): ${this.#output.slice(-2_000)}`)
+      if (!this.mayExit)
+        this.unexpectedExits.push(`${this.name} exited unexpectedly (${code ?? signal}): ${this.#output.slice(-2_000)}`)
     })
   }
 

@@ -29,7 +29,11 @@ export interface InjectedFault {
 const pick = <T>(random: () => number, items: readonly T[]): T => items[Math.floor(random() * items.length)]!
 
 /** Picks the leader on even turns and a follower on odd ones. A single member is always the leader. */
-async function pickAlternating(cluster: ChaosCluster, random: () => number, turn: number): Promise<{ member: ChaosMember; target: FaultTarget }> {
+async function pickAlternating(
+  cluster: ChaosCluster,
+  random: () => number,
+  turn: number,
+): Promise<{ member: ChaosMember; target: FaultTarget }> {
   const leader = await cluster.leader()
   const others = cluster.others(leader)
   if (others.length === 0 || turn % 2 === 0) return { member: leader, target: 'leader' }
@@ -77,14 +81,18 @@ async function partitionBriefly(cluster: ChaosCluster, random: () => number, cut
 }
 
 const kills: readonly Nemesis[] = [
-  withFixedTarget('kill -9 the leader', [], 'leader', async (cluster, random) => killAndRestart([await cluster.leader()], random)),
+  withFixedTarget('kill -9 the leader', [], 'leader', async (cluster, random) =>
+    killAndRestart([await cluster.leader()], random),
+  ),
   withFixedTarget('kill -9 a follower', ['three members'], 'follower', async (cluster, random) =>
     killAndRestart([await pickFollower(cluster, random)], random),
   ),
   withFixedTarget('kill -9 two members', ['three members'], 'several', (cluster, random) =>
     killAndRestart(cluster.others(pick(random, cluster.members)), random),
   ),
-  withFixedTarget('kill -9 all members', ['three members'], 'several', (cluster, random) => killAndRestart(cluster.members, random)),
+  withFixedTarget('kill -9 all members', ['three members'], 'several', (cluster, random) =>
+    killAndRestart(cluster.members, random),
+  ),
 ]
 
 const pauses: readonly Nemesis[] = [
@@ -105,7 +113,9 @@ async function isolate(cluster: ChaosCluster, random: () => number, member: Chao
 }
 
 const partitions: readonly Nemesis[] = [
-  withFixedTarget('isolate the leader', NETWORK, 'leader', async (cluster, random) => isolate(cluster, random, await cluster.leader())),
+  withFixedTarget('isolate the leader', NETWORK, 'leader', async (cluster, random) =>
+    isolate(cluster, random, await cluster.leader()),
+  ),
   withFixedTarget('isolate a follower', NETWORK, 'follower', async (cluster, random) =>
     isolate(cluster, random, await pickFollower(cluster, random)),
   ),

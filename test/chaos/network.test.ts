@@ -49,39 +49,47 @@ async function send(from: string, to: string, text: string): Promise<void> {
   await once(spawnInNamespace(from, SENDER, to, text), 'close')
 }
 
-t.test('a one-way partition drops packets in that direction until it is healed', { skip: skipReason ?? false }, async (t) => {
-  const maker = new NetworkMaker(2)
-  t.teardown(() => maker.close())
-  const network = new Network(process.pid)
-  const [one, two] = [memberSpace(process.pid, 1), memberSpace(process.pid, 2)]
-  const [atOne, atTwo] = [await listen(t, one), await listen(t, two)]
-  /** Sends `text` between the members in both directions, and from the hub, where clients run, to member 1. */
-  const broadcast = async (text: string) => {
-    await send(one, memberAddress(2), text)
-    await send(two, memberAddress(1), text)
-    await send(maker.hub, memberAddress(1), `hub ${text}`)
-    await until(() => atOne().includes(`hub ${text}`))
-  }
-  await broadcast('a')
-  network.cutOneWay(1, 2)
-  await broadcast('b')
-  network.cutOneWay(2, 1)
-  await broadcast('c')
-  network.heal()
-  await broadcast('d')
-  await until(() => atTwo().includes('d'))
-  t.same(atTwo(), ['a', 'd'])
-  t.same(atOne(), ['a', 'hub a', 'b', 'hub b', 'hub c', 'd', 'hub d'])
-})
+t.test(
+  'a one-way partition drops packets in that direction until it is healed',
+  { skip: skipReason ?? false },
+  async (t) => {
+    const maker = new NetworkMaker(2)
+    t.teardown(() => maker.close())
+    const network = new Network(process.pid)
+    const [one, two] = [memberSpace(process.pid, 1), memberSpace(process.pid, 2)]
+    const [atOne, atTwo] = [await listen(t, one), await listen(t, two)]
+    /** Sends `text` between the members in both directions, and from the hub, where clients run, to member 1. */
+    const broadcast = async (text: string) => {
+      await send(one, memberAddress(2), text)
+      await send(two, memberAddress(1), text)
+      await send(maker.hub, memberAddress(1), `hub ${text}`)
+      await until(() => atOne().includes(`hub ${text}`))
+    }
+    await broadcast('a')
+    network.cutOneWay(1, 2)
+    await broadcast('b')
+    network.cutOneWay(2, 1)
+    await broadcast('c')
+    network.heal()
+    await broadcast('d')
+    await until(() => atTwo().includes('d'))
+    t.same(atTwo(), ['a', 'd'])
+    t.same(atOne(), ['a', 'hub a', 'b', 'hub b', 'hub c', 'd', 'hub d'])
+  },
+)
 
-t.test('closing a network removes its namespaces and kills their processes', { skip: skipReason ?? false }, async (t) => {
-  const maker = new NetworkMaker(1)
-  const child = spawnInNamespace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
-  await once(child.stdout!, 'data')
-  const closed = once(child, 'close')
-  maker.close()
-  maker.close()
-  await closed
-  const left = execFileSync('ip', ['netns', 'list'], { encoding: 'utf8' })
-  t.notOk(left.includes(`leasehold-${process.pid}-`))
-})
+t.test(
+  'closing a network removes its namespaces and kills their processes',
+  { skip: skipReason ?? false },
+  async (t) => {
+    const maker = new NetworkMaker(1)
+    const child = spawnInNamespace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
+    await once(child.stdout!, 'data')
+    const closed = once(child, 'close')
+    maker.close()
+    maker.close()
+    await closed
+    const left = execFileSync('ip', ['netns', 'list'], { encoding: 'utf8' })
+    t.notOk(left.includes(`leasehold-${process.pid}-`))
+  },
+)

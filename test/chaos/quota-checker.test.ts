@@ -2,7 +2,7 @@
 
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { totalAdmitted, checkTakes, QUOTAS, LEAF_QUOTAS, type Take, findUnusedQuotas } from './quota-checker.js'
+import { checkTakes, findUnusedQuotas, LEAF_QUOTAS, QUOTAS, type Take, totalAdmitted } from './quota-checker.js'
 
 const FAST = 0
 const { tokens, perMs, burst } = LEAF_QUOTAS[FAST]!
@@ -57,11 +57,14 @@ t.test('agrees with a brute-force search of all windows', async () => {
   fc.assert(
     fc.property(fc.array(take, { maxLength: 40 }), (takes) => {
       const overdrawn = QUOTAS.filter((quota) => {
-        const own = takes.filter(([at]) => LEAF_QUOTAS[at]!.name === quota.name || LEAF_QUOTAS[at]!.parent === quota.name)
+        const own = takes.filter(
+          ([at]) => LEAF_QUOTAS[at]!.name === quota.name || LEAF_QUOTAS[at]!.parent === quota.name,
+        )
         for (let fromMs = 0; fromMs <= 450; fromMs++) {
           for (let untilMs = fromMs; untilMs <= 450; untilMs++) {
             const inside = own.filter(([, , from, until]) => from >= fromMs && until <= untilMs)
-            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 1e-3) return true
+            if (totalAdmitted(inside) > quota.burst + ((untilMs - fromMs) * quota.tokens) / quota.perMs + 1e-3)
+              return true
           }
         }
         return false

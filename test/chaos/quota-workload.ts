@@ -1,7 +1,7 @@
 /** The quota workload: clients take as much as they can, both from prefetched tokens and by calling a member. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient, LeaseholdError } from '@leasehold/client'
-import { QUOTAS, LEAF_QUOTAS, type Take } from './quota-checker.js'
+import { LEAF_QUOTAS, QUOTAS, type Take } from './quota-checker.js'
 
 const CLIENTS = 3
 const TICK_MS = 5

@@ -14,8 +14,8 @@ import { judgeChaos } from './checker.js'
 import { ChaosCluster } from './cluster.js'
 import { killAtExit } from './exit-hooks.js'
 import type { LoadConfig, LoadFile, LoadProgress } from './load.js'
-import type { Nemesis, InjectedFault } from './nemeses.js'
-import { totalAdmitted, checkTakes, findUnusedQuotas } from './quota-checker.js'
+import type { InjectedFault, Nemesis } from './nemeses.js'
+import { checkTakes, findUnusedQuotas, totalAdmitted } from './quota-checker.js'
 
 export interface ScenarioOptions {
   readonly nemesis: Nemesis
@@ -53,18 +53,31 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
   await mkdir(folder, { recursive: true })
   const smallDisks = nemesis.requires.includes('small disks')
   const cluster = await ChaosCluster.open({ members, folder, network, smallDisks })
-  const load = new LoadProcess({ urls: cluster.members.map(({ url }) => url), seed, file: join(folder, 'history.json') })
+  const load = new LoadProcess({
+    urls: cluster.members.map(({ url }) => url),
+    seed,
+    file: join(folder, 'history.json'),
+  })
   try {
     const { injections, violations } = await injectFaults(cluster, load, options)
     const history = await load.stop()
     const histories = await wholeAudits(cluster.members)
     const checked = judgeChaos(history, histories, () => performance.now())
     const views = checked.found.some((line) => line.startsWith('history:'))
-      ? await Promise.all(cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`))
+      ? await Promise.all(
+          cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`),
+        )
       : []
     const { takes, workerErrors } = history
     const quotaViolations = [...checkTakes(takes), ...findUnusedQuotas(takes)]
-    const all = [...violations, ...views, ...cluster.unexpectedExits, ...workerErrors.map((error) => `load: ${error}`), ...checked.found, ...quotaViolations]
+    const all = [
+      ...violations,
+      ...views,
+      ...cluster.unexpectedExits,
+      ...workerErrors.map((error) => `load: ${error}`),
+      ...checked.found,
+      ...quotaViolations,
+    ]
     if (quotaViolations.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
     for (const [model, lines] of Object.entries(checked.lines))
       if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)

@@ -1,18 +1,27 @@
 import t from 'tap'
-import type { InjectedFault, FaultTarget } from './nemeses.js'
+import type { FaultTarget, InjectedFault } from './nemeses.js'
 import { ChaosTally } from './tally.js'
 
 const alternating = (name: string) => ({ name, alternates: true })
 const named = (...names: string[]) => names.map((name) => ({ name }))
 const injected = (kind: string, target: FaultTarget): InjectedFault => ({ kind, target })
 const tokens = { admitted: 7, denied: 5, undecided: 1 }
-const scenario = (injections: InjectedFault[], violations: string[] = []) => ({ injections, requests: 10, unknown: 2, violations, tokens })
+const scenario = (injections: InjectedFault[], violations: string[] = []) => ({
+  injections,
+  requests: 10,
+  unknown: 2,
+  violations,
+  tokens,
+})
 
 t.test('counts injections by fault and by target', async (t) => {
   const tally = new ChaosTally(named('a', 'b', 'mixed faults'), true)
   tally.add(scenario([injected('a', 'leader'), injected('a', 'follower'), injected('a', 'follower')]))
   tally.add(
-    scenario([injected('b', 'several'), injected('a', 'leader')], ['lease: two holders', 'key "a": these', '  lines 1 to 2']),
+    scenario(
+      [injected('b', 'several'), injected('a', 'leader')],
+      ['lease: two holders', 'key "a": these', '  lines 1 to 2'],
+    ),
   )
   t.same(
     tally.lines.map((line) => line.replaceAll(/ +/g, ' ')),

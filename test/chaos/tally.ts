@@ -1,5 +1,5 @@
 /** Totals over the scenarios of a chaos run: injections by fault and target, requests and violations. */
-import { MIXED, type Nemesis, type FaultTarget } from './nemeses.js'
+import { type FaultTarget, MIXED, type Nemesis } from './nemeses.js'
 import type { ScenarioResult } from './scenario.js'
 
 const TARGETS: readonly FaultTarget[] = ['leader', 'follower', 'several']
@@ -20,12 +20,20 @@ export class ChaosTally {
   /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
   constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates'>[], hasFollowers: boolean) {
     this.#supported = supported.map(({ name }) => name).filter((name) => name !== MIXED)
-    this.#alternating = new Set(supported.filter(({ alternates }) => hasFollowers && alternates === true).map(({ name }) => name))
+    this.#alternating = new Set(
+      supported.filter(({ alternates }) => hasFollowers && alternates === true).map(({ name }) => name),
+    )
     this.#hasFollowers = hasFollowers
     for (const name of this.#supported) this.#injections.set(name, { leader: 0, follower: 0, several: 0 })
   }
 
-  add({ injections, requests, unknown, violations, tokens }: Omit<ScenarioResult, 'operations' | 'acknowledged'>): void {
+  add({
+    injections,
+    requests,
+    unknown,
+    violations,
+    tokens,
+  }: Omit<ScenarioResult, 'operations' | 'acknowledged'>): void {
     for (const { kind, target } of injections) {
       const counts = this.#injections.get(kind) ?? { leader: 0, follower: 0, several: 0 }
       counts[target]++
@@ -43,10 +51,15 @@ export class ChaosTally {
     const roles = ['leader', 'follower'] as const
     for (const [name, counts] of this.#injections) {
       if (!this.#alternating.has(name) || this.#count(name) === 0) continue
-      missing.push(...roles.filter((role) => counts[role] === 0).map((role) => `never injected into a ${role}: ${name}`))
+      missing.push(
+        ...roles.filter((role) => counts[role] === 0).map((role) => `never injected into a ${role}: ${name}`),
+      )
     }
     if (!this.#hasFollowers || this.#supported.length < 2) return missing
-    return [...missing, ...roles.filter((role) => this.#countByTarget(role) === 0).map((role) => `never injected into a ${role}`)]
+    return [
+      ...missing,
+      ...roles.filter((role) => this.#countByTarget(role) === 0).map((role) => `never injected into a ${role}`),
+    ]
   }
 
   get lines(): string[] {

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, type LeaseView, OK, OP } from '@leasehold/protocol'
 import type { Recorder } from '../kill/recorder.js'
-import { StoppedError, LeaseWorker, type WorkerClient } from '../kill/workload.js'
+import { LeaseWorker, StoppedError, type WorkerClient } from '../kill/workload.js'
 import { type ChaosLook, CONTENDER_WAIT_MS } from './history.js'
 
 /** Mean delay between a worker's requests. It keeps histories small enough for the checkers. */

@@ -27,7 +27,11 @@ export const emptyFolder = (): string => mkdtempSync(join(scratch, 'folder-'))
 /** Runs a command and returns its stdout. If it fails, the error includes its output. */
 export async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
   const [program, ...prefixArgs] = WITHOUT_RUNNER
-  const { stdout } = await promisify(execFile)(program, [...prefixArgs, command, ...args], { cwd, env, maxBuffer: 2 ** 26 })
+  const { stdout } = await promisify(execFile)(program, [...prefixArgs, command, ...args], {
+    cwd,
+    env,
+    maxBuffer: 2 ** 26,
+  })
   return stdout
 }
 

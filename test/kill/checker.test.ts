@@ -11,7 +11,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import { checkKillHistory, localDeadlineMs } from './checker.js'
-import type { RecordedRequest, KillHistory, KillOp, Outcome } from './history.js'
+import type { KillHistory, KillOp, Outcome, RecordedRequest } from './history.js'
 
 type Line = readonly [type: AuditEvent['type'], cause: AuditEvent['cause'], name: string, holder: string, token: number]
 
@@ -43,7 +43,13 @@ function chainEvents(lines: readonly Line[]): ChainedEvent[] {
   })
 }
 
-function request(op: KillOp, holder: string, atMs: number, outcome: Outcome | null, overrides: Partial<RecordedRequest> = {}): RecordedRequest {
+function request(
+  op: KillOp,
+  holder: string,
+  atMs: number,
+  outcome: Outcome | null,
+  overrides: Partial<RecordedRequest> = {},
+): RecordedRequest {
   return {
     op,
     name: 'n',
@@ -139,7 +145,10 @@ const BAD_HISTORIES: Record<string, [KillHistory, RegExp]> = {
     { ...GOOD, events: GOOD.events.map((event) => (event.seq === 3 ? { ...event, holder: 'z' } : event)) },
     /^chain: event 3/,
   ],
-  'a history that lacks its first event': [{ ...GOOD, events: GOOD.events.slice(1) }, /^chain: the history begins at event 2/],
+  'a history that lacks its first event': [
+    { ...GOOD, events: GOOD.events.slice(1) },
+    /^chain: the history begins at event 2/,
+  ],
 }
 
 for (const [defect, [history, pattern]] of Object.entries(BAD_HISTORIES)) {
@@ -157,5 +166,9 @@ t.test('does not report a late expiry or a release with an unknown outcome', asy
   t.same(checkKillHistory(withRequests(late)), [], 'an expiry after the local deadline')
   const unknown = request('release', 'c', 950, null, { token: 3 })
   const free = { name: 'n', token: null, sentMs: 990, answeredMs: 995 }
-  t.same(checkKillHistory({ ...withRequests(unknown), reads: [free] }), [], 'a release whose outcome is unknown may have happened')
+  t.same(
+    checkKillHistory({ ...withRequests(unknown), reads: [free] }),
+    [],
+    'a release whose outcome is unknown may have happened',
+  )
 })

@@ -4,7 +4,7 @@
  */
 import { type ChainedEvent, LIMITS } from '@leasehold/protocol'
 import { ChainVerifier } from '@leasehold/server/cli'
-import type { RecordedRequest, KillHistory, RecordedRead } from './history.js'
+import type { KillHistory, RecordedRead, RecordedRequest } from './history.js'
 
 /** A lease's deadline on the client's clock. `sentMs` is when the attempt that got the reply was sent. */
 export function localDeadlineMs(sentMs: number, remainingMs: number): number {
@@ -47,7 +47,15 @@ function collectGrants(requests: readonly RecordedRequest[]): Map<number, Grant>
     let grant = grantsByToken.get(token)
     if (grant === undefined) {
       const never = Number.POSITIVE_INFINITY
-      grant = { token, name: request.name, holder: request.holder, sinceMs: never, deadlines: [], releaseSentMs: never, endedMs: never }
+      grant = {
+        token,
+        name: request.name,
+        holder: request.holder,
+        sinceMs: never,
+        deadlines: [],
+        releaseSentMs: never,
+        endedMs: never,
+      }
       grantsByToken.set(token, grant)
     }
     grant.sinceMs = Math.min(grant.sinceMs, request.answeredMs)
@@ -86,7 +94,8 @@ function checkTokenOrder({ requests, events }: KillHistory): string[] {
   let highest = 0
   for (const { type, cause, token, name, holder, seq } of events) {
     const isNewToken = type === 'offered' || (type === 'granted' && cause !== 'claim')
-    if (isNewToken && token <= highest) violations.push(`token order: event ${seq} gives token ${token} after ${highest}`)
+    if (isNewToken && token <= highest)
+      violations.push(`token order: event ${seq} gives token ${token} after ${highest}`)
     if (isNewToken) highest = Math.max(highest, token)
     const owner = `${name} ${holder}`
     const before = owners.get(token) ?? owner
@@ -106,7 +115,8 @@ function checkTokenOrder({ requests, events }: KillHistory): string[] {
   for (const request of bySending) {
     while (at < byAnswer.length && byAnswer[at]!.answeredMs < request.firstSentMs)
       highestReturned = Math.max(highestReturned, byAnswer[at++]!.token)
-    if (request.token <= highestReturned) violations.push(`token order: token ${request.token} was requested after ${highestReturned} was returned`)
+    if (request.token <= highestReturned)
+      violations.push(`token order: token ${request.token} was requested after ${highestReturned} was returned`)
   }
   return violations
 }
@@ -122,7 +132,9 @@ function checkAcknowledged({ requests, events }: KillHistory): string[] {
       const type = outcome.kind
       const own = byToken.get(outcome.token) ?? []
       if (!own.some((event) => event.type === type && event.name === name && event.holder === holder))
-        violations.push(`missing: ${name} was ${type} to ${holder} under ${outcome.token}, but the history has no such event`)
+        violations.push(
+          `missing: ${name} was ${type} to ${holder} under ${outcome.token}, but the history has no such event`,
+        )
     }
     if (outcome.kind !== 'ended' || token === null) continue
     const wanted = op === 'release' ? 'released' : 'transferred'
@@ -144,10 +156,15 @@ function checkEarlyExpiry(requests: readonly RecordedRequest[], grantsByToken: R
     if (outcome?.kind !== 'lost' || answeredMs === null || token === null) continue
     const grant = grantsByToken.get(token)
     if (grant === undefined || op === 'acquire') continue
-    const endMs = deadlineAt({ ...grant, releaseSentMs: op === 'renew' ? grant.releaseSentMs : Number.POSITIVE_INFINITY }, sentMs)
+    const endMs = deadlineAt(
+      { ...grant, releaseSentMs: op === 'renew' ? grant.releaseSentMs : Number.POSITIVE_INFINITY },
+      sentMs,
+    )
     const voluntary = outcome.reason === 'released' || outcome.reason === 'transferred'
     if (!voluntary && answeredMs < endMs)
-      violations.push(`early: ${name} under ${token} was ${outcome.reason} ${Math.round(endMs - answeredMs)} ms too early`)
+      violations.push(
+        `early: ${name} under ${token} was ${outcome.reason} ${Math.round(endMs - answeredMs)} ms too early`,
+      )
   }
   return violations
 }

@@ -3,7 +3,7 @@
  * history includes requests that never got a reply.
  */
 import { ERRORS, errorOfWire, OFFERED, OK, type Reply } from '@leasehold/protocol'
-import type { RecordedRequest, KillHistory, KillOp, RecordedRead, Outcome } from './history.js'
+import type { KillHistory, KillOp, Outcome, RecordedRead, RecordedRequest } from './history.js'
 
 /** A recorded request that the recorder still updates on a retry or reply. */
 export interface TrackedRequest extends RecordedRequest {

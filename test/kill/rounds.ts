@@ -16,7 +16,7 @@ import { RawSession } from '../support/raw-session.js'
 import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
 import { Recorder } from './recorder.js'
-import { KillClient, StoppedError, LeaseWorker, runContender, seeded, runUncontendedWorker } from './workload.js'
+import { KillClient, LeaseWorker, runContender, runUncontendedWorker, StoppedError, seeded } from './workload.js'
 
 const CLIENTS = 4
 const UNCONTENDED_WORKERS = 8
@@ -88,7 +88,9 @@ async function runWorkers(clients: readonly KillClient[], recorder: Recorder, ra
     for (let i = 0; i < UNCONTENDED_WORKERS; i++) {
       // Leases with the short TTL sometimes expire around a restart.
       const ttlMs = i % 4 === 0 ? 400 : 10_000
-      workers.push(runUncontendedWorker(createWorker(client, `${client.name}/solo-${i}`, ttlMs), `kill/${client.name}/${i}`))
+      workers.push(
+        runUncontendedWorker(createWorker(client, `${client.name}/solo-${i}`, ttlMs), `kill/${client.name}/${i}`),
+      )
     }
   }
   for (let n = 0; n < CONTENDED_NAMES; n++) {

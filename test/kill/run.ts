@@ -18,7 +18,8 @@ if (!Number.isSafeInteger(rounds) || rounds < 1 || !Number.isSafeInteger(seed)) 
 const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
 try {
   const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
-  const minimum = (measure: (round: (typeof result.rounds)[number]) => number) => Math.min(...result.rounds.map(measure))
+  const minimum = (measure: (round: (typeof result.rounds)[number]) => number) =>
+    Math.min(...result.rounds.map(measure))
   const violations = checkKillHistory(result.history)
   const weak = result.rounds.filter((round) => round.acknowledged < ACKNOWLEDGED_MIN || round.unanswered < 1).length
   for (const line of violations) console.log(line)

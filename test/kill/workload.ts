@@ -5,7 +5,7 @@
 import { ERRORS, OP, type Reply } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import type { Outcome } from './history.js'
-import type { TrackedRequest, Recorder, Wish } from './recorder.js'
+import type { Recorder, TrackedRequest, Wish } from './recorder.js'
 
 /** A generator of numbers in [0, 1) from a seed (mulberry32, by Tommy Ettinger, public domain). */
 export function seeded(seed: number): () => number {

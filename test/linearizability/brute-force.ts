@@ -2,7 +2,10 @@
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
 
-export function bruteForce<State, Action>(model: Model<State, Action>, operations: readonly Operation<Action>[]): boolean {
+export function bruteForce<State, Action>(
+  model: Model<State, Action>,
+  operations: readonly Operation<Action>[],
+): boolean {
   const isKnown = (operation: Operation<Action>): boolean => operation.endedAt !== Number.POSITIVE_INFINITY
   const canOrder = (state: State, fromMs: number, remaining: readonly Operation<Action>[]): boolean => {
     const required = remaining.filter(isKnown)
@@ -12,7 +15,10 @@ export function bruteForce<State, Action>(model: Model<State, Action>, operation
     return remaining.some((operation) => {
       if (operation.calledAt > firstEnd) return false
       const sinceMs = Math.max(fromMs, operation.calledMs)
-      const states = model.step(state, operation.action, { fromMs: sinceMs, untilMs: Math.min(untilMs, operation.endedMs) })
+      const states = model.step(state, operation.action, {
+        fromMs: sinceMs,
+        untilMs: Math.min(untilMs, operation.endedMs),
+      })
       const rest = remaining.filter((other) => other !== operation)
       const nextFromMs = model.isReadOnly(operation.action) ? fromMs : sinceMs
       return states.some((next) => canOrder(next, nextFromMs, rest))

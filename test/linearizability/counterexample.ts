@@ -78,7 +78,11 @@ function weaken<State, Action>(model: Model<State, Action>, operation: Operation
 }
 
 /** Formats a counterexample as output lines. */
-export function formatCounterexample<State, Action>(model: Model<State, Action>, key: string, counterexample: Counterexample<Action>): string[] {
+export function formatCounterexample<State, Action>(
+  model: Model<State, Action>,
+  key: string,
+  counterexample: Counterexample<Action>,
+): string[] {
   const { operations, others, states, stuckAt } = counterexample
   const rest = others === 0 ? '' : `, regardless of the other ${others}`
   const stuckPrefix =
@@ -87,10 +91,15 @@ export function formatCounterexample<State, Action>(model: Model<State, Action>,
       : `the search gets stuck when the state is ${states.join(', or ')} and `
   const scope = key === '' ? 'the history' : `key ${key}`
   const summary =
-    operations.length === 1 ? 'this operation has no valid position' : `these ${operations.length} operations have no valid order`
+    operations.length === 1
+      ? 'this operation has no valid position'
+      : `these ${operations.length} operations have no valid order`
   return [
     `${scope}: ${summary}${rest}:`,
-    ...operations.map((operation) => `  lines ${operation.calledAt} to ${operation.endedAt}: ${describeProcess(operation)} ${model.describe(operation.action)}`),
+    ...operations.map(
+      (operation) =>
+        `  lines ${operation.calledAt} to ${operation.endedAt}: ${describeProcess(operation)} ${model.describe(operation.action)}`,
+    ),
     `  ${stuckPrefix}${describeProcess(stuckAt)} ${model.describe(stuckAt.action)}`,
   ]
 }

@@ -41,4 +41,5 @@ function canonicalize(number: string): string {
 }
 
 /** Returns a string that is equal for two scalar values exactly when the values are equal. */
-export const canonicalText = (value: unknown): string => (value instanceof ExactNumber ? value.digits : JSON.stringify(value))
+export const canonicalText = (value: unknown): string =>
+  value instanceof ExactNumber ? value.digits : JSON.stringify(value)

@@ -1,5 +1,5 @@
 /** Generators for lease histories with queueing, transfers, revocation and lock-delay. */
-import type { Random, ReferenceObject, ModelRequest } from './generate.js'
+import type { ModelRequest, Random, ReferenceObject } from './generate.js'
 import type { Value } from './model.js'
 
 const CLAIM_MS = 4

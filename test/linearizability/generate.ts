@@ -40,7 +40,12 @@ interface ProcessState {
   process: number
 }
 
-export function simulateHistory(apply: ReferenceObject, nextRequest: (random: Random) => ModelRequest, shape: HistoryShape, random: Random): RawOperation[] {
+export function simulateHistory(
+  apply: ReferenceObject,
+  nextRequest: (random: Random) => ModelRequest,
+  shape: HistoryShape,
+  random: Random,
+): RawOperation[] {
   const all: RawOperation[] = []
   const idle = (process: number): ProcessState => ({ request: null, polls: 0, calledAt: 0, result: null, process })
   const states = Array.from({ length: shape.processes }, (_, i) => idle(i))
@@ -77,7 +82,10 @@ export function simulateHistory(apply: ReferenceObject, nextRequest: (random: Ra
 }
 
 /** Parses the operations with `model`. Throws if the model rejects one. */
-export function parseAll<State, Action>(model: Model<State, Action>, raw: readonly RawOperation[]): Operation<Action>[] {
+export function parseAll<State, Action>(
+  model: Model<State, Action>,
+  raw: readonly RawOperation[],
+): Operation<Action>[] {
   return raw.map((operation) => {
     const action = model.parse(operation)
     if (action instanceof InvalidOperation) throw new Error(action.message)

@@ -1,6 +1,6 @@
 /** Pairs the call and completion lines of a history into operations, grouped by key. Reports inconsistent lines. */
 import { canonicalText } from './exact-number.js'
-import type { LineError, Line } from './lines.js'
+import type { Line, LineError } from './lines.js'
 import { InvalidOperation, type Model, type RecordedOperation } from './model.js'
 import type { Operation } from './operation.js'
 

@@ -87,7 +87,11 @@ export function parseLeaseAction({ f, input, output }: RecordedOperation): Lease
   return buildAction(f as LeaseAction['f'], fields, output)
 }
 
-function buildAction(f: LeaseAction['f'], fields: Fields, output: RecordedOperation['output']): LeaseAction | InvalidOperation {
+function buildAction(
+  f: LeaseAction['f'],
+  fields: Fields,
+  output: RecordedOperation['output'],
+): LeaseAction | InvalidOperation {
   const { token = 0, ttlMs = 0, waitMs = 0, lockDelayMs = 0, priority = 0 } = fields as Record<string, number>
   const { holder = null, to = null, ticket = null } = fields as Record<string, string>
   const action = {

@@ -119,7 +119,10 @@ t.test('waiting acquires without a ticket may be granted in any order', async (t
   ]
   const before = [acquire(0, 1), release(100, 1), release(190, 2)]
   t.equal(verdictOf(...before, waitingAcquire(10, 300, offer(3)), waitingAcquire(20, 150, offer(2))), 'linearizable')
-  t.match(verdictOf(acquire(0, 1), waitingAcquire(10, 90, 2), release(100, 1)), /^not linearizable[\s\S]*waiting if necessary/)
+  t.match(
+    verdictOf(acquire(0, 1), waitingAcquire(10, 90, 2), release(100, 1)),
+    /^not linearizable[\s\S]*waiting if necessary/,
+  )
 })
 
 t.test('a revoked lease is free', async (t) => {
@@ -152,7 +155,11 @@ t.test('lock-delay blocks grants after expiry or revocation', async (t) => {
   t.match(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, 2)), /^not linearizable[\s\S]*gets token 2/)
   t.equal(verdictOf(acquire(0, 1, delayed), revoke, acquire(400, null), acquire(600, 2)), 'linearizable')
   t.match(verdictOf(acquire(0, 1), revoke, acquire(400, null)), /^not linearizable[\s\S]*finds it held/)
-  t.equal(verdictOf(acquire(0, 1, delayed), release(10, 1), acquire(20, 2)), 'linearizable', 'a release has no lock-delay')
+  t.equal(
+    verdictOf(acquire(0, 1, delayed), release(10, 1), acquire(20, 2)),
+    'linearizable',
+    'a release has no lock-delay',
+  )
   t.match(verdictOf(acquire(0, 1, delayed), acquire(1_200, 2)), /^not linearizable/)
 })
 

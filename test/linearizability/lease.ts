@@ -8,7 +8,7 @@
  * skipped must have left, so a later grant to it is a violation.
  */
 import { type GrantTerms, type LeaseAction, parseLeaseAction, QUEUED } from './lease-operations.js'
-import type { Model, DecisionInterval } from './model.js'
+import type { DecisionInterval, Model } from './model.js'
 
 /** The server's clock and the recording clock may each be off by 0.5%, in opposite directions. */
 const CLOCK_RATE_MIN = 0.99
@@ -54,14 +54,14 @@ function mayBeGranted(state: LeaseState, { untilMs }: DecisionInterval): boolean
   return state.earliestEndMs + (state.claimed ? state.delayMs * CLOCK_RATE_MIN : 0) <= untilMs
 }
 
-const afterRelease = (state: LeaseState, last: string): LeaseState => ({
+const afterRelease = (state: LeaseState, lastRelease: string): LeaseState => ({
   ...state,
   token: FREE,
   earliestEndMs: Number.NEGATIVE_INFINITY,
   delayMs: 0,
   claimed: false,
   offeredTo: null,
-  lastRelease: last,
+  lastRelease,
 })
 
 /** The state after expiry or revocation at `endMs`, which starts the lock-delay. */
@@ -71,7 +71,8 @@ const afterUncleanEnd = (state: LeaseState, endMs: number): LeaseState => ({
   delayMs: state.delayMs,
 })
 
-const afterExpiry = (state: LeaseState): LeaseState => (state.token === FREE ? state : afterUncleanEnd(state, state.earliestEndMs))
+const afterExpiry = (state: LeaseState): LeaseState =>
+  state.token === FREE ? state : afterUncleanEnd(state, state.earliestEndMs)
 
 /** Returns the state with `token` as the current token, or null if it cannot be the current one. */
 function bindToken(state: LeaseState, token: number): LeaseState | null {
@@ -81,15 +82,21 @@ function bindToken(state: LeaseState, token: number): LeaseState | null {
 }
 
 /** The state after a new grant that lasts at least `lastsMs`. Empty if its token is not higher than all before. */
-function grant(state: LeaseState, action: LeaseAction, to: GrantTerms, lastsMs: number, interval: DecisionInterval): LeaseState[] {
+function grant(
+  state: LeaseState,
+  action: LeaseAction,
+  to: GrantTerms,
+  lastsMs: number,
+  interval: DecisionInterval,
+): LeaseState[] {
   const token = action.output
   const highest = token ?? state.highest + 1
   if (highest <= state.highest) return []
   const { delayMs } = to
   const claimed = token !== null && !action.offered
   const earliestEndMs = earliestAfter(interval, lastsMs)
-  const { lastRelease: last, queue } = state
-  return [{ token: token ?? UNKNOWN, highest, earliestEndMs, delayMs, claimed, offeredTo: null, lastRelease: last, queue }]
+  const { lastRelease, queue } = state
+  return [{ token: token ?? UNKNOWN, highest, earliestEndMs, delayMs, claimed, offeredTo: null, lastRelease, queue }]
 }
 
 /** The state after the offer from a transfer reaches `waiter`, or null if there is no offer for it. */
@@ -97,7 +104,14 @@ function acceptOffer(state: LeaseState, { output, durationMs }: LeaseAction, wai
   const isFor = state.offeredTo !== null && (waiter.holder === null || state.offeredTo === waiter.holder)
   const live = isFor && output !== null && output > FREE ? bindToken(state, output) : null
   // The offer's claim window starts no earlier than the transfer.
-  return live && { ...live, earliestEndMs: live.earliestEndMs + durationMs * CLOCK_RATE_MIN, delayMs: waiter.delayMs, offeredTo: null }
+  return (
+    live && {
+      ...live,
+      earliestEndMs: live.earliestEndMs + durationMs * CLOCK_RATE_MIN,
+      delayMs: waiter.delayMs,
+      offeredTo: null,
+    }
+  )
 }
 
 function acquire(state: LeaseState, action: LeaseAction, interval: DecisionInterval): LeaseState[] {
@@ -142,11 +156,15 @@ function completeWait(state: LeaseState, action: LeaseAction, interval: Decision
 }
 
 /** Applies a release or transfer that succeeded or has an unknown outcome. */
-function releaseOrTransfer(state: LeaseState, { f, token, to, output }: LeaseAction, interval: DecisionInterval): LeaseState[] {
-  const last = f === 'release' ? `${token}` : `${token}>${to}`
+function releaseOrTransfer(
+  state: LeaseState,
+  { f, token, to, output }: LeaseAction,
+  interval: DecisionInterval,
+): LeaseState[] {
+  const lastRelease = f === 'release' ? `${token}` : `${token}>${to}`
   const live = bindToken(state, token)
-  if (live === null) return output !== null && state.lastRelease === last ? [state] : []
-  const free = afterRelease(live, last)
+  if (live === null) return output !== null && state.lastRelease === lastRelease ? [state] : []
+  const free = afterRelease(live, lastRelease)
   if (f === 'release') return [free]
   // The claim window is not known yet, so the offer may expire at any time.
   return [{ ...free, token: UNKNOWN, highest: live.highest + 1, earliestEndMs: interval.fromMs, offeredTo: to }]
@@ -198,7 +216,8 @@ function describe(action: LeaseAction): string {
   if (f === 'acquire' || f === 'await')
     return `${describeRequest(action)} and ${output === FREE ? 'finds it held' : `gets token ${output}`}`
   if (f === 'get') return output === FREE ? 'finds it free' : `finds it held under token ${output}`
-  if (f === 'revoke') return `${describeRequest(action)} ${output === FREE ? 'and finds it free' : `from token ${output}`}`
+  if (f === 'revoke')
+    return `${describeRequest(action)} ${output === FREE ? 'and finds it free' : `from token ${output}`}`
   return output === 1 ? describeRequest(action) : `${describeRequest(action)} and finds it lost`
 }
 
@@ -227,8 +246,9 @@ export const lease: Model<LeaseState, LeaseAction> = {
   // A renewal with an unknown outcome counts as a read: it can only extend the lease, and expiry may be late anyway.
   isReadOnly: ({ f, output }) => f === 'get' || output === FREE || (f === 'renew' && output === null),
   withUnknownOutcome: (action) => ({ ...action, output: null }),
-  key: ({ token, highest, earliestEndMs, delayMs, claimed, offeredTo, lastRelease: last, queue }) => {
-    const rest = offeredTo === null && queue.length === 0 ? last : JSON.stringify([offeredTo, last, queue])
+  key: ({ token, highest, earliestEndMs, delayMs, claimed, offeredTo, lastRelease, queue }) => {
+    const rest =
+      offeredTo === null && queue.length === 0 ? lastRelease : JSON.stringify([offeredTo, lastRelease, queue])
     return `${token} ${highest} ${earliestEndMs} ${delayMs} ${claimed} ${rest}`
   },
   actionKey: ({ f, token, to, ttlMs, delayMs, holder, ticket, priority, waits }) =>

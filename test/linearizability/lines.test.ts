@@ -1,6 +1,6 @@
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { parseExactly, canonicalText } from './exact-number.js'
+import { canonicalText, parseExactly } from './exact-number.js'
 import { pairUp } from './history.js'
 import { LINE_BYTES_MAX, readLines } from './lines.js'
 import { MODELS } from './models.js'
@@ -13,7 +13,8 @@ function inputErrors(model: string, ...lines: string[]): string[] {
   return [...faults, ...pairUp(read, MODELS[model]!).faults].map(({ line, says }) => `${line}: ${says}`)
 }
 
-const call = (overrides: object = {}) => JSON.stringify({ type: 'invoke', process: 1, f: 'write', value: 1, ...overrides })
+const call = (overrides: object = {}) =>
+  JSON.stringify({ type: 'invoke', process: 1, f: 'write', value: 1, ...overrides })
 const ok = (overrides: object = {}) => JSON.stringify({ type: 'ok', process: 1, f: 'write', ...overrides })
 
 t.test('reports malformed lines with their line numbers', async (t) => {
@@ -45,7 +46,9 @@ t.test('reports inconsistent lines with their line numbers', async (t) => {
   t.same(inputErrors('register', call(), ok({ type: 'info' }), ok()), ['3: ok of process 1, which has no open call'])
   t.same(inputErrors('register', call(), ok({ f: 'read' })), ['2: ok of read, but line 1 called write'])
   t.match(inputErrors('register', call({ f: 'acquire' })), [/^1: unknown f "acquire"/])
-  t.same(inputErrors('register', call({ key: 'a' }), ok({ key: 'b' })), ['2: the key differs from that of the call on line 1'])
+  t.same(inputErrors('register', call({ key: 'a' }), ok({ key: 'b' })), [
+    '2: the key differs from that of the call on line 1',
+  ])
   t.same(inputErrors('register', call({ key: 'a' }), call({ process: 2 })), ['2: no key, but earlier calls have one'])
   t.same(inputErrors('register', call(), ok({ time: 1 })), ['2: has a time, but earlier lines do not'])
   t.same(inputErrors('register', call({ time: 2 }), ok({ time: 1 })), ['2: time decreases from 2 to 1'])
@@ -119,8 +122,10 @@ t.test('reports arbitrary garbage as input errors, without throwing or accepting
       // Every line is part of an operation, reported as an error, or blank.
       const used = paired.history.operations
       if (used > read.length) throw new Error('more operations than lines')
-      if (faults.some(({ line }) => read.some(({ number }) => number === line))) throw new Error('a line was both rejected and accepted')
-      if (reported.size === 0 && read.length === 0 && lines.join('').trim() !== '') throw new Error('a line was silently ignored')
+      if (faults.some(({ line }) => read.some(({ number }) => number === line)))
+        throw new Error('a line was both rejected and accepted')
+      if (reported.size === 0 && read.length === 0 && lines.join('').trim() !== '')
+        throw new Error('a line was silently ignored')
     }),
     { numRuns: 500 },
   )

@@ -8,7 +8,7 @@ import t, { type Test } from 'tap'
 import { seeded } from '../kill/workload.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { blocksOf } from '../tour/blocks.js'
-import { simulateHistory, randomRegisterRequest, referenceRegister } from './generate.js'
+import { randomRegisterRequest, referenceRegister, simulateHistory } from './generate.js'
 
 const MAIN = fileURLToPath(new URL('./main.js', import.meta.url))
 const PAGE = fileURLToPath(new URL('../../../docs/check-history.md', import.meta.url))
@@ -74,7 +74,12 @@ t.test('invalid flags, an empty file and a missing file are bad input', async (t
 t.test('checks 10,000 operations on 100 keys', async (t) => {
   const lines: { at: number; text: string }[] = []
   for (let key = 0; key < 100; key++) {
-    const raw = simulateHistory(referenceRegister(), randomRegisterRequest, { operations: 100, processes: 4, unknownShare: 0.02 }, seeded(key))
+    const raw = simulateHistory(
+      referenceRegister(),
+      randomRegisterRequest,
+      { operations: 100, processes: 4, unknownShare: 0.02 },
+      seeded(key),
+    )
     for (const { f, input, output, process, calledAt, endedAt } of raw) {
       const common = { process: `${key}/${process}`, f }
       lines.push({ at: calledAt, text: JSON.stringify({ type: 'invoke', ...common, key, value: input }) })

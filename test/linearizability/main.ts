@@ -6,7 +6,7 @@ import { readFile, stat } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
 import { judge } from './check.js'
 import { pairUp } from './history.js'
-import { type LineError, HISTORY_BYTES_MAX, readLines } from './lines.js'
+import { HISTORY_BYTES_MAX, type LineError, readLines } from './lines.js'
 import { MODELS } from './models.js'
 
 const EXIT = { linearizable: 0, 'not linearizable': 1, 'bad input': 2, unknown: 3 } as const

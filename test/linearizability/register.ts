@@ -2,7 +2,7 @@
  * The sequential model of a register. `read` returns its value, initially null, and `write` sets it. `cas` takes
  * [from, to] and returns whether it swapped.
  */
-import { ExactNumber, canonicalText } from './exact-number.js'
+import { canonicalText, ExactNumber } from './exact-number.js'
 import { InvalidOperation, type Model, type RecordedOperation, type Value } from './model.js'
 
 /** Values are stored and compared as JSON strings. */
@@ -41,24 +41,25 @@ function parse({ f, input, output }: RecordedOperation): RegisterAction | Invali
   const [from, to] = [scalar(input[0] as Value), scalar(input[1] as Value)]
   if (from instanceof InvalidOperation) return from
   if (to instanceof InvalidOperation) return to
-  if (output !== null && typeof output.value !== 'boolean') return new InvalidOperation('a cas must return true or false')
+  if (output !== null && typeof output.value !== 'boolean')
+    return new InvalidOperation('a cas must return true or false')
   return { f: 'cas', value: from, to, changed: output === null ? null : (output.value as boolean) }
 }
 
-function step(state: Text, { f, value: a, to, changed }: RegisterAction): readonly Text[] {
-  if (f === 'read') return a === null || a === state ? [state] : []
-  if (f === 'write') return [a!]
-  const matches = a === state
+function step(state: Text, { f, value, to, changed }: RegisterAction): readonly Text[] {
+  if (f === 'read') return value === null || value === state ? [state] : []
+  if (f === 'write') return [value!]
+  const matches = value === state
   if (changed === null) return [matches ? to! : state]
   if (changed !== matches) return []
   return [matches ? to! : state]
 }
 
-function describe({ f, value: a, to, changed }: RegisterAction): string {
-  if (f === 'read') return a === null ? 'reads, with unknown outcome' : `reads ${a}`
-  if (f === 'write') return `writes ${a}`
-  if (changed === null) return `changes ${a} to ${to}, with unknown outcome`
-  return changed ? `changes ${a} to ${to}` : `does not change ${a} to ${to}, because the value differs`
+function describe({ f, value, to, changed }: RegisterAction): string {
+  if (f === 'read') return value === null ? 'reads, with unknown outcome' : `reads ${value}`
+  if (f === 'write') return `writes ${value}`
+  if (changed === null) return `changes ${value} to ${to}, with unknown outcome`
+  return changed ? `changes ${value} to ${to}` : `does not change ${value} to ${to}, because the value differs`
 }
 
 export const register: Model<Text, RegisterAction> = {
@@ -70,7 +71,7 @@ export const register: Model<Text, RegisterAction> = {
   isReadOnly: ({ f, changed }) => f === 'read' || changed === false,
   withUnknownOutcome: (action) => (action.f === 'read' ? { ...action, value: null } : { ...action, changed: null }),
   key: (state) => state,
-  actionKey: ({ f, value: a, to }) => JSON.stringify([f, a, to]),
+  actionKey: ({ f, value, to }) => JSON.stringify([f, value, to]),
   describe,
   describeState: (state) => state,
 }

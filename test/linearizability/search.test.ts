@@ -3,18 +3,18 @@ import { seeded } from '../kill/workload.js'
 import fc from '../support/fast-check.js'
 import { bruteForce } from './brute-force.js'
 import {
-  randomLeaseResult,
-  randomLeaseRequest,
-  simulateHistory,
-  randomHistory,
-  parseAll,
-  randomRegisterResult,
-  randomRegisterRequest,
   type HistoryShape,
+  parseAll,
+  randomHistory,
+  randomLeaseRequest,
+  randomLeaseResult,
+  randomRegisterRequest,
+  randomRegisterResult,
   referenceLease,
   referenceRegister,
+  simulateHistory,
 } from './generate.js'
-import { QueuedLease, randomQueueResult, queueRequestGenerator } from './generate-queue.js'
+import { QueuedLease, queueRequestGenerator, randomQueueResult } from './generate-queue.js'
 import { lease } from './lease.js'
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
@@ -38,7 +38,10 @@ const verdict = <State, Action>(model: Model<State, Action>, operations: readonl
   search(model, operations, LIMITS).verdict
 
 /** Compares the search with brute force. Returns the count of each verdict, so callers can check that both occur. */
-function compareWithBruteForce<State, Action>(model: Model<State, Action>, make: (shape: HistoryShape, seed: number) => Operation<Action>[]): number[] {
+function compareWithBruteForce<State, Action>(
+  model: Model<State, Action>,
+  make: (shape: HistoryShape, seed: number) => Operation<Action>[],
+): number[] {
   const counts = [0, 0]
   fc.assert(
     fc.property(small, seed, (shape, seed) => {
@@ -62,7 +65,9 @@ t.test('the search agrees with brute force on random register histories', async 
 })
 
 t.test('the search agrees with brute force on random lease histories', async (t) => {
-  const counts = compareWithBruteForce(lease, (shape, seed) => parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seeded(seed))))
+  const counts = compareWithBruteForce(lease, (shape, seed) =>
+    parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seeded(seed))),
+  )
   t.ok(Math.min(...counts) > 100, `${counts}`)
 })
 
@@ -72,7 +77,9 @@ t.test('the search agrees with brute force on correct lease histories with one a
     const raw = simulateHistory(referenceLease(), randomLeaseRequest, shape, random)
     const wrong = Math.floor(random() * raw.length)
     const other = raw.map((operation, i) =>
-      i === wrong && operation.output !== null ? { ...operation, output: { value: randomLeaseResult(operation.f, random) } } : operation,
+      i === wrong && operation.output !== null
+        ? { ...operation, output: { value: randomLeaseResult(operation.f, random) } }
+        : operation,
     )
     return parseAll(lease, other)
   })
@@ -85,7 +92,9 @@ t.test('the search agrees with brute force on lease histories with a queue', asy
     const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, random)
     const wrong = Math.floor(random() * raw.length)
     const other = raw.map((operation, i) =>
-      i === wrong && operation.output !== null ? { ...operation, output: { value: randomQueueResult(operation.f, random) } } : operation,
+      i === wrong && operation.output !== null
+        ? { ...operation, output: { value: randomQueueResult(operation.f, random) } }
+        : operation,
     )
     return parseAll(lease, other)
   })
@@ -111,7 +120,10 @@ t.test('histories of a correct lease with a queue are linearizable', async () =>
 t.test('histories of a correct register and a correct lease are linearizable', async () => {
   fc.assert(
     fc.property(large, seed, (shape, seed) => {
-      const ofRegister = parseAll(register, simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed)))
+      const ofRegister = parseAll(
+        register,
+        simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed)),
+      )
       if (verdict(register, ofRegister) !== 'linearizable') throw new Error('register')
       const ofLease = parseAll(lease, simulateHistory(referenceLease(), randomLeaseRequest, shape, seeded(seed)))
       if (verdict(lease, ofLease) !== 'linearizable') throw new Error('lease')
@@ -127,8 +139,11 @@ t.test('detects a single read of a value that was never written', async () => {
       const reads = raw.filter(({ f, output }) => f === 'read' && output !== null)
       fc.pre(reads.length > 0)
       const wrong = reads[where % reads.length]!
-      const mutated = raw.map((operation) => (operation === wrong ? { ...operation, output: { value: 99 } } : operation))
-      if (verdict(register, parseAll(register, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
+      const mutated = raw.map((operation) =>
+        operation === wrong ? { ...operation, output: { value: 99 } } : operation,
+      )
+      if (verdict(register, parseAll(register, mutated)) !== 'not linearizable')
+        throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )
@@ -144,7 +159,8 @@ t.test('detects a single fencing token that does not increase', async () => {
       const wrong = grants[1 + (where % (grants.length - 1))]!
       const value = (wrong.output!.value as number) - 1
       const mutated = raw.map((operation) => (operation === wrong ? { ...operation, output: { value } } : operation))
-      if (verdict(lease, parseAll(lease, mutated)) !== 'not linearizable') throw new Error('the violation was not detected')
+      if (verdict(lease, parseAll(lease, mutated)) !== 'not linearizable')
+        throw new Error('the violation was not detected')
     }),
     { numRuns: 200 },
   )

@@ -8,8 +8,8 @@
  */
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'
-import { VisitedCache, type UsedCounts } from './visited-cache.js'
 import { Timeline } from './timeline.js'
+import { type UsedCounts, VisitedCache } from './visited-cache.js'
 
 export interface SearchLimits {
   /** The maximum number of model steps for one key. */

@@ -31,8 +31,18 @@ function verdictOf(model: string, text: string): { verdict: string; reasons: rea
 
 const KNOWN: readonly [title: string, model: string, verdict: 'linearizable' | 'not linearizable', history: string][] =
   [
-    ['a read concurrent with a write returns the old value', 'register', 'linearizable', 'a write 1\nb read\nb ok null\na ok'],
-    ['a read concurrent with a write returns the new value', 'register', 'linearizable', 'a write 1\nb read\nb ok 1\na ok'],
+    [
+      'a read concurrent with a write returns the old value',
+      'register',
+      'linearizable',
+      'a write 1\nb read\nb ok null\na ok',
+    ],
+    [
+      'a read concurrent with a write returns the new value',
+      'register',
+      'linearizable',
+      'a write 1\nb read\nb ok 1\na ok',
+    ],
     ['a stale read', 'register', 'not linearizable', 'a write 1\na ok\nb read\nb ok null'],
     [
       'two reads during a write return the new value, then the old one',

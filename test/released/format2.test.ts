@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
-import { assertAuthCanBeEnabled, assertUsable, ReleasedData, assertSameState } from './released-data.js'
+import { assertAuthCanBeEnabled, assertSameState, assertUsable, ReleasedData } from './released-data.js'
 import { stateAt } from './workload.js'
 
 t.setTimeout(120_000)

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { type Format3State, format3StateAt } from './format3-workload.js'
-import { assertUsable, ReleasedData, assertSameState, assertSameFormat3State } from './released-data.js'
+import { assertSameFormat3State, assertSameState, assertUsable, ReleasedData } from './released-data.js'
 import { type State, stateAt } from './workload.js'
 
 t.setTimeout(120_000)

@@ -13,10 +13,10 @@ function createExpect(t: Test, url: string) {
     const sent = { ...(body && { 'content-type': 'application/json' }), ...headers } as Record<string, string>
     const response = await fetch(url + path, { method, headers: sent, ...(body && { body: JSON.stringify(body) }) })
     const text = await response.text()
-    const said = (response.headers.get('content-type')?.includes('json') ? JSON.parse(text) : { text }) as Json
+    const json = (response.headers.get('content-type')?.includes('json') ? JSON.parse(text) : { text }) as Json
     t.equal(response.status, status, `${request}: ${response.status} ${text.slice(0, 200)}`)
-    if (fields !== undefined) t.match(said, fields, request)
-    return { said, headers: response.headers }
+    if (fields !== undefined) t.match(json, fields, request)
+    return { json, headers: response.headers }
   }
 }
 
@@ -42,7 +42,7 @@ t.test('leases', async (t) => {
   while (!(await waiting())) await new Promise((go) => setTimeout(go, 20))
   await expect(409, 'POST /v1/leases/a%2Fb/transfer', { token: 1, to: 'host-3' }, { code: 'NO_SUCH_WAITER' })
   await expect(200, 'POST /v1/leases/a%2Fb/transfer', { token: 1, to: 'host-2' }, { released: true, offered: true })
-  const { said: offer } = await waits
+  const { json: offer } = await waits
   t.match(offer, { offered: true, token: 2, claimWithinMs: 3_000, ttlMs: 600_000 })
   await expect(200, 'POST /v1/leases/a%2Fb/renew', { token: 2 }, { holder: 'host-2', token: 2 })
   await expect(
@@ -65,7 +65,7 @@ t.test('history and watch', async (t) => {
   const event = { seq: 1, type: 'granted', name: 'a/b', holder: 'host-1', token: 1, reason: null, cause: 'acquire' }
   const more = { principal: 'billing', at: String, clusterMs: Number, member: 'n1', term: Number, renewals: Number }
   const chained = { ...event, ...more, vacant: false, cursor: String, hash: String, previousHash: /^0{64}$/ }
-  const { said: page } = await expect(200, 'GET /v1/leases/a%2Fb/history?limit=1', null, { events: [chained] })
+  const { json: page } = await expect(200, 'GET /v1/leases/a%2Fb/history?limit=1', null, { events: [chained] })
   await expect(200, 'GET /v1/history?prefix=a&limit=100', null, { events: [event], next: null })
   const stop = new AbortController()
   const watched = await fetch(`${url}/v1/watch?prefix=a%2F&after=${page.next}`, { signal: stop.signal })
@@ -90,7 +90,7 @@ t.test('quotas', async (t) => {
   await expect(200, 'GET /v1/quotas/api%2Fs', null, { version: Number, ...spec, available: 20, outstanding: 0 })
   await expect(200, 'GET /v1/quotas?prefix=api%2F&limit=100', null, { quotas: [{ name: 'api/s' }], next: null })
   const took = await expect(200, 'POST /v1/quotas/api%2Fs/take', { cost: 20, key: null, upTo: false, peek: false })
-  t.match(took.said, { admitted: true, taken: 20, remaining: 0, limit: 20, resetMs: Number, how: 'exact' })
+  t.match(took.json, { admitted: true, taken: 20, remaining: 0, limit: 20, resetMs: Number, how: 'exact' })
   t.match(took.headers.get('ratelimit'), /^"api\/s";r=0;t=\d+$/)
   t.equal(took.headers.get('ratelimit-policy'), '"api/s";q=20;w=120')
   const late = await expect(429, 'POST /v1/quotas/api%2Fs/take', {}, { code: 'QUOTA_EXCEEDED', retryAfterMs: Number })
@@ -122,7 +122,7 @@ t.test('cluster routes and rejected requests', async (t) => {
   await expect(200, 'GET /healthz')
   await expect(200, 'GET /readyz')
   await expect(200, 'GET /openapi.json', null, { openapi: /^3\.1/ })
-  const { said: metrics } = await expect(200, 'GET /metrics')
+  const { json: metrics } = await expect(200, 'GET /metrics')
   const names = ['requests_total', 'stage_seconds', 'flush_seconds', 'flush_commands', 'leases', 'waiters', 'sessions']
   for (const name of [...names, 'apply_lag', 'log_entries']) t.match(metrics.text, `leasehold_${name}`)
   t.ok((await (await fetch(`${url}/v1/cluster/backup`)).arrayBuffer()).byteLength > 100)

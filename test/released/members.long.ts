@@ -2,7 +2,7 @@
 import t, { type Test } from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
-import { assertUsable, ReleasedData, assertSameState, assertSameFormat3State } from './released-data.js'
+import { assertSameFormat3State, assertSameState, assertUsable, ReleasedData } from './released-data.js'
 import { ADMIN_KEY, type State } from './workload.js'
 
 t.setTimeout(300_000)

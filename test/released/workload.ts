@@ -39,7 +39,8 @@ export async function runWorkload(url: string): Promise<void> {
   await request(url, 'PUT', lease('once'), held, 'once-only')
 
   const renewed = await request(url, 'PUT', lease('renewed'), held)
-  for (let times = 0; times < 5; times++) await request(url, 'POST', `${lease('renewed')}/renew`, { token: renewed.token })
+  for (let times = 0; times < 5; times++)
+    await request(url, 'POST', `${lease('renewed')}/renew`, { token: renewed.token })
   const released = await request(url, 'PUT', lease('released'), held)
   await request(url, 'POST', `${lease('released')}/release`, { token: released.token })
   await request(url, 'PUT', lease('revoked'), { ...held, lockDelayMs: 3_600_000 })
@@ -57,7 +58,12 @@ export async function runWorkload(url: string): Promise<void> {
   await request(url, 'PUT', quota('mail/news'), { bandwidths: [{ ...slow, burst: 50 }], parent: 'mail', weight: 3 })
   await request(url, 'PUT', quota('gold'), { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
   const keys = [['acme', 'gold']]
-  await request(url, 'PUT', quota('api'), { bandwidths: [{ tokens: 5, perMs: 1_000 }], perKey: true, keys, shadow: true })
+  await request(url, 'PUT', quota('api'), {
+    bandwidths: [{ tokens: 5, perMs: 1_000 }],
+    perKey: true,
+    keys,
+    shadow: true,
+  })
   await request(url, 'PUT', quota('gone'), { bandwidths: [slow] })
   await request(url, 'DELETE', quota('gone'))
   await request(url, 'POST', `${quota('mail/news')}/take`, { cost: 20 })

@@ -89,7 +89,12 @@ interface CallPhase {
   readonly syncedUnder: string
 }
 
-function* parseCall(thread: string, call: string, text: string, { begins, ends, syncedUnder }: CallPhase): Iterable<Step> {
+function* parseCall(
+  thread: string,
+  call: string,
+  text: string,
+  { begins, ends, syncedUnder }: CallPhase,
+): Iterable<Step> {
   const path = SYNC.exec(call)?.[1]
   if (path !== undefined) {
     if (!path.startsWith(syncedUnder)) return

@@ -1,5 +1,5 @@
 /** Lint rules for comments: a header comment is required, and to-do markers and type suppressions are forbidden. */
-import { type Violation, type LintRule, isSource, isTest, matches } from './rule.js'
+import { isSource, isTest, type LintRule, matches, type Violation } from './rule.js'
 
 /** Requires a comment before the first statement, except in tests and in files that only re-export. */
 function checkHeader(path: string, text: string): Violation[] {

@@ -2,7 +2,7 @@
  * The lint rule for imports between modules. `MODULES` lists what each module may import besides itself and the
  * protocol package. An unlisted module is a violation, so a new module must be added to the table first.
  */
-import { type Violation, type LintRule, isSource, isTest } from './rule.js'
+import { isSource, isTest, type LintRule, type Violation } from './rule.js'
 
 export interface ImportPolicy {
   /** Modules whose values and types it may import. */
@@ -15,7 +15,11 @@ export interface ImportPolicy {
   readonly deepImports?: boolean
 }
 
-const policy = (modules: string[], types: string[] = [], packages: string[] = []): ImportPolicy => ({ modules, types, packages })
+const policy = (modules: string[], types: string[] = [], packages: string[] = []): ImportPolicy => ({
+  modules,
+  types,
+  packages,
+})
 const ANY: ImportPolicy = { ...policy(['*'], [], ['*']), deepImports: true }
 const BELOW_MEMBER = [
   'ports',
@@ -113,13 +117,16 @@ function checkImports(path: string, text: string): Violation[] {
   const rules = MODULES[from]
   if (rules === undefined) return [{ line: 1, message: `add the module ${from} to MODULES in test/tidy/imports.ts` }]
   return parseImports(text).flatMap((statement) => {
-    const message = statement.from.startsWith('.') ? checkRelativeImport(path, from, rules, statement) : checkPackageImport(from, rules, statement)
+    const message = statement.from.startsWith('.')
+      ? checkRelativeImport(path, from, rules, statement)
+      : checkPackageImport(from, rules, statement)
     return message === null ? [] : [{ line: statement.line, message }]
   })
 }
 
 function checkRelativeImport(path: string, from: string, rules: ImportPolicy, statement: Import): string | null {
-  if (isTest(path) && !statement.from.endsWith('.mjs') && !statement.from.endsWith('.js')) return 'a relative import must end in .js'
+  if (isTest(path) && !statement.from.endsWith('.mjs') && !statement.from.endsWith('.js'))
+    return 'a relative import must end in .js'
   const target = new URL(statement.from, `file:///${path}`).pathname.slice(1)
   const to = moduleOf(target)
   if (to === from) return null

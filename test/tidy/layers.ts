@@ -1,7 +1,7 @@
 /** Lint rules for imports inside one module: the client's layers, and no import cycles. Both include type imports. */
 import { posix } from 'node:path'
 import { parseImports } from './imports.js'
-import { type LintRule, isSource } from './rule.js'
+import { isSource, type LintRule } from './rule.js'
 
 /** The client's layers, lowest first. A file may import from its own entry, and from any entry of a lower layer. */
 const CLIENT_LAYERS: readonly (readonly string[])[] = [
@@ -38,7 +38,10 @@ export const layerRule: LintRule = {
     if (layerOf(from) < 0) return [{ line: 1, message: `add ${from} to the table of the client's layers` }]
     return relativeImports(path, text)
       .filter(({ target }) => entryOf(target) !== from && layerOf(entryOf(target)) >= layerOf(from))
-      .map(({ line, target }) => ({ line, message: `${from} must not import ${target}, which is not in a lower layer` }))
+      .map(({ line, target }) => ({
+        line,
+        message: `${from} must not import ${target}, which is not in a lower layer`,
+      }))
   },
   invalid: [
     { path: 'client/time/x.ts', text: "import { Call } from '../rpc/call.js'" },

@@ -1,6 +1,6 @@
 /** Lint rules for the dependencies of the published packages. */
 import { parseImports } from './imports.js'
-import { type LintRule, isSource } from './rule.js'
+import { isSource, type LintRule } from './rule.js'
 
 const EXACT: Readonly<Record<string, { dependencies: string[]; peerDependencies: string[] }>> = {
   'protocol/package.json': { dependencies: ['@msgpack/msgpack'], peerDependencies: [] },
@@ -65,7 +65,10 @@ export function findUndeclaredImports(workspace: string, files: ReadonlyMap<stri
 }
 
 /** Finds workspace dependencies that the combined package `leasehold` lacks or declares with another range. */
-export function findMismatchedDependencies(files: ReadonlyMap<string, string>, workspaces: readonly string[]): string[] {
+export function findMismatchedDependencies(
+  files: ReadonlyMap<string, string>,
+  workspaces: readonly string[],
+): string[] {
   const dependenciesOf = (path: string) =>
     (JSON.parse(files.get(path)!) as { dependencies?: Record<string, string> }).dependencies ?? {}
   const all = dependenciesOf('package.json')

@@ -3,7 +3,7 @@
  * it, and the module table in ARCHITECTURE.md must match the import rules.
  */
 import { dirname, join, normalize } from 'node:path/posix'
-import { MODULES, type ImportPolicy } from './imports.js'
+import { type ImportPolicy, MODULES } from './imports.js'
 
 type Tree = ReadonlyMap<string, string>
 
@@ -49,10 +49,12 @@ export function findBrokenReferences(tree: Tree): string[] {
     for (const { line, path, anchor } of parseLinks(page, text)) {
       const target = tree.get(path)
       if (target === undefined) violations.push(`${page}:${line} links to ${path}, which does not exist`)
-      else if (anchor !== '' && !headingsOf(target).has(anchor)) violations.push(`${page}:${line} ${path} has no #${anchor}`)
+      else if (anchor !== '' && !headingsOf(target).has(anchor))
+        violations.push(`${page}:${line} ${path} has no #${anchor}`)
     }
     for (const [at, row] of withoutBlocks(text).split('\n').entries())
-      for (const name of findMissingFiles(tree, page, row)) violations.push(`${page}:${at + 1} names ${name}, which does not exist`)
+      for (const name of findMissingFiles(tree, page, row))
+        violations.push(`${page}:${at + 1} names ${name}, which does not exist`)
   }
   return violations
 }

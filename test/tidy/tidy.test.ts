@@ -1,14 +1,14 @@
 /** Runs the lint rules on the whole repository. Each rule is also run on invalid samples, to show that it can fail. */
 import t from 'tap'
-import { VALID_SAMPLES, runBiome, INVALID_SAMPLES } from './biome.js'
+import { INVALID_SAMPLES, runBiome, VALID_SAMPLES } from './biome.js'
+import { headerRule, leftoverRule } from './comments.js'
 import { importRule } from './imports.js'
 import { ACYCLIC_FOLDERS, importCycles, layerRule } from './layers.js'
-import { dependencyRule, findMismatchedDependencies, findUndeclaredImports } from './packages.js'
-import { findBrokenReferences, findUnpackagedLinks, findModuleTableErrors } from './pages.js'
-import type { LintRule } from './rule.js'
-import { leftoverRule, headerRule } from './comments.js'
-import { readTree } from './tree.js'
 import { localPathRule } from './local-paths.js'
+import { dependencyRule, findMismatchedDependencies, findUndeclaredImports } from './packages.js'
+import { findBrokenReferences, findModuleTableErrors, findUnpackagedLinks } from './pages.js'
+import type { LintRule } from './rule.js'
+import { readTree } from './tree.js'
 
 const tree = readTree()
 const rules: LintRule[] = [importRule, layerRule, headerRule, leftoverRule, localPathRule, dependencyRule]
@@ -41,7 +41,8 @@ t.test('the listed folders have no import cycle, type imports included', async (
 t.test('Biome rejects the invalid samples and accepts the valid ones', async (t) => {
   const diagnostics = await runBiome([...INVALID_SAMPLES, ...VALID_SAMPLES], t.testdir())
   const reports = (at: number, expected: string) => diagnostics[at]!.some((line) => line.includes(expected))
-  for (const [at, { expected, path, text }] of INVALID_SAMPLES.entries()) t.ok(reports(at, expected), `${path}: ${text.slice(0, 60)}`)
+  for (const [at, { expected, path, text }] of INVALID_SAMPLES.entries())
+    t.ok(reports(at, expected), `${path}: ${text.slice(0, 60)}`)
   const all = new Set(INVALID_SAMPLES.map(({ expected }) => expected))
   for (const [at, { path, text }] of VALID_SAMPLES.entries()) {
     const falsePositives = [...all].filter((expected) => reports(INVALID_SAMPLES.length + at, expected))
