@@ -45,8 +45,6 @@ export const LIMITER = {
   targetDelayMs: 25,
   /** The longest stall that the target latency allows for. A lower value rejects load that the member can serve. */
   stallMsMax: 75,
-  /** Ceiling of the target latency. */
-  targetMsMax: 500,
   /**
    * A write that has waited this long to enter the log is rejected, unless it is a renewal or release. Longer than an
    * election, and shorter than the time after which a member reports that there is no leader.

@@ -106,7 +106,7 @@ export class ConcurrencyLimiter {
   /** The latency above which a write counts as having been in a standing queue. */
   get #targetMs(): number {
     const stallMs = Math.min(Math.max(this.#stallMs, this.#previousStallMs), LIMITER.stallMsMax)
-    return Math.min(LIMITER.targetDelayMs + 2 * (this.#baselineMs + stallMs), LIMITER.targetMsMax)
+    return LIMITER.targetDelayMs + 2 * (this.#baselineMs + stallMs)
   }
 
   /** Multiplier for the `retryAfterMs` of rejections. It grows with the rejection ratio. */
