@@ -238,7 +238,6 @@ export class ConcurrencyLimiter {
     this.#lastProgressMs = nowMs
     this.#windowStartMs += idleMs
     this.#recentFastestMs = Math.min(this.#recentFastestMs, this.#baselineMs)
-    this.#meanRejectionRatio *= Math.max(0, 1 - idleMs / LIMITER.averageMs)
     if (this.overloaded && idleMs < LIMITER.windowMs) return
     this.limit = Math.min(this.limit * LIMITER.fastGrowth ** (idleMs / LIMITER.windowMs), LIMITER.inFlightMax)
   }
