@@ -52,10 +52,8 @@ export const LIMITER = {
   queuedMsMax: 1_000,
   /** Minimum length of a measurement window. It covers one CPU quota period of a container. */
   windowMs: 100,
-  /** A window is extended until this many writes have completed. */
+  /** A window is extended until this many writes have completed, so that a few slow ones do not look like a queue. */
   windowSamplesMin: 32,
-  /** A window that still has too few samples ends after this time, and counts as having no queue. */
-  windowMsMax: 1_000,
   /** Factor by which the limit rises per window, and by which it backs off in the state `overloaded`. */
   growth: 1.1,
   /** Factor by which the limit rises per window with almost no queueing delay, or with nothing in flight. */

@@ -244,7 +244,8 @@ export class ConcurrencyLimiter {
 
   /** Records that a write was executed `latencyMs` after it arrived. */
   recordLatency(nowMs: number, latencyMs: number, isRenewal = false): void {
-    if (nowMs - this.#windowStartMs >= LIMITER.windowMs) this.#endWindow(nowMs)
+    if (nowMs - this.#windowStartMs >= LIMITER.windowMs && this.#completed >= LIMITER.windowSamplesMin)
+      this.#endWindow(nowMs)
     this.#completed++
     this.#latencySumMs += latencyMs
     // Time before this write arrived may have been idle time, not a stall.
@@ -259,25 +260,18 @@ export class ConcurrencyLimiter {
 
   #endWindow(nowMs: number): void {
     const elapsedMs = nowMs - this.#windowStartMs
-    const fewSamples = this.#completed < LIMITER.windowSamplesMin
-    if (fewSamples && elapsedMs < LIMITER.windowMsMax) return
-    const fastestMs = [this.#fastestQueuedMs, this.#fastestMs].find(Number.isFinite) ?? 0
+    const fastestMs = Number.isFinite(this.#fastestQueuedMs) ? this.#fastestQueuedMs : this.#fastestMs
     if (this.#peakInFlight <= LIMITER.inFlightMin || fastestMs < this.#baselineMs) this.#baselineMs = fastestMs
-    this.#transition(nowMs, !fewSamples && fastestMs > this.#targetMs)
+    this.#transition(nowMs, fastestMs > this.#targetMs)
     if (this.#state === 'open') this.#grow(fastestMs - this.#baselineMs)
     else if (this.#state === 'overloaded') this.#holdQueueShort(fastestMs - this.#baselineMs)
     else this.#shrink(nowMs, elapsedMs, fastestMs)
     if (this.#completed >= LIMITER.surgeSamples && !this.#idleRatio.stillHasSpareCpu)
       this.#capSurge(this.#completed / elapsedMs)
     const queued = fastestMs - this.#baselineMs > this.#targetMs * LIMITER.overloadDelayShare
-    this.#heavyClientCap.update(
-      fastestMs,
-      this.#latencySumMs / Math.max(this.#completed, 1),
-      this.#peakInFlight,
-      queued,
-    )
-    this.#recentFastestMs = fewSamples ? 0 : fastestMs
-    this.#rejectionRatio = this.#windowRejected / Math.max(this.#completed, 1)
+    this.#heavyClientCap.update(fastestMs, this.#latencySumMs / this.#completed, this.#peakInFlight, queued)
+    this.#recentFastestMs = fastestMs
+    this.#rejectionRatio = this.#windowRejected / this.#completed
     this.#updateAverages(nowMs, elapsedMs)
     this.#windowStartMs = nowMs
     this.#completed = this.#latencySumMs = this.#windowRejected = 0
