@@ -66,12 +66,13 @@ export const LIMITER = {
   calmMs: 2_000,
   /** How long the member may try to catch up with a backlog. */
   catchUpMs: 2_500,
-  /** Backlog admitted while catching up, as time at mean throughput. With much more, callers time out and cancel. */
-  catchUpBacklogMs: 600,
+  /**
+   * The largest backlog, as time at the measured throughput, that is admitted while catching up, at the onset of a
+   * surge, and for light clients. With much more, callers time out and their cancels add to the load.
+   */
+  backlogMs: 500,
   /** Completions in one window that give a usable throughput estimate, or rejections that indicate a flood. */
   surgeSamples: 256,
-  /** Backlog admitted at the onset of a surge, as time at the measured throughput. */
-  surgeBacklogMs: 400,
   /** The surge cap always admits this many writes: one session's full burst. */
   surgeBacklogMin: INTAKE_LIMITS.inFlightPerSessionMax,
   /** Mean rejections per completed write above which a member without spare CPU counts as overloaded. */
@@ -90,8 +91,6 @@ export const LIMITER = {
   heavyShare: 1 / 3,
   /** A heavy client sends at least this many times the requests of an average other client, or of a light one. */
   heavyFactor: 8,
-  /** Light clients are admitted beyond the limit while the backlog is less than this time at mean throughput. */
-  lightBacklogMs: 500,
   /** A heavy client is capped only if the other principals together send at least this share of all requests. */
   othersShareMin: 0.1,
   /** Mean delay that a heavy client may add to other writes before its cap is halved. */

@@ -197,7 +197,7 @@ export class ConcurrencyLimiter {
   /** Admits beyond the limit so that no class starves and no light client is rejected because of a heavy one. */
   #isExempt(load: PrincipalLoad, workClass: WorkClass): boolean {
     if (this.#inFlightByClass[workClass]! < this.limit * LIMITER.classFloorShare) return true
-    return this.#requestRates.isLight(load) && this.inFlight < this.#meanPerMs * LIMITER.lightBacklogMs
+    return this.#requestRates.isLight(load) && this.inFlight < this.#meanPerMs * LIMITER.backlogMs
   }
 
   /** A request that bypasses the log costs little more than its rejection, so only sheddable ones are rejected. */
@@ -289,7 +289,7 @@ export class ConcurrencyLimiter {
   /** A surge shows in the number in flight first. By the time it shows in latency, seconds of work would be admitted. */
   #capSurge(perMs: number): void {
     if (this.inFlight < perMs * (LIMITER.windowMs + 2 * this.#baselineMs)) return
-    const backlog = Math.max(perMs, this.#meanPerMs) * (LIMITER.surgeBacklogMs + 4 * this.#baselineMs)
+    const backlog = Math.max(perMs, this.#meanPerMs) * (LIMITER.backlogMs + 4 * this.#baselineMs)
     this.limit = Math.min(this.limit, this.#limitFor(Math.max(backlog, LIMITER.surgeBacklogMin)))
   }
 
@@ -310,7 +310,7 @@ export class ConcurrencyLimiter {
     if (state === this.#state) return
     this.#state = state
     this.#stateSinceMs = nowMs
-    this.#catchUpLimit = state === 'catchingUp' ? Math.min(this.limit, this.#meanPerMs * LIMITER.catchUpBacklogMs) : 0
+    this.#catchUpLimit = state === 'catchingUp' ? Math.min(this.limit, this.#meanPerMs * LIMITER.backlogMs) : 0
   }
 
   #grow(delayMs: number): void {
