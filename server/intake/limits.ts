@@ -62,10 +62,11 @@ export const LIMITER = {
   slowDecay: 0.93,
   /** With a standing queue, each window leaves at least this share of the part of the limit that was in use. */
   fastDecay: 0.7,
-  /** After this long without a rejection, a standing queue is first treated as a backlog to catch up with. */
-  calmMs: 2_000,
-  /** How long the member may try to catch up with a backlog. */
-  catchUpMs: 2_500,
+  /**
+   * Time in which a passing queue is expected to drain. It is the time without rejections that allows `catchingUp`, the
+   * longest stay in that state, and the time in `shrinking` after which the remaining latency becomes the baseline.
+   */
+  settleMs: 2_500,
   /**
    * The largest backlog, as time at the measured throughput, that is admitted while catching up, at the onset of a
    * surge, and for light clients. With much more, callers time out and their cancels add to the load.
@@ -99,8 +100,6 @@ export const LIMITER = {
   heavyCapMin: 16,
   /** Factor by which a heavy client's cap rises per window without delay. */
   heavyCapGrowth: 1.25,
-  /** After the limit has fallen for this long, any queue has drained, and the remaining latency is the new baseline. */
-  rebaselineMs: 3_000,
   /** Share of the limit up to which first attempts of default criticality are admitted. Retries get the whole limit. */
   defaultShare: 0.9,
   /** Share of the limit up to which critical requests are admitted. Releases and bursts overshoot 1, so it is more. */

@@ -302,8 +302,8 @@ export class ConcurrencyLimiter {
   }
 
   #transition(nowMs: number, standingQueue: boolean): void {
-    const calm = this.#windowRejected === 0 && nowMs - this.#lastRejectionMs >= LIMITER.calmMs
-    const timedOut = this.#state === 'catchingUp' && nowMs - this.#stateSinceMs >= LIMITER.catchUpMs
+    const calm = this.#windowRejected === 0 && nowMs - this.#lastRejectionMs >= LIMITER.settleMs
+    const timedOut = this.#state === 'catchingUp' && nowMs - this.#stateSinceMs >= LIMITER.settleMs
     // Before the first window there is no throughput by which to size the backlog.
     const mayCatchUp = calm && !timedOut && this.#meanPerMs > 0
     const state = nextState(this.#state, { standingQueue, overloaded: this.overloaded, mayCatchUp })
@@ -331,7 +331,7 @@ export class ConcurrencyLimiter {
   #shrink(nowMs: number, elapsedMs: number, fastestMs: number): void {
     // Any queue must have drained by now, so the remaining latency is the new baseline.
     const drained = this.limit <= LIMITER.inFlightMin && this.#limitFor(this.#peakInFlight) <= 2 * LIMITER.inFlightMin
-    if (drained || nowMs - this.#stateSinceMs >= LIMITER.rebaselineMs) this.#baselineMs = fastestMs
+    if (drained || nowMs - this.#stateSinceMs >= LIMITER.settleMs) this.#baselineMs = fastestMs
     const windows = elapsedMs / LIMITER.windowMs
     const floor = Math.min(this.limit, this.#limitFor(this.#peakInFlight)) * LIMITER.fastDecay ** windows
     // Little's law. The limit falls in any case, or a constant queue would be mistaken for the baseline.
