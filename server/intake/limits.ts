@@ -82,12 +82,10 @@ export const LIMITER = {
   overloadDelayShare: 0.45,
   /** A member whose event loop is idle for more than this share of the time is not overloaded, whatever it rejects. */
   spareIdleRatio: 0.3,
-  /** Time constant of the moving average of the idle ratio. */
-  idleAverageMs: 1_000,
   /** Time constant of the moving averages of throughput and rejection ratio. */
   averageMs: 2_000,
-  /** Half-life of the per-principal request counts. */
-  rateHalfLifeMs: 1_000,
+  /** How far back recent load reaches: the half-life of request counts, and the time constant of the idle ratio. */
+  recentMs: 1_000,
   /** A heavy client sends at least this share of all requests. */
   heavyShare: 1 / 3,
   /** A heavy client sends at least this many times the requests of an average other client, or of a light one. */

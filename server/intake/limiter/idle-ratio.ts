@@ -30,7 +30,7 @@ export class IdleRatio {
     if (elapsedMs < LIMITER.windowMs) return
     const idleMs = this.#idleMs()
     const ratio = (idleMs - this.#previousIdleMs) / elapsedMs
-    this.#ratio += Math.min(elapsedMs / LIMITER.idleAverageMs, 1) * (ratio - this.#ratio)
+    this.#ratio += Math.min(elapsedMs / LIMITER.recentMs, 1) * (ratio - this.#ratio)
     this.#idleInLastSample = ratio > LIMITER.spareIdleRatio / 2
     this.#sampledMs = nowMs
     this.#previousIdleMs = idleMs

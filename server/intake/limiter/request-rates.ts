@@ -22,7 +22,7 @@ export class RequestRates {
   #previousSenders = 0
 
   advance(nowMs: number): void {
-    const period = Math.floor(nowMs / LIMITER.rateHalfLifeMs)
+    const period = Math.floor(nowMs / LIMITER.recentMs)
     if (period <= this.#period) return
     const decay = 0.5 ** (period - this.#period)
     this.#highest *= decay
