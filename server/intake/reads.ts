@@ -76,12 +76,12 @@ export function parseQuery(op: Op, fields: readonly unknown[]): Query {
 
 export async function serveReads(intake: Intake, reads: readonly Read[], recipient: Recipient): Promise<void> {
   let barrierFailure: ReadFailure | null = null
-  if (reads.some((read) => needsBarrier(read.query)))
+  if (reads.some((read) => LINEARIZABLE_OPS.has(read.query.op)))
     barrierFailure = await catchFailure(intake, intake.replica.readBarrier())
   const historyReads: Promise<void>[] = []
   for (const read of reads) {
     const { query, auth } = read
-    if (needsBarrier(query) && barrierFailure !== null) reject(recipient, read, barrierFailure)
+    if (LINEARIZABLE_OPS.has(query.op) && barrierFailure !== null) reject(recipient, read, barrierFailure)
     else if (query.op === OP.history) historyReads.push(serveHistory(intake, read, query.query, recipient))
     else respond(recipient, read, () => executeRead(intake, auth, query))
   }
@@ -92,7 +92,6 @@ export async function serveReads(intake: Intake, reads: readonly Read[], recipie
 }
 
 /** Reads of leases, quotas and pools see every write that any member acknowledged before them. */
-const needsBarrier = ({ op }: Query): boolean => LINEARIZABLE_OPS.has(op)
 const LINEARIZABLE_OPS: ReadonlySet<Op> = new Set([
   OP.get,
   OP.list,
@@ -174,10 +173,7 @@ function quotaRow({ name, version, available, outstanding, spec }: QuotaView): Q
 async function serveHistory(intake: Intake, read: Read, query: HistoryQuery, recipient: Recipient): Promise<void> {
   const page = readHistoryPage(intake, read.auth, query)
   const failure = await catchFailure(intake, page)
-  if (failure !== null) {
-    reject(recipient, read, failure)
-    return
-  }
+  if (failure !== null) return reject(recipient, read, failure)
   const { events, next } = await page
   recipient.reply(read.ticket, read.attempt, OK, [events.map(chainedFields), next])
 }

@@ -175,7 +175,5 @@ export class RequestLog {
 const increment = <Key>(counts: Map<Key, number>, key: Key): void => void counts.set(key, (counts.get(key) ?? 0) + 1)
 
 function sum(counts: ReadonlyMap<unknown, number>): number {
-  let all = 0
-  for (const count of counts.values()) all += count
-  return all
+  return [...counts.values()].reduce((total, count) => total + count, 0)
 }

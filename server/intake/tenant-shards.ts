@@ -37,25 +37,20 @@ export class TenantShards {
     if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
     if (pool.spec.class === 'isolated') {
       const stored = state.shard(name, tenant)
-      if (stored === null)
-        throw new ProtocolError(
-          'SHARD_NOT_FOUND',
-          `${JSON.stringify(tenant)} has no shard in ${name}: assign one first`,
-        )
-      return stored
+      if (stored !== null) return stored
+      throw new ProtocolError('SHARD_NOT_FOUND', `${JSON.stringify(tenant)} has no shard in ${name}: assign one first`)
     }
     const cached = this.#decks.get(name)
     const isCurrent =
       cached?.epoch === pool.epoch && cached.version === pool.version && cached.forgotten === pool.forgotten
-    const { deck, ids } = isCurrent ? cached : this.#cacheDeck(state, name)
+    const { deck, ids } = isCurrent ? cached : this.#cacheDeck(state, name, pool.forgotten)
     const { members, short, uneven } = deck.shardOf(tenant)
     const flags: ShardFlag[] = [...(short ? ['short' as const] : []), ...(uneven ? ['uneven' as const] : [])]
     return [members.map((member) => ids[member]!), pool.version, flags]
   }
 
-  #cacheDeck(state: AppliedState, name: string): CachedDeck {
+  #cacheDeck(state: AppliedState, name: string, forgotten: number): CachedDeck {
     const map = state.poolMap(name)!
-    const { forgotten } = state.pool(name)!
     const ids = map.workers.map(({ id }) => id)
     const entry = { epoch: map.epoch, version: map.version, forgotten, deck: deckOf(map), ids }
     this.#decks.delete(name)
