@@ -1,4 +1,4 @@
-/** The full client: leases, plus reads, watches, quotas and pools. Each method delegates to the module that implements it. */
+/** The full client. Each method delegates to the module that implements it. */
 
 import { checkName, OP, type RevokedFields } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
@@ -48,13 +48,17 @@ interface ClientCore extends Core {
   readonly reassemble: () => ClientCore
 }
 
+/**
+ * A client for all of Leasehold: the lease methods of {@link LeaseClient}, plus reads, watches, quotas and pools.
+ * Create one with {@link createClient}.
+ */
 export class Client extends LeaseClient {
   readonly #core: ClientCore
   readonly #leaseReader: LeaseReader
   readonly #quotas: QuotaApi
   readonly #pools: PoolApi
 
-  /** Use `createClient`. */
+  /** Internal. Use {@link createClient}. */
   constructor(core: ClientCore) {
     super(core, () => Promise.all([this.#quotas.close(), this.#pools.close()]))
     this.#core = core
@@ -63,7 +67,11 @@ export class Client extends LeaseClient {
     this.#pools = new PoolApi(core)
   }
 
-  /** Ends whatever grant the name has: for operators. Null where there was none; else the token that was ended. */
+  /**
+   * Ends the current grant of a lease, whoever holds it. Meant for operators.
+   *
+   * @returns The fencing token of the revoked grant, or null if the lease was not held.
+   */
   async revoke(name: string, options: WaitOptions = {}): Promise<number | null> {
     const callOptions = parseCallOptions(this.#core, 'revoke', options)
     const args = checked(() => [checkName(name, 'name')])
@@ -71,62 +79,142 @@ export class Client extends LeaseClient {
     return sendMutation(this.#core, { op: OP.revoke, args, read }, callOptions)
   }
 
-  /** The lease of this name as the cluster knows it, or null where nobody has it. */
+  /**
+   * Reads a lease. The read is linearizable unless `maxAge` or `maxStale` allows a cached result.
+   *
+   * @returns The lease, or null if it is free.
+   * @example
+   * ```ts
+   * const leader = await client.get('billing/leader', { maxAge: '1s' })
+   * console.log(leader?.holder, leader?.meta)
+   * ```
+   */
   async get(name: string, options: GetOptions = {}): Promise<LeaseInfo | null> {
     return this.#leaseReader.get(name, options)
   }
 
-  /** One page of leases, by name. */
+  /**
+   * Lists one page of leases, ordered by name.
+   *
+   * @example
+   * ```ts
+   * const { leases, next } = await client.list({ prefix: 'billing/' })
+   * ```
+   */
   async list(options: ListOptions = {}): Promise<LeasePage> {
     return this.#leaseReader.list(options)
   }
 
-  /** Changes of leases from now on, or from a cursor. Throws CURSOR_COMPACTED where it cannot go on. */
+  /**
+   * Streams changes to leases, from now or from the cursor `after`. The watch opens on the first read, and resumes
+   * after a reconnect without skipping an event.
+   *
+   * @throws {@link LeaseholdError} `CURSOR_COMPACTED`, from the iterator, if the cluster no longer has the events after
+   * the cursor.
+   * @example
+   * ```ts
+   * for await (const event of client.watch({ prefix: 'billing/' })) console.log(event.cursor, event)
+   * ```
+   */
   watch(options: WatchOptions = {}): Watch {
     return new Watch(this.#core, options)
   }
 
-  /** The audit, page by page, to its end. */
+  /**
+   * Reads the history of changes page by page, oldest first, up to its current end.
+   *
+   * @throws {@link LeaseholdError} `CURSOR_COMPACTED`, from the iterator, if the cluster no longer has the events after
+   * the cursor.
+   * @example
+   * ```ts
+   * for await (const { events } of client.history({ name: 'billing/leader' })) console.log(events)
+   * ```
+   */
   history(options: HistoryOptions = {}): AsyncGenerator<HistoryPage, void, undefined> {
     return history(this.#core, options)
   }
 
-  /** The quota of this name, to be taken from by this process: the same object each time. */
+  /**
+   * Returns the handle through which this process takes tokens from a quota locally. Does no I/O. The same name returns
+   * the same object. The client keeps up to 1,000, and closes the least recently used one to make room.
+   *
+   * @example
+   * ```ts
+   * if (client.quota('api/search').tryTake().ok) await doWork()
+   * ```
+   */
   quota(name: string): Quota {
     return this.#quotas.quota(name)
   }
 
-  /** A member's decision about `cost` tokens, for one key of a quota that has a bucket for each; null for an ordinary quota. */
+  /**
+   * Asks a member to admit a request against one quota. Costs one round trip. An exhausted quota is a normal result
+   * (`admitted: false`), not an error.
+   *
+   * @param key - The rate-limit key for a per-key quota. Null, the default, for any other quota.
+   * @param cost - The number of quota tokens to take, 1 by default.
+   * @throws {@link NeverAdmittedError} if `cost` exceeds the burst.
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND` if the quota does not exist.
+   * @example
+   * ```ts
+   * const admission = await client.admit('api/per-user', 'user-42')
+   * if (!admission.admitted) console.log(`retry in ${admission.retryAfterMs} ms`)
+   * ```
+   */
   async admit(name: string, key: string | null = null, cost = 1, options: AdmitOptions = {}): Promise<Admission> {
     return this.#quotas.admit(name, key, cost, options)
   }
 
-  /** A member's decision about several quotas at once: all of it, or nothing. */
+  /**
+   * Like {@link Client.admit}, for several quotas at once: takes from all of them or from none.
+   *
+   * @example
+   * ```ts
+   * const { admitted } = await client.takeAll([{ quota: 'llm/requests' }, { quota: 'llm/tokens', cost: 4_000 }])
+   * ```
+   */
   async takeAll(items: readonly QuotaItem[], options: WaitOptions = {}): Promise<Admission> {
     return this.#quotas.takeAll(items, options)
   }
 
-  /** Makes a quota, or changes it as a whole; a change never adds tokens. Returns the version of its specification. */
+  /**
+   * Creates a quota or replaces its whole specification. Omitted fields get their defaults. A change never adds tokens.
+   *
+   * @returns The version of the specification.
+   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent.
+   * @example
+   * ```ts
+   * await client.setQuota('api/per-user', { bandwidths: [{ tokens: 100, perMs: 60_000 }], perKey: true })
+   * ```
+   */
   async setQuota(name: string, spec: QuotaInput, options: WaitOptions = {}): Promise<number> {
     return this.#quotas.set(name, spec, options)
   }
 
-  /** False where there was none. */
+  /**
+   * Deletes a quota.
+   *
+   * @returns False if it did not exist.
+   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if another quota depends on it.
+   */
   async deleteQuota(name: string, options: WaitOptions = {}): Promise<boolean> {
     return this.#quotas.delete(name, options)
   }
 
-  /** The quota as the cluster knows it, or null. */
+  /** Reads a quota's specification and balance. Resolves with null if it does not exist. */
   async getQuota(name: string, options: WaitOptions = {}): Promise<QuotaInfo | null> {
     return this.#quotas.get(name, options)
   }
 
-  /** One page of quotas, by name. */
+  /** Lists one page of quotas, ordered by name. */
   async listQuotas(options: QuotaListOptions = {}): Promise<QuotaPage> {
     return this.#quotas.list(options)
   }
 
-  /** The keys of a quota that take most, heaviest first. The limit may also stand alone, in front of the other options. */
+  /**
+   * Lists the busiest keys of a per-key quota, busiest first. `topKeys(name, 10, options)` is the same as
+   * `topKeys(name, { limit: 10, ...options })`.
+   */
   async topKeys(name: string, options: TopKeysOptions | number = {}, others: WaitOptions = {}): Promise<TopKeys> {
     return this.#quotas.top(
       name,
@@ -134,47 +222,76 @@ export class Client extends LeaseClient {
     )
   }
 
-  /** What is left under a key of a quota, and when all of it is there again: the same, whichever member is asked. */
+  /** Reads a key's bucket in a per-key quota without taking from it. Every member returns the leader's view. */
   async getKey(name: string, key: string, options: AdmitOptions = {}): Promise<KeyInfo> {
     return this.#quotas.getKey(name, key, options)
   }
 
-  /** The key begins anew, with a full bucket. */
+  /** Refills a key's bucket in a per-key quota. */
   async resetKey(name: string, key: string, options: WaitOptions = {}): Promise<KeyInfo> {
     return this.#quotas.resetKey(name, key, options)
   }
 
-  /** The key has this plan of the quota from now on, whatever plan a take names; null: none of its own any more. */
+  /**
+   * Pins a key to one of the quota's `plans`, which then overrides the plan that a take names. Null removes the pin.
+   */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions = {}): Promise<void> {
     return this.#quotas.setKeyPlan(name, key, plan, options)
   }
 
-  /** The pool of this name, for those who send work to its workers, and for the workers: the same object each time. */
+  /**
+   * Returns the handle for a pool, used to route tenants to workers or to join as a worker. The same name returns the
+   * same object. It does not contact the cluster until it is used.
+   *
+   * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if the client already has 64 pools, or this pool already has a
+   * different `file`.
+   * @example
+   * ```ts
+   * const pool = client.pool('renderers')
+   * await pool.ready()
+   * const { workers } = pool.shardOf('tenant-7')
+   * ```
+   */
   pool(name: string, options: PoolOptions = {}): Pool {
     return this.#pools.pool(name, options)
   }
 
-  /** Makes a pool, or changes its specification as a whole: what is left out has its default. Returns its version. */
+  /**
+   * Creates a pool or replaces its whole specification. Omitted fields get their defaults.
+   *
+   * @returns The pool's version.
+   * @throws {@link LeaseholdError} `VERSION_CHANGED` if `ifVersion` does not match, or `POOL_CONFLICT` if the change
+   * does not fit the pool's current state.
+   * @example
+   * ```ts
+   * await client.setPool('renderers', { shardSize: 2 })
+   * ```
+   */
   async setPool(name: string, spec: PoolInput = {}, options: PoolChangeOptions = {}): Promise<number> {
     return this.#pools.set(name, spec, options)
   }
 
-  /** With all its workers and shards. False where there was none. */
+  /**
+   * Deletes a pool with all its workers and shards.
+   *
+   * @returns False if it did not exist.
+   * @throws {@link LeaseholdError} `VERSION_CHANGED` if `ifVersion` does not match.
+   */
   async deletePool(name: string, options: PoolChangeOptions = {}): Promise<boolean> {
     return this.#pools.delete(name, options)
   }
 
-  /** The pool as the cluster knows it, or null. */
+  /** Reads a pool's specification and worker counts. Resolves with null if it does not exist. */
   async getPool(name: string, options: WaitOptions = {}): Promise<PoolInfo | null> {
     return this.#pools.get(name, options)
   }
 
-  /** One page of pools, by name. */
+  /** Lists one page of pools, ordered by name. */
   async listPools(options: PoolListOptions = {}): Promise<PoolPage> {
     return this.#pools.list(options)
   }
 
-  /** What this client has done since it was made, and what it does now, in numbers. Frozen; made when it is asked for. */
+  /** Returns a frozen snapshot of the client's counters and current state. Does no I/O. */
   stats(): ClientStats {
     const { calls, connections, stats, retryController } = this.#core
     const { requests, attempts, retries, heldBack, opened, failed } = stats
@@ -211,6 +328,19 @@ function assembleWithStreams(setup: Setup): ClientCore {
   return { ...core, watches, poolFrames, reassemble: () => assembleWithStreams(setup) }
 }
 
+/**
+ * Creates a client. It opens no connection and starts no timer until it is first used, and keeps the process alive only
+ * while a caller is waiting for something.
+ *
+ * @param environment - Replaces clocks, sockets and randomness, for tests and simulations.
+ * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option is invalid or misspelled, or a file cannot be read.
+ * @example
+ * ```ts
+ * const client = createClient({ endpoints: ['http://127.0.0.1:7420'], name: 'billing' })
+ * await client.withLease('billing/invoices', { ttl: '30s' }, (lease) => doWork(lease.token))
+ * await client.close()
+ * ```
+ */
 export function createClient(options: ClientOptions, environment: Environment = systemEnvironment): Client {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

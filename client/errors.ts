@@ -1,32 +1,61 @@
 /**
- * The errors of the library: one class, and two that carry more. `code` is of the one table in @leasehold/protocol.
- * Never says `executed: 'no'` unless every attempt of the request was refused, or none was sent.
+ * The client's error classes and their factories. All codes come from the `ERRORS` table in @leasehold/protocol.
+ *
+ * Invariant: an error has `executed: 'no'` only if every attempt of the request was rejected, or none was sent.
  */
 
 import { ERRORS, type ErrorCode, type LossReason, ProtocolError } from '@leasehold/protocol/core'
 
 /**
- * Whether the cluster executed the request. `yes`: it did, and this error is its outcome. `no`: every attempt was
- * refused or never left this process, so nothing was changed and nothing will be. `unknown`: an attempt was sent whose
- * fate is not known.
+ * Whether the cluster executed the failed request.
+ *
+ * - `yes`: it did, and this error is the result.
+ * - `no`: every attempt was rejected or never sent. Nothing changed, and nothing will.
+ * - `unknown`: an attempt was sent, and its outcome is not known.
  */
 export type Executed = 'yes' | 'no' | 'unknown'
 
 export interface ErrorDetails {
   readonly executed: Executed
-  /** Milliseconds after which the server would like to be asked again. */
+  /** How long the server asked the client to wait before a retry. */
   readonly retryAfterMs?: number | undefined
-  /** Where it is not what its code usually is. */
+  /** Overrides the default of the error code. */
   readonly retryable?: boolean
   readonly cause?: unknown
 }
 
-/** Everything that this library throws. `retryable`: the same request may succeed later without change. */
+/**
+ * The base class of the library's errors.
+ *
+ * Any method that contacts the cluster can throw these codes, in addition to those that it lists:
+ *
+ * - `INVALID_ARGUMENT` or `TOO_LARGE`: an argument is invalid.
+ * - `ABORTED`: the caller's signal was aborted.
+ * - `CLOSED`: the client was closed.
+ * - `UNREACHABLE`, `NO_QUORUM`, `SHUTTING_DOWN` or `OUTCOME_UNKNOWN`: there was no result within the timeout.
+ * - `OVERLOADED` or `LIMIT_REACHED`: the cluster or the client is at capacity.
+ * - `UNAUTHENTICATED` or `FORBIDDEN`: the credential was rejected, or lacks the permission.
+ * - `WRONG_CLUSTER`: all endpoints now belong to a different cluster.
+ *
+ * @example
+ * ```ts
+ * try {
+ *   await client.acquire('billing/leader')
+ * } catch (error) {
+ *   if (!(error instanceof LeaseholdError) || !error.retryable) throw error
+ *   console.log(error.code, error.executed, error.retryAfterMs)
+ * }
+ * ```
+ */
 export class LeaseholdError extends Error {
   override readonly name: string = 'LeaseholdError'
+  /** Identifies the error. Unlike the message, it is stable across versions. */
   readonly code: ErrorCode
+  /** Whether the same request may succeed later. */
   readonly retryable: boolean
+  /** Whether the cluster executed the request. */
   readonly executed: Executed
+  /** How long to wait before a retry, if known. */
   readonly retryAfterMs?: number
 
   constructor(code: ErrorCode, detail: string | null, details: ErrorDetails) {
@@ -39,11 +68,14 @@ export class LeaseholdError extends Error {
   }
 }
 
-/** Somebody else has the name. During a lock-delay `holder` is the last one, and remainingMs lasts until it is over. */
+/** `LEASE_HELD`: the lease has another holder, or is in its lock-delay. */
 export class LeaseHeldError extends LeaseholdError {
   override readonly name = 'LeaseHeldError'
+  /** The current holder. During a lock-delay, the previous one. */
   readonly holder: string
+  /** Time until the grant expires unless it is renewed, or until the lock-delay ends. */
   readonly remainingMs: number
+  /** The holder's `meta` option. */
   readonly meta: string | null
 
   constructor(leaseName: string, holder: string, remainingMs: number, meta: string | null) {
@@ -55,15 +87,17 @@ export class LeaseHeldError extends LeaseholdError {
 }
 
 const LOSS_HINTS: Partial<Record<LossReason, string>> = {
-  // What newcomers miss most: nothing renews it beside the work.
+  // The most common mistake is to expect background renewal.
   expired: '. It lasts for its ttl unless the work renews it: see ensure()',
   deleted: '. Its pool was deleted',
 }
 
-/** The grant is no longer the caller's; `reason` says why. The object that threw it never comes back to life. */
+/** `LEASE_LOST`: the caller no longer holds the grant. A lost lease never becomes valid again; acquire a new one. */
 export class LeaseLostError extends LeaseholdError {
   override readonly name: string = 'LeaseLostError'
+  /** Why the grant ended. */
   readonly reason: LossReason
+  /** The fencing token of the grant. */
   readonly token: number
 
   constructor(leaseName: string, token: number, reason: LossReason, executed: Executed = 'yes', detail?: string) {
@@ -74,11 +108,12 @@ export class LeaseLostError extends LeaseholdError {
   }
 }
 
-/** More tokens were asked for than the quota, or one above it, can ever admit at once. */
+/** `INVALID_ARGUMENT`: the cost exceeds the burst of the quota or of an ancestor, so waiting cannot help. */
 export class NeverAdmittedError extends LeaseholdError {
   override readonly name = 'NeverAdmittedError'
+  /** The number of quota tokens requested. */
   readonly cost: number
-  /** The most that is admitted at once: the burst. */
+  /** The largest cost that can be admitted: the burst. */
   readonly limit: number
 
   constructor(detail: string, cost: number, limit: number) {
@@ -116,7 +151,7 @@ export function invalidArgument(detail: string): LeaseholdError {
   return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
 }
 
-/** What checks of arguments say, or what they refuse as an error of this library. Nothing was sent. */
+/** Runs the protocol's argument checks, and rethrows a ProtocolError as a LeaseholdError with `executed: 'no'`. */
 export function checked<T>(check: () => T): T {
   try {
     return check()
@@ -126,17 +161,17 @@ export function checked<T>(check: () => T): T {
   }
 }
 
-/** These come by the ten thousand, and a stack trace would be most of what each costs. */
+/** An OVERLOADED error without a stack trace. These come by the thousand, and the trace would be most of their cost. */
 export function overloadedError(detail: string, details: ErrorDetails): LeaseholdError {
   const { stackTraceLimit } = Error
-  // Where the built-in objects are frozen, this changes nothing, and an assignment would throw.
+  // If the built-ins are frozen, Reflect.set does nothing, whereas an assignment would throw.
   Reflect.set(Error, 'stackTraceLimit', 0)
   const error = new LeaseholdError('OVERLOADED', detail, details)
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
   return error
 }
 
-/** The caller's signal has fired. */
+/** The caller's signal was aborted. */
 export function abortedError(signal: AbortSignal, executed: Executed): LeaseholdError {
   return new LeaseholdError('ABORTED', null, { executed, cause: signal.reason })
 }

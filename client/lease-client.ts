@@ -21,41 +21,71 @@ const CLOSE_OPTIONS: KnownOptions<CloseOptions> = { release: true }
 
 /** The longest that close() waits for the cluster. */
 const CLOSE_MS = 1_000
-/** The same if it releases leases, which includes waiting for the work under them to stop. */
+/** The longest that close() waits if it releases leases. Includes the wait for work under them to stop. */
 const CLOSE_RELEASE_MS = 2_000
 
+/**
+ * A client that only holds leases. Create one with {@link createLeaseClient}. See {@link LeaseholdError} for the errors
+ * that any of its requests can throw.
+ */
 export class LeaseClient implements AsyncDisposable {
   readonly #core: Core
   readonly #closeFeatures: () => Promise<unknown>
   #closed: Promise<void> | null = null
 
-  /** Use `createLeaseClient`. */
+  /**
+   * Internal. Use {@link createLeaseClient}. `closeFeatures` closes a subclass's parts before the connection closes.
+   */
   constructor(core: Core, closeFeatures: () => Promise<unknown> = () => Promise.resolve()) {
     this.#core = core
     this.#closeFeatures = closeFeatures
   }
 
-  /** The name that leases are held under, unless an acquire says otherwise. */
+  /** The holder name for acquires that do not set their own. */
   get holder(): string {
     return this.#core.holder
   }
 
-  /** Whether close() has been called. */
+  /** Whether `close()` has been called. */
   get closed(): boolean {
     return this.#core.closing.signal.aborted
   }
 
-  /** Resolves once a member answers. Not needed: everything connects by itself. */
+  /**
+   * Connects, and resolves once a member replies. Optional: every request connects on demand.
+   *
+   * @throws {@link LeaseholdError} `UNREACHABLE` if no member replies within the timeout.
+   */
   async ready(options: WaitOptions = {}): Promise<void> {
     await fetchClusterTime(this.#core, parseCallOptions(this.#core, 'ready', options), true)
   }
 
-  /** The lease; waits in the queue for `wait`, then throws LeaseHeldError. */
+  /**
+   * Acquires a lease. If it is held, waits in the lease's queue for up to `wait`. Leases are not reentrant, and nothing
+   * renews them in the background: call {@link Lease.ensure} as the work proceeds.
+   *
+   * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is still held when `wait` has passed.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease was granted but ended before the client could use it.
+   * @example
+   * ```ts
+   * await using lease = await client.acquire('billing/leader', { ttl: '10s', wait: '1m' })
+   * await lease.ensure('2s')
+   * await doWork(lease.token)
+   * ```
+   */
   async acquire(name: string, options: AcquireOptions = {}): Promise<Lease> {
     return acquire(this.#core, checkAcquire(this.#core, name, options))
   }
 
-  /** The lease, or null where somebody else has it. */
+  /**
+   * Like {@link LeaseClient.acquire}, but resolves with null instead of throwing if the lease is held.
+   *
+   * @example
+   * ```ts
+   * const lease = await client.tryAcquire('nightly/2026-12-18', { ttl: '1d' })
+   * if (lease !== null) await doWork(lease.token)
+   * ```
+   */
   async tryAcquire(name: string, options: TryAcquireOptions = {}): Promise<Lease | null> {
     try {
       return await this.acquire(name, options)
@@ -66,8 +96,17 @@ export class LeaseClient implements AsyncDisposable {
   }
 
   /**
-   * Acquires, runs the work, and releases whatever happens. The work is to check the lease, or to heed the signal, which fires when the lease is lost
-   * or the caller's signal does. Work that came to its end after the lease did: LeaseLostError.
+   * Acquires a lease, runs `work`, and releases the lease whether or not `work` throws. Waits at most 2 s for the
+   * release. The work should check the lease or stop on its signal. Work that takes longer than the TTL must renew the
+   * lease with {@link Lease.ensure}.
+   *
+   * @returns The result of `work`.
+   * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is still held when `wait` has passed.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease ended before `work` returned.
+   * @example
+   * ```ts
+   * await client.withLease('db/migration', { ttl: '5m', wait: '10m' }, (lease, signal) => doWork(lease.token, signal))
+   * ```
    */
   async withLease<T>(name: string, options: AcquireOptions, work: LeaseWork<T>): Promise<T> {
     checkWork(work)
@@ -83,7 +122,23 @@ export class LeaseClient implements AsyncDisposable {
     return result
   }
 
-  /** Leads under the name until the work says 'stop' or the signal fires. See lease/lead.ts. */
+  /**
+   * Leader election. Waits for the lease, by default indefinitely, then calls `work` repeatedly and renews between the
+   * calls. When `work` returns `'stop'`, releases the lease and resolves. If the lease is lost, waits for it again.
+   *
+   * If `work` throws, the error goes to `onError` and the lease is released. The next campaign follows a backoff with
+   * full jitter that doubles from 500 ms to 30 s, so that another candidate goes first.
+   *
+   * @throws {@link LeaseholdError} `ABORTED` once `signal` is aborted and the current call of `work` has ended,
+   * `CLOSED` if the client is closed, or any other error of the acquire or a renewal that is not retryable.
+   * @example
+   * ```ts
+   * await client.lead('jobs/leader', { ttl: '10s' }, async (lease, signal) => {
+   *   await doWork(lease.token, signal)
+   *   return 'again'
+   * })
+   * ```
+   */
   async lead(name: string, options: LeadOptions, work: Work): Promise<void> {
     checkWork(work)
     const { min: _min, onError: _onError, ...acquireOptions } = options
@@ -92,8 +147,14 @@ export class LeaseClient implements AsyncDisposable {
   }
 
   /**
-   * A lease object for a grant whose token is known from elsewhere: renews it, so that its validity counts from now.
-   * LeaseLostError where the grant has ended. It must be used in one place only; the token is the grant.
+   * Takes over an existing grant by its fencing token, for example from a parent process. Renews it first, so its
+   * validity counts from now. The token is the grant: use it in only one place at a time.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the grant has ended.
+   * @example
+   * ```ts
+   * const lease = await client.resume('billing/leader', Number(process.env.FENCING_TOKEN))
+   * ```
    */
   async resume(name: string, token: number, options: WaitOptions = {}): Promise<Lease> {
     const core = this.#core
@@ -111,9 +172,16 @@ export class LeaseClient implements AsyncDisposable {
   }
 
   /**
-   * Fails what is waited for with CLOSED, gives its waits back, and disconnects. Leases are not released, as they may be in
-   * use: they end by themselves. With `release` they are, for at most two seconds: they have ended here from the call on, and each is given
-   * back once the work under it has stopped. Where it does not, the lease ends by itself. Safe to call twice.
+   * Fails pending calls with `CLOSED`, cancels queued acquires, and disconnects. Waits at most 1 s. Safe to call twice.
+   *
+   * By default it does not release leases, because they may still be in use: they expire. With `release: true`, every
+   * lease ends locally at once, and is released as soon as the work under it has stopped. That waits at most 2 s. A
+   * lease whose work has not stopped by then is left to expire.
+   *
+   * @example
+   * ```ts
+   * process.once('SIGTERM', () => client.close({ release: true }))
+   * ```
    */
   close(options: CloseOptions = {}): Promise<void> {
     checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
@@ -121,6 +189,7 @@ export class LeaseClient implements AsyncDisposable {
     return this.#closed
   }
 
+  /** Closes the client without releasing its leases. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }
@@ -160,6 +229,19 @@ export class LeaseClient implements AsyncDisposable {
   }
 }
 
+/**
+ * Creates a client that only holds leases. Imported from the `/lease` entry point, it loads no code for quotas, pools
+ * or watches. It opens no connection and starts no timer until it is first used.
+ *
+ * @param environment - Replaces clocks, sockets and randomness, for tests and simulations.
+ * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if an option is invalid or misspelled, or a file cannot be read.
+ * @example
+ * ```ts
+ * const client = createLeaseClient({ endpoints: ['http://127.0.0.1:7420'], name: 'reports' })
+ * await client.withLease('reports/nightly', { ttl: '1m' }, (lease) => doWork(lease.token))
+ * await client.close()
+ * ```
+ */
 export function createLeaseClient(options: ClientOptions, environment: Environment = systemEnvironment): LeaseClient {
   return new LeaseClient(assemble(prepare(options, environment)))
 }

@@ -1,165 +1,276 @@
-/** The shapes of the library's surface. Durations are milliseconds, or texts such as '250ms', '10s', '1.5m', '2h', '7d'. */
+/**
+ * Public option and result types for the client and for leases. A `Duration` is a number of milliseconds, or a string
+ * such as '250ms', '10s', '1.5m', '2h' or '7d'.
+ */
 
 import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protocol'
 
+/** Options of `createClient()` and `createLeaseClient()`. */
 export interface ClientOptions {
-  /** The members' addresses, such as 'http://127.0.0.1:7420': one at least, 16 at most. */
+  /** The addresses of 1 to 16 members, such as `'http://127.0.0.1:7420'`. */
   readonly endpoints: readonly string[]
-  /** What the client is called. While access is off, it is the principal of its requests, in the audit and for the bounds. By default the machine's name. */
+  /**
+   * The client's name. If authentication is disabled, it is the principal of the client's requests, in the history and
+   * for per-principal limits.
+   * @defaultValue the host name
+   */
   readonly name?: string | undefined
   /**
-   * Under which name leases are held, unless an acquire says otherwise. By default the client's name and eight random
-   * digits, so that two processes of one service can be told apart; set it where others shall `transfer` to it.
+   * The holder name for acquires that do not set their own. Set it if other holders should `transfer` to this client.
+   * @defaultValue `name` plus eight random hex digits, which tells apart the processes of one service
    */
   readonly holder?: string | undefined
-  /** A key or a token, for clusters whose access is on. Others pass over it. */
+  /** An API key or JWT. A cluster with authentication disabled ignores it. */
   readonly credential?: string | undefined
-  /** The same out of a file, which is read again for each connection: so it can be replaced while the client runs. */
+  /** A file that contains the credential. It is read for each connection, so it can be replaced at any time. */
   readonly credentialFile?: string | undefined
-  /** Taken off every grant for clocks that run at different rates: 0.015 (the default) or more. */
+  /**
+   * The fraction subtracted from every grant's validity to allow for clock rate differences. At least 0.015, and below
+   * 0.5.
+   * @defaultValue `0.015`
+   */
   readonly drift?: number | undefined
-  /** How long a request may take that does not wait, all its attempts together. 10 s by default. */
+  /**
+   * The time limit for a request, including its retries: 1 ms to 1 hour. For an acquire, it is added to `wait`.
+   * @defaultValue `'10s'`
+   */
   readonly timeout?: Duration | undefined
-  /** An attempt without an answer for so long is made again. 2 s by default; 50 ms to 1 minute. */
+  /**
+   * An attempt that gets no reply within this time is retried: 50 ms to 1 minute.
+   * @defaultValue `'2s'`
+   */
   readonly attemptTimeout?: Duration | undefined
-  /** How requests are tried again. False: they are not, and their callers hear of the first refusal. */
+  /**
+   * The retry budget and backoff. With `false`, a request fails on its first rejection. Renewals, releases and queued
+   * acquires are still retried.
+   */
   readonly retries?: RetryOptions | false | undefined
-  /** How much its requests would be missed where a member cannot serve all: `default`, unless a request says otherwise. */
+  /**
+   * The criticality of requests that do not set their own. Under overload, members drop `sheddable` requests first and
+   * `critical` requests last.
+   * @defaultValue `'default'`
+   */
   readonly criticality?: CriticalityName | undefined
-  /** False: whatever may be answered from a cache is asked each time. True by default. */
+  /**
+   * Whether `get()` and `Pool.find()` may use cached results.
+   * @defaultValue `true`
+   */
   readonly cache?: boolean | undefined
-  /** For members that speak TLS (https://): whom to trust, and who this client is. */
+  /** The CA and the client certificate for `https://` endpoints. */
   readonly tls?: TlsOptions | undefined
 }
 
-/** Each is a path, or the text or the bytes of such a file in PEM form. Files are read again when they have changed. */
+/** Each value is a path, or PEM content as a string or bytes. Files are read again when the client connects. */
 export interface TlsOptions {
-  /** The authorities whose members are trusted. By default those that Node knows. */
+  /**
+   * The CA certificates to trust.
+   * @defaultValue Node's built-in CAs
+   */
   readonly ca?: string | Uint8Array | undefined
-  /** This client's own certificate, where members ask for one; and its key. */
+  /** The client certificate, for members that require one. Needs `key`. */
   readonly cert?: string | Uint8Array | undefined
+  /** The private key of `cert`. */
   readonly key?: string | Uint8Array | undefined
 }
 
-/** A budget keeps a sick cluster from being buried by those who mean well: each retry takes one of it, and each success adds a little. */
+/** A retry budget keeps retries from overwhelming a struggling cluster. Each retry costs 1; successes refill it. */
 export interface RetryOptions {
-  /** Retries at the beginning: 10 by default, 0 to 1000. */
+  /**
+   * The initial budget: 0 to `max`.
+   * @defaultValue `10`, or `max` if that is lower
+   */
   readonly start?: number | undefined
-  /** Retries that can be saved up: 50 by default, 1 to 1000. */
+  /**
+   * The largest budget that can accumulate: 1 to 1000.
+   * @defaultValue `50`
+   */
   readonly max?: number | undefined
-  /** What a request that was answered adds: 0.1 by default, 0 to 1. */
+  /**
+   * What each answered request adds to the budget: 0 to 1.
+   * @defaultValue `0.1`
+   */
   readonly perSuccess?: number | undefined
-  /** The pause before the first retry is up to so long, and doubles with each further one. 50 ms by default; 1 ms at least. */
+  /**
+   * The upper bound of the backoff before the first retry: 1 ms to `pauseMax`. It doubles with each retry.
+   * @defaultValue `'50ms'`, or `pauseMax` if that is lower
+   */
   readonly pause?: Duration | undefined
-  /** No pause is longer, unless the member asks for that. 2 s by default; 1 minute at most. */
+  /**
+   * The longest backoff, unless the member asks for more: 1 ms to 1 minute.
+   * @defaultValue `'2s'`
+   */
   readonly pauseMax?: Duration | undefined
 }
 
-/** Everything that waits can be told to stop: it then throws ABORTED. */
+/** Options of every method that waits for the cluster. */
 export interface WaitOptions {
+  /** Aborting it makes the method throw `ABORTED`. */
   readonly signal?: AbortSignal | undefined
-  /** Instead of the client's timeout. */
+  /**
+   * The time limit for this call, including its retries.
+   * @defaultValue the client's `timeout`
+   */
   readonly timeout?: Duration | undefined
-  /** Instead of the client's: where a member cannot serve all, it lets the `sheddable` go first, and the `critical` last. */
+  /**
+   * Under overload, members drop `sheddable` requests first and `critical` requests last.
+   * @defaultValue the client's `criticality`
+   */
   readonly criticality?: CriticalityName | undefined
 }
 
+/** Options of `tryAcquire()`. */
 export interface TryAcquireOptions extends WaitOptions {
-  /** How long the grant lasts after each renewal. 10 s by default; 100 ms to 1 day. */
+  /**
+   * How long the grant lasts after each renewal: 100 ms to 1 day.
+   * @defaultValue `'10s'`
+   */
   readonly ttl?: Duration | undefined
-  /** Instead of the client's holder name. */
+  /**
+   * The holder name for this lease.
+   * @defaultValue the client's `holder`
+   */
   readonly holder?: string | undefined
-  /** After an unclean end (expired, revoked) nobody may have the name for this long. */
+  /**
+   * How long the lease stays unavailable after it expires or is revoked: up to 1 hour.
+   * @defaultValue `0`
+   */
   readonly lockDelay?: Duration | undefined
-  /** Up to 1 KiB that travels with the grant: an address, say. */
+  /** Up to 1 KiB of data that readers of the lease see, such as the holder's address. */
   readonly meta?: string | undefined
 }
 
+/** Options of `acquire()` and `withLease()`. */
 export interface AcquireOptions extends TryAcquireOptions {
-  /** How long to wait in the queue where somebody else has it. 0 by default; 1 hour at most. */
+  /**
+   * How long to wait in the queue if the lease is held: up to 1 hour.
+   * @defaultValue `0`
+   */
   readonly wait?: Duration | undefined
-  /** -1000 to 1000; higher ones are served first. 0 by default. */
+  /**
+   * The priority in the queue: -1000 to 1000. Higher values are served first.
+   * @defaultValue `0`
+   */
   readonly priority?: number | undefined
 }
 
+/** Options of `Lease.handover()`. */
 export interface HandoverOptions extends WaitOptions {
-  /** How long to wait for the work in flight. 10 s by default. */
+  /**
+   * How long to wait for the work in flight: up to 1 hour.
+   * @defaultValue `'10s'`
+   */
   readonly drain?: Duration | undefined
-  /** Hand over to the one who waits under this holder name, instead of releasing to whoever is next. */
+  /** Transfers the lease to the acquire waiting under this holder name, instead of releasing it. */
   readonly to?: string | undefined
 }
 
+/** Options of `close()`. */
 export interface CloseOptions {
-  /** Gives back every lease that this client holds, once the work under it has stopped. False by default: they may be in use. */
+  /**
+   * Releases each of the client's leases once the work under it has stopped.
+   * @defaultValue `false`
+   */
   readonly release?: boolean | undefined
 }
 
-/** What a leader's work wants next: to be called again, or to step down. */
+/** What a leader's work returns: `'again'` to be called again, or `'stop'` to step down. */
 export type LeadDecision = 'again' | 'stop'
 
-/** A lease as readers see it. */
+/** A lease as `get()` and `list()` return it. */
 export interface LeaseInfo {
   readonly name: string
   readonly holder: string
+  /** The fencing token. */
   readonly token: number
   readonly ttlMs: number
-  /** As of the answer; less the answer's age where it comes from the cache. */
+  /** Time until the grant expires unless it is renewed. The age of the result has already been subtracted. */
   readonly remainingMs: number
-  /** `offered`: nobody has it yet. `delayed`: nobody may have it yet. */
+  /** `offered`: the next waiter has not claimed it yet. `delayed`: it is in its lock-delay. */
   readonly state: 'held' | 'offered' | 'delayed'
+  /** The number of acquires in its queue. */
   readonly waiters: number
+  /** The holder's `meta` option. */
   readonly meta: string | null
 }
 
+/** Options of `get()`. */
 export interface GetOptions extends WaitOptions {
-  /** An answer that is no older may come from this process. 0 by default: always ask. */
+  /**
+   * Accepts a cached result up to this age. With 0, every call reads from the cluster.
+   * @defaultValue `0`
+   */
   readonly maxAge?: Duration | undefined
-  /** Where the cluster cannot be asked, an answer older than maxAge by no more than this will do. 0 by default. */
+  /**
+   * If the cluster is unavailable, accepts a cached result that exceeds `maxAge` by up to this much.
+   * @defaultValue `0`
+   */
   readonly maxStale?: Duration | undefined
 }
 
+/** Options of `list()`. */
 export interface ListOptions extends WaitOptions {
+  /** Lists only leases whose names start with this. */
   readonly prefix?: string | undefined
-  /** The last name of the page before. */
+  /** The `next` of the previous page. */
   readonly after?: string | undefined
-  /** Leases a page: 1 to 1000, 100 by default. */
+  /**
+   * The page size: 1 to 1000.
+   * @defaultValue `100`
+   */
   readonly limit?: number | undefined
 }
 
+/** One page of `list()`. */
 export interface LeasePage {
   readonly leases: readonly LeaseInfo[]
-  /** Where the next page starts (pass as `after`), or null at the end. */
+  /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
 }
 
+/** Options of `watch()`. */
 export interface WatchOptions {
+  /** Watches only leases whose names start with this. */
   readonly prefix?: string | undefined
-  /** The cursor of the last event that was seen. Without it, the watch begins now. */
+  /** The cursor of the last event seen. Without it, the watch starts with the next change. */
   readonly after?: string | undefined
-  /** With what happens to pools, their workers, and the shards that are kept. False by default; members of 0.1.0 refuse it. */
+  /**
+   * Includes events of pools, workers and isolated shards. Members of version 0.1.0 reject it.
+   * @defaultValue `false`
+   */
   readonly pools?: boolean | undefined
+  /** Aborting it ends the watch with `ABORTED`. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** A change of a lease, and the cursor to go on from. */
+/** An event from `watch()`. */
 export interface LeaseEvent extends ChainedEvent {
+  /** Pass this as `after` to resume after this event. */
   readonly cursor: string
 }
 
+/** Options of `history()`. */
 export interface HistoryOptions extends WaitOptions {
-  /** Only of this lease. */
+  /** Returns only events of this lease. */
   readonly name?: string | undefined
-  /** Only of leases whose name begins so. */
+  /** Returns only events of leases whose names start with this. */
   readonly prefix?: string | undefined
+  /** The cursor to start after. Without it, reading starts at the oldest retained event. */
   readonly after?: string | undefined
-  /** Events a page: 1 to 1000, 100 by default. */
+  /**
+   * The page size: 1 to 1000.
+   * @defaultValue `100`
+   */
   readonly limit?: number | undefined
-  /** With events of pools, as in WatchOptions. */
+  /**
+   * Includes events of pools, workers and isolated shards.
+   * @defaultValue `false`
+   */
   readonly pools?: boolean | undefined
 }
 
+/** One page of `history()`. It can be short, or even empty, without being the last. */
 export interface HistoryPage {
   readonly events: readonly ChainedEvent[]
-  /** Where the next page starts (pass as `after`), or null at the end of what is there now. A page may be short, even empty. */
+  /** Pass this as `after` to get the next page. Null at the current end of the history. */
   readonly next: string | null
 }

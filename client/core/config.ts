@@ -1,4 +1,4 @@
-/** What createClient was asked for, checked. Nothing else reads options. */
+/** Validates `ClientOptions` and fills in the defaults. No other module reads those options. */
 import { hostname } from 'node:os'
 import {
   CRITICALITY,
@@ -21,21 +21,21 @@ export interface Config {
   /** Origins, without a path. */
   readonly endpoints: readonly string[]
   readonly name: string
-  /** Null: made from the name and the session. */
+  /** If null, the holder name is derived from the client's name and the session id. */
   readonly holder: string | null
-  /** For a connection that is made now. */
+  /** Returns the current credential. Called for each new connection. */
   readonly credential: () => string | null
-  /** What it shows may be replaced in its file. */
+  /** Whether the credential or the client certificate can be replaced while the client runs. */
   readonly reloadable: boolean
   readonly drift: number
   readonly timeoutMs: number
-  /** An attempt without an answer for so long is made again. */
+  /** An attempt that gets no reply within this time is retried. */
   readonly attemptMs: number
   readonly retries: RetryPolicy
-  /** Of requests that say nothing of their own. */
+  /** The default for requests that set none. */
   readonly criticality: Criticality
   readonly cache: boolean
-  /** Null: nothing was said of it. */
+  /** Null if the `tls` option was not given. */
   readonly tls: TlsOptions | null
 }
 
@@ -70,7 +70,7 @@ const RETRY_OPTIONS: KnownOptions<RetryOptions> = {
   pauseMax: true,
 }
 
-/** Throws LeaseholdError INVALID_ARGUMENT naming the option. */
+/** Throws INVALID_ARGUMENT, naming the option. */
 export function checkOptions(options: ClientOptions, warn: (detail: string) => void = () => {}): Config {
   checkOptionNames(PROCESS_WARNINGS, 'createClient', options, CLIENT_OPTIONS)
   return checked(() => ({
@@ -94,7 +94,7 @@ function checkCredentialOptions(
   warn: (detail: string) => void,
 ): Config['credential'] {
   if (credentialFile === undefined) {
-    // Secrets often come with the end of their line.
+    // Secrets often come with a trailing newline.
     const given = typeof credential === 'string' ? credential.trim() : credential
     const fixed = given === undefined ? null : checkCredential(given)
     return () => fixed
@@ -114,16 +114,12 @@ function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
   const { start, perSuccess = DEFAULT_RETRIES.perSuccess, pause, pauseMax } = options
   const max = checkRange(options.max ?? DEFAULT_RETRIES.max, 'retries.max', 1, RETRIES_MAX)
   const backoffMaxMs = checkMs(pauseMax ?? DEFAULT_RETRIES.backoffMaxMs, 'retries.pauseMax', 1, MINUTE_MS)
+  const defaultBaseMs = Math.min(DEFAULT_RETRIES.backoffBaseMs, backoffMaxMs)
   return {
     start: checkRange(start ?? Math.min(DEFAULT_RETRIES.start, max), 'retries.start', 0, max),
     max,
     perSuccess: checkRange(perSuccess, 'retries.perSuccess', 0, 1),
-    backoffBaseMs: checkMs(
-      pause ?? Math.min(DEFAULT_RETRIES.backoffBaseMs, backoffMaxMs),
-      'retries.pause',
-      1,
-      backoffMaxMs,
-    ),
+    backoffBaseMs: checkMs(pause ?? defaultBaseMs, 'retries.pause', 1, backoffMaxMs),
     backoffMaxMs,
   }
 }
@@ -165,25 +161,18 @@ function checkEndpoints(endpoints: unknown): readonly string[] {
 }
 
 function checkEndpoint(endpoint: unknown, field: string): string {
-  // A session is a WebSocket, so some write it that way.
+  // A session is a WebSocket, so ws:// and wss:// are accepted too.
   const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
   const url = URL.canParse(text) ? new URL(text) : null
   const http = url !== null && (url.protocol === 'http:' || url.protocol === 'https:')
-  if (
-    !http ||
-    url.pathname !== '/' ||
-    url.search !== '' ||
-    url.hash !== '' ||
-    url.username !== '' ||
-    url.password !== ''
-  )
+  if (!http || url.pathname !== '/' || url.search + url.hash + url.username + url.password !== '')
     throw invalidArgument(
       `${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`,
     )
   return url.origin
 }
 
-/** The machine's name, as far as it is a valid name. */
+/** The host name, reduced to the characters and length that a name allows. */
 function defaultName(): string {
   const name = hostname()
     .replaceAll(/[^A-Za-z0-9_-]+/g, '-')

@@ -1,21 +1,23 @@
-/** All that the library takes from outside: clocks, sockets, unpredictable bytes. Tests and simulations bring their own. */
+/** The client's interface to the outside, and its implementation on Node.js. */
 import { randomBytes } from 'node:crypto'
 import { channel } from 'node:diagnostics_channel'
 import type { Channels } from '../stats/types.js'
 import { type Clocks, systemClocks } from '../time/clocks.js'
 import { type Dial, dialWebSocket } from '../transport/socket.js'
 
+/** Everything the client takes from its host: clocks, sockets and randomness. Tests and simulations replace it. */
 export interface Environment {
   readonly clocks: Clocks
   readonly dial: Dial
-  /** Unpredictable bytes: the session's id, and through it the jitter's seed. */
+  /** Cryptographically random bytes. They become the session id, which also seeds the jitter. */
   randomBytes(count: number): Uint8Array
-  /** Tells an operator what is wrong with the setting-up, and does not fail a call by itself. */
+  /** Reports a problem that an operator should know about but that does not fail a call. */
   warn?(detail: string): void
-  /** Where whoever wants to can hear what clients do. */
+  /** The channels on which the client publishes diagnostic events. */
   readonly channels?: Channels | undefined
 }
 
+/** The default environment: real clocks, WebSockets, process warnings and `node:diagnostics_channel`. */
 export const systemEnvironment: Environment = {
   clocks: systemClocks,
   dial: dialWebSocket,

@@ -1,6 +1,6 @@
 /**
- * Requests that were given up while the cluster may still hold, queue or grant them. Each is cancelled, which also gives
- * back a grant that raced it, and counts as unanswered until the cancel is answered, over any number of connections.
+ * Cancels abandoned acquires that the cluster may have queued or granted. A cancel also releases a grant that raced
+ * with it. The acquire's sequence number stays unanswered until the cancel gets a reply, across reconnects.
  */
 
 import { LIMITS, OP } from '@leasehold/protocol/core'
@@ -10,7 +10,7 @@ import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 
 const CANCEL_MS = 5_000
-/** Older than this, a request is STALE wherever it turns up: nothing is left to cancel. */
+/** The cluster rejects a request of this age as STALE, so there is nothing left to cancel. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
 const PENDING_MAX = 65_536
 
@@ -32,7 +32,7 @@ export class AcquireCancellations {
     this.#deps = deps
   }
 
-  /** The request with this sequence number is given up, and an attempt of it was sent. */
+  /** Cancels the acquire with this sequence number, of which at least one attempt was sent. */
   cancel(seq: number): void {
     const oldest = this.#pending.size >= PENDING_MAX ? this.#pending.values().next().value : undefined
     if (oldest !== undefined) this.#forget(oldest)
@@ -41,7 +41,7 @@ export class AcquireCancellations {
     this.#send(pending, true)
   }
 
-  /** There is a new connection: tries again what an earlier one left without an answer. Keeps no process alive for it. */
+  /** Resends, on a new connection, the cancels that got no reply. They do not keep the process alive. */
   opened(): void {
     for (const pending of [...this.#pending.values()]) {
       if (pending.inFlight) continue

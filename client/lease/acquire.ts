@@ -1,7 +1,9 @@
 /**
- * Acquiring: one request until it is granted, refused, or given up. An offer is claimed at once, and its validity counts
- * from the claim. Never leaves a grant behind that nobody here knows of: what is given up is cancelled, and the
- * request's number stays unanswered until then.
+ * The acquire operation. The cluster grants a free lease at once. For a held one it queues the request, and later
+ * replies with an offer: a grant that the client must claim with a renewal, from which its validity then counts.
+ *
+ * Invariant: no grant is left behind that this client does not know about. An abandoned acquire is canceled, and its
+ * sequence number stays unanswered until the cancel gets a reply.
  */
 
 import {
@@ -41,7 +43,7 @@ export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
   readonly cancellations: AcquireCancellations
 }
 
-/** Checked arguments of one acquire. */
+/** The validated arguments of one acquire. */
 export interface AcquireArgs {
   readonly name: string
   readonly holder: string
@@ -63,7 +65,7 @@ const OPTIONS: KnownOptions<AcquireOptions> = {
   ...WAIT_OPTIONS,
 }
 
-/** Throws INVALID_ARGUMENT or TOO_LARGE naming the field. */
+/** Throws INVALID_ARGUMENT or TOO_LARGE, naming the field. */
 export function checkAcquire(deps: AcquireDeps, name: unknown, options: AcquireOptions): AcquireArgs {
   const callOptions = parseCallOptions(deps, 'acquire', options, OPTIONS)
   return checked(() => ({
@@ -119,7 +121,7 @@ class AcquireCall extends Call {
 
   override fields(): readonly unknown[] {
     const { session } = this.#deps
-    // Of the first attempt, whatever is known by now: with it the cluster judges whether the request is stale.
+    // Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests.
     if (this.#knownMs < 0) this.#knownMs = session.knownMs() ?? 0
     const { name, holder, ttlMs, priority, lockDelayMs, meta } = this.#args
     const waitMs = this.#args.waitMs === 0 ? 0 : Math.ceil(this.queuedForMs())
@@ -135,14 +137,14 @@ class AcquireCall extends Call {
     this.#reject(error)
   }
 
-  /** No answer is waited for any more. */
+  /** Stops waiting for a reply, and cancels the acquire if the cluster may have executed it. */
   abandon(): void {
     if (this.executed === 'no') this.#deps.session.answered(this.seq)
     else this.#deps.cancellations.cancel(this.seq)
   }
 }
 
-/** Resolves with the lease, or throws LeaseHeldError, LeaseLostError, ABORTED, or what kept it from an answer. */
+/** Resolves with the lease. Throws LeaseHeldError, LeaseLostError, ABORTED, or the error that prevented a reply. */
 export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
   const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
   for (;;) {
@@ -159,6 +161,7 @@ export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lea
         return new Lease(deps, grant)
       }
     }
+    // An offer needs a claim. So does a grant whose reply took so long that no validity is left.
     const withinMs = reply.code === OK ? grant.info.ttlMs : (reply.fields as OfferedFields)[1]
     try {
       await claim(deps, grant, withinMs, args.callOptions.signal)
@@ -166,14 +169,14 @@ export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lea
       return new Lease(deps, grant)
     } catch (error) {
       deps.cancellations.cancel(call.seq)
-      // The offer lapsed on its way, or the claim's answer did not come: back into the queue for what is left of the wait.
+      // If the offer expired or the claim got no reply, queue again for the rest of the wait.
       const retryable = error instanceof LeaseholdError && (error.retryable || error.code === 'LEASE_LOST')
       if (!retryable || deps.clocks.monotonicMs() >= waitEndMs) throw error
     }
   }
 }
 
-/** Sends one acquire and waits for its final answer. Its sequence number stays unanswered when this resolves. */
+/** Sends one acquire and waits for its final reply. The caller must mark its sequence number as answered. */
 function sendAcquire(
   deps: AcquireDeps,
   args: AcquireArgs,
@@ -189,11 +192,11 @@ function sendAcquire(
     })
     const answered = (reply: Reply) => {
       stop()
-      resolve({ call, reply: reply })
+      resolve({ call, reply })
     }
     const failed = (error: LeaseholdError) => {
       stop()
-      // One that was held back has cost no member anything: it is put off for as long as it may wait.
+      // A throttled acquire was never sent and cost the member nothing, so it is retried while its wait lasts.
       const delayMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
       if (delayMs === 0 || delayMs >= call.queuedForMs()) reject(error)
       else resolve(sleep(deps, delayMs, signal).then(() => sendAcquire(deps, args, waitEndMs)))

@@ -1,12 +1,12 @@
 /**
- * Work that goes on under leases, by their tokens. A client that closes and gives back what it holds waits for it: whoever
- * were let in earlier would work beside it.
+ * Counts running work per fencing token. `close({ release: true })` waits for it before it releases a lease, because
+ * the next holder would otherwise overlap with that work.
  */
 export class ActiveWork {
   readonly #counts = new Map<number, number>()
   readonly #onIdle = new Map<number, () => void>()
 
-  /** Leases that somebody waits for to be left. */
+  /** The number of leases with a pending `whenIdle` callback. */
   get awaited(): number {
     return this.#onIdle.size
   }
@@ -27,7 +27,7 @@ export class ActiveWork {
     onIdle?.()
   }
 
-  /** Calls once no work goes on under this lease: at once, where none does. */
+  /** Calls `callback` once no work is running under this lease, immediately if there is none. */
   whenIdle(token: number, callback: () => void): void {
     if (this.#counts.has(token)) this.#onIdle.set(token, callback)
     else callback()

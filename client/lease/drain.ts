@@ -1,4 +1,4 @@
-/** Counts work in flight under a lease, so that a handover can wait until it has stopped. Refuses new work once asked to drain. */
+/** Counts the work in flight under one lease, so that a handover can refuse new work and wait for the rest. */
 
 import type { Clocks } from '../time/clocks.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
@@ -23,7 +23,7 @@ export class Drain {
     return this.#closed
   }
 
-  /** Takes new work again: the handover was called off. */
+  /** Accepts new work again, after an aborted handover. */
   reopen(): void {
     this.#closed = false
   }
@@ -35,7 +35,7 @@ export class Drain {
     if (--this.#count === 0) this.#whenIdle?.()
   }
 
-  /** Takes no new work; resolves with true once none is in flight, with false when a limit or a signal comes first. */
+  /** Stops accepting work. Resolves with true once none is in flight, or false if the limit or a signal comes first. */
   close(limitMs: number, signals: readonly (AbortSignal | undefined)[]): Promise<boolean> {
     this.#closed = true
     if (this.#count === 0) return Promise.resolve(true)

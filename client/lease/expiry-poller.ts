@@ -1,16 +1,16 @@
 /**
- * Timers stand still while a machine sleeps, and know nothing of a clock that leaps. So as long as somebody waits for the end of a
- * grant, one look now and then, for all grants of the client, finds out whether it has come meanwhile.
- * Never sends anything, never keeps a process alive, and rests while nobody waits.
+ * Polls for time jumps, so that a grant's loss signal fires soon after a suspend or a clock step. Timers notice
+ * neither. One timer serves all grants of a client. It runs only while there are listeners, sends nothing, and does not
+ * keep the process alive.
  */
 
 import type { Clocks, Timeline, Timer } from '../time/clocks.js'
 
 const POLL_MS = 250
 
-/** Who waits for a moment that may come sooner than a timer says. */
+/** Waits for a deadline that a time jump can bring forward. */
 export interface TimeJumpListener {
-  /** Time has leapt: it may be over. */
+  /** Called after a time jump. The deadline may have passed. */
   timeJumped(): void
 }
 
@@ -33,8 +33,8 @@ export class ExpiryPoller {
   }
 
   delete(listener: TimeJumpListener): void {
+    // The timer is left to stop itself, so that frequent adds and deletes do not each create one.
     this.#listeners.delete(listener)
-    // The timer finds out by itself: who renews a signal's grant often does not set one each time.
   }
 
   readonly #poll = (): void => {

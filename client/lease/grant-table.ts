@@ -1,6 +1,6 @@
 /**
- * The grants that a client holds, by token, for the pushes that say that one was ended by somebody else.
- * Never grows with grants that were dropped unheeded: those whose time is over are swept out as it fills.
+ * The grants that a client holds, indexed by fencing token, for pushes that report that the cluster ended one. Expired
+ * grants are swept as the table fills, so leases that the application simply dropped do not accumulate.
  */
 
 import type { LossReason } from '@leasehold/protocol/core'
@@ -14,7 +14,7 @@ export class GrantTable {
 
   add(grant: Grant): void {
     if (this.#byToken.size >= this.#sweepAt) {
-      // A look ends what is over, and what has ended leaves the table.
+      // The check ends an expired grant, which removes it from the table.
       for (const held of [...this.#byToken.values()]) held.remainingMs()
       this.#sweepAt = Math.max(SWEEP_MIN, 2 * this.#byToken.size)
     }
@@ -25,18 +25,18 @@ export class GrantTable {
     if (this.#byToken.get(grant.info.token) === grant) this.#byToken.delete(grant.info.token)
   }
 
-  /** Those that are still held, as far as a look tells. */
+  /** The grants that are still valid. */
   held(): Grant[] {
     return [...this.#byToken.values()].filter((grant) => grant.remainingMs() > 0)
   }
 
-  /** Somebody else ended it. For a worker, `name` is its pool. */
+  /** Handles a push that reports the end of a grant. For a worker, `name` is its pool. */
   ended(name: string, token: number, reason: LossReason): void {
     const grant = this.#byToken.get(token)
     if (grant !== undefined && (grant.info.worker?.pool ?? grant.info.name) === name) grant.markEndedOnCluster(reason)
   }
 
-  /** This process gives it back: no object that stands for it may be used any more. */
+  /** Ends the grant locally before a release, along with any other object that has the same fencing token. */
   markReleased(grant: Grant): void {
     grant.lose('released')
     this.#byToken.get(grant.info.token)?.lose('released')

@@ -1,6 +1,6 @@
 /**
- * One grant as its holder knows it: until when it may be used, and why it ended. Pure bookkeeping on the client's
- * timeline; sends nothing. An ended grant never comes back to life, whatever reply comes late.
+ * The holder's local state of one grant: how long it is valid, and why it ended. `Lease` and `PoolWorker` wrap it. It
+ * sends nothing. Invariant: an ended grant never becomes valid again, whatever reply arrives late.
  */
 
 import type { GrantedFields, LossReason } from '@leasehold/protocol/core'
@@ -12,7 +12,7 @@ import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
 import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
 
-/** What is the same for all grants of a client. */
+/** Shared by all grants of a client. */
 export interface GrantDeps {
   readonly timeline: Timeline
   readonly wheel: TimerWheel
@@ -31,7 +31,7 @@ export interface PendingRenewal {
   abandon(): void
 }
 
-/** A release that is in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
+/** A release, in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
 export interface PendingRelease {
   wait(options: RequestOptions): Promise<LossReason | null>
 }
@@ -42,38 +42,40 @@ export interface GrantInfo {
   readonly holder: string
   readonly meta: string | null
   readonly ttlMs: number
-  /** Of what it is the grant, where that is no lease. `name` is for people then. */
+  /** Set for the grant of a pool worker. `name` is then only used in messages. */
   readonly worker?: { readonly pool: string; readonly id: string }
 }
 
-/** How requests name it. */
+/** The fields that identify a grant in a request. */
 export const grantKey = ({ name, token, worker }: GrantInfo): readonly unknown[] =>
   worker === undefined ? [name, token] : [worker.pool, worker.id, token]
 
-/** In the wheel it stands for its lost signal, at its local end. */
+/** Once its loss signal has been requested, a grant is in the timer wheel, due at its local expiry. */
 export class Grant extends WheelEntry implements TimeJumpListener {
   info: GrantInfo
   readonly #deps: GrantDeps
   #mark: Mark
   #validityMs = 0
-  /** Why it has ended. The error is made when somebody wants it: most grants end by a release, and nobody does. */
+  /**
+   * Why the grant ended. The error object is created lazily, because most grants end in a release and never need it.
+   */
   #ended: LossReason | null = null
   #lost: LeaseLostError | null = null
   #loss: AbortController | null = null
-  /** The connection, by its number, over which the cluster last said that it is held. */
+  /** The generation of the connection on which the cluster last confirmed the grant. */
   connection = 0
-  /** The cluster has said that it is over: there is nothing left to give back. */
+  /** The cluster has confirmed the end, so there is nothing to release. */
   endedOnCluster = false
-  /** The renewal under way. */
+  /** The renewal in flight. */
   renewal: PendingRenewal | null = null
-  /** Its release: under way, or answered. */
+  /** The release, in flight or complete. */
   release: PendingRelease | null = null
-  /** Renewals that failed since the last that succeeded. */
+  /** Consecutive failed renewals. */
   failures = 0
-  /** The next renewal is not sent before this moment. */
+  /** The earliest time for the next renewal after a failure, on the monotonic clock. */
   notBeforeMs = 0
 
-  /** Not usable before a reply says so: see renewed(). */
+  /** A new grant has no validity until `renewed` applies a reply. */
   constructor(deps: GrantDeps, info: GrantInfo, mark: Mark) {
     super()
     this.#deps = deps
@@ -81,7 +83,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#mark = mark
   }
 
-  /** Whole milliseconds for which it may be used, by this process's own clocks; 0 once it has ended. Ends it when its time is over. */
+  /** The validity left by the local clocks, in whole milliseconds. If none is left, ends the grant and returns 0. */
   remainingMs(): number {
     if (this.#ended !== null) return 0
     const leftMs = this.#deps.timeline.leftMs(this.#mark, this.#validityMs)
@@ -90,12 +92,12 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     return 0
   }
 
-  /** Whether anything is left of it. Unlike a check, it ends nothing: for a grant that nobody has seen yet. */
+  /** Whether any validity is left. Unlike `remainingMs` it does not end the grant, which can then still be claimed. */
   get usable(): boolean {
     return this.#ended === null && this.#deps.timeline.leftMs(this.#mark, this.#validityMs) >= 1
   }
 
-  /** Its answer came too late to be of use. */
+  /** Ends a grant whose reply came too late to use. */
   expire(): LeaseLostError {
     this.lose('expired')
     return this.lost!
@@ -105,13 +107,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     return this.#ended
   }
 
-  /** The same error each time. */
+  /** The error for the loss, always the same object, or null if the grant has not ended. */
   get lost(): LeaseLostError | null {
     if (this.#ended !== null) this.#lost ??= new LeaseLostError(this.info.name, this.info.token, this.#ended)
     return this.#lost
   }
 
-  /** A reply gave it more time, counted from before that attempt was sent. Ignored where it has ended. */
+  /** Applies a successful reply. Validity counts from `sent`, taken before that attempt. Ignored after the end. */
   renewed(sent: Mark, [, ttlMs, remainingMs, , holder, clusterMs]: GrantedFields): void {
     const { clockRate, timeline } = this.#deps
     const mark = clockRate.answered(sent, clusterMs)
@@ -120,13 +122,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.connection = this.#deps.connections.generation
     if (this.info.ttlMs !== ttlMs) this.info = { ...this.info, ttlMs, holder }
     const forMs = validityMs(remainingMs, clockRate.drift)
-    // Replies may come out of order; each is a promise of its own, and the longest counts.
+    // Replies can arrive out of order. Each is a guarantee by itself, so the latest expiry wins.
     if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return
     this.#mark = mark
     this.#validityMs = forMs
   }
 
-  /** It has ended. The first reason stays. */
+  /** Ends the grant locally. The first reason is kept. */
   lose(reason: LossReason): void {
     if (this.#ended !== null) return
     this.#ended = reason
@@ -138,13 +140,13 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     this.#loss?.abort(this.lost)
   }
 
-  /** The cluster says that it has ended. */
+  /** Ends the grant because the cluster reported its end. */
   markEndedOnCluster(reason: LossReason): void {
     this.endedOnCluster = true
     this.lose(reason)
   }
 
-  /** Fires when the grant ends, at its local end at the latest; the reason is the LeaseLostError. */
+  /** Aborts when the grant ends, at its local expiry at the latest. The reason is the LeaseLostError. */
   lossSignal(): AbortSignal {
     if (this.#loss === null) {
       this.#loss = new AbortController()
@@ -156,19 +158,18 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     return this.#loss.signal
   }
 
-  /** A new object for the same grant, as the cluster has kept it although this one was told to end. */
+  /** A live copy with the same validity, for when a transfer fails and the cluster keeps the grant. */
   clone(): Grant {
     const grant = new Grant(this.#deps, this.info, this.#mark)
     grant.#validityMs = this.#validityMs
     return grant
   }
 
-  /** The local end may have come: or a renewal has moved it. */
+  /** Ends the grant at its local expiry, or sets the timer again if a renewal has extended it. */
   override due(): void {
     if (this.remainingMs() > 0) this.#arm()
   }
 
-  /** The timer knows nothing of it. */
   timeJumped(): void {
     this.due()
   }

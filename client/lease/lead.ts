@@ -1,7 +1,8 @@
 /**
- * Leading: wait for the lease, do the work while it is held, step down when the work says so or throws, and begin again
- * when the lease is lost. The lease is renewed between two calls of the work, and by the work itself; never beside it.
- * Nothing that goes wrong is kept to itself, and nothing goes round without a pause but work that wants to.
+ * The leader election loop behind `lead()`: wait for the lease, run the work while it is held, step down when the work
+ * stops or throws, and campaign again when the lease is lost. The lease is renewed between calls of the work or by the
+ * work itself, never in the background. Every failure is reported, and only work that returns 'again' repeats without a
+ * delay.
  */
 
 import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
@@ -15,31 +16,36 @@ import { DISPOSE_MS, type Lease } from './lease.js'
 import { runWithLease } from './with-lease.js'
 
 /**
- * What a leader does: called with the lease while it is held, again and again. The signal fires when the lease is lost, and when
- * the one that lead() was given does: work that takes long should heed it.
+ * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost or
+ * the signal passed to `lead()` aborts. Long rounds should stop on it.
  */
 export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadDecision>
 
 const BACKOFF_BASE_MS = 500
 const BACKOFF_MAX_MS = 30_000
-/** From one candidacy to the next, where the first one came to nothing at once; and between two calls of work that does not say what it wants. */
+/** The time between campaigns that end at once, and between calls of work that returns no valid decision. */
 const INTERVAL_MS = 1_000
 
+/** Options of `lead()`. Unlike in `acquire()`, `wait` defaults to 1 hour, and the acquire repeats when it runs out. */
 export interface LeadOptions extends AcquireOptions {
-  /** What must be left of the lease before the work is called (again). A quarter of the ttl by default. */
+  /**
+   * The validity that the lease must have left before each call of the work.
+   * @defaultValue a quarter of `ttl`
+   */
   readonly min?: Duration | undefined
   /**
-   * Hears what the work threw, what kept from acquiring, and of a lease that was lost while the work went on. Without it, these are process
-   * warnings. What it throws ends the leading.
+   * Receives errors thrown by the work, failed acquires, and the loss of the lease during the work. If it throws,
+   * `lead()` rejects with that error.
+   * @defaultValue emits a process warning
    */
   readonly onError?: ((error: unknown) => void) | undefined
 }
 
-/** How a candidacy ended. `failed`: the next one comes after a growing pause. */
+/** How a campaign ended. If `failed`, the next one follows an exponential backoff. */
 interface Outcome {
   readonly stop: boolean
   readonly failed: boolean
-  /** What nobody has been told yet. */
+  /** An error that has not been reported yet, or null. */
   readonly error: unknown
 }
 
@@ -52,9 +58,6 @@ export interface LeadDeps extends SleepDeps {
   readonly warn: (detail: string) => void
 }
 
-/**
- * Resolves when the work says 'stop'; rejects with ABORTED when the signal fires, and with what no waiting can mend.
- */
 export class LeaderLoop {
   readonly #deps: LeadDeps
   readonly #name: string
@@ -63,7 +66,7 @@ export class LeaderLoop {
   readonly #minMs: number | null
   readonly #onError: (error: unknown) => void
   readonly #work: Work
-  /** Candidacies that failed since the work last came to its end. */
+  /** Failed campaigns since the work last returned normally. */
   #failures = 0
   #warnedOfDecision = false
 
@@ -83,6 +86,7 @@ export class LeaderLoop {
     this.#work = work
   }
 
+  /** Resolves when the work returns 'stop'. Rejects with ABORTED, or with an error that is not retryable. */
   async run(): Promise<void> {
     const { clocks, session } = this.#deps
     for (let round = 1; ; round++) {
@@ -91,17 +95,14 @@ export class LeaderLoop {
       if (error !== null) this.#onError(error)
       if (stop) return
       const roll = jitter(session.seed, round, this.#failures)
-      if (failed)
-        await sleep(
-          this.#deps,
-          roll * Math.min(BACKOFF_MAX_MS, BACKOFF_BASE_MS * 2 ** Math.min(this.#failures++, 16)),
-          this.#signal,
-        )
-      else await sleep(this.#deps, fromMs + INTERVAL_MS * (1 - roll / 2) - clocks.monotonicMs(), this.#signal)
+      const delayMs = failed
+        ? roll * Math.min(BACKOFF_MAX_MS, BACKOFF_BASE_MS * 2 ** Math.min(this.#failures++, 16))
+        : fromMs + INTERVAL_MS * (1 - roll / 2) - clocks.monotonicMs()
+      await sleep(this.#deps, delayMs, this.#signal)
     }
   }
 
-  /** One try to be elected and, that done, one term of office. */
+  /** One attempt to acquire the lease and, if that succeeds, one period of leadership. */
   async #campaign(): Promise<Outcome> {
     throwIfStopped(this.#deps, this.#signal)
     let lease: Lease
@@ -120,7 +121,7 @@ export class LeaderLoop {
     }
   }
 
-  /** Until the work stops, throws, or the lease is lost. */
+  /** Calls the work until it stops or throws, or the lease is lost. */
   async #runAsLeader(lease: Lease): Promise<Outcome> {
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
@@ -138,8 +139,8 @@ export class LeaderLoop {
       }
       this.#failures = 0
       if (decision === 'stop') return await stepDown(lease)
-      if (decision === 'again')
-        await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve)) // others have their turn
+      // Yield to the event loop between rounds.
+      if (decision === 'again') await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve))
       else await this.#invalidDecision(decision, lease)
     }
   }
@@ -156,7 +157,7 @@ export class LeaderLoop {
     return { stop: false, failed: true, error }
   }
 
-  /** Work that forgot to return a verdict is called again, but not in a tight loop, and not in silence. */
+  /** Work that returns no valid decision is called again after a delay, with one warning. */
   async #invalidDecision(decision: unknown, lease: Lease): Promise<void> {
     if (!this.#warnedOfDecision) {
       const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(decision)}: it is called again after a pause`
@@ -167,7 +168,7 @@ export class LeaderLoop {
   }
 }
 
-/** The work has said 'stop': it is told of where it worked on without the lease. */
+/** Releases after 'stop'. The outcome has an error if the lease had ended before the work did. */
 async function stepDown(lease: Lease): Promise<Outcome> {
   try {
     await lease.finish({ timeout: DISPOSE_MS })
@@ -177,7 +178,7 @@ async function stepDown(lease: Lease): Promise<Outcome> {
   }
 }
 
-/** What comes of a lease that could not be had or kept; throws what no waiting can mend. */
+/** Maps an error from acquiring or holding the lease to an outcome. Rethrows errors that are not retryable. */
 function recover(error: unknown, held: boolean): Outcome {
   if (!(error instanceof LeaseholdError)) throw error
   if (error.code === 'LEASE_HELD') return LOST
@@ -186,7 +187,7 @@ function recover(error: unknown, held: boolean): Outcome {
   throw error
 }
 
-/** Work may pass the lease on, or give it back, and want to lead again. */
+/** The work may transfer or release the lease itself and still want to lead again. That is not an error. */
 const wasGivenUp = (error: LeaseholdError) =>
   error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
 

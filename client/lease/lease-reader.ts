@@ -1,6 +1,6 @@
 /**
- * Reads of single leases, with a cache for those who say that an older answer will do. Nothing depends on the cache: it
- * is bounded, a name is asked for once at a time, and "there is none" is kept for a second at most.
+ * Reads and lists leases. `get` uses a cache if the caller accepts an older result. The cache is bounded, loads each
+ * name once at a time, and keeps "not found" for at most a second. Correctness does not depend on it.
  */
 
 import {
@@ -28,9 +28,9 @@ const GET_OPTIONS: KnownOptions<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, m
 
 const ENTRIES_MAX = 1_000
 const ABSENT_MS_MAX = 1_000
-/** Of the age that is allowed: from then on an answer is asked for beside the use of the last one, so that nobody has to wait for it. */
+/** Past this fraction of `maxAge`, a hit also starts a background refresh, so that no caller has to wait. */
 const REFRESH_FRACTION = 3 / 4
-/** An age beyond all that is asked for. */
+/** Exceeds any real age. It lets `Timeline.leftMs` measure elapsed time. */
 const AGE_MS_MAX = 2 ** 40
 
 export interface LeaseReaderDeps extends RpcDeps, LoadingCacheDeps {
@@ -42,7 +42,7 @@ export interface LeaseReaderDeps extends RpcDeps, LoadingCacheDeps {
 
 interface Entry {
   readonly lease: LeaseInfo | null
-  /** Before the request that brought it was sent. */
+  /** Taken before the read was sent. */
   readonly mark: Mark
 }
 
@@ -61,12 +61,11 @@ export class LeaseReader {
     this.#cache = new LoadingCache({ deps: () => deps, max: ENTRIES_MAX, counts: deps.stats.leases, load })
   }
 
-  /** Leases that are remembered. */
+  /** The number of cached leases. */
   get size(): number {
     return this.#cache.size
   }
 
-  /** The lease, or null where nobody has the name. */
   async get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
     const callOptions = parseCallOptions(this.#deps, 'get', options, GET_OPTIONS)
     const { maxAgeMs, maxStaleMs } = checked(() => ({
@@ -84,9 +83,8 @@ export class LeaseReader {
       return this.#toInfo(cached)
     }
     try {
-      return this.#toInfo(
-        await (useCache && maxAgeMs > 0 ? this.#cache.fetch(name, callOptions) : this.#load(name, callOptions)),
-      )
+      const loading = useCache && maxAgeMs > 0 ? this.#cache.fetch(name, callOptions) : this.#load(name, callOptions)
+      return this.#toInfo(await loading)
     } catch (error) {
       const unavailable = error instanceof LeaseholdError && error.retryable
       if (unavailable && cached !== undefined && this.#ageMs(cached) <= maxAgeMs + maxStaleMs)
@@ -95,7 +93,6 @@ export class LeaseReader {
     }
   }
 
-  /** One page of leases by name. */
   list(options: ListOptions): Promise<LeasePage> {
     const callOptions = parseCallOptions(this.#deps, 'list', options, PAGE_OPTIONS)
     const query = checked(() => {

@@ -1,6 +1,6 @@
 /**
- * A lease in the hands of its holder. Checks are local and cost two readings of a clock; a renewal happens because
- * somebody used the lease. Never renews in the background, and is marked ended before anything that ends it is sent.
+ * The holder's handle for a lease. Invariants: it never renews in the background, and it ends locally before any
+ * request that ends it is sent.
  */
 
 import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
@@ -23,7 +23,7 @@ const HANDOVER_OPTIONS: KnownOptions<HandoverOptions> = { ...WAIT_OPTIONS, drain
 
 const DONE: Promise<void> = Promise.resolve()
 const DRAIN_MS = 10_000
-/** An ensure() that still has less than it wants after so many renewals gives up. */
+/** `ensure()` gives up if this many renewals still leave less than `min`. */
 const RENEWALS_MAX = 3
 
 const minTooLargeError = (minMs: number, maxMs: number, ttlMs: number) =>
@@ -39,10 +39,12 @@ export interface LeaseDeps extends RpcDeps, ReleaseDeps {
   readonly stats: StatsRecorder
 }
 
-/** Thrown by Lease.transfer() where nobody waits under that name. */
+/** `NO_SUCH_WAITER`: a transfer failed because no acquire is waiting under the recipient's holder name. */
 export class NotTransferredError extends LeaseholdError {
   override readonly name = 'NotTransferredError'
-  /** The grant, which the cluster has kept: a new object, since the one that was to be handed over has ended. */
+  /**
+   * The lease, which the caller still holds. It is a new object, because the original ended when the transfer began.
+   */
   readonly kept: Lease
 
   constructor(detail: string, kept: Lease) {
@@ -53,18 +55,34 @@ export class NotTransferredError extends LeaseholdError {
 
 brandError(NotTransferredError, 'NotTransferredError')
 
+/**
+ * A held lease, as returned by `acquire()`. Checks are local and cost two clock reads. The lease is renewed only when
+ * you use it, so work that is stuck loses it. A check fails before the cluster can grant the lease to another holder,
+ * provided that clock rates are accurate to 0.5%.
+ *
+ * @example
+ * ```ts
+ * const lease = await client.acquire('billing/leader', { ttl: '10s' })
+ * for (let batch = 0; batch < 100; batch++) {
+ *   await lease.ensure('2s')
+ *   await doWork(lease.token)
+ * }
+ * await lease.release()
+ * ```
+ */
 export class Lease implements AsyncDisposable {
   readonly #deps: LeaseDeps
   readonly #grant: Grant
   readonly #drain: Drain
+  /** The validity right after a renewal, and so the largest possible `min`. */
   readonly #fullMs: number
-  /** Given back or passed on by its holder. */
+  /** The holder has released or transferred the lease. */
   #givenUp = false
-  /** The grant as it was before a transfer whose outcome is not known: the transfer may be repeated. */
+  /** The grant as it was before a transfer whose outcome is unknown, so that the transfer can be repeated. */
   #beforeTransfer: Grant | null = null
   #handover: Promise<boolean> | null = null
 
-  /** Made by acquire(). */
+  /** Internal. Use `acquire()`. */
   constructor(deps: LeaseDeps, grant: Grant) {
     this.#deps = deps
     this.#grant = grant
@@ -74,33 +92,50 @@ export class Lease implements AsyncDisposable {
     deps.stats.lease(grant.info, 'held')
   }
 
+  /** The name of the lease. */
   get name(): string {
     return this.#grant.info.name
   }
-  /** The fencing token: grows with every grant of the cluster. Send it along with whatever the lease protects. */
+  /**
+   * The fencing token, which increases with every grant in the cluster. Send it with each write to the protected
+   * resource, so that the resource can reject a stale holder.
+   */
   get token(): number {
     return this.#grant.info.token
   }
+  /** The holder name under which the lease was granted. */
   get holder(): string {
     return this.#grant.info.holder
   }
+  /** The `meta` option of the acquire. Null if it had none, and for a resumed lease. */
   get meta(): string | null {
     return this.#grant.info.meta
   }
+  /** How long the grant lasts after each renewal. */
   get ttlMs(): number {
     return this.#grant.info.ttlMs
   }
-  /** Why it has ended, or null while it has not, as far as a check has found. Checks nothing itself. */
+  /** Why the lease ended, or null if no end has been noticed yet. Reading it does not check the clock. */
   get lost(): LossReason | null {
     return this.#grant.lossReason
   }
 
-  /** Whole milliseconds for which the lease may still be relied on; 0 once it is lost. Local; never throws. */
+  /** How long the lease can still be relied on, in whole milliseconds, or 0 once it is lost. No I/O; never throws. */
   remainingMs(): number {
     return this.#grant.remainingMs()
   }
 
-  /** Throws LeaseLostError when lost, or when less than `min` is left. Local. */
+  /**
+   * Checks that the lease is still held, with at least `min` left. Does no I/O and does not renew.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost or has less than `min` left.
+   * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if `min` is more than a renewal could provide.
+   * @example
+   * ```ts
+   * lease.assert('500ms')
+   * await doWork(lease.token)
+   * ```
+   */
   assert(min?: Duration): void {
     const leftMs = this.#grant.remainingMs()
     if (this.#grant.lost !== null) throw this.#grant.lost
@@ -110,9 +145,20 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Resolves once at least `min` (1 ms by default) of the lease is left. Enough left: at once, with no I/O; less than half
-   * the ttl left: renews alongside. Not enough: waits for the renewal. Rejects with LeaseLostError, ABORTED, or, while
-   * the lease is not lost yet, with what kept the renewal from its answer.
+   * Resolves once the lease has at least `min` left. Call it before each unit of work.
+   *
+   * If enough is left, it resolves at once, and also starts a renewal if less than half of the TTL is left. Otherwise
+   * it waits for a renewal.
+   *
+   * @param min - The validity that the next unit of work needs, 1 ms by default.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost.
+   * @throws {@link LeaseholdError} `INVALID_ARGUMENT` if renewals cannot provide `min`, `ABORTED`, or the error of a
+   * renewal that failed while the lease was still valid.
+   * @example
+   * ```ts
+   * await lease.ensure('2s')
+   * await doWork(lease.token)
+   * ```
    */
   ensure(min: Duration = 1, options?: Pick<WaitOptions, 'signal'>): Promise<void> {
     if (options?.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
@@ -122,7 +168,12 @@ export class Lease implements AsyncDisposable {
     return this.#ensure(min, options)
   }
 
-  /** Renews now, whatever is left; joins a renewal under way. Rejects as ensure() does, also if the lease was lost in the meantime. */
+  /**
+   * Renews now, however much is left, or joins the renewal in flight.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost before the renewal completes.
+   * @throws {@link LeaseholdError} `ABORTED`, or the error of a renewal that failed while the lease was still valid.
+   */
   async renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
     if (options?.signal?.aborted) throw abortedError(options.signal, 'no')
     const leftMs = this.#grant.remainingMs()
@@ -130,12 +181,31 @@ export class Lease implements AsyncDisposable {
     await this.#renew(leftMs, options?.signal)
   }
 
-  /** Fires when the lease is lost, or ended here; one timer stands for the local end. Its reason is the LeaseLostError. */
+  /**
+   * Returns a signal that aborts when the lease expires, is revoked, or is released or transferred. Its reason is the
+   * {@link LeaseLostError}. From the first call on, the client keeps a connection open to learn of a revocation. That
+   * neither renews the lease nor keeps the process alive.
+   *
+   * @example
+   * ```ts
+   * await doWork(lease.token, lease.lostSignal())
+   * ```
+   */
   lostSignal(): AbortSignal {
     return this.#grant.lossSignal()
   }
 
-  /** Counts as work in flight until disposed (once). Throws LeaseLostError when lost, and when a handover has begun. */
+  /**
+   * Marks work as in flight until the result is disposed. `handover()` and `close({ release: true })` wait for it.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease is lost.
+   * @throws {@link LeaseholdError} `CLOSED` if a handover has begun.
+   * @example
+   * ```ts
+   * using held = lease.hold()
+   * await doWork(lease.token)
+   * ```
+   */
   hold(): Disposable {
     this.assert()
     if (this.#drain.closed) throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
@@ -152,7 +222,14 @@ export class Lease implements AsyncDisposable {
     }
   }
 
-  /** Runs work that a handover waits for. Throws what hold() throws, or what the work throws. */
+  /**
+   * Runs `work` inside {@link Lease.hold}, and passes it the loss signal. Throws what `hold` or `work` throws.
+   *
+   * @example
+   * ```ts
+   * await lease.run((signal) => doWork(lease.token, signal))
+   * ```
+   */
   async run<T>(work: (signal: AbortSignal) => Promise<T> | T): Promise<T> {
     const hold = this.hold()
     try {
@@ -163,17 +240,22 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Gives the lease back. It has ended here from the call on. True: it was this holder's until now; false: it had
-   * already ended. Repeating it gives the same answer. Rejects with a LeaseholdError where that cannot be learned in time;
-   * the client then goes on giving it back, and repeating the call waits for that.
+   * Releases the lease. It ends locally as soon as this is called. Calling it again gives the same result.
+   *
+   * @returns True if the caller still held the lease, false if it had already ended.
+   * @throws {@link LeaseholdError} such as `UNREACHABLE` if there is no reply in time. The client keeps retrying the
+   * release, and another call waits for that.
    */
   async release(options: WaitOptions = {}): Promise<boolean> {
     return (await this.#release(this.#parseOptions('release', options))) === null
   }
 
   /**
-   * Gives the lease back after work that needed it to its end: rejects with LeaseLostError where it had ended before, and somebody
-   * else may have worked at the same time. Where the cluster does not answer, the lease's own clock decides.
+   * Releases the lease, and verifies that it was held until now. Use it after work that needed the lease throughout. If
+   * the cluster does not reply, the local clock decides.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease had already ended, so that another holder may have
+   * overlapped with the work.
    */
   async finish(options: WaitOptions = {}): Promise<void> {
     const callOptions = this.#parseOptions('finish', options)
@@ -181,15 +263,22 @@ export class Lease implements AsyncDisposable {
     const { lost } = this.#grant
     const byHolder = this.#givenUp
     const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
-    // Time that ran out on the way back ran out after the work.
+    // If the lease expired while the release was in flight, the work had already finished.
     if (byHolder || ended === null || (kept && ended === 'expired')) return
     throw lost ?? new LeaseLostError(this.name, this.token, ended)
   }
 
   /**
-   * Hands the lease to the one who waits under the holder name `to`. It has ended here from the call on. Where nobody
-   * waits so: NotTransferredError, with the lease that the cluster kept. LeaseLostError where it had already ended.
-   * Without an answer it may be repeated, or the lease released.
+   * Transfers the lease to the acquire that is waiting under the holder name `to`. It ends locally as soon as this is
+   * called. If there is no reply, repeat the transfer or release the lease.
+   *
+   * @throws {@link NotTransferredError} `NO_SUCH_WAITER` if no such acquire is waiting. Its `kept` is the lease, still
+   * held.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease had already ended.
+   * @example
+   * ```ts
+   * await lease.transfer('billing-green')
+   * ```
    */
   async transfer(to: string, options: WaitOptions = {}): Promise<void> {
     const recipient = checked(() => checkName(to, 'to'))
@@ -213,9 +302,17 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Steps down in order: takes no new work (see run and hold), waits for the work in flight, at most `drain` and at
-   * most until the lease is lost, then releases or transfers. True: all work had stopped before. A signal that fires
-   * before calls it off (ABORTED). Asked twice, it is one handover, the first one's.
+   * Steps down gracefully. Rejects new work (see {@link Lease.run} and {@link Lease.hold}), waits for the work in
+   * flight until `drain` has passed or the lease is lost, then releases the lease or transfers it to `to`. A second
+   * call during a handover joins the first, and its options are ignored.
+   *
+   * @returns True if all work had stopped in time.
+   * @throws {@link LeaseholdError} `ABORTED` if `signal` aborts during the wait, in which case the lease is kept and
+   * accepts work again. Otherwise, what `release` or `transfer` throws.
+   * @example
+   * ```ts
+   * const drained = await lease.handover({ drain: '5s', to: 'billing-green' })
+   * ```
    */
   handover(options: HandoverOptions = {}): Promise<boolean> {
     if (options.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
@@ -242,7 +339,7 @@ export class Lease implements AsyncDisposable {
     return drained
   }
 
-  /** Releases, for at most two seconds; never throws. */
+  /** Releases the lease. Waits at most 2 s and never throws. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release({ timeout: DISPOSE_MS }).catch(() => {})
   }
@@ -260,7 +357,7 @@ export class Lease implements AsyncDisposable {
       const leftMs = grant.remainingMs()
       if (grant.lost !== null) throw grant.lost
       if (leftMs >= minMs) return this.#renewIfLow(leftMs)
-      // Answers take too long for it, or this machine's clocks are slow: who went on would ask without end.
+      // Replies are too slow for this `min`, or the local clocks are. Continuing would renew forever.
       if (renewals === RENEWALS_MAX) throw minTooLargeError(minMs, leftMs, this.ttlMs)
       await this.#renew(leftMs, options?.signal)
     }
@@ -275,14 +372,14 @@ export class Lease implements AsyncDisposable {
     }
   }
 
-  /** `min` in milliseconds; INVALID_ARGUMENT where no renewal could ever give as much. */
+  /** `min` in milliseconds. Throws INVALID_ARGUMENT if no renewal could provide that much. */
   #minMs(min: Duration): number {
     const minMs = checked(() => cachedDurationMs(min, 'min'))
     if (minMs <= this.#fullMs) return minMs
     throw minTooLargeError(minMs, this.#fullMs, this.ttlMs)
   }
 
-  /** Ended here first, in every object that stands for it. */
+  /** Ends the grant locally, then releases it. Resolves with null, or with the reason why it had already ended. */
   async #release(options: RequestOptions): Promise<LossReason | null> {
     const grant = this.#grant
     this.#givenUp = true
@@ -291,7 +388,7 @@ export class Lease implements AsyncDisposable {
     return releaseGrant(this.#deps, grant, options)
   }
 
-  /** Throws where the signal has fired already: then nothing has changed. */
+  /** Throws before anything changes if the signal is already aborted. */
   #parseOptions(method: string, options: WaitOptions): RequestOptions {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     return parseCallOptions(this.#deps, method, options)

@@ -1,7 +1,7 @@
 /**
- * Giving a grant back. The request goes on until the cluster has answered, or the grant's time there is over, however long its
- * callers wait: a lease that nobody uses any more must not stay held because of one lost answer. Keeps no process alive
- * but for those who wait.
+ * Releases a grant. The request is retried until the cluster replies or the TTL has passed, even after its callers have
+ * stopped waiting, so that one lost message does not leave an unused lease held. It keeps the process alive only while
+ * a caller waits.
  */
 
 import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
@@ -16,7 +16,7 @@ export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
   readonly wheel: TimerWheel
 }
 
-/** Null: it was this holder's until now. Else why it had ended before. */
+/** Null on success. Otherwise, why the grant had already ended. */
 type ReleaseResult = LossReason | null
 
 class ReleaseCall extends Call implements PendingRelease {
@@ -41,7 +41,7 @@ class ReleaseCall extends Call implements PendingRelease {
       this.#resolve = resolve
       this.#reject = reject
     })
-    // Nobody may be waiting any more.
+    // The call can fail after its last caller has left.
     this.#result.catch(() => {})
   }
 
@@ -57,13 +57,13 @@ class ReleaseCall extends Call implements PendingRelease {
     else this.failed(grantError(this.#grant.info.name, code, fields))
   }
 
-  /** It may be tried again. */
+  /** Clears the grant's release, so that a later call starts a new one. */
   override failed(error: LeaseholdError): void {
     this.#grant.release = null
     this.#reject(error)
   }
 
-  /** The answer, for one caller: who gives up waiting does not call it off. */
+  /** Waits for the result on behalf of one caller. That caller's timeout or signal does not cancel the release. */
   async wait(options: RequestOptions): Promise<ReleaseResult> {
     const { calls } = this.#deps
     if (this.#callers++ === 0) calls.setKeepAlive(this, true)
@@ -76,7 +76,10 @@ class ReleaseCall extends Call implements PendingRelease {
   }
 }
 
-/** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
+/**
+ * Starts a release, or joins the existing one. The grant must already have ended locally. `disposed` marks a worker
+ * that leaves through `await using`, which the cluster counts as a crash.
+ */
 export function releaseGrant(
   deps: ReleaseDeps,
   grant: Grant,

@@ -1,6 +1,6 @@
 /**
- * Renewals: one at a time per grant, all that are asked for in one turn of the loop in one frame, and only because
- * somebody used the grant. Never starts one by itself, and never faster than the budget of renewals allows.
+ * Renews and claims grants. A grant has at most one renewal in flight, and only a use of the grant starts one. Renewals
+ * from one event-loop iteration share a frame, and their retries have their own budget.
  */
 
 import { type GrantedFields, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
@@ -16,7 +16,7 @@ import { type Grant, grantKey, type PendingRenewal } from './grant.js'
 
 export type RenewalDeps = Pick<RpcDeps, 'calls' | 'clocks' | 'session' | 'timeoutMs'>
 
-/** One renewal, all its attempts; or the claim of an offer, which is the same. */
+/** One renewal with all its attempts. The claim of an offer is the same request. */
 class RenewalCall extends Call implements PendingRenewal {
   override readonly op: Op
   override readonly isRenewal = true
@@ -35,7 +35,7 @@ class RenewalCall extends Call implements PendingRenewal {
     this.keepAlive = false
   }
 
-  /** Resolves once renewed. Who waits keeps the process alive. */
+  /** Resolves once the grant is renewed. Waiting keeps the process alive. */
   wait(): Promise<void> {
     if (this.#promise === null) {
       this.#deps.calls.setKeepAlive(this, true)
@@ -51,7 +51,7 @@ class RenewalCall extends Call implements PendingRenewal {
     return grantKey(this.#grant.info)
   }
 
-  /** GrantedFields or LostFields: only remainingMs counts, of this attempt's own stamp. */
+  /** `fields` are GrantedFields or LostFields. The new validity counts from `mark`, taken before this attempt. */
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
     const grant = this.#grant
     grant.renewal = null
@@ -65,7 +65,7 @@ class RenewalCall extends Call implements PendingRenewal {
     this.#reject?.(grant.lost ?? error)
   }
 
-  /** The grant has ended: whoever waits is told now, whatever may still be answered. */
+  /** The grant has ended: withdraws the request and rejects its waiters without waiting for a reply. */
   abandon(): void {
     this.#deps.calls.withdraw(this)
     this.#reject?.(this.#grant.lost!)
@@ -82,7 +82,7 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 }
 
-/** Joins the renewal under way, or starts one; its deadline is the client's timeout, or the local end if that comes first. */
+/** Starts a renewal, or joins the one in flight. It times out with the client's timeout or `leftMs`, if sooner. */
 export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number): PendingRenewal {
   if (grant.renewal !== null) return grant.renewal
   const call = new RenewalCall(deps, grant)
@@ -94,9 +94,9 @@ export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number): P
 }
 
 /**
- * Claims a grant that nobody here has used yet (an offer, one whose answer came late, one resumed by its token): a renewal
- * whose validity counts from its own sending. Resolves with the grant, usable. When the signal fires, ABORTED; the
- * claim may still succeed then, and whoever asked gives it back.
+ * Claims a grant that this client has not used yet: an offer, a grant whose reply came late, or one resumed by its
+ * fencing token. A claim is a renewal, so the validity counts from when it is sent. Resolves with the usable grant. If
+ * it throws ABORTED the claim may still succeed, and cleaning up is left to the caller.
  */
 export async function claim(
   deps: RenewalDeps,
@@ -113,7 +113,7 @@ export async function claim(
   return grant
 }
 
-/** What `wait` comes to, unless the signal fires first: then ABORTED, and the renewal goes on without this waiter. */
+/** Settles like `wait`, or rejects with ABORTED if the signal aborts first. The renewal continues either way. */
 export function unlessAborted(wait: Promise<void>, signal: AbortSignal | undefined): Promise<void> {
   if (signal === undefined) return wait
   if (signal.aborted) {

@@ -1,6 +1,7 @@
 /**
- * Grants whose end somebody wants to hear of at once. While there is one, a connection is kept, also where nothing else is asked
- * for; and what became of a grant while there was none is asked with the next one. Keeps no process alive, and renews nothing.
+ * Tracks the grants whose loss signal is in use, so that a revocation is noticed promptly. While there are any, the
+ * client stays connected to receive pushes. After a reconnect it checks each one, because it may have missed a push. It
+ * extends no grant and does not keep the process alive.
  */
 
 import { ERRORS, type GetFields, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
@@ -15,7 +16,7 @@ export interface RevocationTrackerDeps extends RenewalDeps {
 
 export class RevocationTracker {
   readonly #deps: RevocationTrackerDeps
-  /** With the look that is under way. */
+  /** Each tracked grant, with its check in flight. */
   readonly #grants = new Map<Grant, Call | null>()
 
   constructor(deps: RevocationTrackerDeps) {
@@ -34,19 +35,19 @@ export class RevocationTracker {
     connections.startPinging()
   }
 
-  /** Safe for one that is not there. */
+  /** Does nothing if the grant is not tracked. */
   remove(grant: Grant): void {
     const check = this.#grants.get(grant)
     if (check !== null && check !== undefined) this.#deps.calls.withdraw(check)
     this.#grants.delete(grant)
   }
 
-  /** There is a connection: from now on its member tells what ends. */
+  /** Checks all grants on a new connection. From then on, its member pushes any end. */
   opened(): void {
     for (const [grant, check] of this.#grants) if (check === null) this.#check(grant)
   }
 
-  /** Reads whether the cluster still has the grant. For a worker that is a check-in that extends nothing. */
+  /** Reads whether the cluster still has the grant. For a worker, that is a check-in that does not extend it. */
   #check(grant: Grant): void {
     const deps = this.#deps
     const isWorker = grant.info.worker !== undefined
@@ -65,7 +66,7 @@ export class RevocationTracker {
         }
         const lease = code === OK ? (fields as GetFields)[0] : null
         const held = lease?.[2] === grant.info.token && lease[5] === 'held'
-        // Its answer says why it has ended; that it has is certain, so nothing is prolonged.
+        // The grant has certainly ended, so this renewal cannot extend it. Its reply carries the reason.
         if (!held && grant.lossReason === null) startRenewal(deps, grant, deps.timeoutMs)
       },
       failed: done,

@@ -1,14 +1,18 @@
-/** Runs work under a lease, with a signal that tells it to stop. */
+/** Runs work under a lease, with an abort signal that combines the lease's and the caller's. */
 
 import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import type { ActiveWork } from './active-work.js'
 import type { Lease } from './lease.js'
 
-/** `signal` fires when the lease is lost or ended here, and when the caller's own does; its reason is theirs. */
+/**
+ * The work of `withLease()`. `signal` aborts, with the same reason, when the lease ends or the caller's signal aborts.
+ */
 export type LeaseWork<T> = (lease: Lease, signal: AbortSignal) => Promise<T> | T
 
-/** Throws INVALID_ARGUMENT, before anything is waited for. */
+/**
+ * Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once.
+ */
 export function checkWork(work: unknown): void {
   if (typeof work === 'function') return
   throw invalidArgument('work must be a function, the third argument after name and options')

@@ -1,6 +1,6 @@
 /**
- * What members publish of pools, handed to those who hold a map of them. A frame that cannot be read is passed over: the next one comes by itself, so
- * nothing is ever asked for again.
+ * Decodes the map and state frames that members publish, and routes each to its pool's receiver. A malformed frame is
+ * dropped and not requested again, because members resend both kinds periodically.
  */
 
 import {
@@ -16,9 +16,9 @@ import {
 
 export interface PoolFrameReceiver {
   readonly name: string
-  /** Of the map that it has. */
+  /** The digest of the receiver's current map. */
   readonly digest: string | null
-  /** `frame`: as it came. */
+  /** `frame` is the undecoded frame. */
   receiveMap(map: PublishedMap, frame: Uint8Array): void
   receiveStates(states: PublishedStates, frame: Uint8Array): void
 }
@@ -32,7 +32,7 @@ export class PoolFrameRouter {
     this.#warn = warn
   }
 
-  /** Somebody wants to hear every second that the cluster is there. */
+  /** Whether any pool is subscribed to, in which case the member should send a frame every second. */
   get hasReceivers(): boolean {
     return this.#receivers.size > 0
   }
@@ -60,7 +60,7 @@ export class PoolFrameRouter {
       if (receiver.digest === states.digest) receiver.receiveStates(states, frame)
   }
 
-  /** Most maps are the one that is here already. */
+  /** Most map frames repeat the current map, so the digest is compared before decoding. */
   #routeMap(frame: Uint8Array): void {
     const digest = digestOfMap(frame)
     for (const receiver of this.#receivers.values()) if (receiver.digest === digest) return

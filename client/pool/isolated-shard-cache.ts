@@ -1,6 +1,7 @@
 /**
- * Shards of the isolated class, which the cluster keeps: assigned, freed, and looked up. What was looked up is used on, and looked up anew beside that
- * now and then; so a tenant's requests wait for it once. Nothing depends on the cache: it is bounded, and a tenant is asked for once at a time.
+ * Assigns, frees and looks up the shards of an isolated pool, which the cluster stores. Lookups are cached and
+ * refreshed in the background, so a tenant normally waits for only the first. The cache is bounded and loads each
+ * tenant once at a time. Correctness does not depend on it.
  */
 
 import { checkTenant, type FreedFields, OP, type ShardFields } from '@leasehold/protocol'
@@ -11,11 +12,11 @@ import type { StatsRecorder } from '../stats/recorder.js'
 import type { CurrentMap } from './map-state.js'
 import type { ShardTable } from './shard-table.js'
 
-/** Older than this, it is looked up beside being used; */
+/** An entry older than this is still used, but refreshed in the background. */
 const SOFT_TTL_MS = 60_000
-/** older than this, it is not used any more. */
+/** An entry older than this is not used. */
 const HARD_TTL_MS = 24 * 3_600_000
-/** That a tenant has no shard is believed for so long. */
+/** How long "this tenant has no shard" is cached. */
 const NEGATIVE_TTL_MS = 1_000
 const TENANTS_MAX = 10_000
 
@@ -26,17 +27,17 @@ export interface IsolatedShardCacheDeps extends RequestDeps, LoadingCacheDeps {
 }
 
 export interface IsolatedShard {
-  /** '' for a place that nobody has. */
+  /** Worker ids. '' marks a vacant slot. */
   readonly ids: readonly string[]
-  /** Of the pool, when it was looked up. */
+  /** The pool's version at the time of the lookup. */
   readonly version: number
 }
 
 interface Entry {
   readonly shard: IsolatedShard | null
-  /** Who said so. */
+  /** The cluster that the entry came from. */
   readonly clusterId: string | null
-  /** Before it was asked for, on the monotonic clock. */
+  /** When the lookup started, on the monotonic clock. */
   readonly atMs: number
 }
 
@@ -53,12 +54,12 @@ export class IsolatedShardCache {
     this.#cache = new LoadingCache({ deps, max: TENANTS_MAX, counts, load })
   }
 
-  /** Tenants that are remembered. */
+  /** The number of cached tenants. */
   get size(): number {
     return this.#cache.size
   }
 
-  /** Null where the tenant has none. */
+  /** Resolves with null if the tenant has no shard. */
   async find(tenant: string, options: RequestOptions, { clusterId, table }: CurrentMap): Promise<IsolatedShard | null> {
     checked(() => checkTenant(tenant))
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
@@ -80,7 +81,7 @@ export class IsolatedShardCache {
     }
   }
 
-  /** The one that it has, or a new one. Throws POOL_FULL. */
+  /** Resolves with the tenant's existing shard, or a new one. Throws POOL_FULL. */
   async assign(tenant: string, options: RequestOptions): Promise<IsolatedShard> {
     const args = checked(() => [this.#pool, checkTenant(tenant)])
     const shard = await sendMutation(this.#deps(), { op: OP.shardAssign, args, read: expectOk(shardOfFields) }, options)
@@ -88,7 +89,7 @@ export class IsolatedShardCache {
     return shard
   }
 
-  /** False where there was none. */
+  /** Resolves with false if the tenant had no shard. */
   async free(tenant: string, options: RequestOptions): Promise<boolean> {
     const args = checked(() => [this.#pool, checkTenant(tenant)])
     const read = expectOk(([freed]: FreedFields) => freed)
@@ -109,7 +110,7 @@ export class IsolatedShardCache {
     return this.#store(tenant, shard, requestedMs)
   }
 
-  /** Unless something newer is known: it may have been assigned, or freed, while the answer was on its way. */
+  /** Keeps a newer entry if there is one: the shard may have been assigned or freed while a lookup was in flight. */
   #store(tenant: string, shard: IsolatedShard | null, atMs: number): Entry {
     const { cache, session } = this.#deps()
     const entry = { shard, clusterId: session.clusterId, atMs }
@@ -119,7 +120,10 @@ export class IsolatedShardCache {
   }
 }
 
-/** It names a worker that has gone since, or a place that somebody may have taken. A map that is older than the shard cannot tell. */
+/**
+ * Whether the shard names a worker that has since left, or has a vacant slot that may have been filled. A map that is
+ * older than the shard cannot show either.
+ */
 function isOutdated({ ids, version }: IsolatedShard, table: ShardTable): boolean {
   if (version > table.map.version) return false
   return ids.some((id) => (id === '' ? version < table.map.version : !table.has(id)))

@@ -1,20 +1,21 @@
 /**
- * The last map of a pool in a file, for a process that starts while the cluster is away. It is replaced as a whole, so a crash leaves the old one or the new
- * one. Nothing depends on it: one that is missing, damaged or another pool's is passed over, and an operator is told.
+ * Saves a pool's last map to a file, for a process that starts while the cluster is unreachable. The file is replaced
+ * by a rename, so a process crash leaves either the old or the new version. A missing file is ignored. One that is
+ * corrupt or belongs to another pool is ignored with a warning.
  */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
 import { decodeMap, decodeStates, type PublishedMap, type PublishedStates } from '@leasehold/protocol'
 
-/** As they came from a member. */
+/** The map and state frames, as a member sent them. */
 export interface SavedMap {
   readonly clusterId: string
   readonly map: Uint8Array
   readonly states: Uint8Array
 }
 
-/** It is written no more often, however much changes. */
+/** The minimum time between writes. */
 const WRITE_EVERY_MS = 10_000
 const LAYOUT = 1
 
@@ -22,7 +23,7 @@ export class PoolMapFile {
   readonly path: string
   readonly #pool: string
   readonly #warn: (detail: string) => void
-  /** The write under way, or the last one. Never rejects. */
+  /** The write in progress, or the last one. Never rejects. */
   written: Promise<void> = Promise.resolve()
   #writing = false
   #notBeforeMs = Number.NEGATIVE_INFINITY
@@ -47,7 +48,7 @@ export class PoolMapFile {
     return null
   }
 
-  /** False where it is too early: offer what there is then, later. */
+  /** Starts a write. Returns false if it is too soon after the last one; the caller tries again with a later frame. */
   write(saved: SavedMap, nowMs: number): boolean {
     if (this.#writing || nowMs < this.#notBeforeMs) return false
     this.#writing = true
@@ -66,7 +67,7 @@ export class PoolMapFile {
   }
 }
 
-const hashOf = (...deps: readonly string[]): string => createHash('sha256').update(deps.join('\n')).digest('hex')
+const hashOf = (...fields: readonly string[]): string => createHash('sha256').update(fields.join('\n')).digest('hex')
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
 
 function serialize({ clusterId, map, states }: SavedMap): string {
@@ -74,7 +75,7 @@ function serialize({ clusterId, map, states }: SavedMap): string {
   return `${JSON.stringify({ layout: LAYOUT, texts, hash: hashOf(...texts) })}\n`
 }
 
-/** Throws for what is no whole file of this layout. */
+/** Throws unless `text` is a complete file of the current layout. */
 function parse(text: string): SavedMap {
   const { layout, texts, hash } = JSON.parse(text) as { layout: unknown; texts: readonly string[]; hash: unknown }
   if (layout !== LAYOUT) throw new Error(`its layout is ${layout}, not ${LAYOUT}`)

@@ -1,6 +1,6 @@
 /**
- * The map of a pool, kept up to date from the first moment that somebody wants it: who waits for it, who is told of changes, and who keeps it in a
- * file. Keeps no process alive but for those who wait.
+ * Keeps a local copy of a pool's map up to date from its first use. It wakes callers that wait for the map, notifies
+ * listeners, and saves the map to a file. It keeps the process alive only while a caller waits.
  */
 
 import type { PublishedMap, PublishedStates } from '@leasehold/protocol'
@@ -25,9 +25,9 @@ export interface PoolMirrorDeps extends SubscriptionDeps {
 
 export interface MirrorOptions {
   readonly name: string
-  /** The client's; another one where it has moved on to another cluster. */
+  /** A function, because the dependencies are replaced when the client follows its pools to another cluster. */
   readonly deps: () => PoolMirrorDeps
-  /** All endpoints belong to another cluster: calls moved() once there is a core for that one. */
+  /** Called if all endpoints belong to another cluster. It must replace `deps` and then call `resubscribe`. */
   readonly onWrongCluster: () => void
 }
 
@@ -45,10 +45,11 @@ export class PoolMapMirror implements PoolFrameReceiver {
   readonly #waiters = new Set<MapWaiter>()
   readonly #listeners = new Set<PoolListener>()
   #file: PoolMapFile | null = null
-  /** The map as it came, and whether the file has yet to hear of it, or of what has happened to its workers. */
+  /** The undecoded frame of the current map. */
   #frame: Uint8Array | null = null
+  /** The map or the worker states have changed since the file was written. */
   #dirty = false
-  /** As those who listen were told last. */
+  /** Whether listeners were last told that the map is stale. */
   #wasStale = false
   #wasDeleted = false
   readonly #alarm = new Alarm(() => this.#checkStale())
@@ -68,12 +69,12 @@ export class PoolMapMirror implements PoolFrameReceiver {
     return this.current?.digest ?? null
   }
 
-  /** The cluster has not vouched for the map lately. One reading of a clock. */
+  /** Whether the cluster has not confirmed the map recently. Costs one clock read. */
   get stale(): boolean {
     return this.#options.deps().clocks.monotonicMs() >= this.#map.staleFromMs
   }
 
-  /** What the file has is used until something comes from the cluster, which it is told of. */
+  /** Saves future maps to `file`. Until the cluster sends one, uses the map that is already in the file. */
   persistTo(file: PoolMapFile): void {
     this.#file = file
     this.#dirty = true
@@ -85,7 +86,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     this.#wasStale = true
   }
 
-  /** From now on the map is wanted. Safe to call again and again. */
+  /** Subscribes to the pool's frames. Idempotent. */
   subscribe(): void {
     if (this.#subscription !== null || this.#closed) return
     const deps = this.#options.deps()
@@ -93,7 +94,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     this.#subscription = new PoolSubscription(deps, this.name, (error) => this.#rejected(error))
   }
 
-  /** Resolves once there is a map, an old one too. */
+  /** Resolves once there is a map with worker states, even a stale one. */
   async ready({ signal, timeoutMs }: RequestOptions): Promise<void> {
     if (signal?.aborted) throw abortedError(signal, 'no')
     if (this.#closed) throw closedError('no')
@@ -121,7 +122,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     }
   }
 
-  /** Returns how to stop. */
+  /** Returns a function that removes the listener. */
   listen(listener: PoolListener): () => void {
     this.subscribe()
     const own: PoolListener = (change) => listener(change)
@@ -130,14 +131,14 @@ export class PoolMapMirror implements PoolFrameReceiver {
     return () => void this.#listeners.delete(own)
   }
 
-  /** Its core is another one now. */
+  /** Moves the subscription from `previous` to the current dependencies. */
   resubscribe(previous: PoolMirrorDeps): void {
     if (this.#subscription === null) return
     this.#unsubscribe(previous)
     this.subscribe()
   }
 
-  /** Resolves once the file is whole. Safe to call twice. */
+  /** Resolves once any write of the file has finished. Safe to call twice. */
   async close(): Promise<void> {
     if (!this.#closed) this.#unsubscribe(this.#options.deps())
     this.#closed = true
@@ -146,7 +147,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     await this.#file?.written
   }
 
-  // as one of those who are told by members
+  // PoolFrameReceiver
 
   receiveMap(published: PublishedMap, frame: Uint8Array): void {
     const first = this.current === null

@@ -1,18 +1,18 @@
 /**
- * The map of one pool as this process holds it, and which frames may take its place. Pure: knows no connection and no clock.
+ * Holds the current map of one pool, and decides whether a frame may replace it. It does no I/O and reads no clock.
  *
- * It never goes back to an earlier version of its cluster's, never to an empty map, and is never dropped: without the cluster everything is sent where
- * it was sent before.
+ * Invariants: within one cluster the map never goes back to an earlier version. It is never replaced by an empty map,
+ * and never dropped, so routing stays unchanged while the cluster is unreachable.
  */
 
 import { type PublishedMap, type PublishedStates, WORKER } from '@leasehold/protocol'
 import { isServing, ShardCache, ShardTable } from './shard-table.js'
 
-/** Cluster time comes every second. Where it has stood still for so long, nobody vouches for the map. */
+/** State frames carry the cluster time every second. The map is stale if that has not advanced for this long. */
 export const STALE_MS = 5_000
 
 export interface CurrentMap {
-  /** Whose map it is. */
+  /** The cluster that published the map. */
   readonly clusterId: string
   readonly digest: string
   readonly table: ShardTable
@@ -21,28 +21,31 @@ export interface CurrentMap {
 export class PoolMapState {
   #current: CurrentMap | null = null
   readonly #cache = new ShardCache()
-  /** Of the last states; -1: there were none. */
+  /** The cluster time of the last state frame, or -1 if there was none. */
   #clusterMs = -1
-  /** When cluster time last moved on, on the monotonic clock. */
+  /** When cluster time last advanced, on the monotonic clock. */
   #confirmedMs = Number.NEGATIVE_INFINITY
 
   get current(): CurrentMap | null {
     return this.#current
   }
-  /** It is known who of its workers is there: so it can be relied on. */
+  /** Whether worker states have arrived as well as the map. */
   get complete(): boolean {
     return this.#clusterMs >= 0
   }
-  /** The latest that is known. */
+  /** The latest known cluster time. */
   get clusterMs(): number {
     return Math.max(this.#clusterMs, this.#current?.table.map.clusterMs ?? 0)
   }
-  /** On the monotonic clock, if no more is heard. */
+  /** When the map becomes stale unless another frame arrives, on the monotonic clock. */
   get staleFromMs(): number {
     return this.#confirmedMs + STALE_MS
   }
 
-  /** Why it was not taken, or null. Another cluster's is taken whatever its version: nothing of one means anything in another. */
+  /**
+   * Returns null if the map was applied, or the reason why not. A map from another cluster is applied whatever its
+   * version, because versions of different clusters are not comparable.
+   */
   applyMap({ map, digest }: PublishedMap, clusterId: string): 'empty' | 'older' | 'same' | null {
     const current = this.#current
     if (map.workers.length === 0) return 'empty'
@@ -52,7 +55,7 @@ export class PoolMapState {
       if (current.digest === digest) return 'same'
     }
     const table = new ShardTable(map, this.#cache)
-    // States follow at once; until then nobody comes back to life.
+    // The state frame follows at once. Until then keep the old states, so that no worker that is down appears up.
     table.setStates((i) => current?.table.stateOf(map.workers[i]!.id) ?? WORKER.up)
     if (current?.clusterId !== clusterId) {
       this.#clusterMs = -1
@@ -62,7 +65,10 @@ export class PoolMapState {
     return null
   }
 
-  /** Whether any worker is in another state than before. States of another map, older ones, and those that leave nobody, are left alone. */
+  /**
+   * Returns whether any worker's state changed. Ignores states that belong to another map, are older than the last
+   * ones, or would leave no worker serving.
+   */
   applyStates(states: PublishedStates, nowMs: number): boolean {
     const current = this.#current
     if (current?.digest !== states.digest || states.clusterMs <= this.#clusterMs) return false

@@ -1,4 +1,4 @@
-/** The pools of one client: those that it has a map of, and what is asked of a member about pools as such. */
+/** Implements the client's pool methods: owns the `Pool` handles, and sets, deletes, reads and lists pools. */
 
 import {
   checkName,
@@ -24,7 +24,7 @@ import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptio
 const OPTIONS: KnownOptions<PoolOptions> = { file: true }
 const CHANGE_OPTIONS: KnownOptions<PoolChangeOptions> = { ...WAIT_OPTIONS, ifVersion: true }
 
-/** Of which there is a map here; as many as a member lets a session watch. */
+/** The most pools that a client can have open. A member allows a session the same number of subscriptions. */
 const POOLS_MAX = 64
 
 export type PoolApiDeps = PoolDeps &
@@ -36,13 +36,13 @@ export type PoolApiDeps = PoolDeps &
 interface OpenPool {
   readonly pool: Pool
   readonly mirror: PoolMapMirror
-  /** The path of its map. */
+  /** The path of the map file. */
   file: string | undefined
 }
 
 export class PoolApi {
   readonly #deps: PoolApiDeps
-  /** For maps, shards and workers: another one than the client's where its endpoints have moved on to another cluster. */
+  /** Used for maps, shards and workers. Differs from `#deps` once the endpoints belong to another cluster. */
   #mapDeps: PoolApiDeps
   readonly #open = new Map<string, OpenPool>()
 
@@ -51,7 +51,7 @@ export class PoolApi {
     this.#mapDeps = deps
   }
 
-  /** Tenants of all pools whose shards are remembered. */
+  /** The number of tenants in the isolated shard caches of all pools. */
   get size(): number {
     let size = 0
     for (const { pool } of this.#open.values()) size += pool.size
@@ -90,8 +90,8 @@ export class PoolApi {
   }
 
   /**
-   * All endpoints belong to another cluster: one that was restored from a backup, say. Leases of the old one mean nothing there, but work has to go somewhere, so its
-   * maps are taken.
+   * Follows the pools to the cluster that the endpoints now belong to, for example after a restore from a backup.
+   * Leases of the old cluster mean nothing there, but work must still be routed somewhere.
    */
   #switchCluster(): void {
     const previous = this.#mapDeps

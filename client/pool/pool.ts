@@ -1,7 +1,4 @@
-/**
- * A pool in the hands of whoever sends work to its workers, or is one of them. Where a tenant's requests go is computed here, from a map that members
- * send at their own pace: without I/O, and while the cluster is away as well.
- */
+/** The public handle for a pool: shard lookups for routers, and `join` for workers. */
 
 import { LIMITS, type PoolSpec } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
@@ -19,50 +16,65 @@ const SHARD_OPTIONS: KnownOptions<ShardOptions> = { layer: true, size: true, loo
 
 export type PoolDeps = PoolWorkerDeps & IsolatedShardCacheDeps
 
+/**
+ * A pool of workers, as returned by `client.pool()`. Each tenant has a shard: a small subset of the workers. Shards are
+ * computed locally from a map that members push periodically, so routing continues while the cluster is unreachable.
+ */
 export class Pool {
   readonly #mirror: PoolMapMirror
   readonly #deps: () => PoolDeps
   readonly #isolated: IsolatedShardCache
   readonly #joined: JoinedGrants = new LRUCache<string, Grant>({ max: LIMITS.poolWorkersMax })
 
-  /** Made by Client.pool(). */
+  /** Internal. Use `client.pool()`. */
   constructor(mirror: PoolMapMirror, deps: () => PoolDeps) {
     this.#mirror = mirror
     this.#deps = deps
     this.#isolated = new IsolatedShardCache(mirror.name, deps)
   }
 
+  /** The name of the pool. */
   get name(): string {
     return this.#mirror.name
   }
-  /** Tenants whose shards are remembered, since the cluster keeps them. */
+  /** The number of tenants whose isolated shards are cached. */
   get size(): number {
     return this.#isolated.size
   }
-  /** Of the map that is here; 0 before there is one. Never goes back while the pool lives. */
+  /** The version of the local map, or 0 before there is one. Never decreases during the life of a pool. */
   get version(): number {
     return this.#mirror.current?.table.map.version ?? 0
   }
-  /** What the pool is made of, as the map says; null before there is one. */
+  /** The pool's specification according to the local map, or null before there is one. */
   get spec(): PoolSpec | null {
     return this.#mirror.current?.table.map.spec ?? null
   }
-  /** The cluster has not vouched for the map for 5 s. It is used on. */
+  /** Whether the cluster has not confirmed the map for 5 s. A stale map stays in use. */
   get stale(): boolean {
     return this.#mirror.stale
   }
 
   /**
-   * Resolves once there is a map; one out of the pool's file will do. Throws POOL_NOT_FOUND, and UNREACHABLE where none comes in time: no member answers,
-   * or the pool has no workers yet.
+   * Resolves once there is a map. One loaded from the pool's `file` counts.
+   *
+   * @throws {@link LeaseholdError} `POOL_NOT_FOUND` if the pool does not exist, or `UNREACHABLE` if no map arrives in
+   * time, because no member replies or the pool has no workers yet.
    */
   async ready(options: WaitOptions = {}): Promise<void> {
     await this.#mirror.ready(parseCallOptions(this.#deps(), 'ready', options))
   }
 
   /**
-   * The workers for this tenant, a text of up to 255 bytes. No I/O. Throws UNREACHABLE before there is a map (see ready), and POOL_CONFLICT for a pool of the
-   * isolated class, whose shards the cluster keeps (see find).
+   * Computes a tenant's shard from the local map. Does no I/O.
+   *
+   * @param tenant - A string of up to 255 bytes.
+   * @throws {@link LeaseholdError} `UNREACHABLE` before there is a map (see {@link Pool.ready}), or `POOL_CONFLICT` for
+   * an isolated pool (see {@link Pool.find}).
+   * @example
+   * ```ts
+   * await pool.ready()
+   * for (const { id, state } of pool.shardOf('tenant-7').workers) console.log(id, state)
+   * ```
    */
   shardOf(tenant: string, options?: ShardOptions): PoolShard {
     if (options !== undefined) checkOptionNames(this.#deps(), 'shardOf', options, SHARD_OPTIONS)
@@ -74,8 +86,16 @@ export class Pool {
   }
 
   /**
-   * The workers for this tenant, in pools of both classes; null where it has no shard in an isolated one. A shard that was looked up is used for a minute
-   * without asking, and on while the cluster is away.
+   * Returns a tenant's shard in a pool of either class, waiting for the map if necessary. An isolated shard is looked
+   * up once and cached. It is refreshed in the background after a minute, and stays in use for up to a day while the
+   * cluster is unreachable.
+   *
+   * @returns The shard, or null if the pool is isolated and the tenant has none.
+   * @throws {@link LeaseholdError} `POOL_NOT_FOUND` or `UNREACHABLE`, as {@link Pool.ready} does.
+   * @example
+   * ```ts
+   * const shard = (await pool.find('tenant-7')) ?? (await pool.assign('tenant-7'))
+   * ```
    */
   async find(tenant: string, options: WaitOptions = {}): Promise<PoolShard | null> {
     const callOptions = parseCallOptions(this.#deps(), 'find', options)
@@ -86,8 +106,11 @@ export class Pool {
   }
 
   /**
-   * Of the isolated class: gives the tenant a shard that shares at most `overlapMax` workers with any other; one that has one keeps it. Throws POOL_FULL
-   * where no such set of workers is left.
+   * In an isolated pool, gives the tenant a shard that shares at most `overlapMax` workers with any other. A tenant
+   * that already has a shard keeps it.
+   *
+   * @throws {@link LeaseholdError} `POOL_FULL` if no such set of workers is left, `POOL_CONFLICT` if the pool is not
+   * isolated, or `POOL_NOT_FOUND`.
    */
   async assign(tenant: string, options: WaitOptions = {}): Promise<PoolShard> {
     const callOptions = parseCallOptions(this.#deps(), 'assign', options)
@@ -96,19 +119,42 @@ export class Pool {
     return this.#resolve(shard)
   }
 
-  /** Of the isolated class: its workers may be others' from now on. False where the tenant had no shard. */
+  /**
+   * In an isolated pool, frees the tenant's shard for others.
+   *
+   * @returns False if the tenant had no shard.
+   */
   async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
     return this.#isolated.free(tenant, parseCallOptions(this.#deps(), 'free', options))
   }
 
-  /** Calls the listener when the map or the state of a worker changes, and when the cluster goes away or comes back. Returns how to stop. */
+  /**
+   * Calls `listener` when the map or a worker's state changes, and when the map becomes stale or fresh again.
+   *
+   * @returns A function that removes the listener.
+   * @example
+   * ```ts
+   * const stop = pool.onChange((change) => console.log(change, pool.version))
+   * ```
+   */
   onChange(listener: PoolListener): () => void {
     return this.#mirror.listen(listener)
   }
 
   /**
-   * This process works for the pool under this id, for as long as it checks in. Throws LeaseHeldError where another process has the id, and LIMIT_REACHED
-   * where the pool has no room for more.
+   * Joins the pool as the worker `id`. The worker stays up only as long as it calls {@link PoolWorker.checkIn}.
+   *
+   * @throws {@link LeaseHeldError} `LEASE_HELD` if another process still has the id when `wait` has passed.
+   * @throws {@link LeaseholdError} `LIMIT_REACHED` if the pool has no room for another worker, or `POOL_NOT_FOUND`.
+   * @example
+   * ```ts
+   * const worker = await pool.join('renderer-3', { zone: 'eu-1a', ttl: '10s' })
+   * for (let job = 0; job < 100; job++) {
+   *   worker.checkIn()
+   *   await doWork()
+   * }
+   * await worker.leave()
+   * ```
    */
   async join(id: string, options: JoinOptions = {}): Promise<PoolWorker> {
     return joinPool(this.#deps(), this.name, id, options, this.#joined)

@@ -1,6 +1,6 @@
 /**
- * Which workers a tenant has, computed here from one map, as the cluster would compute it. What was computed is kept for as long as nothing that it
- * rests on has changed; nothing depends on that.
+ * Computes tenants' shards from one map, with the same algorithm as the cluster. Results are cached until an input
+ * changes. Correctness does not depend on the cache.
  */
 
 import {
@@ -26,21 +26,21 @@ import { checked } from '../errors.js'
 import type { PoolShard, ShardOptions, ShardWorker } from './types.js'
 
 const TENANTS_MAX = 10_000
-/** Other layers and sizes than the pool's own for which decks are kept. */
+/** The number of decks cached for layers and sizes other than the pool's own. */
 const DECKS_MAX = 16
 
-/** As much of a cache as is used. Its library's own types are no part of the client's, and would need those of Node. */
+/** The part of `LRUCache` in use. Its own type would make the client's declarations depend on Node's. */
 interface Lru {
   get(key: string): PoolShard | undefined
   set(key: string, shard: PoolShard): unknown
   clear(): void
 }
 
-/** Shards that were computed. Outlives the maps that they were computed from, since it takes longer to make than to empty. */
+/** Computed shards. Reused from one map to the next, because clearing it is cheaper than allocating it. */
 export class ShardCache {
-  /** By tenant. */
+  /** Shards requested without options, by tenant. */
   readonly plain: Lru = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
-  /** By layer, size, whether it is a lookback, and tenant. */
+  /** Shards requested with options, by layer, size, lookback and tenant. */
   readonly others: Lru = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
 
   clear(): void {
@@ -49,10 +49,10 @@ export class ShardCache {
   }
 }
 
-/** A worker of the map, updated by the states. */
+/** A worker in the map, updated by state frames. */
 type Row = Omit<PoolWorker, 'state' | 'sinceMs'> & { state: WorkerState; sinceMs: number }
 
-/** Whether a worker in this published state is in shards. */
+/** Whether a worker in this state is included in shards. */
 export const isServing = (state: WorkerState): boolean => state === WORKER.up || state === WORKER.down
 
 export class ShardTable {
@@ -61,21 +61,21 @@ export class ShardTable {
   readonly #indexes: ReadonlyMap<string, number>
   /** The rows that are not REMOVED. Decks return indexes into this. */
   #cards: readonly Row[] = []
-  /** What callers are shown of each card. */
+  /** The public form of each card. */
   #workers: readonly ShardWorker[] = []
-  /** Not forgotten. */
+  /** The number of workers that are up or down, as opposed to forgotten. */
   #servingCount = 0
   #stale = true
   readonly #cache: ShardCache
   /** For the pool's own size and no layer. Built on first use. */
   #deck: Deck | null = null
   readonly #decks = new LRUCache<string, Deck>({ max: DECKS_MAX })
-  /** The map's history, and what the states have shown since. */
+  /** The map's history, plus what state frames have shown since. */
   #history: PoolHistory
   /** The next cluster time at which a change leaves the lookback window. */
   #lookbackChangeMs = 0
 
-  /** The cache is its own for as long as it is in use. */
+  /** Takes exclusive use of `cache` until another table replaces this one. */
   constructor(map: PoolMap, cache = new ShardCache()) {
     this.map = map
     this.#cache = cache
@@ -85,7 +85,7 @@ export class ShardTable {
     this.#refresh()
   }
 
-  /** By the indexes of the map. Whether any of them is another one than before. */
+  /** Applies worker states, indexed as in the map. Returns whether any changed. */
   setStates(stateAt: (index: number) => WorkerState, clusterMs: number = this.map.clusterMs): boolean {
     let changed = false
     for (const [i, row] of this.#rows.entries()) {
@@ -106,7 +106,9 @@ export class ShardTable {
     this.#lookbackChangeMs = 0
   }
 
-  /** A worker is back, so spares may have been in use until now. The server records the same, but the next map comes later. */
+  /**
+   * A worker is back, so spares may have been in use until now. The server records that too, but only in the next map.
+   */
   #recordSpares(untilMs: number): void {
     const value = Math.max(this.#history.spares.value, this.map.spec.replacementsMax)
     this.#history = { ...this.#history, spares: { value, untilMs: Math.max(untilMs, this.#history.spares.untilMs) } }
@@ -118,7 +120,7 @@ export class ShardTable {
     return at === undefined ? null : this.#rows[at]!.state
   }
 
-  /** Whether it is there, and in shards. */
+  /** Whether the worker is in the map and included in shards. */
   has(id: string): boolean {
     const state = this.stateOf(id)
     return state !== null && isServing(state)
@@ -134,7 +136,7 @@ export class ShardTable {
     return this.#cache.plain.get(tenant) ?? this.#plain(tenant)
   }
 
-  /** Those of these ids, as shardOf shows them: without who is gone for good. '' is nobody. */
+  /** Builds a shard from worker ids, without vacant slots ('') and workers that have left. */
   shardOfIds(ids: readonly string[], stale: boolean): PoolShard {
     const workers = ids.flatMap((id): ShardWorker[] => {
       const at = this.#indexes.get(id)

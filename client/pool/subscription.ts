@@ -1,6 +1,6 @@
 /**
- * A place among those whom a member tells of a pool: asked for on each connection anew, for as long as it is wanted. Asks for no map: whoever has the
- * place is sent one.
+ * A subscription to a pool's frames, reopened on each connection until it is ended. It never requests a map: the member
+ * sends one to every subscriber.
  */
 
 import { errorOfWire, LIMITS, OK, OP } from '@leasehold/protocol'
@@ -10,22 +10,22 @@ import { outcomeError } from '../rpc/request.js'
 import { backoffMs } from '../util/backoff.js'
 import { type Subscriber, type SubscriptionDeps, unsubscribe } from '../watch/watch-registry.js'
 
-/** Longest pause before a pool that was not there is looked for again. */
+/** The longest backoff after a rejection, for example while the pool does not exist. */
 const BACKOFF_MS_MAX = 10_000
 
 export class PoolSubscription implements Subscriber {
   readonly name: string
   readonly #deps: SubscriptionDeps
-  /** The member will not have it, and why: it is asked again, unless the watch ends meanwhile. */
+  /** Called when the subscription fails. It is then retried, unless it has been ended. */
   readonly #onRejected: (error: LeaseholdError) => void
   #call: Call | null = null
   #openId = 0
   #failures = 0
   #ended = false
-  /** Asks for maps with the pool's history, unless the member on this connection has rejected that as unknown. */
+  /** Requests maps with the pool's history, unless the member on this connection has rejected that field. */
   #withHistory = true
 
-  /** Begins at once. */
+  /** Subscribes immediately. */
   constructor(deps: SubscriptionDeps, name: string, onRejected: (error: LeaseholdError) => void) {
     this.#deps = deps
     this.name = name
@@ -33,7 +33,7 @@ export class PoolSubscription implements Subscriber {
     this.#open(0)
   }
 
-  /** Asks now, where it pauses because the member would not have it. */
+  /** Cuts short the backoff after a rejection. */
   retryNow(): void {
     if (this.#failures === 0 || this.#call === null || this.#openId !== 0) return
     this.#withdraw()
@@ -50,7 +50,7 @@ export class PoolSubscription implements Subscriber {
     unsubscribe(this.#deps, OP.poolUnwatch, id)
   }
 
-  // as one of the watches of the connection
+  // Subscriber
 
   event(): void {}
 

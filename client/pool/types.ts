@@ -1,106 +1,148 @@
-/** The shapes of pools in the library's surface. */
+/** Public option and result types for pools. */
 
 import type { Duration, PoolSpec } from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 
-/** What a pool is made of, as far as it differs from the defaults. */
+/**
+ * A pool's specification for `setPool()`. Omitted fields default to `shardSize: 4`, `class: 'stateless'`, `workersMax:
+ * 100`, `workerBytesMax: 48`, `replacementsMax: 2`, `forgetMs: 60_000`, `settleMs: 5_000` and `lookbackMs: 0`. In an
+ * isolated pool, `overlapMax` defaults to half of `shardSize`, rounded down.
+ */
 export type PoolInput = { readonly [K in keyof PoolSpec]?: PoolSpec[K] | undefined }
 
+/** Options of `setPool()` and `deletePool()`. */
 export interface PoolChangeOptions extends WaitOptions {
-  /** Only where the pool has this version; 0: where there is none. Otherwise VERSION_CHANGED, and nothing was changed. */
+  /**
+   * Applies the change only if the pool has this version, and throws `VERSION_CHANGED` otherwise. 0 means that the pool
+   * must not exist.
+   */
   readonly ifVersion?: number | undefined
 }
 
-/** A pool as the cluster knows it. */
+/** A pool as `getPool()` and `listPools()` return it. */
 export interface PoolInfo extends PoolSpec {
   readonly name: string
-  /** Of its life: one that was deleted and made anew has a later one. */
+  /** Identifies this life of the pool. A pool that is deleted and created again has a higher epoch. */
   readonly epoch: number
-  /** Grows with each change of the specification or of the table of workers. */
+  /** Increases with each change to the specification or the worker table. */
   readonly version: number
-  /** Workers that check in, that do not, that are not in the map yet, and that are in no shard any more. */
+  /** The number of workers that are checking in. */
   readonly up: number
+  /** The number of workers that have stopped checking in but are still in their shards. */
   readonly down: number
+  /** The number of workers that have joined but are not in the map yet. */
   readonly waiting: number
+  /** The number of workers that have been removed from their shards. */
   readonly forgotten: number
-  /** So many are missing that nobody is forgotten: it may be the cluster that does not see them. */
+  /** So many workers are down that none is being forgotten, because the fault may be on the cluster's side. */
   readonly frozen: boolean
-  /** Of the isolated class: tenants with a shard. */
+  /** In an isolated pool, the number of tenants that have a shard. */
   readonly tenants: number
 }
 
+/** Options of `listPools()`. */
 export interface PoolListOptions extends WaitOptions {
+  /** Lists only pools whose names start with this. */
   readonly prefix?: string | undefined
-  /** The last name of the page before. */
+  /** The `next` of the previous page. */
   readonly after?: string | undefined
-  /** Pools a page: 1 to 1000, 100 by default. */
+  /**
+   * The page size: 1 to 1000.
+   * @defaultValue `100`
+   */
   readonly limit?: number | undefined
 }
 
+/** One page of `listPools()`. */
 export interface PoolPage {
   readonly pools: readonly PoolInfo[]
-  /** Where the next page starts (pass as `after`), or null at the end. */
+  /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
 }
 
+/** Options of `client.pool()`. */
 export interface PoolOptions {
   /**
-   * Where the map is kept between runs of this process, so that it can route with the cluster away. One file for each pool; a damaged one
-   * is ignored, and a process warning says so.
+   * A file that stores the map across restarts, so that the process can route even if it starts while the cluster is
+   * unreachable. Use one file per pool. A corrupt file is ignored, with a process warning.
    */
   readonly file?: string | undefined
 }
 
+/** Options of `Pool.shardOf()`. */
 export interface ShardOptions {
-  /** Shards of another layer are drawn anew, and say nothing about this one: '' by default. */
+  /**
+   * Selects an independent set of shards. A tenant's shard in one layer is unrelated to its shard in another.
+   * @defaultValue `''`
+   */
   readonly layer?: string | undefined
-  /** Workers of the shard, instead of the pool's `shardSize`. */
+  /**
+   * The number of workers in the shard.
+   * @defaultValue the pool's `shardSize`
+   */
   readonly size?: number | undefined
   /**
-   * For readers: every worker that `shardOf` could have returned for the tenant within the pool's `lookbackMs`. Workers that have
-   * left since are included, as `down`.
+   * For readers: returns every worker that `shardOf` could have returned for the tenant within the pool's `lookbackMs`.
+   * Workers that have left since are included, as `down`.
+   * @defaultValue `false`
    */
   readonly lookback?: boolean | undefined
 }
 
+/** A worker in a shard. */
 export interface ShardWorker {
   readonly id: string
-  /** '' for one that the map here does not have yet. */
+  /** The worker's zone, or '' if the local map does not have the worker yet. */
   readonly zone: string
-  /** `down`: did not check in lately. */
+  /** `down` means that it has not checked in within its TTL. */
   readonly state: 'up' | 'down'
 }
 
-/** Where a tenant's requests go. */
+/** The workers that serve one tenant. */
 export interface PoolShard {
-  /** Try them in this order: who is up comes first. Where all are down, they may still answer. */
+  /** Try them in this order: those that are up come first. If all are down, try them anyway. */
   readonly workers: readonly ShardWorker[]
-  /** Of the pool's map. */
+  /** The version of the map that the shard was computed from. */
   readonly version: number
-  /** There are fewer workers than the shard should have. */
+  /** The shard has fewer workers than it should. */
   readonly short: boolean
-  /** A zone had too few workers to take its turn. */
+  /** A zone had too few workers, so the shard is not spread evenly across zones. */
   readonly uneven: boolean
-  /** The cluster has not confirmed the map lately: it may have changed meanwhile, and is used on. */
+  /** The cluster has not confirmed the map recently, so it may be out of date. */
   readonly stale: boolean
 }
 
 /**
- * What happened to a pool, as this process sees it. `workers`: another map has come. `states`: some worker is up or down that was not.
- * `stale`, `fresh`: the cluster is away, and back. `deleted`: there is no such pool any more; the last map is used on.
+ * A change reported by `Pool.onChange()`.
+ *
+ * - `workers`: a new map arrived.
+ * - `states`: a worker went up or down.
+ * - `stale`: the cluster has stopped confirming the map.
+ * - `fresh`: the cluster confirms the map again.
+ * - `deleted`: the pool no longer exists. The last map stays in use.
  */
 export type PoolChange = 'workers' | 'states' | 'stale' | 'fresh' | 'deleted'
 
+/** Options of `Pool.join()`. */
 export interface JoinOptions extends WaitOptions {
-  /** Where it runs: a shard takes its workers from all zones in turn. A name of up to 32 bytes; 'default' by default. */
+  /**
+   * The worker's zone, a name of up to 32 bytes. A shard takes its workers from all zones in turn.
+   * @defaultValue `'default'`
+   */
   readonly zone?: string | undefined
-  /** Among the workers of its zone: twice the weight, twice as many tenants. 1 (the default) to 1000. */
+  /**
+   * The worker's share within its zone: 1 to 1000. Twice the weight attracts twice as many tenants.
+   * @defaultValue `1`
+   */
   readonly weight?: number | undefined
-  /** It is down when it has not checked in for so long. 10 s by default; 100 ms to 1 day. */
+  /**
+   * The worker is marked down if it has not checked in for this long: 100 ms to 1 day.
+   * @defaultValue `'10s'`
+   */
   readonly ttl?: Duration | undefined
   /**
-   * How long to wait where another process has the id, which may be the last one of this worker, before it was started anew. 0 by default:
-   * LeaseHeldError at once.
+   * How long to wait if another process has the id, such as this worker's predecessor after a crash.
+   * @defaultValue `0`
    */
   readonly wait?: Duration | undefined
 }

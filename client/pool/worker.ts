@@ -1,7 +1,4 @@
-/**
- * A worker of a pool, in its own hands: a lease on its id. It checks in from its own loop, and nothing does so beside it: a worker that is stuck stops
- * checking in, and others serve its tenants.
- */
+/** Pool membership from the worker's side. A worker holds a grant on its id, with the same rules as a lease. */
 
 import {
   checkName,
@@ -35,7 +32,7 @@ import type { JoinOptions } from './types.js'
 
 const DEFAULT_ZONE = 'default'
 const OPTIONS: KnownOptions<JoinOptions> = { ...WAIT_OPTIONS, zone: true, weight: true, ttl: true, wait: true }
-/** Who waits for an id asks no more often. */
+/** The minimum time between attempts to join under an id that is taken. */
 const RETRY_MS_MIN = 100
 
 export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDeps {
@@ -44,13 +41,18 @@ export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDe
   readonly grants: GrantTable
 }
 
+/**
+ * This process's membership in a pool, as returned by `Pool.join()`. Nothing checks in for it in the background, so a
+ * worker that is stuck is marked down and others serve its tenants.
+ */
 export class PoolWorker implements AsyncDisposable {
   readonly #deps: PoolWorkerDeps
   readonly #grant: Grant
+  /** The zone that the worker joined. */
   readonly zone: string
   #leaveCalled = false
 
-  /** Made by Pool.join(). */
+  /** Internal. Use `Pool.join()`. */
   constructor(deps: PoolWorkerDeps, grant: Grant, zone: string) {
     this.#deps = deps
     this.#grant = grant
@@ -58,32 +60,37 @@ export class PoolWorker implements AsyncDisposable {
     deps.grants.add(grant)
   }
 
+  /** The name of the pool. */
   get pool(): string {
     return this.#grant.info.worker!.pool
   }
+  /** The worker's id. */
   get id(): string {
     return this.#grant.info.worker!.id
   }
-  /** The fencing token: a later process under this id has a higher one. */
+  /** The fencing token. A later process with the same id has a higher one. */
   get token(): number {
     return this.#grant.info.token
   }
+  /** How long the membership lasts after each check-in. */
   get ttlMs(): number {
     return this.#grant.info.ttlMs
   }
-  /** Why it is no worker any more, or null while it is, as far as a check has found. Checks nothing itself. */
+  /** Why the membership ended, or null if no end has been noticed yet. Reading it does not check the clock. */
   get lost(): LossReason | null {
     return this.#grant.lossReason
   }
 
-  /** Whole milliseconds until it counts as down, unless it checks in; 0 once it is lost. Local; never throws. */
+  /** Whole milliseconds until the worker is lost unless it checks in, or 0 once it is. No I/O; never throws. */
   remainingMs(): number {
     return this.#grant.remainingMs()
   }
 
   /**
-   * To be called from the worker's own loop, as often as it likes: says that it works on. Local where more than half of the ttl is left; else the cluster hears
-   * of it, and nobody waits for the answer. Throws LeaseLostError once another may have the id: join again.
+   * Reports that the worker is making progress. Call it from the work loop, as often as you like. It does no I/O while
+   * at least half of the TTL is left. After that it starts a renewal, without waiting for it.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` once another process may have the id. Join again.
    */
   checkIn(): void {
     const grant = this.#grant
@@ -92,14 +99,19 @@ export class PoolWorker implements AsyncDisposable {
     if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
   }
 
-  /** Fires when the worker expires, leaves, is removed by an operator, or its pool is deleted. Its reason is the LeaseLostError. */
+  /**
+   * Returns a signal that aborts when the worker expires, leaves, or is removed by an operator, or its pool is deleted.
+   * Its reason is the `LeaseLostError`.
+   */
   lostSignal(): AbortSignal {
     return this.#grant.lossSignal()
   }
 
   /**
-   * It is in no shard from now on. Clients hear of it within a second or two, and may send work until then. False where it was lost already. Rejects with a LeaseholdError where that cannot be
-   * learned in time; the client goes on telling the cluster.
+   * Leaves the pool. Clients learn of it within a second or two, and may send work until then.
+   *
+   * @returns False if the worker was already lost.
+   * @throws {@link LeaseholdError} such as `UNREACHABLE` if there is no reply in time. The client keeps retrying.
    */
   async leave(options: WaitOptions = {}): Promise<boolean> {
     const { signal } = options
@@ -113,12 +125,13 @@ export class PoolWorker implements AsyncDisposable {
   }
 
   /**
-   * Takes the worker out of its shards at once. Unless leave() was called, this counts as a crash against `replacementsMax`, because the
-   * block may have thrown. Waits for at most two seconds and never throws.
+   * Removes the worker from its shards at once. Unless `leave()` was called, this counts as a crash against
+   * `replacementsMax`, because the block may have thrown. Waits at most 2 s and never throws.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#leaveCalled) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
-    // A lost worker is left to expire. After an outage, a whole fleet would otherwise leave its shards just before it joins again.
+    // A lost worker is left to expire. Otherwise, after an outage, a whole fleet would leave its shards just before it
+    // joins again.
     else if (this.#grant.remainingMs() > 0) await this.#dispose().catch(() => {})
   }
 
@@ -140,10 +153,10 @@ export interface JoinedGrants {
   set(id: string, grant: Grant): unknown
 }
 
-/** How a cluster that is not fully upgraded answers a request with an extension field. */
+/** A cluster that is not fully upgraded rejects a request with an extension field in this way. */
 const isUnsupported = (error: unknown): boolean => error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
 
-/** See Pool.join. */
+/** Implements `Pool.join`. */
 export async function joinPool(
   deps: PoolWorkerDeps,
   pool: string,
@@ -167,26 +180,24 @@ export async function joinPool(
   }
 }
 
-/** Cluster time stops during an outage, so the cluster may still hold a grant that has ended in this process. A new one then supersedes it. */
+/**
+ * Joins, superseding this process's own previous grant if necessary. Cluster time stops during an outage, so the
+ * cluster may still hold a grant that has ended locally.
+ */
 async function joinOrTakeOver(deps: PoolWorkerDeps, args: JoinArgs, previous: Grant | undefined): Promise<Grant> {
   try {
     return await join(deps, args, [])
   } catch (held) {
-    if (
-      !(held instanceof LeaseHeldError) ||
-      previous === undefined ||
-      previous.endedOnCluster ||
-      previous.remainingMs() > 0
-    )
-      throw held
-    return join(deps, args, [previous.info.token]).catch((error: unknown) => {
+    const endedOnlyLocally = () => previous?.endedOnCluster === false && previous.remainingMs() === 0
+    if (!(held instanceof LeaseHeldError) || !endedOnlyLocally()) throw held
+    return join(deps, args, [previous!.info.token]).catch((error: unknown) => {
       throw isUnsupported(error) ? held : error
     })
   }
 }
 
 function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: JoinOptions) {
-  // A zone that was misspelt would be the default one, and a worker alone in its zone is in nearly every shard.
+  // A misspelled `zone` would select the default zone, and a worker alone in its zone is in nearly every shard.
   rejectUnknownOptions('join', options, OPTIONS)
   return {
     pool: checkName(pool, 'pool'),
@@ -213,7 +224,7 @@ async function join(
     read: (code: number, fields: readonly unknown[], mark: Mark) => {
       if (code === ERRORS.LEASE_HELD.wire) throw heldError(name, fields as HeldFields)
       if (code !== OK) throw grantError(name, code, fields)
-      // WorkerFields have the same places as GrantedFields.
+      // WorkerFields has the same layout as GrantedFields.
       const [token] = fields as GrantedFields
       const grant = new Grant(deps, { name, token, holder: deps.name, meta: null, ttlMs, worker: { pool, id } }, mark)
       grant.renewed(mark, fields as GrantedFields)

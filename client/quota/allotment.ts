@@ -1,13 +1,13 @@
-/** Tokens that a member has passed on to this client: who has them may spend them until the tab's end, by this process's own clocks. */
+/** Quota tokens that a member has granted to this client in advance. They expire, measured by the local clocks. */
 
 import type { Timeline } from '../time/clocks.js'
 import { type Mark, validityMs } from '../time/validity.js'
 
-/** granted = left + spent + returned, always. */
+/** Invariant: granted = left + spent + returned. */
 export class Allotment {
-  /** The member's name for it. */
+  /** The member's id for the allotment. */
   readonly number: number
-  /** The connection that it came over: no other member knows of it. */
+  /** The generation of the connection that it arrived on. No other member knows the allotment. */
   readonly connection: number
   left = 0
   spent = 0
@@ -22,7 +22,10 @@ export class Allotment {
     this.#mark = mark
   }
 
-  /** By an answer to a request that was sent after `mark`: all that was ever granted, and for how long all of it is good. Returns how many came. */
+  /**
+   * Applies a reply to a request sent after `mark`. `tokens` is the cumulative total, and `validForMs` applies to all
+   * of it. Returns the number of tokens added.
+   */
   granted(tokens: number, validForMs: number, drift: number, mark: Mark): number {
     const added = Math.max(0, tokens - this.#granted)
     this.left += added
@@ -32,23 +35,23 @@ export class Allotment {
     return added
   }
 
-  /** False where its time is over, or cannot be told: after a suspend, say. What is left is lost then. */
+  /** False once it has expired, or if the elapsed time is unknown, as after a suspend. Unspent tokens are then lost. */
   isValid(timeline: Timeline): boolean {
     return timeline.leftMs(this.#mark, this.#validityMs) > 0
   }
 
-  /** Until its time is over. */
+  /** Time until it expires. */
   leftMs(timeline: Timeline): number {
     return Math.max(0, timeline.leftMs(this.#mark, this.#validityMs))
   }
 
-  /** So many are left. */
+  /** The caller must have checked that enough are left. */
   spend(tokens: number): void {
     this.left -= tokens
     this.spent += tokens
   }
 
-  /** Taken here, not used, and not told as spent yet: as many as that are there again. */
+  /** Undoes spending that has not been reported yet. Returns the number of tokens restored. */
   giveBack(tokens: number, reported: number): number {
     const back = Math.min(tokens, this.spent - reported)
     this.spent -= back
@@ -56,7 +59,7 @@ export class Allotment {
     return back
   }
 
-  /** Gives up what is left beyond `keep` tokens, for good. */
+  /** Marks all unspent tokens beyond `keep` as returned to the cluster. They cannot be spent afterwards. */
   returnUnused(keep = 0): void {
     const back = Math.max(0, this.left - keep)
     this.returned += back

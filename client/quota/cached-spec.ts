@@ -1,26 +1,26 @@
 /**
- * What a member said last of a quota. It may have been changed since: so whoever wants more than was ever to be had at once is refused only by what was
- * said lately, or after he asked.
+ * The parts of a quota's specification that a member last reported. The quota may have changed since, so a cost above
+ * the burst is rejected only on data that is recent, or newer than the take.
  */
 
 import type { DrawnFields, WhenUnavailable } from '@leasehold/protocol'
 
-/** So long a limit is taken for what it was. */
+/** How long a reported limit counts as current. */
 const LIMIT_TTL_MS = 250
 
 export class CachedQuotaSpec {
-  /** The most that can be had at once; 0: not known. */
+  /** The burst: the largest cost that can be admitted. 0 if unknown. */
   limit = 0
   shadow = false
   whenUnavailable: WhenUnavailable = 'deny'
-  /** So many may be asked for in advance. */
+  /** The most tokens that may be prefetched. */
   prefetchMax = Number.POSITIVE_INFINITY
-  /** As of when the limit is known. */
+  /** When the request that reported `limit` was sent. */
   #limitMs = Number.NEGATIVE_INFINITY
-  /** Somebody heard already that he wants too much. */
+  /** A cost has already exceeded the current limit. */
   #rejected = false
 
-  /** In answer to a request that was sent at `askedMs`. */
+  /** Applies the reply to a draw that was sent at `requestedMs`. */
   update([, , , , limit, shadow, whenUnavailable, ahead]: DrawnFields, requestedMs: number): void {
     if (limit !== this.limit) this.#rejected = false
     this.limit = limit
@@ -30,28 +30,28 @@ export class CachedQuotaSpec {
     this.prefetchMax = ahead ?? Math.max(1, Math.floor(limit / 2))
   }
 
-  /** What was known may be wrong. */
+  /** Discards the limits, after an error that shows that they may be wrong. */
   forget(): void {
     this.limit = 0
     this.prefetchMax = 0
   }
 
-  /** Passes where nobody can say. */
+  /** Whether takes are admitted when no member can decide. */
   get failsOpen(): boolean {
     return this.whenUnavailable === 'allow' || this.shadow
   }
 
-  /** More than was to be had at once. */
+  /** Whether this cost can never be admitted under the cached limit. */
   exceededBy(tokens: number): boolean {
     return this.limit > 0 && tokens > this.limit && !this.shadow
   }
 
-  /** It still holds, for who began to ask then. */
+  /** Whether the limit is recent enough for a take that began at `sinceMs`. */
   isCurrent(sinceMs: number, nowMs: number): boolean {
     return this.#limitMs >= sinceMs || nowMs - this.#limitMs < LIMIT_TTL_MS
   }
 
-  /** Whether to refuse at once who wants too much: not the first one after the limit may have changed. */
+  /** Whether to reject a cost above the limit at once. The first one is spared if the limit may be out of date. */
   shouldReject(nowMs: number): boolean {
     const reject = this.#rejected || this.isCurrent(nowMs, nowMs)
     this.#rejected = true

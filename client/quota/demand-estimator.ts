@@ -1,15 +1,15 @@
-/** How much is asked for lately: so much of it is drawn in advance. */
+/** Estimates the recent rate of takes with an exponential moving average, to size the prefetch. */
 
-/** What is asked for within this is drawn in advance. */
+/** A prefetch covers this much time at the estimated rate. */
 const PREFETCH_MS = 250
 const MEASURE_MS = 20
-/** Of what was measured lately, against what was known before. */
+/** The weight of the newest sample. */
 const SMOOTHING = 0.5
 
 export class DemandEstimator {
-  /** Tokens, since the last measurement. Whoever asks adds to it: it is on the hot path. */
+  /** Tokens requested since the last sample. Callers add to it directly, because that is on the hot path. */
   requested = 0
-  /** With fewer at hand it is time to draw. */
+  /** A prefetch starts when fewer tokens than this are left. */
   lowWatermark = 0
   #perMs = 0
   #measuredMs: number
@@ -18,7 +18,7 @@ export class DemandEstimator {
     this.#measuredMs = nowMs
   }
 
-  /** Tokens that are to be at hand. */
+  /** The number of tokens to have on hand. */
   get prefetch(): number {
     return Math.floor(this.#perMs * PREFETCH_MS)
   }

@@ -1,20 +1,23 @@
 /**
- * What is known here of a quota that is used up: what is not to be had, and until when. Tokens may come back earlier than they flow in, since
- * somebody did not use his; so whoever goes on wanting some asks again now and then.
+ * A negative cache for an exhausted quota: which cost is unavailable, and until when. Tokens can appear sooner if
+ * another client returns some, so continued demand polls the member in the meantime.
  */
 
 const POLL_MS = 1_000
-/** For this long an answer is trusted to reject a take without asking again. */
+/** How long a reply is trusted to reject a take without another request. */
 const CURRENT_MS = 250
 
 export class ExhaustionCache {
   #untilMs = 0
-  /** So many were refused; fewer may be there all the same. */
+  /** The cost that was rejected. A smaller one may still be available. */
   #tokens = 1
   #pollMs = 0
   #updatedMs = Number.NEGATIVE_INFINITY
 
-  /** By a member's answer: whoever wants so many may come back after this. 0: there was enough. `final`: see isCurrent. */
+  /**
+   * Records that `tokens` are unavailable for `retryAfterMs`, which is 0 if there were enough. `final` means that
+   * joining the member's queue would not give a better reply.
+   */
   update(tokens: number, retryAfterMs: number, final: boolean, nowMs: number): void {
     this.#updatedMs = final ? nowMs : Number.NEGATIVE_INFINITY
     this.#tokens = tokens
@@ -22,17 +25,17 @@ export class ExhaustionCache {
     this.#pollMs = nowMs + Math.min(retryAfterMs, POLL_MS)
   }
 
-  /** Whether a take may be rejected on the last answer: it is recent, and joining the member's queue would not give a better one. */
+  /** Whether a take may be rejected on the last reply, which must be final and recent. */
   isCurrent(nowMs: number): boolean {
     return nowMs - this.#updatedMs < CURRENT_MS
   }
 
-  /** Until there may be so many; 0: there may be now. */
+  /** Time until this many tokens may be available, or 0 if they may be now. */
   leftMs(tokens: number, nowMs: number): number {
     return tokens < this.#tokens ? 0 : Math.max(0, this.#untilMs - nowMs)
   }
 
-  /** When it is time to ask for so many. */
+  /** When to request this many tokens next. */
   nextRequestMs(tokens: number, nowMs: number): number {
     return this.leftMs(tokens, nowMs) === 0 ? nowMs : Math.max(nowMs, this.#pollMs)
   }

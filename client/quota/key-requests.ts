@@ -1,4 +1,7 @@
-/** What is asked of a member about keys: its decision, and changes of what was counted under them. A change has a name, and is made once. */
+/**
+ * Quota requests that a member decides, one round trip each: takes, including per-key takes, and adjustments to a key's
+ * bucket (settle and reset).
+ */
 
 import {
   checkName,
@@ -21,6 +24,7 @@ import type { Admission, KeyInfo, QuotaItem } from './types.js'
 
 const ITEM_OPTIONS: KnownOptions<QuotaItem> = { quota: true, cost: true, key: true, plan: true }
 
+/** Takes from all `items` or from none. With the mode `peek`, only reads. Exhaustion is a result, not an error. */
 export function sendTake(
   deps: RpcDeps,
   mode: TakeMode,
@@ -49,15 +53,15 @@ export function sendTake(
   return sendRequest(deps, { op: OP.take, body: () => body, read }, options)
 }
 
-/** Of a change that nobody else makes. */
+/** Returns a unique id for an adjustment, so that the cluster applies it once however often it is sent. */
 export function newAdjustmentId({ session }: RequestDeps): string {
   const seq = session.nextSeq()
-  // Only its number is needed: members remember the whole name by themselves.
+  // Only the number is needed. Members deduplicate by the whole id, not through the session.
   session.answered(seq)
   return `${session.id}:${seq}`
 }
 
-/** `tokens`: used beyond those that were taken; null: the key begins anew. */
+/** Charges a key `tokens` more, or refunds it if negative. Null resets the key's bucket. */
 export function adjustKey(
   deps: RequestDeps,
   name: string,

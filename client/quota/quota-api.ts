@@ -1,4 +1,4 @@
-/** What is asked of a member about quotas, each with one answer: decisions by key or over several quotas, specifications, listings. */
+/** Implements the client's quota methods: owns the `Quota` handles, and sends takes, changes and reads to a member. */
 
 import {
   checkLimit,
@@ -40,7 +40,7 @@ import type {
 const ADMIT_OPTIONS: KnownOptions<AdmitOptions> = { ...WAIT_OPTIONS, plan: true }
 const TOP_OPTIONS: KnownOptions<TopKeysOptions> = { ...WAIT_OPTIONS, limit: true }
 
-/** Quotas that this process takes from at a time; one that has not been used for longest makes way, and gives back what it has. */
+/** The most `Quota` handles per client. Beyond that, the least recently used is closed and returns its tokens. */
 const QUOTAS_MAX = 1_000
 
 export class QuotaApi {
@@ -115,7 +115,6 @@ export class QuotaApi {
     return sendRequest(this.#deps, { op: OP.quotaTop, body: () => query, read }, callOptions)
   }
 
-  /** What is left under a key, as whoever leads has it. */
   async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
     const callOptions = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
     const items = [{ quota: name, key, plan: options.plan }]
@@ -128,7 +127,6 @@ export class QuotaApi {
     return adjustKey(this.#deps, name, key, null, newAdjustmentId(this.#deps), callOptions)
   }
 
-  /** `plan`: null where it is to have none of its own any more. */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
     const callOptions = parseCallOptions(this.#deps, 'setKeyPlan', options)
     const args = checked(() => [

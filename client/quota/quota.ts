@@ -1,7 +1,21 @@
 /**
- * A quota as this process takes from it. Decisions are made here, from tokens that a member has passed on; more are drawn on use, one request
- * at a time, for all who wait. Between calls it only reports what became of the tokens (usage-reporter.ts), and renews the stock of a recent `tryTake` caller (stock.ts). Must never admit from
- * a tab whose time is over.
+ * Takes tokens from a quota locally. Decisions come from an allotment: tokens that a member has granted in advance. A
+ * draw is the request that fetches more. At most one is in flight, and it serves all waiting takes. Between calls the
+ * quota only reports usage (usage-reporter.ts) and renews the stock of a recent `tryTake` caller (stock.ts).
+ *
+ * Invariant: no take is admitted from an expired allotment.
+ *
+ * `tryTake` answers according to the state, and waiting takes are served in order from the same tokens:
+ *
+ *   cold     No valid tokens, and a draw is in flight: `cold`. After 500 ms without a reply, as in `failed`.
+ *   stocked  Tokens are on hand: `exact`. More are drawn before they run out.
+ *   empty    A member reported exhaustion, and for how long: `empty`. Continued demand polls every second. Then cold.
+ *   failed   The last draw failed: `unavailable`, `notFound`, or a thrown error if it is not retryable. The next draw
+ *            waits at least 500 ms.
+ *   closed   After `close()`, until `client.quota()` is called again: `unavailable`.
+ *
+ * From cold, empty and failed, a reply leads to stocked or empty, and a failed draw to failed. A shadow quota admits on
+ * `empty` and `cold` too. A quota that fails open admits on `unavailable`, unless it is closed.
  */
 
 import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS, OP } from '@leasehold/protocol'
@@ -27,66 +41,62 @@ import { UsageReporter, type UsageReporterDeps } from './usage-reporter.js'
 
 const OPTIONS: KnownOptions<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
 
-/** Two draws in advance are at least so far apart. */
+/** The minimum time between prefetches. */
 const DRAW_EVERY_MS = 40
 const DRAW_MS_MAX = 2_000
-/** A request of which nothing was heard for so long: nobody can say. After nobody answered, the next one is asked after this, too. */
+/** The quota counts as unavailable if a draw has no reply for this long. Also the backoff after a failed draw. */
 const UNAVAILABLE_MS = 500
 const COLD_RETRY_MS = 20
 const WAITING_MAX = 65_536
-/** A stock is renewed this long before it expires: before the Teller returns it. */
+/** A stock is renewed this long before it expires, which is before the UsageReporter would return it. */
 const RENEW_MS = 1_500
-/** Between two requests for stock while the quota is exhausted. */
+/** The time between requests for stock while the quota is exhausted. */
 const RESTOCK_RETRY_MS = 1_000
 
 export interface QuotaDeps extends RpcDeps, UsageReporterDeps {
   readonly clockRate: Pick<ClockRateMonitor, 'drift'>
 }
 
-/** What a draw request asked for. */
+/** What one draw requests. */
 interface DrawSpec {
-  /** `queue`: for waiting takes, with a place in the member's queue. `leave`: gives that place up. */
+  /**
+   * `plain`: tokens for use now. `queue`: tokens for waiting takes, with a place in the member's queue. `leave`: gives
+   * up that place. `stock`: tokens to keep on hand for `tryTake`.
+   */
   readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
   readonly tokens: number
-  /** Fewer are of no use yet. */
+  /** The smallest useful grant. */
   readonly least: number
   /** See DrawRequest.waitMs. */
   readonly waitMs?: number
 }
 
 /**
- * What tryTake() answers follows from the state; who waits in take() is served in order out of the same.
- *
- *   cold      at first, and when the tokens are used up or their time is over: more is being drawn. `cold`; after half a second without
- *             an answer as in trouble
- *   stocked   tokens are here: `exact`. More is drawn before they run out
- *   empty     a member said that there are none, and until when: `empty`. Who goes on wanting some has it asked again each second. Then cold
- *   trouble   the last request failed: `unavailable`, `notFound`, or thrown where no waiting mends it. Asked again after half a second at least
- *   closed    by close(), until the client is asked for the quota again: `unavailable`
- *
- * Out of cold, empty and trouble, the next answer of a member leads to stocked or empty, and a request without an answer to trouble.
- * Where the quota only shadows, `empty` and `cold` are admitted all the same; where it allows what nobody can decide, `unavailable` is.
+ * A quota that this process takes from locally, as returned by `client.quota()`. It prefetches tokens from the cluster
+ * as they are used, so most takes need no I/O. For a per-key quota, use `client.admit()` or {@link Quota.reserve}.
  */
 export class Quota implements AsyncDisposable {
+  /** The name of the quota. */
   readonly name: string
-  /** Admissions without tokens, by right of the quota's specification. */
+  /** Counts the takes that were admitted without tokens, because of `shadow` or `whenUnavailable: 'allow'`. */
   readonly counts: QuotaCounts = { shadow: 0, unavailable: 0 }
   readonly #deps: QuotaDeps
   #allotment: Allotment | null = null
-  /** The one before, of another member: what is left of it is good until its end. */
+  /** The allotment that the current one replaced. Its remaining tokens stay valid until it expires. */
   #previousAllotment: Allotment | null = null
   readonly #reporter: UsageReporter
   #drawing: Call | null = null
-  /** The draw in flight has had no answer for UNAVAILABLE_MS, not counting stalls of this process. */
+  /** The draw in flight has had no reply for UNAVAILABLE_MS, not counting stalls of this process. */
   #unanswered = false
   readonly #drawTimeout = new Timeout(() => {
     this.#unanswered = true
   })
   readonly #waiting = new TakeQueue()
-  /** The take for which this client has a place in the member's queue, and when to ask for it again. */
+  /** The take for which this client has a place in the member's queue. */
   #queuedAtMember: QueuedTake | null = null
+  /** When to poll the member for that take. */
   #pollMs = 0
-  /** The connection whose member has queues and stocks; those up to 0.2.0 have neither. -1: none. */
+  /** The generation of the connection whose member supports queues and stocks, or -1. Versions up to 0.2.0 do not. */
   #capable = -1
   readonly #stock = new Stock()
   #restockedMs = Number.NEGATIVE_INFINITY
@@ -96,16 +106,16 @@ export class Quota implements AsyncDisposable {
   readonly #alarm: Alarm
   readonly #spec = new CachedQuotaSpec()
   readonly #exhaustion = new ExhaustionCache()
-  /** When a member has answered last. */
+  /** When a draw last succeeded. */
   #repliedMs = Number.NEGATIVE_INFINITY
-  /** Why there was no answer to the last request, or one that no waiting mends; null: there was one. Asked again from the moment below on. */
+  /** Why the last draw failed, or null if it succeeded. */
   #lastError: LeaseholdError | null = null
   #backoffUntilMs = 0
   readonly #demand: DemandEstimator
   #drawnMs = Number.NEGATIVE_INFINITY
   #closed = false
 
-  /** See Client.quota. */
+  /** Internal. Use `client.quota()`. */
   constructor(deps: QuotaDeps, name: string) {
     this.#deps = deps
     this.name = name
@@ -114,14 +124,38 @@ export class Quota implements AsyncDisposable {
     this.#alarm = new Alarm((nowMs) => this.#serveWaiters(nowMs))
   }
 
-  /** Whether so many tokens may be used now. No I/O, no waiting; what runs low is drawn alongside. Throws for what can never be admitted. */
+  /**
+   * Takes tokens if they are on hand. Never waits for I/O, and starts a prefetch if they run low. The first call
+   * returns `cold`, because nothing has been drawn yet; use {@link Quota.take} if that matters.
+   *
+   * @param tokens - The cost, a positive integer, 1 by default.
+   * @throws {@link NeverAdmittedError} if `tokens` exceeds the burst.
+   * @throws {@link LeaseholdError} if the last draw failed with an error that is not retryable, such as `FORBIDDEN`.
+   * @example
+   * ```ts
+   * const result = quota.tryTake()
+   * if (!result.ok) console.log(result.reason, result.retryAfterMs)
+   * ```
+   */
   tryTake(tokens = 1): TryTakeResult {
     if (!this.#trySpend(tokens)) return this.#tryTakeSlow(tokens)
     this.#recordTry(tokens)
     return TAKEN
   }
 
-  /** Waits for its turn until the tokens are there, or until it is certain that they will not be in time: QUOTA_EXCEEDED. */
+  /**
+   * Takes tokens, waiting for them in arrival order for up to `timeout`.
+   *
+   * @param tokens - The cost, a positive integer, 1 by default.
+   * @throws {@link LeaseholdError} `QUOTA_EXCEEDED` as soon as it is certain that the tokens will not arrive in time,
+   * `QUOTA_NOT_FOUND`, `UNREACHABLE` if no member replies in time, or `LIMIT_REACHED` if 65,536 takes are waiting.
+   * @throws {@link NeverAdmittedError} if `tokens` exceeds the burst.
+   * @example
+   * ```ts
+   * await quota.take(5, { timeout: '2s' })
+   * await doWork()
+   * ```
+   */
   async take(tokens = 1, options: TakeOptions = {}): Promise<Taken> {
     const { signal, timeoutMs, criticality = null } = parseCallOptions(this.#deps, 'take', options, OPTIONS)
     const { upTo = false } = options
@@ -168,18 +202,35 @@ export class Quota implements AsyncDisposable {
     })
   }
 
-  /** For work whose cost is known only afterwards, of a quota with `perKey`. Throws QUOTA_EXCEEDED where there are not so many under the key. */
+  /**
+   * Takes an estimated cost from one key of a per-key quota, for work whose real cost is known only afterwards. Costs
+   * one round trip. Call {@link Reservation.settle} when the work is done.
+   *
+   * @throws {@link LeaseholdError} `QUOTA_EXCEEDED` if the key has too few tokens, or `QUOTA_NOT_FOUND`.
+   * @throws {@link NeverAdmittedError} if `tokens` exceeds the burst.
+   * @example
+   * ```ts
+   * const reservation = await client.quota('llm/tokens').reserve(4_000, { key: 'customer-42' })
+   * await doWork()
+   * await reservation.settle(1_250)
+   * ```
+   */
   async reserve(tokens: number, options: ReserveOptions): Promise<Reservation> {
     return reserve(this.#deps, this.name, tokens, options)
   }
 
-  /** Tokens that are here now. */
+  /** The number of tokens on hand in this process. Does no I/O. */
   peek(): number {
     const { timeline } = this.#deps
     return this.#allotment?.isValid(timeline) === true ? this.#allotment.left : 0
   }
 
-  /** Tokens that were taken here and not used can be taken again; of those that the cluster counts as spent already, none. Returns how many. */
+  /**
+   * Makes tokens that were taken but not used available again. Call it promptly: usage is reported to the cluster
+   * within 250 ms, and reported tokens cannot be given back.
+   *
+   * @returns The number of tokens restored.
+   */
   giveBack(tokens: number): number {
     checked(() => checkCost(tokens, 'tokens'))
     const allotment = this.#allotment
@@ -189,7 +240,10 @@ export class Quota implements AsyncDisposable {
     return back
   }
 
-  /** What is left goes back to the cluster, for others. Waits for that briefly, and never throws. Safe to call twice. */
+  /**
+   * Fails waiting takes with `CLOSED`, and returns unused tokens to the cluster. Waits briefly for that, and never
+   * throws. Safe to call twice. `client.quota()` reopens the quota.
+   */
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
@@ -199,27 +253,23 @@ export class Quota implements AsyncDisposable {
     await new Promise<void>((resolve) => this.#reporter.close(resolve))
   }
 
-  /** Somebody asked the client for it again. */
+  /** Reopens a closed quota. `client.quota()` calls this. */
   reopen(): void {
     this.#closed = false
   }
 
+  /** Same as {@link Quota.close}. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close()
   }
 
-  /** From tokens at hand; who waits is served first. */
+  /** The fast path: spends from the current allotment, unless other takes are already waiting. */
   #trySpend(tokens: number): boolean {
     if (!(tokens >= 1 && Number.isInteger(tokens))) return false
     this.#demand.requested += tokens
     const allotment = this.#allotment
-    if (
-      allotment === null ||
-      allotment.left < tokens ||
-      this.#waiting.size > 0 ||
-      !allotment.isValid(this.#deps.timeline)
-    )
-      return false
+    if (allotment === null || allotment.left < tokens || this.#waiting.size > 0) return false
+    if (!allotment.isValid(this.#deps.timeline)) return false
     allotment.spend(tokens)
     if (this.#reporter.upToDate) this.#reporter.spent()
     if (allotment.left < this.#demand.lowWatermark) this.#prefetch()
@@ -233,7 +283,7 @@ export class Quota implements AsyncDisposable {
     if (tokens > stock.largest) stock.largest = tokens
   }
 
-  // Without tokens at hand
+  // The slow path: too few tokens in the current allotment
 
   #trySpendPrevious(tokens: number): boolean {
     const previous = this.#previousAllotment
@@ -250,7 +300,7 @@ export class Quota implements AsyncDisposable {
   #tryTakeSlow(tokens: number): TryTakeResult {
     checked(() => checkCost(tokens, 'tokens'))
     const nowMs = this.#deps.clocks.monotonicMs()
-    // A closed quota never reopens, so `whenUnavailable: 'allow'` would disable the limit for good.
+    // A closed quota draws nothing, so failing open here would disable the limit indefinitely.
     if (this.#closed) return denied('unavailable', UNAVAILABLE_MS)
     if (this.#spec.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
     this.#recordTry(tokens)
@@ -265,11 +315,11 @@ export class Quota implements AsyncDisposable {
     if (this.#lastError !== null) return this.#resultAfterError(this.#lastError, nowMs)
     if (this.#unanswered) return this.#unavailable(COLD_RETRY_MS)
     if (this.#spec.shadow) return this.#shadowed()
-    // Nothing says that the limit is used up: more is on its way.
+    // The quota is not known to be exhausted, and a draw is in flight.
     return denied('cold', COLD_RETRY_MS)
   }
 
-  /** The limit may have been raised since: that is asked alongside. */
+  /** Handles a cost above the cached burst. The limit may have been raised, so a stale one is refreshed. */
   #tooMany(tokens: number, nowMs: number): TryTakeResult {
     const isCurrent = this.#spec.isCurrent(nowMs, nowMs)
     if (!isCurrent) this.#draw(tokens, tokens, nowMs)
@@ -297,7 +347,7 @@ export class Quota implements AsyncDisposable {
 
   // Drawing
 
-  /** It runs low: more comes before it has run out. */
+  /** Draws more tokens before the allotment runs out. */
   #prefetch(): void {
     if (this.#drawing !== null) return
     const nowMs = this.#deps.clocks.monotonicMs()
@@ -305,12 +355,12 @@ export class Quota implements AsyncDisposable {
     this.#draw(Math.max(1, this.#prefetchSize()), 1, nowMs)
   }
 
-  /** So many more are to be here. */
+  /** How many tokens to request beyond those on hand. */
   #prefetchSize(): number {
     return Math.max(0, Math.min(this.#demand.prefetch, this.#spec.prefetchMax) - this.peek())
   }
 
-  /** For `tryTake`. While takes wait, their request draws for it too. */
+  /** Draws for `tryTake`. Does nothing while takes are waiting, because their draw includes the prefetch. */
   #draw(tokens: number, least: number, nowMs: number): void {
     this.#demand.measure(nowMs)
     this.#lowMs = nowMs
@@ -318,7 +368,10 @@ export class Quota implements AsyncDisposable {
       this.#request((capable) => ({ kind: 'plain', tokens, least, ...(capable && { waitMs: 0 }) }), nowMs)
   }
 
-  /** One request at a time. `wish` runs for each attempt as it is sent, and is told whether the member has queues and stocks. */
+  /**
+   * Sends a draw, unless one is in flight or the quota is backing off. `plan` runs for each attempt as it is sent, and
+   * is told whether the member supports queues and stocks.
+   */
   #request(plan: (capable: boolean) => DrawSpec, nowMs: number): void {
     const hasWaiters = this.#waiting.size > 0
     if (this.#drawing !== null || this.#blockedUntilMs(hasWaiters) > nowMs) return
@@ -332,7 +385,8 @@ export class Quota implements AsyncDisposable {
       const allotment = this.#allotment?.connection === connection ? this.#allotment : null
       spec = plan(this.#capable === connection)
       first = this.#waiting.first
-      // Too few for the first take. Kept, they could block a take of another client that needs the whole burst.
+      // The tokens on hand are too few for the first take. Holding them could block another client's take that needs
+      // the whole burst.
       if (spec.kind === 'queue') this.#allotment?.returnUnused()
       const { tokens, least, waitMs } = spec
       const amount = Math.max(least, Math.min(tokens, this.#spec.limit || LIMITS.quotaTokensMax))
@@ -361,7 +415,7 @@ export class Quota implements AsyncDisposable {
     this.#deps.wheel.clear(this.#drawTimeout)
   }
 
-  /** What the waiting takes need now, or that none is left. */
+  /** Plans a draw for the waiting takes, or leaves the member's queue if there are none. */
   readonly #planForWaiters = (capable: boolean): DrawSpec => {
     const { first, tokens } = this.#waiting
     if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
@@ -385,13 +439,13 @@ export class Quota implements AsyncDisposable {
     if (alarm.slot < 0 || dueMs < alarm.dueMs) this.#deps.wheel.set(alarm, dueMs)
   }
 
-  /** Asks for stock if it is short or about to expire. */
+  /** Requests stock if it is low or about to expire. */
   #restock(nowMs: number): void {
     const stock = this.#stock
     stock.measure(nowMs)
     if (this.#closed || this.#capable < 0 || !stock.isWarm(nowMs) || this.#lastError?.retryable === false) return
     const empty = this.#exhaustion.leftMs(stock.cost, nowMs) > 0
-    // Stocks never take more than half of a bucket. While it is empty, the request still finds out about a raised limit.
+    // Stocks never take more than half of a bucket. If it is empty, ask anyway, to learn of a raised limit.
     if (2 * stock.cost > this.#spec.limit && !empty) return
     const renewMs = (this.#allotment?.leftMs(this.#deps.timeline) ?? 0) - RENEW_MS
     const left = this.peek()
@@ -411,7 +465,7 @@ export class Quota implements AsyncDisposable {
     )
   }
 
-  /** After an error that no waiting mends, who waits asks all the same: a quota that was not there may have been made. */
+  /** Waiting takes skip the backoff after a non-retryable error: a missing quota may have been created since. */
   #blockedUntilMs(hasWaiters: boolean): number {
     return hasWaiters && this.#lastError?.retryable === false ? 0 : this.#backoffUntilMs
   }
@@ -437,7 +491,7 @@ export class Quota implements AsyncDisposable {
       this.#reporter.track(this.#allotment, borrowed, nowMs)
     }
     if (added > 0) this.#queuedAtMember = null
-    // Only a request for tokens that somebody needs now says whether the quota is exhausted.
+    // Only a draw for tokens that are needed now shows whether the quota is exhausted.
     if (kind === 'plain' || kind === 'queue' || added > 0) {
       const final = kind === 'queue' || pollMs === undefined
       this.#exhaustion.update(added > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
@@ -466,8 +520,8 @@ export class Quota implements AsyncDisposable {
   // Waiting takes
 
   /**
-   * Serves takes in order, until one has to wait. Then draws for it, or sets the alarm for when to. `answered`: a member has just
-   * said whether there are tokens.
+   * Serves takes in order until one has to wait. Then draws for that one, or sets the alarm for the next draw.
+   * `answered` means that a member has just reported whether there are tokens.
    */
   #serveWaiters(nowMs: number, answered = false): void {
     const { wheel } = this.#deps
@@ -498,13 +552,13 @@ export class Quota implements AsyncDisposable {
     }
   }
 
-  /** After a take has left: not at once, because the same signal or deadline may be ending the takes behind it. */
+  /** Called after a take has left the queue. Deferred, because the same signal or deadline may end the next takes. */
   #serveWaitersSoon(): void {
     if (this.#waiting.size === 0) this.#serveWaiters(this.#deps.clocks.monotonicMs())
     else this.#deps.wheel.set(this.#alarm, 0)
   }
 
-  /** False where it has to wait on. */
+  /** Completes or fails the take if possible. Returns false if it must keep waiting. */
   #serve(take: QueuedTake, nowMs: number): boolean {
     const shortfall = this.#shortfall(take)
     const spec = this.#spec
@@ -523,26 +577,26 @@ export class Quota implements AsyncDisposable {
     return true
   }
 
-  /** Although nobody can say. */
+  /** Admits a take without tokens, because no member can decide. */
   #failOpen({ tokens, done }: QueuedTake): void {
     this.counts.unavailable++
     done({ taken: tokens, how: 'unavailable' })
   }
 
-  /** So many more, and it is served. */
+  /** How many more tokens the take needs. */
   #shortfall({ least }: QueuedTake): number {
     return Math.max(0, least - this.peek())
   }
 
-  /** When to ask for the first take. */
+  /** When to draw for the first waiting take. */
   #nextRequestMs(first: QueuedTake, nowMs: number): number {
     if (this.#spec.exceededBy(first.least)) return nowMs
     if (this.#isCapable && !this.#spec.shadow) return this.#queuedAtMember === first ? this.#pollMs : nowMs
-    // The limit may have been raised: a take is rejected only on a current answer.
+    // The limit may have been raised, so a take is rejected only on a current reply.
     return this.#isLate(first, nowMs) ? nowMs : this.#exhaustion.nextRequestMs(this.#shortfall(first), nowMs)
   }
 
-  /** How long the take's tokens are certain to be missing, by the last answer. */
+  /** How long the take's tokens will be unavailable, according to the last reply. */
   #emptyMs(take: QueuedTake, nowMs: number): number {
     return this.#spec.exceededBy(take.least) ? 0 : this.#exhaustion.leftMs(this.#shortfall(take), nowMs)
   }
@@ -552,14 +606,14 @@ export class Quota implements AsyncDisposable {
     return emptyMs > 0 && take.timeout.deadlineMs <= nowMs + emptyMs
   }
 
-  /** Rejects a take early if a current answer shows that its tokens cannot come in time. */
+  /** Rejects a take early if a current reply shows that its tokens cannot arrive in time. */
   #rejectHopeless(take: QueuedTake, nowMs: number): boolean {
     if (!this.#isLate(take, nowMs) || !this.#exhaustion.isCurrent(nowMs)) return false
     take.failed(exceededError(this.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS)))
     return true
   }
 
-  /** QUOTA_EXCEEDED if a member said that tokens are missing. Otherwise nobody could say. */
+  /** Fails with QUOTA_EXCEEDED if a member reported a shortage. Otherwise the quota counts as unavailable. */
   readonly #timedOut = (take: QueuedTake, nowMs: number): void => {
     const emptyMs = this.#emptyMs(take, nowMs)
     const replied = take.wasExhausted || this.#queuedAtMember !== null || this.#repliedMs >= take.sinceMs
@@ -570,7 +624,7 @@ export class Quota implements AsyncDisposable {
     this.#serveWaitersSoon()
   }
 
-  /** The process stays alive while somebody waits, also where no request is under way. */
+  /** Keeps the process alive while takes are waiting, even if no draw is in flight. */
   #setKeepAlive(on: boolean): void {
     this.#deps.calls.setWaiter(this, on)
   }

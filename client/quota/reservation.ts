@@ -1,4 +1,4 @@
-/** Tokens for work whose cost is known only afterwards: so many are taken before it, and what it came to is settled then. Settled once, however often it is said. */
+/** Reserve and settle: takes an estimated cost from a key before the work, and corrects it afterwards. */
 
 import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
@@ -11,15 +11,18 @@ import type { KeyInfo, ReserveOptions } from './types.js'
 
 const OPTIONS: KnownOptions<ReserveOptions> = { ...WAIT_OPTIONS, key: true, plan: true }
 
+/** Tokens taken in advance by `Quota.reserve()`. If it is never settled, the estimate stays charged. */
 export class Reservation {
+  /** The name of the quota. */
   readonly quota: string
+  /** The rate-limit key that was charged. */
   readonly key: string
-  /** That were taken: none where the quota let the work pass without any (`shadow`, `whenUnavailable: 'allow'`). */
+  /** The tokens taken. 0 if the work was admitted without tokens (`shadow` or `whenUnavailable: 'allow'`). */
   readonly tokens: number
   readonly #deps: RpcDeps
   readonly #adjustmentId: string
 
-  /** See Quota.reserve. */
+  /** Internal. Use `Quota.reserve()`. */
   constructor(deps: RpcDeps, quota: string, key: string, tokens: number) {
     this.#deps = deps
     this.#adjustmentId = newAdjustmentId(deps)
@@ -29,8 +32,10 @@ export class Reservation {
   }
 
   /**
-   * What the work has cost. Tokens that it did not need are there again; those that it needed beyond count, too, also where that leaves the key below
-   * nothing. After an error it can be called again: it counts once.
+   * Reports the real cost. Unused tokens are refunded. Extra tokens are charged, even if that makes the key's balance
+   * negative. The settlement is applied only once, so it is safe to call this again after an error.
+   *
+   * @returns The state of the key's bucket afterwards.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
     const callOptions = parseCallOptions(this.#deps, 'settle', options)
@@ -45,7 +50,7 @@ export async function reserve(
   tokens: number,
   options: ReserveOptions,
 ): Promise<Reservation> {
-  // Whoever writes no types may leave it out.
+  // JavaScript callers can omit the options.
   const { key, plan } = options ?? {}
   if (typeof key !== 'string') throw invalidArgument(`say whose tokens of ${quota}: reserve(${tokens}, { key })`)
   const callOptions = parseCallOptions(deps, 'reserve', options, OPTIONS)

@@ -1,4 +1,6 @@
-/** What a quota says to who takes from it. The common answers are made once: they are on the hot path. */
+/**
+ * The results and errors of local takes. The successful results are shared constants, because they are on the hot path.
+ */
 
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { TryTakeResult } from './types.js'
@@ -25,7 +27,7 @@ export function neverAdmittedError(name: string, tokens: number, limit: number):
   )
 }
 
-/** The time was over before any member had said anything. */
+/** The take timed out before any member replied. */
 export function unreachableError(name: string): LeaseholdError {
   return new LeaseholdError('UNREACHABLE', `no member said in time whether there are tokens of ${name}`, {
     executed: 'no',

@@ -1,11 +1,11 @@
 /**
- * How many tokens to keep on hand for `tryTake`, which cannot wait for a draw. Demand (demand-estimator.ts) covers a steady high rate. The stock
- * covers rare calls and bursts: twice the largest recent burst, for as long as calls keep coming.
+ * Sizes the stock: the tokens kept on hand for `tryTake`, which cannot wait for a draw. The DemandEstimator covers a
+ * steady high rate. The stock covers rare calls and bursts: twice the largest recent burst, while calls keep coming.
  */
 
-/** Calls within this count as one burst. Also the shortest time between two requests for stock. */
+/** Calls within this time count as one burst. Also the minimum time between requests for stock. */
 export const BURST_MS = 250
-/** A burst is remembered for one to two of these. After one without a call, no stock is kept. */
+/** A burst is remembered for one to two times this long. After this long without a call, no stock is kept. */
 const WARM_MS = 30_000
 
 interface Peak {
@@ -14,10 +14,11 @@ interface Peak {
 }
 
 export class Stock {
-  /** Tokens asked for in the current burst, and the largest cost among them. `tryTake` updates both directly. */
+  /** Tokens requested in the current burst. `tryTake` updates it directly. */
   requested = 0
+  /** The largest cost in the current burst. `tryTake` updates it directly. */
   largest = 0
-  /** The most that the member last allowed. */
+  /** The largest stock that the member last allowed. */
   allowed = Number.POSITIVE_INFINITY
   #current: Peak = { tokens: 0, cost: 0 }
   #previous: Peak = { tokens: 0, cost: 0 }
@@ -48,7 +49,7 @@ export class Stock {
     return 2 * Math.max(this.#current.tokens, this.#previous.tokens)
   }
 
-  /** A smaller stock would not cover the most expensive call. */
+  /** The largest recent cost. A smaller stock would not cover it. */
   get cost(): number {
     return Math.max(this.#current.cost, this.#previous.cost)
   }

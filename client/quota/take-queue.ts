@@ -1,4 +1,4 @@
-/** The takes of one quota that wait in this process, oldest first. Every operation takes constant time. */
+/** A FIFO queue of the takes that are waiting for one quota in this process. Every operation takes constant time. */
 
 import { CRITICALITY, type Criticality } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
@@ -7,12 +7,12 @@ import type { Taken } from './types.js'
 
 export interface TakeRequest {
   readonly tokens: number
-  /** Fewer are of no use to it. */
+  /** The fewest tokens that satisfy the take. */
   readonly least: number
   readonly sinceMs: number
-  /** The quota was known to be exhausted when it arrived. */
+  /** The quota was known to be exhausted when the take arrived. */
   readonly wasExhausted: boolean
-  /** Null: the client's default. */
+  /** Null for the client's default. */
   readonly criticality: Criticality | null
   readonly done: (taken: Taken) => void
   readonly failed: (error: LeaseholdError) => void
@@ -30,7 +30,7 @@ export class TakeQueue {
   /** The oldest take that `takeUnchecked` has not returned yet. */
   #unchecked: QueuedTake | null = null
   size = 0
-  /** What all of them want. */
+  /** The total cost of all queued takes. */
   tokens = 0
   #critical = 0
   #default = 0
@@ -77,7 +77,7 @@ export class TakeQueue {
     return take
   }
 
-  /** One request draws for all of them, so it is as critical as the most critical one. Null: the client's default. */
+  /** The highest criticality in the queue, because one draw serves all takes. Null for the client's default. */
   get criticality(): Criticality | null {
     if (this.#critical > 0) return CRITICALITY.critical
     if (this.#default > 0) return CRITICALITY.default

@@ -1,11 +1,15 @@
-/** The shapes of quotas in the library's surface. */
+/** Public option and result types for quotas. */
 
 import type { Bandwidth, QuotaSpec, TakenHow } from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 
 /**
- * `cold`: nothing was drawn yet, or nothing is left and more is on its way. `empty`: used up. `unavailable`: no member could say, or the client is
- * closed. `notFound`: there is no such quota.
+ * The result of `Quota.tryTake()`. For `how`, see {@link AdmissionBasis}. `reason` is one of:
+ *
+ * - `cold`: this process has too few tokens on hand and is drawing more. The quota may have room.
+ * - `empty`: the quota is exhausted.
+ * - `unavailable`: no member could decide, or the quota or client is closed.
+ * - `notFound`: the quota does not exist.
  */
 export type TryTakeResult =
   | { readonly ok: true; readonly how: 'exact' | 'shadow' | 'unavailable' }
@@ -15,110 +19,170 @@ export type TryTakeResult =
       readonly retryAfterMs: number
     }
 
-/** `timeout`: how long to wait for its turn. */
+/** Options of `Quota.take()`. `timeout` limits the wait for tokens. */
 export interface TakeOptions extends WaitOptions {
-  /** Fewer will do, one at least. */
+  /**
+   * Accepts fewer tokens than requested, but at least one.
+   * @defaultValue `false`
+   */
   readonly upTo?: boolean | undefined
 }
 
+/** The result of `Quota.take()`. */
 export interface Taken {
+  /** The number of tokens granted. Less than requested only with `upTo`. */
   readonly taken: number
-  /** `exact`: from tokens. `shadow` and `unavailable`: without any, by right of the quota's specification. */
+  /** See {@link AdmissionBasis}. */
   readonly how: 'exact' | 'shadow' | 'unavailable'
 }
 
-/** Why a request was admitted. */
+/**
+ * Why a request was admitted.
+ *
+ * - `exact`: tokens were taken from the quota.
+ * - `key`: tokens were taken from the key's bucket in a per-key quota.
+ * - `shadow`: it would have been rejected, but the quota has `shadow: true`.
+ * - `unavailable`: no member could decide, and the quota has `whenUnavailable: 'allow'`.
+ */
 export type AdmissionBasis = TakenHow
 
+/** Counts of takes that were admitted without tokens, by {@link AdmissionBasis}. */
 export interface QuotaCounts {
   shadow: number
   unavailable: number
 }
 
-/**
- * A member's decision. Times in milliseconds; `resetMs`: until the bucket is full again, `nextMs`: until one more token is there;
- * `windowMs`: in which an empty bucket fills. `quota`: the one that is used up, of those that were asked for.
- */
+/** A member's decision, as returned by `admit()` and `takeAll()`. Older members omit the optional fields. */
 export type Admission =
   | {
       readonly admitted: true
+      /** The number of tokens granted. */
       readonly taken: number
+      /** Tokens left in the bucket. */
       readonly remaining: number
+      /** The bucket's size: the burst. */
       readonly limit: number
+      /** Time until the bucket is full. */
       readonly resetMs: number
       readonly how: AdmissionBasis
+      /** Time until the next token is added. */
       readonly nextMs?: number
+      /** The time that an empty bucket takes to fill. */
       readonly windowMs?: number
     }
   | {
       readonly admitted: false
+      /** How long to wait before a retry. */
       readonly retryAfterMs: number
       readonly remaining: number
       readonly limit: number
       readonly resetMs: number
+      /** The quota that is exhausted, among those requested. */
       readonly quota?: string
       readonly windowMs?: number
     }
 
+/** Options of `admit()` and `getKey()`. */
 export interface AdmitOptions extends WaitOptions {
-  /** One of the quota's `plans`, under which the key has its limit. */
+  /**
+   * Selects one of the quota's `plans` as the key's limit. A plan set with `setKeyPlan()` takes precedence.
+   * @defaultValue the quota's own `bandwidths`
+   */
   readonly plan?: string | undefined
 }
 
-/** What is there under a key of a `perKey` quota. `limit`: the most at once; `resetMs`: until all of it is there again. */
+/** The state of one key's bucket in a per-key quota. */
 export interface KeyInfo {
+  /** Tokens left in the bucket. */
   readonly remaining: number
+  /** The bucket's size: the burst. */
   readonly limit: number
+  /** Time until the bucket is full. */
   readonly resetMs: number
 }
 
+/** Options of `Quota.reserve()`. */
 export interface ReserveOptions extends AdmitOptions {
-  /** Whose bucket. */
+  /** The rate-limit key to charge. */
   readonly key: string
 }
 
+/** One item of `takeAll()`. */
 export interface QuotaItem {
+  /** The name of the quota. */
   readonly quota: string
+  /**
+   * The number of tokens to take.
+   * @defaultValue `1`
+   */
   readonly cost?: number | undefined
+  /** The rate-limit key, for a per-key quota. */
   readonly key?: string | null | undefined
+  /** See {@link AdmitOptions.plan}. */
   readonly plan?: string | undefined
 }
 
-/** What a quota is made of: bandwidths (a burst that is left out is as many as the tokens), and what else differs from the defaults. */
+/**
+ * A quota's specification for `setQuota()`. Omitted fields default to `parent: null`, `weight: 1`, `guaranteedPercent:
+ * 0`, `borrow: true`, `initial: null` (full), `perKey: false`, `shadow: false`, `whenUnavailable: 'deny'`, and no
+ * `keys` or `plans`.
+ */
 export interface QuotaInput extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
+  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
   readonly bandwidths: readonly BandwidthInput[]
+  /** Named alternative limits, for a per-key quota. */
   readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
 }
 
 type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
 
+/** A token bucket that refills by `tokens` every `perMs` and holds at most `burst`, which defaults to `tokens`. */
 export type BandwidthInput = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
 
+/** A quota as `getQuota()` and `listQuotas()` return it. */
 export interface QuotaInfo extends QuotaSpec {
   readonly name: string
+  /** Increases with each change to the specification. */
   readonly version: number
+  /** Tokens in the emptiest bandwidth. 0 for a per-key quota. */
   readonly available: number
+  /** Tokens that members and clients hold and have not yet reported as spent. */
   readonly outstanding: number
 }
 
+/** Options of `listQuotas()`. */
 export interface QuotaListOptions extends WaitOptions {
+  /** Lists only quotas whose names start with this. */
   readonly prefix?: string | undefined
+  /** The `next` of the previous page. */
   readonly after?: string | undefined
-  /** Quotas a page: 1 to 1000, 100 by default. */
+  /**
+   * The page size: 1 to 1000.
+   * @defaultValue `100`
+   */
   readonly limit?: number | undefined
 }
 
+/** One page of `listQuotas()`. */
 export interface QuotaPage {
   readonly quotas: readonly QuotaInfo[]
+  /** Pass this as `after` to get the next page. Null on the last page. */
   readonly next: string | null
 }
 
+/** Options of `topKeys()`. */
 export interface TopKeysOptions extends WaitOptions {
-  /** Keys at most: 1 to 1000, 20 by default. */
+  /**
+   * The most keys to return: 1 to 1000.
+   * @defaultValue `20`
+   */
   readonly limit?: number | undefined
 }
 
+/** The result of `topKeys()`. */
 export interface TopKeys {
+  /** The busiest keys first, each with its estimated tokens per second and the error bound of that estimate. */
   readonly keys: readonly { readonly key: string; readonly ratePerS: number; readonly errorPerS: number }[]
+  /** Tokens per second across all keys. */
   readonly totalPerS: number
 }

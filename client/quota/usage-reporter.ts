@@ -1,6 +1,7 @@
 /**
- * Tells the member what became of a quota's tokens where no draw does it anyway: what was spent, soon, since a bucket takes in nothing in its place
- * until then; what is left, before its time is over, since it would be lost. Once for many of them, and never while nothing is held.
+ * Reports an allotment's usage to the member if no draw is about to do so. Spent tokens are reported promptly, because
+ * the bucket does not refill in their place until then. Unused tokens are returned before they expire, because they
+ * would otherwise be lost. Reports are batched, and none is sent while the client holds no tokens.
  */
 
 import { OP } from '@leasehold/protocol'
@@ -13,9 +14,9 @@ import type { Allotment } from './allotment.js'
 import type { CachedQuotaSpec } from './cached-spec.js'
 
 const REPORT_MS = 250
-/** For each token of the most that can be had at once: a small bucket would stand still for longer than it takes to fill. */
+/** Shortens the report delay for a small burst, which would otherwise stall for longer than it takes to refill. */
 const REPORT_MS_PER_TOKEN = 16
-/** What is left goes back so long before its time is over: the cluster has to hear of it by then. */
+/** Unused tokens are returned this long before they expire, so that the cluster receives them in time. */
 const RETURN_MS = 1_000
 const REPLY_MS_MAX = 500
 
@@ -31,11 +32,11 @@ export class UsageReporter {
   readonly #spec: CachedQuotaSpec
   readonly #alarm: Alarm
   #allotment: Allotment | null = null
-  /** Of the tab: so many were told as spent. */
+  /** The tokens of the current allotment that have been reported as spent. */
   reported = 0
-  /** All that was spent has been told. Looked at with every token. */
+  /** All spending has been reported. Read on every take. */
   upToDate = true
-  /** The tokens came for queued takes while others lack them: what is left goes back as soon as it lies unused. */
+  /** The tokens were drawn for queued takes during a shortage, so the rest is returned as soon as it sits unused. */
   #borrowed = false
   #urgent = false
 
@@ -46,40 +47,40 @@ export class UsageReporter {
     this.#alarm = new Alarm((nowMs) => this.#onAlarm(nowMs))
   }
 
-  /** A reply named this tab. `borrowed`: see #borrowed. */
+  /** Tracks the allotment that a reply named. For `borrowed`, see the field. */
   track(allotment: Allotment, borrowed: boolean, nowMs: number): void {
     this.#allotment = allotment
     this.#borrowed = borrowed
     this.#schedule(nowMs)
   }
 
-  /** Reports in the next turn of the event loop, unless a draw has done so by then. */
+  /** Reports in the next event-loop iteration, unless a draw has done so by then. */
   reportSoon(nowMs: number): void {
     this.upToDate = false
     this.#urgent = true
     this.#deps.wheel.set(this.#alarm, nowMs)
   }
 
-  /** Some were spent, the first since it was quiet. */
+  /** Records the first spending since the last report. */
   spent(): void {
     this.upToDate = false
     this.#schedule(this.#deps.clocks.monotonicMs())
   }
 
-  /** What is to be said of it with a message that leaves now: the tab's number, and what was spent and returned. */
-  report(allotment: Allotment | null): readonly [tab: number, spent: number, returned: number] {
+  /** Returns the usage fields for a request that is about to be sent, and marks them as reported. */
+  report(allotment: Allotment | null): readonly [allotment: number, spent: number, returned: number] {
     this.reported = allotment?.spent ?? 0
     this.upToDate = true
     return [allotment?.number ?? 0, this.reported, allotment?.returned ?? 0]
   }
 
-  /** All that is left goes back. `done` is called once the member has heard, or cannot. */
+  /** Returns all unused tokens. Calls `done` once the member has replied, or cannot be reached. */
   close(done: () => void): void {
     this.#deps.wheel.clear(this.#alarm)
     if (!this.#send(true, true, done)) done()
   }
 
-  /** At the next moment at which there is something to say. */
+  /** Sets the alarm for the next report or return. */
   #schedule(nowMs: number): void {
     const { timeline, wheel } = this.#deps
     const leftMs = this.#allotment?.leftMs(timeline) ?? 0
@@ -101,7 +102,7 @@ export class UsageReporter {
     this.#schedule(nowMs)
   }
 
-  /** False where it cannot be told any more. `holds`: the process stays alive for the answer. */
+  /** Returns false if the allotment has expired, or its member is no longer connected. */
   #send(returnUnused: boolean, keepAlive: boolean, done: () => void): boolean {
     const { calls, clocks, connections, timeline } = this.#deps
     const allotment = this.#allotment
