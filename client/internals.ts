@@ -1,4 +1,4 @@
-/** Parts of the library for its own tests and simulations. No part of its surface: may change with any version. */
+/** Internals for Leasehold's own tests and simulations. They are not public API, and may change in any version. */
 
 export { Grant } from './lease/grant.js'
 export { PoolMapState, STALE_MS } from './pool/map-state.js'

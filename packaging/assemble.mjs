@@ -17,16 +17,16 @@ const COMMONJS = join(ROOT, 'client/dist/cjs')
 /** The client as CommonJS modules, whole, with the types of what it exports. They are there at once, or not at all. */
 export function assembleCommonJs() {
   const modules = mkdtempSync(join(ROOT, 'client/dist/esm-'))
-  const made = join(modules, 'cjs')
+  const output = join(modules, 'cjs')
   try {
     gather(modules, entriesOf('client'), CLIENT)
-    toCommonJs(modules, made)
+    toCommonJs(modules, output)
     const types = entriesOf('client').map(typesOf)
-    gather(made, types, CLIENT)
-    for (const entry of types) declareLibs(join(made, relative(join(ROOT, 'client/dist'), entry)))
-    write(join(made, 'package.json'), '{ "type": "commonjs" }\n')
+    gather(output, types, CLIENT)
+    for (const entry of types) declareLibs(join(output, relative(join(ROOT, 'client/dist'), entry)))
+    write(join(output, 'package.json'), '{ "type": "commonjs" }\n')
     rmSync(COMMONJS, { recursive: true, force: true })
-    renameSync(made, COMMONJS)
+    renameSync(output, COMMONJS)
   } finally {
     rmSync(modules, { recursive: true, force: true })
   }
@@ -60,7 +60,7 @@ function toCommonJs(from, into) {
     .resolve('typescript/package.json')
     .replace('package.json', 'bin/tsc')
   const { status } = spawnSync(process.execPath, [tsc, '-p', from], { stdio: 'inherit' })
-  if (status !== 0) throw new Error(`tsc ended with ${status}`)
+  if (status !== 0) throw new Error(`tsc exited with status ${status}`)
 }
 
 /** What the tarball of a workspace has in `dist`. */

@@ -1,4 +1,4 @@
-/** After the compiler: the client for CommonJS programs, and what the package `leasehold` holds (`dist`). */
+/** Runs after `tsc`: builds the client as CommonJS, and assembles the `leasehold` package in `dist`. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { assembleAll, assembleCommonJs } from './assemble.mjs'

@@ -1,54 +1,54 @@
 /**
- * Makes a package whole. In this repository the packages import each other by name, as `@leasehold/protocol`; who installs
- * one has to get that code along. So a package's modules, and what they reach in its siblings, are copied into one
- * folder, where all these imports are relative. Nothing is bundled: each module exists once, whoever imports it.
+ * Makes a package self-contained. In the repository, workspaces import each other by name, such as
+ * `@leasehold/protocol`, but an installed package must include that code. So its modules, and those they reach in
+ * sibling workspaces, are copied into one folder with relative imports. Nothing is bundled, so each module exists once.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 
 export const ROOT = join(import.meta.dirname, '..')
 const SIBLING = /^@leasehold\/(\w+)(\/\w+)?$/
-/** Where a module names another: `from '…'`, `import '…'`, `import('…')`, and `new URL('…')` for what it starts. */
-const NAMED = /(\bfrom |\bimport |\bimport\(|\bnew URL\()(['"])([^'"\n]+)\2/g
+/** Matches module specifiers: `from '…'`, `import '…'`, `import('…')`, and `new URL('…')` for child processes. */
+const SPECIFIER = /(\bfrom |\bimport |\bimport\(|\bnew URL\()(['"])([^'"\n]+)\2/g
 
-/** Comments on lines of their own. Readers have them in the types, and in the repository. */
+/** Matches comments on their own lines. They are stripped from the JavaScript but kept in the declarations. */
 const COMMENTS = /^[ \t]*(?:\/\*\*[\s\S]*?\*\/[ \t]*|\/\/ .*)\n/gm
 
 export const readJson = (...path) => JSON.parse(readFileSync(join(ROOT, ...path), 'utf8'))
 export const typesOf = (module) => module.replace(/\.js$/, '.d.ts')
 
-/** The compiled modules behind all that a package exports. */
+/** The compiled modules that a workspace's `exports` point to. */
 export function entriesOf(name) {
   const targets = Object.values(readJson(name, 'package.json').exports).map((target) => target.default ?? target)
   return targets.filter((target) => target.endsWith('.js')).map((target) => join(ROOT, name, target))
 }
 
 /**
- * Copies `files` (modules, or their types) and all that they reach into `into`. `places` says in which folder there the
- * compiled code of each package stands, as `{ client: '.', protocol: 'protocol' }`.
+ * Copies `files` (modules or declarations) and everything they import into `into`. `places` maps each workspace to its
+ * subfolder there, such as `{ client: '.', protocol: 'protocol' }`.
  */
 export function gather(into, files, places) {
   const placeOf = (file) => {
     const [name, , ...rest] = relative(ROOT, file).split(sep)
     return join(into, places[name], ...rest)
   }
-  // A set that grows while it is walked is walked to its end.
+  // Iterating over a Set also visits the items added during the iteration.
   const reached = new Set(files)
   for (const file of reached) {
-    const whole = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-    const text = file.endsWith('.d.ts') ? whole : whole.replace(COMMENTS, '')
-    const made = text.replace(NAMED, (found, before, quote, name, at) => {
-      // An example in a comment is for readers, and names packages as they would.
+    const source = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
+    const text = file.endsWith('.d.ts') ? source : source.replace(COMMENTS, '')
+    const rewritten = text.replace(SPECIFIER, (found, before, quote, name, at) => {
+      // Examples in comments keep the package names that users write.
       const module = isComment(text, at) ? null : moduleOf(name, file)
       if (module === null) return found
       reached.add(file.endsWith('.d.ts') ? typesOf(module) : module)
       return `${before}${quote}${pathTo(placeOf(module), placeOf(file))}${quote}`
     })
-    write(placeOf(file), made)
+    write(placeOf(file), rewritten)
   }
 }
 
-/** The compiled module that is called `name` in `from`; null for a package of somebody else. */
+/** Resolves the specifier `name` in the file `from` to a compiled module. Returns null for a third-party package. */
 function moduleOf(name, from) {
   if (/^\.\.?\/.*\.c?js$/.test(name)) return join(dirname(from), name)
   const [, sibling, entry = ''] = SIBLING.exec(name) ?? []
@@ -59,7 +59,7 @@ function moduleOf(name, from) {
 
 const isComment = (text, at) => /^\s*(?:\*|\/)/.test(text.slice(text.lastIndexOf('\n', at) + 1, at))
 
-/** How `from` imports `module`. */
+/** The relative specifier with which `from` imports `module`. */
 export function pathTo(module, from) {
   const path = relative(dirname(from), module).split(sep).join('/')
   return path.startsWith('.') ? path : `./${path}`

@@ -1,6 +1,7 @@
 /**
- * Around `npm pack` in a workspace. `whole` puts into `dist` what the tarball is to hold, with the siblings' code; `restore` puts
- * back what the compiler had made, which goes on importing the siblings by name. If that is missed, the next build makes it anew.
+ * The prepack and postpack hook of the workspaces. `prepack` replaces `dist` with the tarball's contents, including the
+ * siblings' code. `restore` puts back the compiler's output, which imports the siblings by name. If `restore` does not
+ * run, the next build recreates that output.
  */
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
@@ -11,16 +12,16 @@ import { ROOT } from './gather.mjs'
 const name = basename(process.cwd())
 const dist = join(ROOT, name, 'dist')
 const license = join(ROOT, name, 'LICENSE')
-const aside = join(ROOT, 'node_modules', '.leasehold')
-const compiled = join(aside, `${name}-compiled`)
-const packed = join(aside, `${name}-packed`)
+const staging = join(ROOT, 'node_modules', '.leasehold')
+const compiled = join(staging, `${name}-compiled`)
+const packed = join(staging, `${name}-packed`)
 
-function whole() {
-  // Standard output belongs to npm, which may be asked for JSON.
+function prepack() {
+  // Keep stdout clean: npm may have been asked to print JSON there.
   const { status } = spawnSync('npx', ['tsc', '-b'], { cwd: ROOT, stdio: ['ignore', 2, 2], shell: true })
   if (status !== 0) process.exit(1)
   for (const folder of [compiled, packed]) rmSync(folder, { recursive: true, force: true })
-  mkdirSync(aside, { recursive: true })
+  mkdirSync(staging, { recursive: true })
   if (name === 'client') assembleCommonJs()
   assembleWorkspace(name, packed)
   renameSync(dist, compiled)
@@ -35,5 +36,5 @@ function restore() {
   renameSync(compiled, dist)
 }
 
-if (process.argv[2] === 'whole') whole()
+if (process.argv[2] === 'prepack') prepack()
 else restore()

@@ -1,8 +1,10 @@
 /**
- * Holding back. Where a member refuses much of what this client asks because it has too much to do, asking on would only give it more. So the client
- * lets little more through than was accepted lately, and answers the rest itself (adaptive throttling, as in "Site Reliability Engineering",
- * chapter 21). Each kind of work has an account of its own: a member that refuses reads may well take acquires.
- * Must never hold back where less than a fifth is refused, nor for long after the last refusal, and costs two additions an answer while nothing is.
+ * Client-side adaptive throttling ("Site Reliability Engineering", chapter 21). If a member rejects many requests as
+ * OVERLOADED, the client sends little more than was recently accepted, and fails the rest locally. Each kind of request
+ * (work class and criticality) is counted separately, because a member that rejects reads may still accept acquires.
+ *
+ * It never throttles while less than a fifth is rejected, nor for long after the last rejection. While inactive, it
+ * costs two additions per reply.
  */
 
 import { CLASS, CRITICALITY, type Criticality, classOf, type Op } from '@leasehold/protocol/core'
@@ -11,49 +13,52 @@ import type { Clocks } from '../time/clocks.js'
 import { jitter } from '../util/backoff.js'
 import type { Call } from './call.js'
 
-/** So many are let through for each that was accepted. */
+/** Requests sent per request accepted. */
 const FACTOR = 1.25
-/** More, once nothing was refused for so long. */
+/** A higher factor, used once there has been no rejection for `afterMs`. */
 const RECOVERY = { factor: 2, afterMs: 250 } as const
-/** All, after so long. Who asks in bursts would never get there by doubling: what was accepted fades in his pauses. */
+/**
+ * Throttling stops after this long without a rejection. Doubling alone would never get a bursty caller there, because
+ * its accepted count decays between bursts.
+ */
 const OVERLOAD_END_MS = 2_000
-/** So many that are asked for within this time are let through together, or not at all: a frame costs a member more than a request in it. */
+/** Up to `count` requests within `withinMs` share one decision, because a frame costs a member more than a request. */
 const GROUP = { count: 16, withinMs: 0.5 } as const
-/** What happened this long ago counts half. In the same time what is let through doubles, once the member takes all of it again. */
+/** The half-life of the counters. It is also the doubling time of the sent rate once the member accepts everything. */
 const HALF_LIFE_MS = 500
-/** Refusals beyond the accepted that are not taken amiss: a few say nothing yet. */
+/** Excess rejections that are ignored, because a few prove nothing. */
 const TOLERANCE = 4
-/** Who was held back may ask again after so long, or up to three times that. */
+/** A throttled request gets a `retryAfterMs` of one to three times this. */
 const RETRY_AFTER_MS = 500
 const CRITICALITIES = 3
 const KINDS = (CLASS.audit + 1) * CRITICALITIES
 
-/** What holds or frees something is never let go first, whoever asks: others wait for it. */
+/** Renewals and releases are never `sheddable`, whatever the caller asks, because other clients depend on them. */
 export function effectiveCriticality(op: Op, criticality: Criticality): Criticality {
   if (criticality !== CRITICALITY.sheddable || classOf(op, 1) > CLASS.release) return criticality
   return CRITICALITY.default
 }
 
-/** The account that a request belongs to. */
+/** The index of a request's counters. */
 const kindOf = ({ op, criticality }: Call): number => classOf(op, 1) * CRITICALITIES + criticality!
 
 export class AdaptiveThrottle {
-  /** Answered, refused, and held back. */
+  /** Requests that were accepted, rejected or throttled, by kind. */
   readonly #requested = new Float64Array(KINDS)
   readonly #accepted = new Float64Array(KINDS)
   #decayedMs = Number.NEGATIVE_INFINITY
-  /** Something was refused lately. */
+  /** There was a rejection recently. */
   #active = false
 
   readonly #seed: number
-  /** Requests that were judged; and which of them was the last to have a draw of its own, and when. */
+  /** Counts throttling decisions. */
   #checks = 0
+  /** The decision that started the current group, which shares one random number. */
   #groupStart = 0
   #groupStartMs = Number.NEGATIVE_INFINITY
-  /** When each kind was last refused. */
+  /** When each kind was last rejected. */
   readonly #rejectedMs = new Float64Array(KINDS)
 
-  /** `seed`: of its draws. */
   constructor(seed: number) {
     this.#seed = seed
   }
@@ -71,7 +76,7 @@ export class AdaptiveThrottle {
     this.#requested[kindOf(call)]! += 1
   }
 
-  /** Why this request is not to be sent now, or null. */
+  /** Returns an OVERLOADED error if the request is throttled, or null if it may be sent. */
   check(call: Call, clocks: Clocks): LeaseholdError | null {
     if (!this.#active) return null
     const nowMs = clocks.monotonicMs()
@@ -83,14 +88,13 @@ export class AdaptiveThrottle {
     return overloadedError(detail, { executed: 'no', retryAfterMs })
   }
 
-  /** A retry would only take the place of a new request. That is worth it for one that is critical, or may wait. */
+  /** While throttling, a retry displaces a new request. Only critical calls and calls that can wait are worth that. */
   forbidsRetry(call: Call, nowMs: number): boolean {
-    return (
-      call.criticality !== CRITICALITY.critical && call.queuedForMs() === 0 && this.#shedProbability(call, nowMs) > 0
-    )
+    if (call.criticality === CRITICALITY.critical || call.queuedForMs() !== 0) return false
+    return this.#shedProbability(call, nowMs) > 0
   }
 
-  /** Which part of such requests is held back. */
+  /** The fraction of this kind of request to throttle. */
   #shedProbability(call: Call, nowMs: number): number {
     if (!this.#active || !call.paced || classOf(call.op, 1) <= CLASS.release) return 0
     this.#decay(nowMs)
@@ -110,7 +114,7 @@ export class AdaptiveThrottle {
     return jitter(this.#seed, this.#groupStart, 0)
   }
 
-  /** Another member has a mind of its own. */
+  /** Clears the counters, which say nothing about another member. */
   reset(): void {
     this.#requested.fill(0)
     this.#accepted.fill(0)

@@ -1,4 +1,4 @@
-/** What every request can be told: how long it may take, who calls it off, and how much it would be missed. Checked here, for all of them. */
+/** Validates the options that all requests share (`timeout`, `signal`, `criticality`), and those of listings. */
 
 import {
   CRITICALITY,
@@ -22,7 +22,7 @@ export interface RpcDeps extends RequestDeps, OptionWarnings {
 
 export const WAIT_OPTIONS: KnownOptions<WaitOptions> = { signal: true, timeout: true, criticality: true }
 
-/** Undefined where nothing is said. Throws INVALID_ARGUMENT. */
+/** Returns undefined if no criticality was given. Throws INVALID_ARGUMENT. */
 export function parseCriticality(name: unknown): Criticality | undefined {
   if (name === undefined) return undefined
   if (typeof name === 'string' && Object.hasOwn(CRITICALITY, name)) return CRITICALITY[name as keyof typeof CRITICALITY]
@@ -30,7 +30,7 @@ export function parseCriticality(name: unknown): Criticality | undefined {
   throw invalidArgument(`criticality must be one of ${names}, not ${String(name)}`)
 }
 
-/** Throws INVALID_ARGUMENT. `call`: what was called, for people. `known`: its options, where it has others than every call. */
+/** Throws INVALID_ARGUMENT. `method` names the call in messages. `known` lists its options if it has extra ones. */
 export function parseCallOptions<Options extends WaitOptions>(
   deps: OptionWarnings & Pick<RpcDeps, 'timeoutMs'>,
   method: string,

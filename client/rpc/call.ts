@@ -1,6 +1,6 @@
 /**
- * One request, through all its attempts: when each was sent, which of them may have been executed, and who wants to know.
- * Never counts an answer from a later moment than before its own attempt was sent.
+ * The state of one request across all its attempts: when each was sent, and whether any may have been executed.
+ * Invariant: a reply is dated no later than the sending of its own attempt, so a grant's validity is never overstated.
  */
 
 import type { Criticality, ErrorCode, Op } from '@leasehold/protocol/core'
@@ -10,71 +10,71 @@ import type { Mark } from '../time/validity.js'
 import type { SendQueue } from './send-queue.js'
 
 export const STATE = {
-  /** Not handed in yet, or ended. */
+  /** Not submitted yet, or finished. */
   idle: 0,
-  /** Wants to be sent with the next frame. */
+  /** In a send queue. */
   ready: 1,
-  /** An attempt is under way. */
+  /** An attempt is in flight. */
   sent: 2,
-  /** The cluster has queued it: the answer may take as long as the wait. */
+  /** Waiting in a lease's queue on the cluster. The reply may take as long as the wait. */
   queued: 3,
-  /** Waits for its next attempt. */
+  /** Waiting for its next attempt. */
   backoff: 4,
-  /** Its connection is gone: it is sent again once there is another. */
+  /** Its connection was lost. It is resent on the next one. */
   stranded: 5,
 } as const
 export type State = (typeof STATE)[keyof typeof STATE]
 
-/** The moments of this many attempts are kept one by one; an older one counts from the first. */
+/** The send times of this many attempts are kept. An older attempt uses the time of the first. */
 const MARKS_MAX = 8
 
-/** What the table of calls does for a call whose moment has come. */
+/** Handles a call whose timer has fired. Implemented by PendingCalls. */
 export interface CallTable {
   due(call: Call, nowMs: number): void
 }
 
-/** A reply that says: not now. */
+/** An error reply that is not the request's result: the attempt was rejected, or its outcome is unknown. */
 export interface Rejection {
   readonly code: ErrorCode
   readonly detail: string
   readonly retryAfterMs: number
-  /** What the code alone does not say. */
+  /** Further fields that depend on the code. */
   readonly extra: readonly unknown[]
 }
 
 export abstract class Call extends Deadline {
   abstract readonly op: Op
-  /** Names the request on the wire. 0: not handed in. */
+  /** Identifies the request on the wire. 0 until it is submitted. */
   id = 0
-  /** The time that it had when it was submitted. */
+  /** The time that was left until its deadline when it was submitted. */
   timeoutMs = 0
   /** Attempts sent so far. */
   attempt = 0
   state: State = STATE.idle
-  /** When its caller asked, on the monotonic clock; 0 where nobody listens to such events. */
+  /** When it was submitted, on the monotonic clock. 0 if the request channel had no subscriber. */
   startedMs = 0
-  /** When the attempt under way was sent. */
+  /** When the latest attempt was sent. */
   sentMs = 0
-  /** Attempts that were sent and neither answered nor refused: each may have been, or may yet be, executed. */
+  /** Attempts that were sent and not rejected. Each may have been executed, or may be yet. */
   unresolved = 0
-  /** An attempt has stood in a queue, so the request has been executed, whatever became of its place. */
+  /** An attempt was queued on the cluster, so the request has had an effect, whatever became of its place. */
   queued = false
-  /** Renewals retry on a budget of their own. */
+  /** Renewals have their own retry budget. */
   readonly isRenewal: boolean = false
-  /** Waits for retry budget even after an OVERLOADED refusal, which fails other calls. */
+  /** Is retried even if the client has retries disabled, and waits for retry budget even after OVERLOADED. */
   readonly persistent: boolean = false
-  /** A caller waits for it, so it is paced, and may be shed under overload. */
+  /** An application request: it is paced by a congestion window, and may be throttled under overload. */
   readonly paced: boolean = false
-  /** Needs the cluster time before it can be sent (it carries a request token). */
+  /** Carries a request token, which needs the cluster time. */
   readonly needsClusterTime: boolean = false
-  /** Whether the process stays alive for its answer. */
+  /** Whether the process stays alive for the reply. */
   keepAlive = true
-  /** How much it would be missed. Null: as much as the client says. */
+  /** Null selects the client's default. */
   criticality: Criticality | null = null
-  /** The last refusal, for the error if there is no better answer. */
+  /** The last rejection. It becomes the error if no better reply arrives. */
   rejection: Rejection | null = null
   table: CallTable | null = null
-  /** Where it waits to be sent, and its neighbors while it does. */
+  /** Its send queue. `ahead` and `behind` are its neighbors while it waits there. */
   queue: SendQueue<Call> | null = null
   ahead: Call | null = null
   behind: Call | null = null
@@ -83,16 +83,16 @@ export abstract class Call extends Deadline {
 
   /** The body of the attempt that is about to be sent. */
   abstract fields(): readonly unknown[]
-  /** OK, OFFERED, or the wire number of an error that is the request's outcome. `mark`: before the answered attempt was sent. */
+  /** Receives the result: OK, OFFERED, or the wire code of a definitive error. `mark` precedes the answered attempt. */
   abstract answered(code: number, fields: readonly unknown[], mark: Mark): void
-  /** There will be no answer. */
+  /** Called if there will be no result. */
   abstract failed(error: LeaseholdError): void
-  /** The cluster has queued it; says how long its answer may take from now on. */
+  /** How much longer the request may wait in a queue on the cluster. */
   queuedForMs(): number {
     return 0
   }
 
-  /** Whether the cluster may have executed this request, as far as anybody here knows. */
+  /** Whether the cluster may have executed this request, as far as the client knows. */
   get executed(): Executed {
     return this.unresolved > 0 || this.queued ? 'unknown' : 'no'
   }
@@ -101,7 +101,7 @@ export abstract class Call extends Deadline {
     this.table?.due(this, nowMs)
   }
 
-  /** The next attempt is about to be sent; `mark` was taken before. */
+  /** Records a new attempt. `mark` must have been taken before it is sent. */
   begin(mark: Mark, nowMs: number): void {
     this.attempt++
     this.unresolved++
@@ -110,7 +110,7 @@ export abstract class Call extends Deadline {
     else this.#marks[this.attempt % MARKS_MAX] = mark
   }
 
-  /** The moment before this attempt was sent, or an earlier one; null for an attempt that never was. */
+  /** A time no later than the sending of this attempt, or null if there was no such attempt. */
   markOf(attempt: number): Mark | null {
     if (attempt < 1 || attempt > this.attempt) return null
     if (attempt === 1 || attempt <= this.attempt - MARKS_MAX) return this.#first

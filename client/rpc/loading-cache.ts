@@ -1,6 +1,6 @@
 /**
- * A cache: what was asked for, kept for a while. A key is asked for once at a time for all who want it, and each of them waits no longer than he wants to.
- * How old an answer may be is for its users to say. Nothing depends on it: it is bounded, and without it the same questions are asked more often.
+ * A bounded LRU cache with single-flight loads. Concurrent callers share one load of a key, and each waits with its own
+ * timeout and signal. The cache's user decides how old an entry may be. Correctness does not depend on it.
  */
 
 import { LRUCache } from 'lru-cache'
@@ -13,10 +13,10 @@ import type { ConnectionManager } from '../transport/connection-manager.js'
 import { noReplyError } from './reply-errors.js'
 import type { RequestOptions } from './request.js'
 
-/** After a question beside the use of an old answer has failed, no other is asked so for as long: somebody has too much to do already. */
+/** After a refresh fails with a retryable error, no refresh starts for this long, to spare a struggling cluster. */
 const REFRESH_BACKOFF_MS = 1_000
 
-/** One question for all who wait for its answer. It is called off when nobody does any more. */
+/** A load in flight. It is canceled when its last waiter leaves. */
 interface Load<Entry> {
   readonly result: Promise<Entry>
   readonly stop: AbortController
@@ -37,7 +37,7 @@ export interface LoadingCacheOptions<Entry> {
   readonly load: (key: string, options: RequestOptions) => Promise<Entry>
 }
 
-/** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
+/** LRUCache options that bound it like `max`, which would preallocate all entries. Most caches stay empty. */
 export const atMost = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
 
 export class LoadingCache<Entry extends object> {
@@ -62,12 +62,12 @@ export class LoadingCache<Entry extends object> {
     this.#entries.set(key, entry)
   }
 
-  /** What was kept does. */
+  /** Counts a hit. */
   hit(): void {
     this.#options.counts.hits++
   }
 
-  /** It does not: asks, or waits for the answer that is on its way. */
+  /** Counts a miss, and starts a load or joins the one in flight. */
   async fetch(key: string, options: RequestOptions): Promise<Entry> {
     this.#options.counts.misses++
     const deps = this.#options.deps()
@@ -81,7 +81,7 @@ export class LoadingCache<Entry extends object> {
     }
   }
 
-  /** What was kept does, and will soon be too old: asks beside its use. */
+  /** Reloads an entry in the background. */
   refresh(key: string): void {
     const { clocks, timeoutMs } = this.#options.deps()
     if (this.#loads.has(key) || clocks.monotonicMs() < this.#noRefreshUntilMs) return
@@ -95,7 +95,7 @@ export class LoadingCache<Entry extends object> {
 
   #startLoad(key: string, { timeoutMs, criticality }: RequestOptions): Load<Entry> {
     const stop = new AbortController()
-    // Others may join, and have more time than the first.
+    // Callers that join later may have longer timeouts than the first.
     const untilMs = Math.max(timeoutMs, this.#options.deps().timeoutMs)
     const result = this.#options.load(key, { signal: stop.signal, timeoutMs: untilMs, criticality })
     const load = { result, stop, waiters: 0 }

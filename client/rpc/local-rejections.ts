@@ -1,6 +1,6 @@
 /**
- * Calls that were not even sent. They fail together in the next turn of the loop: callers who ask again at once would otherwise keep the process from
- * its connections, and from the answers that end the trouble.
+ * Fails calls that were rejected without being sent, together in the next event-loop iteration. Failing them in a
+ * microtask would let callers that retry at once starve the sockets, and with them the replies that end the overload.
  */
 
 import type { LeaseholdError } from '../errors.js'
@@ -16,7 +16,7 @@ export class LocalRejections {
   }
 
   add(call: Call, error: LeaseholdError): void {
-    // A closed client has no connection, and its clocks may stand still.
+    // A closed client has no sockets to starve, and a test's clocks may have stopped.
     if (error.code === 'CLOSED') queueMicrotask(() => call.failed(error))
     else if (this.#waiting.push({ call, error }) === 1) this.#clocks.soon(this.#fail)
   }

@@ -1,7 +1,8 @@
 /**
- * The calls that are ready to be sent. Everything requested in one turn of the event loop travels in one frame, the urgent
- * first; the frame is written once the connection is open, and the moment before is its attempts' mark.
- * Never has more in flight than the member allows, and never makes a renewal or a release wait behind other calls.
+ * Batches calls into frames. Everything submitted in one event-loop iteration goes into one frame, in priority order,
+ * once the connection is open. The attempts of a frame share one mark, taken just before it is written.
+ *
+ * Invariants: no more is in flight than the member allows, and renewals and releases never wait behind other calls.
  */
 
 import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leasehold/protocol/core'
@@ -18,9 +19,9 @@ const PAGES_MAX = 16
 /** Paced calls leave this fraction of the member's in-flight limit to renewals and releases. */
 const RESERVED = 1 / 8
 
-/** An overload has ended after this time without a refusal. */
+/** An overload has ended after this long without a rejection. */
 const OVERLOAD_END_MS = 2_000
-/** Equal timeouts differ by the time that it took to submit their calls. */
+/** Equal timeouts differ slightly by the time that it took to submit their calls. */
 const TIMEOUT_TOLERANCE = 1.1
 
 /** Members admit reads, pages and writes separately, so each has its own window. */
@@ -39,11 +40,11 @@ export interface OutboxDeps {
   readonly wheel: TimerWheel
   readonly session: Session
   readonly connections: ConnectionManager
-  /** An attempt of this call leaves with the frame. */
+  /** Called when an attempt has been written to a frame. */
   readonly sent: (call: Call, nowMs: number) => void
-  /** This call cannot be written. */
+  /** Called if a call cannot be encoded. */
   readonly unsendable: (call: Call, error: Error) => void
-  /** Calls wait for the cluster time: ask for it. */
+  /** Called when calls are waiting for the cluster time. */
   readonly fetchTime: () => void
 }
 
@@ -53,9 +54,9 @@ export class Outbox {
   readonly #renewals = unpacedQueue()
   /** Releases, cancels, and the library's own requests. */
   readonly #urgent = unpacedQueue()
-  /** Calls for which waiting has proved useless: see `expired`. */
+  /** Calls that bypass pacing during a sustained overload. See `expired`. */
   readonly #unpaced = unpacedQueue()
-  /** By criticality. */
+  /** Indexed by criticality. */
   readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
   /** In order of priority. */
   readonly #queues: readonly SendQueue<Call>[] = [
@@ -68,12 +69,11 @@ export class Outbox {
   ]
   /** Sent and not yet answered. Acquires that wait in the cluster's queue do not count. */
   #inFlight = 0
-  /** The longest timeout that ran out in a congested queue, and when that overload counts as ended. */
+  /** The longest timeout that expired in a congested queue during the current overload. */
   #outlastedMs = 0
   #overloadEndMs = Number.NEGATIVE_INFINITY
   #awaitingTime: Call[] = []
   #scheduled = false
-  /** The last frame carried one request. */
   #lastFrameWasSingle = false
   readonly #flushTask = () => this.#flush()
 
@@ -81,7 +81,7 @@ export class Outbox {
     this.#deps = deps
   }
 
-  /** Sends the call with the frame of this turn, or when its queue allows. */
+  /** Queues the call for the next frame that its window allows. */
   add(call: Call): void {
     this.setState(call, STATE.ready)
     call.queue ??= this.#queueOf(call)
@@ -89,7 +89,7 @@ export class Outbox {
     this.schedule()
   }
 
-  /** Takes the call out of its queue, or out of flight. */
+  /** Changes a call's state, removing it from its queue or from the in-flight counts. */
   setState(call: Call, state: State): void {
     if (call.state === STATE.ready) call.queue!.remove(call)
     else if (call.state === STATE.sent) {
@@ -105,20 +105,21 @@ export class Outbox {
   }
 
   /**
-   * The call has timed out in a congested queue, so this is a lasting overload and not a burst. Until it ends, calls with no longer
-   * a timeout skip the queue: they are served or refused at once, instead of late.
+   * Records that a call timed out in a congested queue, which shows a sustained overload and not a burst. Until it
+   * ends, calls with the same or a shorter timeout skip the queue, so they are served or rejected at once instead of
+   * late.
    */
   expired({ timeoutMs }: Call, nowMs: number): void {
     this.#outlastedMs = Math.max(nowMs < this.#overloadEndMs ? this.#outlastedMs : 0, timeoutMs)
     this.#overloadEndMs = nowMs + OVERLOAD_END_MS
   }
 
-  /** The member has refused a call as overloaded. */
+  /** Records an OVERLOADED rejection, which extends a sustained overload. */
   rejected(nowMs: number): void {
     if (nowMs < this.#overloadEndMs) this.#overloadEndMs = nowMs + OVERLOAD_END_MS
   }
 
-  /** The member has refused a paced call: queues it again under a smaller window. If no answer is pending, the queue pauses until `resumeMs`. */
+  /** Requeues a rejected call under a smaller window. With nothing in flight, the queue pauses until `resumeMs`. */
   requeue(call: Call, resumeMs: number): void {
     const queue = call.queue!
     this.setState(call, STATE.backoff)
@@ -133,27 +134,27 @@ export class Outbox {
     this.#deps.wheel.set(resume, resumeMs)
   }
 
-  /** The connection is gone, and the next member has its own capacity. */
+  /** Resets the windows after a lost connection, because the next member has its own capacity. */
   lost(): void {
     for (const queue of this.#queues) queue.reset()
   }
 
-  /** There is (again) room to send, or a connection. */
+  /** Schedules a flush if any call is queued. */
   schedule(): void {
     if (this.#scheduled || !this.#queues.some(hasCalls)) return
     this.#scheduled = true
     const { clocks } = this.#deps
-    // A turn of the loop is worth its time where others come along.
+    // Waiting for the rest of the event-loop iteration only pays off if other calls are likely to join the frame.
     if (this.#lastFrameWasSingle && this.#inFlight === 0) clocks.next(this.#flushTask)
     else clocks.soon(this.#flushTask)
   }
 
-  /** The cluster time is known: what waited for it is sent. */
+  /** Requeues the calls that were waiting for the cluster time. */
   resumeAwaitingTime(): void {
     for (const call of this.takeAwaitingTime()) this.add(call)
   }
 
-  /** Hands over what waits for the cluster time. */
+  /** Removes and returns the calls that are waiting for the cluster time. */
   takeAwaitingTime(): Call[] {
     const waiting = this.#awaitingTime.filter((call) => call.state === STATE.ready)
     this.#awaitingTime = []
@@ -186,7 +187,7 @@ export class Outbox {
     return isChange(op) ? writes : reads
   }
 
-  /** Writes as many as may be in flight. */
+  /** Writes as many calls as the queue's window and the member's in-flight limit allow. */
   #write(queue: SendQueue<Call>, mark: Mark): void {
     const { connections, session } = this.#deps
     const { inFlightMax } = connections.limits

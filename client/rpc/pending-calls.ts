@@ -1,6 +1,6 @@
 /**
- * The requests that are not yet answered: hands them to the outbox, matches answers to attempts, tries again within the
- * budget and the deadline, and fails what has no answer by then. One layer retries, and this is it.
+ * The table of unanswered calls. It passes them to the outbox, matches replies to attempts, retries within the budget
+ * and the deadline, and fails a call whose deadline passes. This is the only layer that retries a request.
  */
 
 import {
@@ -29,25 +29,25 @@ import { executionStatus, noReplyError } from './reply-errors.js'
 import type { RetryBudget } from './retry-budget.js'
 import type { RetryController } from './retry-controller.js'
 
-/** After so long without an answer, somebody asks whether the member is there at all. */
+/** If an attempt has no reply for this long, the member is pinged. */
 const PROBE_MS = 250
-/** A refusal that took this long means that the member stalled, not that it sheds load. */
+/** A rejection that took this long means that the member stalled, not that it is shedding load. */
 const STALL_MS = 1_000
-/** Unanswered requests of one client. Renewals and releases are accepted beyond it. */
+/** The most unanswered calls per client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
 
-/** A refusal of this member, not of the cluster: another one may do. */
+/** Rejections that concern this member only, so another may succeed. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
 
-/** Sent while the client closes. */
+/** Requests that may still complete while the client is closing. */
 const CLEANUP_OPS: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
 
 export interface PendingCallsDeps extends Omit<OutboxDeps, 'sent' | 'unsendable'> {
   readonly retryController: RetryController
   readonly stats: StatsRecorder
-  /** An attempt without an answer for so long is made again, budget permitting. */
+  /** An attempt that gets no reply within this time is retried, budget permitting. */
   readonly attemptMs: number
-  /** Of requests that say nothing of their own. */
+  /** The default for calls that set none. */
   readonly criticality: Criticality
 }
 
@@ -55,16 +55,16 @@ export class PendingCalls implements CallTable {
   readonly #deps: PendingCallsDeps
   readonly #outbox: Outbox
   readonly #byId = new Map<number, Call>()
-  /** Ids that answers still refer to after their request was answered: watches. */
+  /** Ids of open subscriptions. Pushes refer to them after the request was answered. */
   readonly #reserved = new Set<number>()
   readonly #keepAlive: ProcessKeepAlive
   readonly #localRejections: LocalRejections
   readonly #throttle: AdaptiveThrottle
-  /** Those whose pause is over, and that only lack the budget for their next attempt. */
+  /** Calls that are ready to be retried but lack retry budget. */
   readonly #awaitingBudget = new Set<Call>()
   #lastId = 0
   #closed = false
-  /** Called when the last request has its answer. */
+  /** Called whenever the last unanswered call finishes. */
   onIdle: (() => void) | null = null
 
   constructor(deps: PendingCallsDeps) {
@@ -83,12 +83,15 @@ export class PendingCalls implements CallTable {
     })
   }
 
-  /** Requests without an answer. */
+  /** The number of unanswered calls. */
   get size(): number {
     return this.#byId.size
   }
 
-  /** Hands a call in. `startMs`: not before then (it is itself a retry, and pays for it). Its end is told by answered() or failed(), later. */
+  /**
+   * Starts a call. Its `answered` or `failed` is called later, never synchronously. A `startMs` delays the first
+   * attempt until then, and charges it to the retry budget.
+   */
   submit(call: Call, deadlineMs: number, startMs = 0): void {
     const { criticality, stats } = this.#deps
     stats.started(call)
@@ -114,7 +117,7 @@ export class PendingCalls implements CallTable {
     }
   }
 
-  /** Its caller gives up: no answer is told. Safe for a call that has ended. */
+  /** Removes a call without calling `answered` or `failed`. Does nothing if it has already finished. */
   withdraw(call: Call): void {
     if (call.id === 0 || this.#byId.get(call.id) !== call) return
     this.#remove(call)
@@ -122,7 +125,7 @@ export class PendingCalls implements CallTable {
     this.#outbox.schedule()
   }
 
-  /** Whether the process stays alive for this call's answer. */
+  /** Sets whether the process stays alive for this call's reply. */
   setKeepAlive(call: Call, on: boolean): void {
     if (call.keepAlive === on) return
     call.keepAlive = on
@@ -130,12 +133,12 @@ export class PendingCalls implements CallTable {
     on ? this.#keepAlive.enter() : this.#keepAlive.leave()
   }
 
-  /** Keeps the process alive as long as somebody waits for what no request stands for: the next event of a watch. */
+  /** Keeps the process alive for a waiter that no request represents, such as a watch's reader. */
   setWaiter(waiter: object, on: boolean): void {
     if (this.#keepAlive.setWaiter(waiter, on) && on) this.#deps.connections.startPinging()
   }
 
-  /** The cluster time is known, or cannot be had. */
+  /** Sends the calls that were waiting for the cluster time, or fails them if it could not be fetched. */
   timeFetched(error: LeaseholdError | null): void {
     if (error === null) {
       this.#outbox.resumeAwaitingTime()
@@ -146,7 +149,7 @@ export class PendingCalls implements CallTable {
       this.#fail(call, new LeaseholdError(code, message, { executed: call.executed, retryAfterMs }))
   }
 
-  /** Keeps a watch's id from being given to another request. */
+  /** Prevents the reuse of a subscription's id until it is freed. */
   reserve(id: number): void {
     this.#reserved.add(id)
   }
@@ -154,21 +157,21 @@ export class PendingCalls implements CallTable {
     this.#reserved.delete(id)
   }
 
-  /** Whether a request stands in a queue, or somebody waits for an event: the member has the word. */
+  /** Whether the client is waiting for the member to send something unprompted, such as an offer or an event. */
   get awaitsPush(): boolean {
     if (this.#keepAlive.hasWaiters) return true
     for (const call of this.#byId.values()) if (call.state === STATE.queued) return true
     return false
   }
 
-  /** Nobody waits for anything but to be told of pools. */
+  /** Whether nothing is pending except pool subscriptions. */
   get idle(): boolean {
     if (this.#keepAlive.hasWaiters) return false
     for (const call of this.#byId.values()) if (call.op !== OP.poolWatch) return false
     return true
   }
 
-  /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
+  /** Resends stranded calls on a new connection. Together they cost one token of each budget involved. */
   opened(): void {
     this.#throttle.reset()
     const nowMs = this.#deps.clocks.monotonicMs()
@@ -184,7 +187,7 @@ export class PendingCalls implements CallTable {
     this.#outbox.schedule()
   }
 
-  /** The connection is gone. */
+  /** Strands the calls in flight when the connection is lost. */
   lost(): void {
     this.#outbox.lost()
     for (const call of this.#byId.values()) {
@@ -193,7 +196,7 @@ export class PendingCalls implements CallTable {
     if (this.#byId.size > 0) this.#deps.connections.connect()
   }
 
-  /** The cluster will not have this client. */
+  /** Fails every call, because the cluster rejects this client. */
   failAll(code: ErrorCode, detail: string, retryable: boolean): void {
     for (const call of [...this.#byId.values()])
       this.#fail(call, new LeaseholdError(code, detail, { executed: call.executed, retryable }))
@@ -208,7 +211,7 @@ export class PendingCalls implements CallTable {
     this.#outbox.schedule()
   }
 
-  /** Fails every call; those that say goodbye (cancels, releases) only with `all`, after which none is taken any more. */
+  /** Fails calls with CLOSED. Without `all`, spares cancels and releases. With `all`, also rejects future calls. */
   close(all: boolean): void {
     this.#closed = all
     for (const call of [...this.#byId.values()]) {
@@ -216,7 +219,7 @@ export class PendingCalls implements CallTable {
     }
   }
 
-  /** A call's moment has come: its deadline, the end of an attempt's patience, or of a pause. */
+  /** Handles a call's timer: its deadline, the end of a backoff, or an overdue reply. */
   due(call: Call, nowMs: number): void {
     if (nowMs >= call.deadlineMs) {
       this.#expire(call, nowMs)
@@ -234,7 +237,7 @@ export class PendingCalls implements CallTable {
         return
       }
       const waitMs = retryController.waitMs(call, nowMs)
-      // Without budget the attempt stays in flight: its answer may still come, and its slot must not admit more.
+      // Without budget the attempt stays in flight: its reply may still come, and it must keep its window slot.
       if (waitMs > 0) this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
       else if (call.persistent) this.#backOff(call, nowMs, retryController.backoffMs(call, nowMs, 0))
       else this.#retry(call, nowMs)
@@ -254,7 +257,7 @@ export class PendingCalls implements CallTable {
     this.#outbox.schedule()
   }
 
-  /** Why a call has no answer: the last refusal, or else that nobody answered. */
+  /** The error for a call without a result: its last rejection, or UNREACHABLE. */
   errorOf(call: Call): LeaseholdError {
     return noReplyError(call, this.#deps.connections)
   }
@@ -285,11 +288,11 @@ export class PendingCalls implements CallTable {
     if (call.queued) return
     this.#throttle.accepted(call)
     call.queue!.accepted(nowMs - call.sentMs)
-    // The window avoids refusals, so a backlog behind it is what remains of the overload.
+    // The window prevents rejections, so a backlog behind it is the only remaining sign of overload.
     if (call.queue!.congested) this.#deps.connections.overloaded()
   }
 
-  /** The cluster serves again: those who only saved its strength go on together, in one frame. */
+  /** The cluster is serving again, so calls that were waiting for retry budget are resent together, in one frame. */
   #resumeAwaitingBudget(): void {
     for (const call of this.#awaitingBudget) {
       this.#deps.wheel.set(call, call.deadlineMs)
@@ -342,7 +345,7 @@ export class PendingCalls implements CallTable {
     const outOfBudget =
       !retryController.waitsForBudget(call) &&
       (retryController.waitMs(call, nowMs) > 0 || this.#throttle.forbidsRetry(call, nowMs))
-    // The next answer takes as long as this one did, unless the member stalled.
+    // Assume that the next reply takes as long as this one did, unless the member stalled.
     const tookMs = nowMs - call.sentMs
     const answeredMs = nowMs + delayMs + (tookMs < STALL_MS ? tookMs : 0)
     if (outOfBudget || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
@@ -350,17 +353,13 @@ export class PendingCalls implements CallTable {
   }
 
   /**
-   * A call that was refused because of this client's own burst, or of a stall, goes back into its queue and costs no budget.
-   * That cannot become a retry storm: the window shrinks, so each further attempt needs an answer or a pause first.
+   * Requeues a call at no cost to the budget if it was rejected because of this client's own burst, or of a stall. This
+   * cannot become a retry storm: the window shrinks, so each further attempt needs a reply or a backoff first.
    */
   #requeue(call: Call, nowMs: number, retryAfterMs: number): boolean {
     const { retryController, wheel } = this.#deps
-    if (
-      !this.#outbox.isPaced(call) ||
-      retryController.isSingleAttempt(call) ||
-      call.criticality === CRITICALITY.sheddable
-    )
-      return false
+    if (!this.#outbox.isPaced(call) || retryController.isSingleAttempt(call)) return false
+    if (call.criticality === CRITICALITY.sheddable) return false
     const stalled = nowMs - call.sentMs >= STALL_MS
     if (!stalled && !call.queue!.bursting) return false
     const resumeMs = nowMs + retryController.backoffMs(call, nowMs, retryAfterMs)
@@ -371,7 +370,7 @@ export class PendingCalls implements CallTable {
     return true
   }
 
-  /** Why it is not even sent, or null. */
+  /** Returns the error if the call must fail without being sent, or null. */
   #checkLocally(call: Call): LeaseholdError | null {
     if (this.#closed) return closedError('no')
     if (this.#byId.size >= CALLS_MAX && classOf(call.op, 1) > CLASS.release) {
@@ -393,7 +392,7 @@ export class PendingCalls implements CallTable {
     this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + delayMs))
   }
 
-  /** It is sent again with the next connection, if at all. */
+  /** Parks the call until the next connection, or fails it if it may not be retried. */
   #strand(call: Call): void {
     if (this.#deps.retryController.isSingleAttempt(call)) {
       this.#fail(call, this.errorOf(call))
@@ -403,7 +402,7 @@ export class PendingCalls implements CallTable {
     this.#deps.wheel.set(call, call.deadlineMs)
   }
 
-  /** The pause is over: another attempt, if the budget has it. Otherwise it waits for the budget, or fails. */
+  /** Sends another attempt if the budget allows. Otherwise the call waits for budget, or fails. */
   #retry(call: Call, nowMs: number): void {
     const waited = this.#awaitingBudget.delete(call)
     if (this.#deps.retryController.spend(call, nowMs)) {

@@ -1,15 +1,15 @@
-/** What keeps the process alive: requests whose callers wait, and whoever waits for what no request stands for. */
+/** Reference count of what keeps the process alive: awaited requests, and waiters without one, such as a watch. */
 export class ProcessKeepAlive {
   readonly #onChange: (on: boolean) => void
   readonly #waiters = new Set<object>()
   #count = 0
 
-  /** `hold`: told when the first one comes, and when the last one goes. */
+  /** `onChange` is called when the count leaves 0 and when it returns to 0. */
   constructor(onChange: (on: boolean) => void) {
     this.#onChange = onChange
   }
 
-  /** Somebody waits for what members say by themselves. */
+  /** Whether there is a waiter that no request represents. */
   get hasWaiters(): boolean {
     return this.#waiters.size > 0
   }
@@ -21,7 +21,7 @@ export class ProcessKeepAlive {
     if (--this.#count === 0) this.#onChange(false)
   }
 
-  /** False where that is so already. */
+  /** Adds or removes a waiter. Returns false if that changed nothing. */
   setWaiter(waiter: object, on: boolean): boolean {
     if (on === this.#waiters.has(waiter)) return false
     if (on) this.#waiters.add(waiter)

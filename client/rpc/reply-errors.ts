@@ -1,27 +1,24 @@
-/** Maps replies that are not a result to errors, and to what they prove about the request. */
+/** Classifies error replies by whether the request was executed, and builds the error of a call without a result. */
 
 import type { ErrorCode } from '@leasehold/protocol/core'
 import { type Executed, LeaseholdError, NeverAdmittedError, overloadedError } from '../errors.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Call, Rejection } from './call.js'
 
-/** What a member said in place of an answer. */
-function rejectionError(
-  { code, detail: original, retryAfterMs, extra: more }: Rejection,
-  executed: Executed,
-): LeaseholdError {
-  // A member speaks of one attempt.
+function rejectionError(rejection: Rejection, executed: Executed): LeaseholdError {
+  const { code, detail: original, retryAfterMs, extra } = rejection
+  // The member's message describes only one attempt.
   const detail =
     executed === 'unknown' ? original.replace(/nothing was \w+$/, 'another attempt may have been executed') : original
   if (code === 'OVERLOADED') return overloadedError(detail, { executed, retryAfterMs })
-  const [cost, limit] = more
+  const [cost, limit] = extra
   if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof limit === 'number') {
     return new NeverAdmittedError(detail, cost, limit)
   }
   return new LeaseholdError(code, detail, { executed, retryAfterMs })
 }
 
-/** Why a request has no answer: the last refusal, or else that nobody answered. */
+/** The error for a request without a result: its last rejection, or UNREACHABLE if there was none. */
 export function noReplyError(
   { executed, rejection }: Pick<Call, 'executed' | 'rejection'>,
   connections: ConnectionManager,
@@ -31,6 +28,7 @@ export function noReplyError(
   return new LeaseholdError('UNREACHABLE', `No member could be reached in time: ${reason}`, { executed })
 }
 
+/** Errors that are the result of executing the request, and are never retried. */
 const DEFINITIVE: ReadonlySet<ErrorCode> = new Set([
   'LEASE_HELD',
   'LEASE_LOST',
@@ -48,7 +46,7 @@ const DEFINITIVE: ReadonlySet<ErrorCode> = new Set([
   'SHARD_NOT_FOUND',
 ])
 
-/** What one reply with an error's code tells about its attempt: executed with this outcome, refused, or not known. */
+/** What an error reply proves about its attempt: executed with this result, rejected, or unknown. */
 export function executionStatus(code: ErrorCode): Executed {
   if (DEFINITIVE.has(code)) return 'yes'
   return code === 'OUTCOME_UNKNOWN' || code === 'INTERNAL' ? 'unknown' : 'no'

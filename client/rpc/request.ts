@@ -1,4 +1,6 @@
-/** A request with one answer, as a promise: everything but acquires, renewals, cancels and watches. */
+/**
+ * Unary requests as promises, and helpers to read their replies. Acquires, renewals and releases have their own Calls.
+ */
 
 import {
   type Criticality,
@@ -29,7 +31,7 @@ export interface RequestDeps {
 export interface RequestOptions {
   readonly signal?: AbortSignal | undefined
   readonly timeoutMs: number
-  /** The client's, where it is left out. */
+  /** Defaults to the client's. */
   readonly criticality?: Criticality | undefined
 }
 
@@ -80,13 +82,13 @@ export interface RequestSpec<T> {
   /** Called once per attempt. */
   readonly body: () => readonly unknown[]
   readonly read: ReplyReader<T>
-  /** Carries a request token. */
+  /** Whether the body carries a request token. */
   readonly needsClusterTime?: boolean
-  /** Whether the process stays alive for the answer; by default it does. */
+  /** Whether the process stays alive for the reply. True by default; false for the library's background requests. */
   readonly keepAlive?: boolean
 }
 
-/** Sends the request; rejects with what `read` throws, ABORTED, or a LeaseholdError of the transport. */
+/** Sends a request. Rejects with what `read` throws, ABORTED, or the error that prevented a result. */
 export function sendRequest<T>(deps: RequestDeps, request: RequestSpec<T>, options: RequestOptions): Promise<T> {
   const { signal } = options
   if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
@@ -150,7 +152,7 @@ export function outcomeError(code: number, fields: readonly unknown[]): Leasehol
   return new LeaseholdError(error, detail, { executed: 'yes' })
 }
 
-/** For requests about one grant: LEASE_LOST with its reason, or any other outcome. */
+/** Like `outcomeError`, for a request about a grant: LEASE_LOST becomes a LeaseLostError with its reason. */
 export function grantError(leaseName: string, code: number, fields: readonly unknown[]): LeaseholdError {
   if (code !== ERRORS.LEASE_LOST.wire) return outcomeError(code, fields)
   return new LeaseLostError(leaseName, Number(fields[0]), fields[1] as LossReason)

@@ -1,24 +1,27 @@
-/**
- * When to try again, and how often at most. Jitter is a function of (client, request, attempt), so that a run can be
- * replayed; the budget keeps a sick server from being buried by those who mean well.
- */
+/** The retry policy, and the retry budget: a token bucket that keeps retries from overwhelming a struggling cluster. */
 
 import { LIMITS } from '@leasehold/protocol/core'
 import { BACKOFF_BASE_MS, BACKOFF_MAX_MS, jitter } from '../util/backoff.js'
 
-/** Of renewals: once there is a leader again, holders are back within the time for which a new term ends nothing. */
+/**
+ * The longest backoff of a renewal. No lease expires for `holdMs` after an election, so holders get a retry in before
+ * then.
+ */
 export const RENEWAL_BACKOFF_MS_MAX = LIMITS.holdMs
 
-/** All who were refused together may have been told the same moment to come back at: they spread behind it, over so long at least. */
+/** Clients rejected together may get the same retry hint. Their retries are spread over at least this long after it. */
 const SPREAD_MS = 800
 
 export interface RetryPolicy {
-  /** Retries at the beginning, those that can be saved up (0: there are none, ever), and what a success adds. */
+  /** The initial budget. */
   readonly start: number
+  /** The largest budget. 0 disables retries. */
   readonly max: number
+  /** What each answered request adds to the budget. */
   readonly perSuccess: number
-  /** Bounds of the pause before the first retry, and before any. */
+  /** The upper bound of the first backoff. */
   readonly backoffBaseMs: number
+  /** The upper bound of any backoff. */
   readonly backoffMaxMs: number
 }
 
@@ -31,10 +34,12 @@ export const DEFAULT_RETRIES: RetryPolicy = {
 }
 export const NO_RETRIES: RetryPolicy = { ...DEFAULT_RETRIES, start: 0, max: 0 }
 
-/** An empty budget still lets one retry through this often: or else a long grant would outlive an outage and die of thrift. */
+/**
+ * An empty budget still allows one retry this often. Otherwise a grant that outlasts an outage could never be renewed.
+ */
 export const PROBE_EVERY_MS = LIMITS.holdMs
 
-/** The same where the member has said when to come back: no sooner, and spread behind that moment. `roomMs`: behind it, at most. */
+/** The backoff after a rejection with a retry hint: `hintMs` plus jitter of at most `spreadMsMax`. */
 export function hintedBackoffMs(
   client: number,
   request: number,
@@ -45,7 +50,7 @@ export function hintedBackoffMs(
   return hintMs + jitter(client, request, attempt) * Math.min(Math.max(SPREAD_MS, hintMs), spreadMsMax)
 }
 
-/** Tokens for retries: a few at first, a little more with each success, one less with each retry. */
+/** Each retry costs one token, and each success adds a fraction of one. */
 export class RetryBudget {
   readonly #policy: RetryPolicy
   #tokens: number
@@ -59,7 +64,7 @@ export class RetryBudget {
   get tokens(): number {
     return this.#tokens
   }
-  /** There are no retries, ever. */
+  /** Whether the policy allows no retries at all. */
   get disabled(): boolean {
     return this.#policy.max === 0
   }
@@ -69,13 +74,13 @@ export class RetryBudget {
     if (this.#tokens < max) this.#tokens = Math.min(max, this.#tokens + perSuccess)
   }
 
-  /** Milliseconds until spend() would say yes if nothing succeeds meanwhile; 0 where it would now. `probes`: also without a token, now and then. */
+  /** Time until `spend` would succeed if no tokens are added. `probes` allows an occasional retry without a token. */
   waitMs(nowMs: number, probes = true): number {
     if (this.#tokens >= 1) return 0
     return probes && !this.disabled ? Math.max(0, this.#probedMs + PROBE_EVERY_MS - nowMs) : Number.POSITIVE_INFINITY
   }
 
-  /** Takes one token for one retry, or says no. */
+  /** Pays for one retry. Returns false if the budget does not allow it. */
   spend(nowMs: number, probes = true): boolean {
     if (this.waitMs(nowMs, probes) > 0) return false
     if (this.#tokens >= 1) this.#tokens -= 1

@@ -1,6 +1,6 @@
 /**
- * On whose account a request is tried again, and after which pause. Those that nobody else would repeat (renewals, releases, cancels, a place in a queue)
- * go on also where a client is to try nothing again.
+ * Chooses the retry budget that a call is charged to, and its backoff. Calls that the application cannot repeat itself
+ * (renewals, persistent calls such as releases, and queued acquires) are retried even if retries are disabled.
  */
 
 import type { ErrorCode } from '@leasehold/protocol/core'
@@ -17,7 +17,7 @@ export class RetryController {
   readonly renewals = new RetryBudget()
   readonly #persistent: RetryBudget
 
-  /** `seed`: of the jitter. */
+  /** `seed` seeds the jitter. */
   constructor(seed: number, policy: RetryPolicy) {
     this.#seed = seed
     this.#policy = policy
@@ -30,38 +30,40 @@ export class RetryController {
     return call.persistent || call.queued ? this.#persistent : this.requests
   }
 
-  /** It is made once, whatever comes of it. */
+  /** Whether the call is never retried. */
   isSingleAttempt(call: Call): boolean {
     return this.budgetOf(call).disabled
   }
 
-  /** Whether it waits for an empty budget to refill, as it does through an outage. After any other refusal it fails, so that the caller learns why. */
+  /**
+   * Whether the call waits for an empty budget to refill, as it does during an outage. After any other rejection it
+   * fails instead, so that the caller learns why.
+   */
   waitsForBudget(call: Call): boolean {
-    return (
-      !this.isSingleAttempt(call) && (call.persistent || call.rejection === null || OUTAGE.has(call.rejection.code))
-    )
+    if (this.isSingleAttempt(call)) return false
+    return call.persistent || call.rejection === null || OUTAGE.has(call.rejection.code)
   }
 
-  /** Milliseconds until it may be tried again if nothing succeeds meanwhile. */
+  /** Time until the budget allows a retry of this call, if nothing succeeds in the meantime. */
   waitMs(call: Call, nowMs: number): number {
     return this.budgetOf(call).waitMs(nowMs, mayProbe(call))
   }
 
-  /** Pays for one more attempt, or says no. */
+  /** Pays for one more attempt. Returns false if the budget does not allow it. */
   spend(call: Call, nowMs: number): boolean {
     return this.budgetOf(call).spend(nowMs, mayProbe(call))
   }
 
-  /** Before the next attempt. `hintMs`: the member asks for so long at least; 0: it does not say. */
+  /** The delay before the next attempt. `hintMs` is the minimum that the member asked for, or 0. */
   backoffMs({ id, attempt, isRenewal, deadlineMs }: Call, nowMs: number, hintMs: number): number {
     const { backoffBaseMs, backoffMaxMs } = this.#policy
     if (hintMs === 0 && isRenewal) return backoffMs(this.#seed, id, attempt, RENEWAL_BACKOFF_MS_MAX)
     if (hintMs === 0) return backoffMs(this.#seed, id, attempt, backoffMaxMs, backoffBaseMs)
-    // A renewal has no other time than until its deadline. Others that would come too late do not come at all, and their callers hear so now.
+    // A renewal must be retried before its deadline. Another call that would be too late fails now instead.
     const spreadMsMax = isRenewal ? Math.max(0, deadlineMs - nowMs - hintMs) / 2 : Number.POSITIVE_INFINITY
     return hintedBackoffMs(this.#seed, id, attempt, hintMs, spreadMsMax)
   }
 }
 
-/** Without a token it is tried now and then, to find out whether anybody serves. One that has too much to do does, and has said so. */
+/** A retry without a token probes whether the cluster is back. After OVERLOADED that is already known. */
 const mayProbe = ({ persistent, rejection }: Call): boolean => persistent || rejection?.code !== 'OVERLOADED'

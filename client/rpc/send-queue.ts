@@ -1,14 +1,15 @@
 /**
- * Calls of one kind that wait to be sent, and the congestion window that paces them: a refusal shrinks it below what the
- * member has accepted, and each answer grows it a little. All operations are O(1), and a call that ends leaves nothing behind.
+ * A queue of calls of one kind, paced by a congestion window. A rejection shrinks the window below what the member
+ * accepted, and each reply grows it a little. All operations are O(1), and a finished call leaves nothing behind.
  *
- * Normally the order is FIFO. While the member is congested, later arrivals go first (adaptive LIFO): if the overload lasts,
- * FIFO would send every call just before its deadline. Calls of one event-loop turn always keep their order.
+ * The order is normally FIFO. While the member is congested, later arrivals go first (adaptive LIFO), because in a
+ * sustained overload FIFO would send every call just before its deadline. Calls from one event-loop iteration always
+ * keep their order.
  */
 
-/** A member's admission limit leaves each client about this many requests, unless others overload it. More are a burst. */
+/** A member admits about this many requests per client unless others overload it. More than that is a burst. */
 const BURST_MIN = 32
-/** Slow start: the window of a new connection, which doubles each round trip until the first refusal. */
+/** Slow start: the window of a new connection, which doubles each round trip until the first rejection. */
 const WINDOW_START = 256
 const DECREASE = 0.75
 /** After slow start, the window grows by this fraction in a round trip, and by at least one. */
@@ -27,14 +28,14 @@ export interface QueueItem<Item> {
 export class SendQueue<Item extends QueueItem<Item>> {
   /** Sent and not yet answered. */
   inFlight = 0
-  /** The member has refused part of a burst, and the backlog has not drained since. */
+  /** The member has rejected part of a burst, and the backlog has not drained since. */
   congested = false
   /** Nothing is sent while it is set. */
   paused = false
   readonly #windowMax: number
   readonly #windowStart: number
   #window: number
-  /** Slow start applies below it: half of what was in flight when the latest run of refusals began. */
+  /** The slow-start threshold: half of what was in flight when the latest series of rejections began. */
   #threshold = Number.POSITIVE_INFINITY
   #rejecting = false
   #roundTripMs = 0
@@ -54,7 +55,7 @@ export class SendQueue<Item extends QueueItem<Item>> {
     return this.#size
   }
 
-  /** Whether a refusal now is likely due to this client's own concurrency. */
+  /** Whether a rejection now is likely due to this client's own concurrency. */
   get bursting(): boolean {
     return this.congested || this.#size + this.inFlight > BURST_MIN
   }
@@ -79,7 +80,9 @@ export class SendQueue<Item extends QueueItem<Item>> {
     this.#size--
   }
 
-  /** Removes and returns the next call, if the window allows one. Calls that could not be answered in time are left to expire. */
+  /**
+   * Removes and returns the next call, if the window allows. Skips calls too near their deadline, which then expire.
+   */
   take(nowMs: number): Item | null {
     this.#cursor = null
     while (this.#first !== null && !this.paused && this.inFlight + 1 <= this.#window) {
@@ -98,7 +101,7 @@ export class SendQueue<Item extends QueueItem<Item>> {
     if (this.#size === 0) this.congested = false
   }
 
-  /** Call after the refused call has left `inFlight`. */
+  /** Call after the rejected call has left `inFlight`. */
   rejected(): void {
     this.congested = true
     if (!this.#rejecting) this.#threshold = this.inFlight / 2

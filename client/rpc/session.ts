@@ -1,14 +1,15 @@
 /**
- * What makes a client's requests one session at the cluster, through any number of connections: its id, the sequence
- * numbers that name its requests, the lowest of them still unanswered, and the cluster time that it knows.
- * Never uses a number twice, and never raises the mark over a request whose fate is open.
+ * The client's session, which outlives connections: its id, the sequence numbers of its writes, and the last known
+ * cluster time. The three form a write's request token, by which the cluster deduplicates retries.
+ *
+ * Invariants: no sequence number is used twice, and `lowest` never passes a request whose outcome is still open.
  */
 
 import { LIMITS } from '@leasehold/protocol/core'
 import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 
-/** A known time older than this is asked for anew before it is sent with a request. */
+/** A cluster time older than this is fetched again before it goes into a request. */
 const KNOWN_MS_MAX = LIMITS.retentionMs / 2
 
 export class Session {
@@ -32,47 +33,47 @@ export class Session {
     this.#timeline = timeline
   }
 
-  /** The lowest sequence number that is still waited for; the next one where none is. */
+  /** The lowest unanswered sequence number, or the next one if all are answered. The cluster may forget lower ones. */
   get lowest(): number {
     return this.#lowest
   }
 
-  /** How many requests are still waited for. */
+  /** The number of unanswered sequence numbers. */
   get unanswered(): number {
     return this.#unanswered.size
   }
 
-  /** A number for one request, unanswered from now on. */
+  /** Allocates a sequence number, which stays unanswered until `answered` is called. */
   nextSeq(): number {
     const seq = this.#next++
     this.#unanswered.add(seq)
     return seq
   }
 
-  /** The request has its outcome, or its cancel has. */
+  /** Marks a request as finished: it has its result, or its cancel was answered. */
   answered(seq: number): void {
     this.#unanswered.delete(seq)
     while (this.#lowest < this.#next && !this.#unanswered.has(this.#lowest)) this.#lowest++
   }
 
-  /** The cluster that it is a session of: the one that greeted first, for good. Null before. */
+  /** The cluster of the first handshake, to which the session stays bound. Null before that. */
   get clusterId(): string | null {
     return this.#clusterId
   }
 
-  /** The first greeting; later ones are of the same cluster. */
+  /** Called after each handshake. The transport ensures that later ones are with the same cluster. */
   bindCluster(clusterId: string): void {
     this.#clusterId = clusterId
   }
 
-  /** Cluster time as a member told it. One that lags behind teaches nothing. */
+  /** Records a cluster time from a member, unless a later one is already known. */
   observeTime(clusterMs: number): void {
     if (clusterMs < this.#knownMs) return
     this.#knownMs = clusterMs
     this.#known = this.#timeline.mark()
   }
 
-  /** The cluster time to send with a first attempt, or null where it must be asked for first. */
+  /** The cluster time to send with a first attempt, or null if it must be fetched first. */
   knownMs(): number | null {
     if (this.#known === null || this.#timeline.leftMs(this.#known, KNOWN_MS_MAX) <= 0) return null
     return this.#knownMs

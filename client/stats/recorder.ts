@@ -1,6 +1,6 @@
 /**
- * What a client has done, in numbers, and what it does, for whoever subscribes to its channels. A number costs an addition, and a channel without a subscriber
- * one look: nothing is made for nobody.
+ * Keeps a client's counters and publishes its diagnostic events. A counter costs one addition, and a channel without
+ * subscribers one check. No event object is created unless there is a subscriber.
  */
 
 import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehold/protocol/core'
@@ -15,7 +15,7 @@ const NULL_CHANNELS: Channels = {
   lease: NULL_CHANNEL,
 }
 
-/** Made when first needed. */
+/** Built on first use. */
 let names: ReadonlyMap<Op, string> | null = null
 
 function opName(op: Op): string {
@@ -31,7 +31,7 @@ export interface RecordedCall {
   startedMs: number
 }
 
-/** Of one cache. */
+/** The hit and miss counts of one cache. */
 export class CacheCounts {
   hits = 0
   misses = 0
@@ -45,8 +45,9 @@ export class StatsRecorder {
   attempts = 0
   retries = 0
   heldBack = 0
-  /** Connections that greeted, and those that failed or broke. */
+  /** Connections that completed the handshake. */
   opened = 0
+  /** Connections that could not be established, or were lost. */
   failed = 0
   readonly refusals: Partial<Record<ErrorCode, number>> = {}
   readonly leases = new CacheCounts()
@@ -58,7 +59,7 @@ export class StatsRecorder {
     this.#channels = channels
   }
 
-  /** An attempt leaves. */
+  /** Records that an attempt was sent. */
   sent(call: RecordedCall): void {
     this.attempts++
     if (call.attempt === 1) return
@@ -69,24 +70,24 @@ export class StatsRecorder {
     retry.publish({ client: this.#client, request: opName(call.op), attempt, reason: rejection?.code ?? 'UNREACHABLE' })
   }
 
-  /** A request begins, whether or not there is somebody to send it to. */
+  /** Records that a call was submitted, whether or not there is a connection. */
   started(call: RecordedCall): void {
     this.requests++
     if (this.#channels.request.hasSubscribers) call.startedMs = this.#clocks.monotonicMs()
   }
 
-  /** A member has refused an attempt. */
+  /** Records that a member rejected an attempt. */
   rejected(code: ErrorCode): void {
     this.refusals[code] = (this.refusals[code] ?? 0) + 1
   }
 
-  /** A request has its outcome. `code`: of the wire. */
+  /** Records a call's result. `code` is the wire code. */
   answered(call: RecordedCall, code: number): void {
     if (this.#channels.request.hasSubscribers)
       this.#publishEnd(call, code === OK || code === OFFERED ? 'ok' : errorOfWire(code))
   }
 
-  /** There will be none. */
+  /** Records that a call ended without a result. */
   abandoned(call: RecordedCall, outcome: ErrorCode): void {
     if (this.#channels.request.hasSubscribers) this.#publishEnd(call, outcome)
   }
@@ -105,7 +106,7 @@ export class StatsRecorder {
 
   #publishEnd(call: RecordedCall, outcome: ErrorCode | 'ok'): void {
     const { attempt: attempts, startedMs } = call
-    // Who listens only now does not know when it began.
+    // The start time is unknown if the first subscriber arrived after the call began.
     const durationMs = startedMs === 0 ? 0 : this.#clocks.monotonicMs() - startedMs
     this.#channels.request.publish({ client: this.#client, request: opName(call.op), outcome, attempts, durationMs })
   }

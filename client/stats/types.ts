@@ -1,86 +1,94 @@
-/** The shapes of what a client tells of itself: its numbers, and the messages on its channels. */
+/** Public types for `client.stats()` and for the events on the client's diagnostics channels. */
 
 import type { ErrorCode, LossReason } from '@leasehold/protocol/core'
 
-/** What a client has done since it was made, and what it does now. */
+/** A client's counters since it was created, and its current state. */
 export interface ClientStats {
-  /** Requests that were handed in, and attempts that were sent for them. `retries`: of these attempts, all but the first of each. */
+  /** Requests started, including the library's own. */
   readonly requests: number
+  /** Attempts sent for those requests. */
   readonly attempts: number
+  /** Attempts other than the first of their request. */
   readonly retries: number
-  /** Answered by the client itself, with OVERLOADED, because members refuse most of what it asks. */
+  /** Requests that the client throttled: failed with `OVERLOADED` without sending, because members reject so many. */
   readonly heldBack: number
-  /** Attempts that members refused, by the code of the error. */
+  /** Attempts that members rejected, by error code. */
   readonly refusals: Readonly<Partial<Record<ErrorCode, number>>>
-  /** Requests without an answer so far. */
+  /** Requests that are currently unanswered. */
   readonly inFlight: number
-  /** Retries that are left now: of requests, and of renewals. */
+  /** The retries left in the budget for requests and in the budget for renewals. */
   readonly budgets: { readonly requests: number; readonly renewals: number }
   readonly connections: {
-    /** The member that is used; null where there is no connection. */
+    /** The endpoint in use, or null if there is no connection. */
     readonly endpoint: string | null
+    /** Connections that completed the handshake. */
     readonly opened: number
-    /** That broke, or never came about. */
+    /** Connections that could not be established, or were lost. */
     readonly failed: number
   }
   readonly caches: {
-    /** Of `get` with `maxAge`. */
+    /** The cache of `get()` with `maxAge`. */
     readonly leases: CacheStats
-    /** Of `find` in isolated pools. */
+    /** The cache of `Pool.find()` in isolated pools. */
     readonly shards: CacheStats
   }
 }
 
+/** The counters and current size of one cache. */
 export interface CacheStats {
   readonly hits: number
   readonly misses: number
   readonly entries: number
 }
 
-/** On `leasehold:request`: a request has come to its end. */
+/** Published on `leasehold:request` when a request ends. */
 export interface RequestEvent {
+  /** The client's name. */
   readonly client: string
-  /** `acquire`, `renew`, `take` ... */
+  /** The operation, such as `acquire`, `renew` or `take`. */
   readonly request: string
   readonly outcome: ErrorCode | 'ok'
-  /** 0: it was never sent. */
+  /** The number of attempts sent. 0 if the request was never sent. */
   readonly attempts: number
-  /** Since the caller asked, with all waiting: for a member, for its turn, between attempts. */
+  /** The total time, including waits for a connection, in queues and between attempts. */
   readonly durationMs: number
 }
 
-/** On `leasehold:retry`: another attempt is sent. */
+/** Published on `leasehold:retry` when a retry is sent. */
 export interface RetryEvent {
   readonly client: string
   readonly request: string
+  /** The number of this attempt: 2 for the first retry. */
   readonly attempt: number
-  /** Why the last one did not do. */
+  /** Why the previous attempt failed. */
   readonly reason: ErrorCode
 }
 
-/** On `leasehold:connection`. */
+/** Published on `leasehold:connection` when a connection opens or fails. */
 export interface ConnectionEvent {
   readonly client: string
   readonly endpoint: string
   readonly state: 'open' | 'failed'
-  /** Why it failed, for people. */
+  /** A human-readable reason for the failure. */
   readonly reason?: string
 }
 
-/** On `leasehold:lease`: this client holds a lease, or has it no more, and why. */
+/** Published on `leasehold:lease` when the client acquires a lease, and when that lease ends. */
 export interface LeaseChange {
   readonly client: string
   readonly name: string
+  /** The fencing token. */
   readonly token: number
   readonly state: 'held' | LossReason
 }
 
-/** As `node:diagnostics_channel` has them. */
+/** The part of a `node:diagnostics_channel` channel that the client uses. */
 export interface Channel<Message> {
   readonly hasSubscribers: boolean
   publish(message: Message): void
 }
 
+/** The channels on which a client publishes its events. */
 export interface Channels {
   readonly request: Channel<RequestEvent>
   readonly retry: Channel<RetryEvent>

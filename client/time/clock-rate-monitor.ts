@@ -1,35 +1,36 @@
 /**
- * How the clocks of this machine go against the cluster's time, which stands in the answers that come anyway. Cluster time
- * never outruns true time by more than a clock's rate error. So where more of it has passed than this machine's clocks
- * show, they are behind: they are being slewed, or all of them stood still with a virtual machine. What they lack is
- * made good at once, and as much is taken off what is granted next.
- * Never lengthens a grant: cluster time may lag or stand still, and proves nothing then.
+ * Detects local clocks that run slow, by comparing them with the cluster timestamps in replies. Cluster time never
+ * outruns true time by more than a clock's rate error. So if it has advanced further than the local clocks, they lag:
+ * they are being slewed, or the virtual machine was paused. The lag is added to the timeline at once, and later grants
+ * are shortened in proportion.
+ *
+ * Invariant: it never lengthens a grant. Cluster time can lag or stop, and then proves nothing.
  */
 
 import type { Timeline } from './clocks.js'
 import type { Mark } from './validity.js'
 
-/** The clocks are compared over stretches of this length at least: short ones tell soon, and long ones more exactly. */
+/** The minimum lengths of the two comparison windows. The short one reacts sooner; the long one is more precise. */
 const SHORT_MS = 1_000
 const LONG_MS = 10_000
-/** Two good clocks part by no more than this. As much is taken off on top of what was found: answers take time, and hide some of it. */
+/** The largest rate difference of two good clocks. Added to the measured slowness, some of which latency hides. */
 const NORMAL_DRIFT = 0.01
-/** No clock that somebody corrects is slower than this; what goes beyond it, and beyond `LEAP_MS`, was a leap. */
+/** No slewed clock is slower than this. A lag beyond this rate plus JUMP_MS counts as a jump. */
 const SLEW_MAX = 0.1
 const JUMP_MS = 100
-/** Stamps are whole milliseconds. */
+/** The resolution of cluster timestamps. */
 const TIMESTAMP_MS = 1
 
-/** From one answer to later ones. */
+/** Measures the lag of the local clocks from one reply to later ones. */
 class RateWindow {
   readonly #timeline: Timeline
   readonly #lengthMs: number
-  /** At this mark it was no later than `#fromMs` at the cluster. */
+  /** The start of the window. At this mark, cluster time was at most `#fromMs`. */
   #from: Mark | null = null
   #fromMs = 0
-  /** Of the time since then, what the clocks of this machine did not show. */
+  /** The total lag found in this window. */
   #lagMs = 0
-  /** By which share of the time they were behind at least: since then, and in the stretch before. */
+  /** A lower bound on the fraction by which the local clocks ran slow in this window. */
   slowness = 0
   previousSlowness = 0
 
@@ -38,27 +39,26 @@ class RateWindow {
     this.#lengthMs = lengthMs
   }
 
-  /** What the clocks lack where it is so late at the cluster. */
+  /** The lag that this cluster time proves, beyond what has already been corrected. */
   lagMs(clusterMs: number): number {
-    return this.#from === null
-      ? 0
-      : Math.max(0, clusterMs - this.#fromMs - TIMESTAMP_MS - this.#localElapsedMs(this.#from))
+    if (this.#from === null) return 0
+    return Math.max(0, clusterMs - this.#fromMs - TIMESTAMP_MS - this.#localElapsedMs(this.#from))
   }
 
-  /** The share of so much since the beginning; more than a clock may be slow by where it was a leap. */
+  /** The lag beyond JUMP_MS as a fraction of the window so far. Above SLEW_MAX, it was a jump. */
   lagRatio(lagMs: number): number {
     return this.#from === null ? 0 : (lagMs - JUMP_MS) / (this.#localElapsedMs(this.#from) + lagMs)
   }
 
-  /** So much was lacking, and has been made good. */
+  /** Records a lag that has been added to the timeline. */
   recordLag(lagMs: number): void {
     if (this.#from === null) return
     this.#lagMs += lagMs
-    const passedMs = this.#localElapsedMs(this.#from)
-    if (passedMs >= SHORT_MS) this.slowness = Math.max(this.slowness, Math.min(this.#lagMs / passedMs, SLEW_MAX))
+    const elapsedMs = this.#localElapsedMs(this.#from)
+    if (elapsedMs >= SHORT_MS) this.slowness = Math.max(this.slowness, Math.min(this.#lagMs / elapsedMs, SLEW_MAX))
   }
 
-  /** An answer came from which the next stretch may begin. True where one does. */
+  /** Starts a new window at this reply if the current one is long enough. Returns whether it did. */
   rollOver(mark: Mark, clusterMs: number): boolean {
     if (this.#from !== null && this.#localElapsedMs(this.#from) < this.#lengthMs) return false
     this.previousSlowness = this.slowness
@@ -69,7 +69,7 @@ class RateWindow {
     return true
   }
 
-  /** A leap tells nothing about rates. */
+  /** Discards the window after a jump, which says nothing about rates. */
   reset(): void {
     this.#from = null
   }
@@ -85,14 +85,14 @@ export class ClockRateMonitor {
   readonly #warn: (detail: string) => void
   readonly #short: RateWindow
   readonly #long: RateWindow
-  /** The newest stamp, the mark that it came with, and what was made of that. */
+  /** The newest cluster timestamp. The two marks are those of its reply, before and after correction. */
   #newestMs = 0
   #originalMark: Mark | null = null
   #correctedMark: Mark | null = null
   #previousSlowness = 0
   #warned = false
 
-  /** `drift` is taken off in any case. */
+  /** `drift` is the configured minimum. */
   constructor(timeline: Timeline, drift: number, warn: (detail: string) => void) {
     this.#timeline = timeline
     this.#drift = drift
@@ -101,18 +101,16 @@ export class ClockRateMonitor {
     this.#long = new RateWindow(timeline, LONG_MS)
   }
 
-  /** The share to take off what is granted now. */
+  /** The fraction to subtract from the validity of new grants. */
   get drift(): number {
     const [short, long] = [this.#short, this.#long]
-    return Math.max(
-      this.#drift,
-      Math.max(short.slowness, short.previousSlowness, long.slowness, long.previousSlowness) + NORMAL_DRIFT,
-    )
+    const slowness = Math.max(short.slowness, short.previousSlowness, long.slowness, long.previousSlowness)
+    return Math.max(this.#drift, slowness + NORMAL_DRIFT)
   }
 
   /**
-   * A request that was sent after `mark` was executed at this cluster time (left out by older members). Returns the mark as it
-   * is with what the clocks were found to lack until then.
+   * Records that a request sent after `mark` was executed at `clusterMs`, which older members omit. Returns the mark
+   * corrected for any lag found, so that the lag is not charged to the new grant.
    */
   answered(mark: Mark, clusterMs: number | undefined): Mark {
     if (clusterMs === undefined) return mark
@@ -127,7 +125,7 @@ export class ClockRateMonitor {
     return corrected
   }
 
-  /** It was at least so late at the cluster when this was said. Returns what the clocks of this machine lacked, which is made good. */
+  /** Records that cluster time has reached `clusterMs`. Adds any lag to the timeline, and returns it. */
   observe(clusterMs: number): number {
     const [short, long] = [this.#short, this.#long]
     const lagMs = Math.max(short.lagMs(clusterMs), long.lagMs(clusterMs))
@@ -140,7 +138,7 @@ export class ClockRateMonitor {
     return lagMs
   }
 
-  /** Says once, of what has lasted for a while, that grants are shorter here, and why. */
+  /** Warns once if the clocks were slow for two long windows in a row. */
   #warnIfSlow(): void {
     const slowness = Math.min(this.#long.previousSlowness, this.#previousSlowness)
     this.#previousSlowness = this.#long.previousSlowness

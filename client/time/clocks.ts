@@ -1,6 +1,6 @@
 /**
- * The clocks of the library, and the timeline that grants are measured on. Tests and simulations bring their own clocks.
- * Never starts a timer by itself, and no timer keeps a process alive unless it is told to.
+ * The clock interface, its Node.js implementation, and the timeline on which grants are measured. Nothing here starts a
+ * timer by itself, and a timer keeps the process alive only on request.
  */
 import { uptime } from 'node:os'
 import {
@@ -14,25 +14,27 @@ import {
   recalibrate,
 } from './validity.js'
 
+/** A timer started by {@link Clocks.after}. */
 export interface Timer {
-  /** Safe to call twice, also after it fired. */
+  /** Cancels the timer. Safe to call twice, or after it has fired. */
   cancel(): void
-  /** Whether this timer keeps the process alive. At first it does not. */
+  /** Sets whether the timer keeps the process alive. Initially it does not. */
   hold(on: boolean): void
 }
 
+/** The clocks and the scheduler that the client uses. Tests and simulations provide their own. */
 export interface Clocks {
-  /** Milliseconds with fractions; never goes back; may stand still while the machine sleeps. */
+  /** Fractional milliseconds. Never decreases, but may stop while the machine sleeps. */
   monotonicMs(): number
-  /** Milliseconds since 1970; may jump. */
+  /** Milliseconds since the Unix epoch. May jump in either direction. */
   wallMs(): number
-  /** Milliseconds since the machine started, sleep included; NaN where it cannot be had. Slow to read. */
+  /** Milliseconds since boot, including sleep, or NaN if unavailable. Slow to read. */
   uptimeMs(): number
   /** Calls `task` once, after at least `delayMs`. */
   after(delayMs: number, task: () => void): Timer
-  /** Calls `task` once what runs now has come to its end, before anything else that has arrived is looked at. */
+  /** Calls `task` after the current task and before any I/O, like `queueMicrotask`. */
   next(task: () => void): void
-  /** Calls `task` once this turn of the loop has handled what had already arrived. */
+  /** Calls `task` after this event-loop iteration has handled pending I/O, like `setImmediate`. */
   soon(task: () => void): void
 }
 
@@ -71,25 +73,25 @@ export const systemClocks: Clocks = {
   },
 }
 
-/** Marks moments and tells how much of a validity is left. One per client: all its grants share the account. */
+/** Measures elapsed time conservatively, by the rules in validity.ts. All grants of a client share one. */
 export class Timeline {
   readonly #clocks: Clocks
   #calibration: Calibration | null = null
-  // Copies of what the hot path needs, so that a check touches two clocks and a few numbers.
+  // Copied from the calibration, so that the hot path reads only two clocks and a few numbers.
   #offsetMs = 0
   #shiftMs = 0
-  /** When it was last noticed, on the monotonic clock, that time had leapt. */
+  /** When a time jump was last noticed, on the monotonic clock. */
   #jumpedMs = Number.NEGATIVE_INFINITY
-  /** Lacked, and too little yet to tell those who wait. */
+  /** Lag that has been added but is still too small to count as a jump. */
   #unannouncedMs = 0
-  /** Counts what moved the ends of grants: who waits for one looks again. */
+  /** Counts corrections that brought expiries forward. The ExpiryPoller watches it. */
   jumps = 0
 
   constructor(clocks: Clocks) {
     this.#clocks = clocks
   }
 
-  /** Now. Taken before an attempt is sent, it is what the validity of its answer counts from. */
+  /** The current time. A grant's validity counts from the mark taken before the answered attempt was sent. */
   mark(): Mark {
     const calibration = this.#calibration
     const monotonicMs = this.#clocks.monotonicMs()
@@ -103,7 +105,7 @@ export class Timeline {
     return { monotonicMs, steadyMs: wallMs + this.#shiftMs }
   }
 
-  /** What is left of `validityMs` that began at `mark`; not a number above 0 where it is over, or cannot be told. No allocation. */
+  /** What is left of `validityMs`, counted from `mark`. Not above 0 if it is over or unknown. Does not allocate. */
   leftMs(mark: Mark, validityMs: number): number {
     const monotonicMs = this.#clocks.monotonicMs()
     const wallMs = this.#clocks.wallMs()
@@ -114,12 +116,15 @@ export class Timeline {
     return validityMs - (awakeMs > steadyMs ? awakeMs : steadyMs)
   }
 
-  /** When, on the monotonic clock, `validityMs` from `mark` will be over if time does not leap meanwhile. */
+  /** When `validityMs` from `mark` will be over, on the monotonic clock, unless time jumps. */
   endMs(mark: Mark, validityMs: number): number {
     return this.#clocks.monotonicMs() + Math.max(0, this.leftMs(mark, validityMs))
   }
 
-  /** Whether a leap of time ended it (a sleep, a pause, a clock set forward): it was over when that was noticed, and not by the monotonic clock. */
+  /**
+   * Whether a time jump (a sleep, a paused VM, a clock set forward) ended this validity: when the jump was noticed it
+   * was over, although not by the monotonic clock.
+   */
   suspended(mark: Mark, validityMs: number): boolean {
     const awakeMs = this.#jumpedMs - mark.monotonicMs
     if (!(awakeMs >= 0 && awakeMs < validityMs)) return false
@@ -127,7 +132,7 @@ export class Timeline {
     return this.leftMs(mark, validityMs) + sinceMs < 1
   }
 
-  /** So much time has passed that no clock of this machine has shown: at once, or little by little. */
+  /** Adds time that has passed without any local clock showing it, in one jump or gradually. */
   advance(ms: number, isJump: boolean): void {
     if (this.#calibration === null) return
     this.#calibration = { ...this.#calibration, shiftMs: this.#calibration.shiftMs + ms }
@@ -144,7 +149,7 @@ export class Timeline {
     return validityMs - Math.max(now.monotonicMs - mark.monotonicMs, now.steadyMs - mark.steadyMs)
   }
 
-  /** All clocks at one moment. A process that was held up between them tries again: it would find that they have parted. */
+  /** Reads all three clocks. Retries if the process was descheduled in between, which would look like divergence. */
   #read(): ClockReading {
     const clocks = this.#clocks
     for (let tries = 1; ; tries++) {

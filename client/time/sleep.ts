@@ -1,4 +1,4 @@
-/** Waiting for a moment, or for what comes before one. A pause keeps the process alive, and ends early with the caller's signal, or the client. */
+/** Abortable waits: a sleep, and a timeout around a promise. */
 
 import { abortedError, closedError, type Executed, type LeaseholdError } from '../errors.js'
 import { onAbort } from '../util/abort.js'
@@ -11,13 +11,13 @@ export interface SleepDeps {
   readonly closing: AbortController
 }
 
-/** Throws ABORTED where the signal has fired, and CLOSED where the client is closed. */
+/** Throws ABORTED if the signal is aborted, or CLOSED if the client is closed. */
 export function throwIfStopped(deps: SleepDeps, signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw abortedError(signal, 'no')
   if (deps.closing.signal.aborted) throw closedError('no')
 }
 
-/** Throws as heed() does, before and after it. */
+/** Sleeps and keeps the process alive. Ends early with ABORTED or CLOSED. Returns at once if `ms` is not positive. */
 export async function sleep(deps: SleepDeps, ms: number, signal: AbortSignal | undefined): Promise<void> {
   if (ms <= 0) return
   throwIfStopped(deps, signal)
@@ -32,7 +32,7 @@ export async function sleep(deps: SleepDeps, ms: number, signal: AbortSignal | u
   throwIfStopped(deps, signal)
 }
 
-/** What the answer comes to, for one of those who wait for it: until his time is over, or his signal fires. The others wait on. */
+/** Waits for a shared promise until this caller's timeout or signal. It does not cancel the underlying work. */
 export async function withTimeout<T>(
   wheel: TimerWheel,
   result: Promise<T>,

@@ -1,10 +1,10 @@
 /**
- * Deadlines of everything that waits, under one timer: a wheel of slots, each a ring of what is due in it. Adding and
- * taking away are O(1) and allocate nothing, however many requests are in flight (Varghese and Lauck, 1987: hashed timing wheel).
- * Never fires early, and never while nothing is waited for.
+ * A hashed timing wheel (Varghese and Lauck, 1987) that runs the client's deadlines on one timer. Each slot is a
+ * circular list of entries. Adding and removing are O(1) and allocate nothing. An entry never fires early, and the
+ * timer is not rearmed while the wheel is empty.
  *
- * A `Deadline` limits how long the cluster may take, so a stall of this process's event loop must not use it up. While one
- * is near, the timer ticks; a late tick reveals a stall, and each deadline gets back the time that it had left.
+ * A `Deadline` limits how long the cluster may take, so a stall of this process's event loop must not use it up. While
+ * one is near, the timer ticks. A late tick reveals a stall, and each deadline gets back the time that it had left.
  */
 
 import { type Duration, durationMs } from '@leasehold/protocol/core'
@@ -12,30 +12,31 @@ import type { Clocks, Timer } from './clocks.js'
 
 const SLOTS = 512
 const SLOT_MS = 8
-/** Stalls are watched for during this last part of a deadline, and a deadline gets at most this much back. */
+/** Stalls are detected during this last part of a deadline, and a deadline gets at most this much back. */
 const WATCH_MS = 1_000
 const TICK_MS = 20
 /** A timer that is this late was delayed by a stall. */
 const LATE_MS = 10
-/** Per deadline, so that it also expires in a process that stalls all the time. */
+/** The most extensions per deadline, so that it also expires in a process that stalls constantly. */
 const EXTENSIONS_MAX = 16
 
-/** Something with a moment at which it wants to be called. Belongs to one wheel at most. */
+/** An entry that is called at a set time. It can be in at most one wheel. */
 export abstract class WheelEntry {
   dueMs = 0
-  /** Where it is in the wheel; -1: not there; -2: taken out, about to be called. */
+  /** Its slot in the wheel. -1: not in the wheel. -2: removed and about to be called. */
   slot = -1
   next: WheelEntry = this
   previous: WheelEntry = this
-  /** Called at, or soon after, dueMs; it is no longer in the wheel then. */
+  /** Called at or soon after `dueMs`, once the entry has left the wheel. */
   abstract due(nowMs: number): void
 }
 
+/** The sentinel of a slot's list. */
 class Ring extends WheelEntry {
   override due(): void {}
 }
 
-/** Stands in the wheel for whatever is to be done at a moment. */
+/** An entry with a callback. Unlike a Deadline, it is never postponed. */
 export class Alarm extends WheelEntry {
   readonly #callback: (nowMs: number) => void
   constructor(callback: (nowMs: number) => void) {
@@ -47,7 +48,7 @@ export class Alarm extends WheelEntry {
   }
 }
 
-/** Waits for the cluster until `deadlineMs`. The wheel postpones that after a stall, and lets pending I/O run before it calls `due`. */
+/** A time limit for the cluster. The wheel postpones it after a stall, and lets pending I/O run before `due`. */
 export abstract class Deadline extends WheelEntry {
   /** On the monotonic clock. */
   deadlineMs = 0
@@ -56,7 +57,7 @@ export abstract class Deadline extends WheelEntry {
   extensions = 0
 }
 
-/** A deadline with a callback. See `DeadlineWheel.start`. */
+/** A deadline with a callback. See `TimerWheel.start`. */
 export class Timeout extends Deadline {
   readonly #expired: (nowMs: number) => void
   constructor(expired: (nowMs: number) => void) {
@@ -70,17 +71,17 @@ export class Timeout extends Deadline {
 
 export class TimerWheel {
   readonly #clocks: Clocks
-  /** Made when first needed. */
+  /** Each slot's list is created on first use. */
   readonly #rings: (Ring | undefined)[] = new Array<Ring | undefined>(SLOTS).fill(undefined)
   #count = 0
   #timer: Timer | null = null
   #armedMs = Number.POSITIVE_INFINITY
-  /** All that was due up to here has been called. */
+  /** Everything due up to this time has been called. */
   #firedMs: number
   #keepAlive = false
-  /** The latest deadline that is near: the timer ticks until then. */
+  /** The timer ticks until then: the latest deadline that is near. */
   #watchUntilMs = 0
-  /** The timer should have fired by then. */
+  /** When the timer should fire. Running much later than that reveals a stall. */
   #expectedMs = Number.POSITIVE_INFINITY
   /** Deadlines that are due, and wait for pending I/O to be handled first. */
   readonly #deferred: Deadline[] = []
@@ -90,12 +91,12 @@ export class TimerWheel {
     this.#firedMs = clocks.monotonicMs()
   }
 
-  /** How many wait. */
+  /** The number of entries in the wheel. */
   get count(): number {
     return this.#count
   }
 
-  /** Sets (or moves) the moment at which `item` is called, on the monotonic clock. */
+  /** Schedules or reschedules `item` for `dueMs` on the monotonic clock. */
   set(item: WheelEntry, dueMs: number): void {
     if (item.slot >= 0) this.#unlink(item)
     if (!(item instanceof Deadline)) {
@@ -121,7 +122,10 @@ export class TimerWheel {
     this.set(timeout, timeout.deadlineMs)
   }
 
-  /** Postpones deadlines if the process has just stalled, and returns the time. Call it before reading a deadline outside `due`. */
+  /**
+   * Postpones deadlines if the process has just stalled, and returns the time. Call it before reading a deadline
+   * outside `due`.
+   */
   checkStall(): number {
     const nowMs = this.#clocks.monotonicMs()
     if (nowMs - this.#expectedMs < LATE_MS) return nowMs
@@ -150,14 +154,16 @@ export class TimerWheel {
     if (dueMs < this.#armedMs) this.#arm(dueMs)
   }
 
-  /** Takes it away; nothing happens when it is not there. */
+  /**
+   * Removes `item` if it is in the wheel. The timer is left armed and finds the next entry when it fires, so that
+   * sequential requests do not each set a timer.
+   */
   clear(item: WheelEntry): void {
     if (item.slot >= 0) this.#unlink(item)
     item.slot = -1
-    // The timer stays as it is: what is next is found when it fires, so that a request in flight alone needs no timer of its own.
   }
 
-  /** Whether the process shall stay alive for what is waited for. */
+  /** Sets whether the wheel's timer keeps the process alive. */
   setKeepAlive(on: boolean): void {
     this.#keepAlive = on
     this.#timer?.hold(on)
@@ -188,7 +194,7 @@ export class TimerWheel {
     this.#armedMs = Number.POSITIVE_INFINITY
     this.#expectedMs = Number.POSITIVE_INFINITY
     for (const item of dueItems) {
-      // Node runs timers before it reads sockets, and the answer may be there already.
+      // Node runs timers before it reads sockets, and the reply may already have arrived.
       if (item instanceof Deadline && this.#deferred.push(item) === 1) this.#clocks.soon(() => this.#callDeferred())
     }
     const ticks = nowMs < this.#watchUntilMs || this.#deferred.length > 0
@@ -211,7 +217,10 @@ export class TimerWheel {
     }
   }
 
-  /** What is due, in order of its moment. Slots passed since the last fire are walked once, whatever they hold for later rounds stays. */
+  /**
+   * Removes and returns the due entries, earliest first. Visits each slot passed since the last firing once. Entries
+   * for later revolutions stay.
+   */
   #takeDue(nowMs: number): WheelEntry[] {
     const found: WheelEntry[] = []
     const first = Math.floor(this.#firedMs / SLOT_MS)
@@ -234,7 +243,7 @@ export class TimerWheel {
     return found.sort((a, b) => a.dueMs - b.dueMs)
   }
 
-  /** The earliest moment within `withinMs`, which is less than one round, or the end of that time. */
+  /** The earliest due time within `withinMs`, which must be less than one revolution, or the end of that period. */
   #earliest(nowMs: number, withinMs: number): number {
     const untilMs = nowMs + withinMs
     const first = Math.floor(nowMs / SLOT_MS)
@@ -261,17 +270,17 @@ function extend(item: Deadline, fromMs: number, nowMs: number): void {
   item.deadlineMs = deadlineMs
 }
 
-// ensure('2s') is on the hot path of its users: the last text is remembered, so that it is read once.
+// Calls such as ensure('2s') are on the application's hot path, so the last parsed string is cached.
 let lastText = ''
 let lastMs = 0
 
-/** Milliseconds of a number, or of the text that was read last; NaN for what has to be read first. Checks nothing. */
+/** The milliseconds of a number or of the cached string, or NaN for any other string. Validates nothing. */
 export function knownDurationMs(value: Duration): number {
   if (typeof value === 'number') return value
   return value === lastText ? lastMs : Number.NaN
 }
 
-/** Like durationMs of the protocol, without the price of reading the same text again. */
+/** Like the protocol's `durationMs`, but skips parsing if the string is the same as last time. */
 export function cachedDurationMs(value: Duration, field: string): number {
   if (value === lastText) return lastMs
   const ms = durationMs(value, field)

@@ -1,44 +1,48 @@
 /**
- * For how long a grant may be used: the rules of time at the client, pure. They decide from readings of three clocks
- * that others take. Never lengthens a grant: where the clocks disagree, more time has passed.
+ * The rules for how long a grant is valid at the client, as pure functions of readings of three clocks. Invariant: they
+ * never lengthen a grant. If the clocks disagree, the longer elapsed time counts.
  *
- * The monotonic clock stands still while a machine sleeps, and all clocks do while a virtual one is paused, until somebody sets
- * the wall clock forward again. So a span is the larger of the monotonic and the wall clock's advance, whoever moved that one.
- * What a wall clock hides because it was set back, the uptime tells (on Linux it counts sleep; it is slow to read, and coarse).
+ * The monotonic clock stops while a machine sleeps. All clocks stop while a virtual machine is paused, until its wall
+ * clock is set forward again. So elapsed time is the larger of the monotonic and the wall clock's advance, even if the
+ * wall clock was stepped. Time that the wall clock hides by being set back is recovered from the uptime, which counts
+ * sleep on Linux but is coarse and slow to read.
  */
 
 import { LIMITS, ProtocolError } from '@leasehold/protocol/core'
 
-/** How far the wall clock may part from the monotonic one, within one account, before all clocks are read anew. */
+/** How far the wall clock may diverge from the monotonic clock before the timeline recalibrates. */
 export const DIVERGENCE_MS = 50
-/** Taken off every validity: rounding at both sides. */
-export const ROUNDING_MS = 2
-/** An account is renewed on use when it is older, so that slow corrections of the wall clock do not add up. */
+/** Subtracted from every validity, for rounding on both sides. */
+const ROUNDING_MS = 2
+/** An older calibration is redone on use, so that slow corrections of the wall clock do not accumulate. */
 export const CALIBRATION_MS = 60_000
-/** How far the rates of the clocks of one machine may differ (corrections of the wall clock included). */
+/** How much the rates of one machine's clocks may differ, including corrections of the wall clock. */
 const RATE_SLACK = 0.001
-/** Of a gap that no clock can tell the length of: longer than any grant lasts. */
+/** The length assumed for a gap that no clock can measure. It exceeds every TTL. */
 const UNKNOWN_MS = 2 * LIMITS.ttlMsMax
 
-/** All in milliseconds. */
+/** One reading of all three clocks. */
 export interface ClockReading {
   readonly monotonicMs: number
   readonly wallMs: number
-  /** Since the machine started, sleep included; NaN where it cannot be had. */
+  /** Time since boot, including sleep, or NaN if unavailable. */
   readonly uptimeMs: number
 }
 
-/** A moment, as grants remember it. `steadyMs` is the wall clock as if nobody had ever set it back. */
+/** A point in time on two clocks. `steadyMs` is the wall clock as if it had never been set back. */
 export interface Mark {
   readonly monotonicMs: number
   readonly steadyMs: number
 }
 
-/** The last reading of all three clocks, and what it was found to mean. */
+/** The last reading of all three clocks, and the correction derived from it. */
 export interface Calibration extends ClockReading {
-  /** Added to the wall clock gives the steady one. Only grows. */
+  /** The wall clock plus this is the steady clock. It never decreases. */
   readonly shiftMs: number
-  /** Since the reading before, so much more time has passed than a clock counts that runs on: a sleep, a pause, a clock set forward. 0: none. */
+  /**
+   * How far time jumped ahead of the monotonic clock since the previous reading (a sleep, a paused VM, a clock set
+   * forward), or 0.
+   */
   readonly jumpMs: number
 }
 
@@ -46,24 +50,24 @@ export function firstCalibration(reading: ClockReading): Calibration {
   return { ...reading, shiftMs: 0, jumpMs: 0 }
 }
 
-/** Milliseconds for which a grant may be used, counted from before the answered attempt was sent. */
+/** How long a grant may be used, counted from before the answered attempt was sent. */
 export function validityMs(remainingMs: number, drift: number): number {
   return Math.floor(remainingMs * (1 - drift)) - ROUNDING_MS
 }
 
-/** The drift to use: raised where asked for, never below what the assumptions on clocks demand. Throws ProtocolError. */
+/** Validates `drift`, which may not be lower than the clock assumptions require. Throws ProtocolError. */
 export function checkDrift(drift: number): number {
   if (!(drift >= LIMITS.driftMin && drift < 0.5))
     throw new ProtocolError('INVALID_ARGUMENT', `drift must be at least ${LIMITS.driftMin} and below 0.5`)
   return drift
 }
 
-/** The uptime ticks in whole seconds on some systems, in hundredths on others: one reading of hundredths tells. */
+/** Uptime has a resolution of 1 s on some systems and 10 ms on others. Any fractional reading proves the latter. */
 function uptimeResolutionMs(before: number, now: number): number {
   return before % 1_000 === 0 && now % 1_000 === 0 ? 1_000 : 10
 }
 
-/** Most that the machine has slept between two readings, as its uptime has it: 0 within what that can tell, NaN where it makes no sense. */
+/** An upper bound on the sleep between two readings, by the uptime. 0 if within its precision; NaN if implausible. */
 function sleptMs(before: ClockReading, now: ClockReading, awakeMs: number): number {
   const asleepMs = now.uptimeMs - before.uptimeMs - awakeMs
   const slackMs = uptimeResolutionMs(before.uptimeMs, now.uptimeMs) + 10 + awakeMs * RATE_SLACK
@@ -71,17 +75,17 @@ function sleptMs(before: ClockReading, now: ClockReading, awakeMs: number): numb
   return asleepMs > slackMs ? asleepMs + slackMs : 0
 }
 
-/** What the wall clock hides of the time between two readings, because it was set back. */
+/** The time between two readings that the wall clock does not show, because it was set back. */
 function hiddenMs(before: ClockReading, now: ClockReading, awakeMs: number): number {
   const wallElapsedMs = now.wallMs - before.wallMs
   if (!(awakeMs >= 0) || !Number.isFinite(wallElapsedMs)) return UNKNOWN_MS
   const elapsedMs = awakeMs + sleptMs(before, now, awakeMs)
   if (Number.isNaN(elapsedMs)) return wallElapsedMs >= awakeMs - DIVERGENCE_MS ? 0 : UNKNOWN_MS
-  // A mark within the bound may have been ahead by as much as the bound: that is added, so that none ever gains.
+  // A mark may have been up to DIVERGENCE_MS ahead without being noticed. Add that, so that no grant gains time.
   return elapsedMs - wallElapsedMs > DIVERGENCE_MS ? elapsedMs - wallElapsedMs + DIVERGENCE_MS : 0
 }
 
-/** A new account from the last one and a reading of all three clocks. */
+/** Derives a new calibration from the last one and a new reading. */
 export function recalibrate(last: Calibration, now: ClockReading): Calibration {
   const awakeMs = now.monotonicMs - last.monotonicMs
   const shiftMs = last.shiftMs + hiddenMs(last, now, awakeMs)
@@ -90,7 +94,7 @@ export function recalibrate(last: Calibration, now: ClockReading): Calibration {
   return { ...now, shiftMs, jumpMs: jumped ? aheadMs : 0 }
 }
 
-/** Whether the two quick clocks have parted since the account, so that settle() must be asked. */
+/** Whether the wall and monotonic clocks have diverged since the calibration, so that it must be redone. */
 export function hasDiverged(calibration: Calibration, monotonicMs: number, wallMs: number): boolean {
   const gapMs = wallMs - calibration.wallMs - (monotonicMs - calibration.monotonicMs)
   return !(gapMs <= DIVERGENCE_MS && gapMs >= -DIVERGENCE_MS)

@@ -1,7 +1,9 @@
 /**
- * The contact to the cluster: which connection is used, and when to go to another member. One connection is used at a time;
- * a move to another member dials while the old one still brings answers, and changes over once the new one has greeted.
- * Never connects before somebody wants it, never dials twice at once, and never uses a member of another cluster.
+ * Manages the client's connection to the cluster: picks the endpoint, reconnects, and fails over. One connection is in
+ * use at a time. A failover dials the next member while the old connection still delivers replies, and switches once
+ * the new handshake completes.
+ *
+ * Invariants: it connects only on demand, has at most one dial in progress, and never uses a member of another cluster.
  */
 
 import {
@@ -19,60 +21,63 @@ import { backoffMs, jitter } from '../util/backoff.js'
 import { Connection, type ConnectionOwner, type TransportEnvironment } from './connection.js'
 import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
 
-/** From the dial to the welcome, while there are endpoints that have not been tried; */
+/** The handshake timeout, counted from the dial, while there are other endpoints to try. */
 const HANDSHAKE_MS = 1_000
-/** and afterwards, when slow may be all that there is. */
+/** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
 const HANDSHAKE_MS_MAX = 3_000
-/** Longest pause between two tries to connect: within the time for which a new term ends nothing, so that holders are back in it. */
+/** The longest reconnect backoff. No lease expires for `holdMs` after an election, so holders reconnect before then. */
 const BACKOFF_MS_MAX = LIMITS.holdMs
-/** Where nobody waits, and pools are watched alone, there may be very many such clients: the pauses are longer, also before the first try. */
+/** The longest backoff of a client that only subscribes to pools. There may be very many, and none is in a hurry. */
 const IDLE_BACKOFF_MS_MAX = 15_000
+/** The longest delay before such a client's first reconnect. */
 const IDLE_FIRST_MS = 2_000
-/** A try without a pause, as after a loss, comes no sooner than this after the last one. */
+/** The first reconnect after a loss is immediate, but at most once in this time. */
 const IMMEDIATE_RETRY_EVERY_MS = 1_000
-/** While somebody waits for what the member has to say by itself, and it says nothing, it is asked this often whether it is there. */
+/** While the client is waiting for a push, a silent member is pinged this often. */
 const PING_EVERY_MS = 1_000
-/** Nobody is asked who was heard so lately. */
+/** A probe sends no ping if the member sent something within this time. */
 const RECENT_MS = 200
-/** Whoever waits for a lease may wait for long: an operator is told that no member can be reached once it has lasted so long. */
+/** The client warns once no member has been reachable for this long. A queued acquire might otherwise wait silently. */
 const UNREACHABLE_WARNING_MS = 10_000
-/** Who stays connected for good looks so often whether the member that it would begin with serves again; or up to twice as seldom. */
+/** A permanently connected client tries to return to its first endpoint after one to two times this. */
 const REBALANCE_MS = 300_000
 /**
- * A member that keeps refusing as overloaded is left after a random time between `minMs` and `maxMs`, so its clients leave one by
- * one, and the rest stay once it has recovered. Each move multiplies that time by `backoff`, so a cluster that is overloaded
- * everywhere sees few moves.
+ * The client leaves a member that keeps rejecting it as OVERLOADED after a random time between `minMs` and `maxMs`. So
+ * the member's clients leave one by one, and the rest stay once it has recovered. Each move multiplies that time by
+ * `backoff`, so a cluster that is overloaded everywhere sees few moves.
  */
 const MOVE = { minMs: 500, maxMs: 2_000, backoff: 4, movesMax: 3 } as const
-/** An overload has ended after this time without a refusal, and the backoff resets after the longer one. */
+/** An overload has ended after this long without a rejection. */
 const OVERLOAD_END_MS = 2_000
+/** The backoff of moves resets after this long without a rejection. */
 const RESET_MS = 60_000
-/** A single endpoint may lead to several members. If its member does not serve for 1 to 1.5 times this, it is dialed again. */
+/** A single endpoint may lead to several members. If its member fails for 1 to 1.5 times this, it is dialed again. */
 const REDIAL_MS = 1_000
-/** The jitter of reconnects, of going home and of moves is that of requests with these numbers. */
+/** Stand-in request numbers that give reconnects, rebalancing and moves independent jitter. */
 const CONNECT_REQUEST = 0
 const REBALANCE_REQUEST = 1
 const MOVE_REQUEST = 2
 
+/** The transport's interface to the layers above it. */
 export interface ConnectionListener {
   opened(welcome: Welcome): void
   replies(replies: readonly WireReply[]): void
   pushes(pushes: readonly Push[]): void
-  /** The map or the states of a pool. */
+  /** A pool's map or worker states. */
   poolFrame(frame: Uint8Array): void
-  /** The connection is gone, or a new one takes its place. Whoever still waits for an answer calls want(). */
+  /** The connection was lost or is being replaced. The listener calls `connect` if it still needs one. */
   lost(): void
-  /** A move came to nothing: the connection that there was is used on. */
+  /** A failover was abandoned, and the old connection is in use again. */
   stayed(): void
-  /** Whether there still is something to connect for. */
+  /** Whether there is still a reason to connect. */
   needsConnection(): boolean
-  /** Whether somebody waits for what a member says by itself: the end of a wait, the next event. */
+  /** Whether the client is waiting for something that the member sends unprompted, such as an offer or an event. */
   awaitsPush(): boolean
-  /** Nobody would notice for a while if there were no connection: at most pools are watched. */
+  /** Whether nothing is pending except pool subscriptions, so that reconnecting is not urgent. */
   isIdle(): boolean
-  /** Turned away, and another try would be, too. */
+  /** The cluster rejected this client, and a retry would be rejected too. */
   rejected(code: ErrorCode, detail: string): void
-  /** The cluster that this client began with; null before the first greeting. */
+  /** The cluster that this client is bound to, or null before the first handshake. */
   clusterId(): string | null
 }
 
@@ -87,38 +92,40 @@ export interface ConnectionManagerDeps {
 }
 
 /**
- * Each state, and what leads out of it:
+ * The states, and the transitions out of each:
  *
- *   idle      no connection. want(): dialling, or pausing where one has just failed
- *   pausing   its time is over: dialling, or idle where nobody wants anything any more
- *   dialling  welcomed: open. It fails, or belongs to another cluster: idle
- *   open      its end: idle. leave(), or a ping that finds silence: moving, where there is another member; idle where nobody wants anything
- *             overloaded(), going home, or one endpoint that does not serve: still open, while one spare connection is dialed
- *   moving    still open for answers, while others are dialled, with pauses as above. One welcomes: open there, and the old connection is
- *             dropped. All were tried in vain, or the silent member answers first: open here again. Nobody wants anything any more: idle. The old connection ends: as without it
- *   closed    by close(), out of any other
+ *   idle     No connection. `connect()`: dialing, or backoff if an attempt has just failed.
+ *   backoff  The timer fires: dialing, or idle if no connection is needed any more.
+ *   dialing  The handshake completes: open. It fails, or the member belongs to another cluster: idle.
+ *   open     The connection ends: idle. `failOver()` or an unanswered ping: leaving if there is another endpoint, or
+ *            idle if no connection is needed. Overload, rebalancing, or a sole endpoint that fails: still open, while
+ *            one spare connection is dialed.
+ *   leaving  The old connection only delivers replies while other endpoints are dialed, with backoff. A handshake
+ *            completes: open on the new one, and the old one is dropped. All fail, or the silent member replies first:
+ *            open on the old one. No connection is needed any more: idle. The old one ends: dialing or backoff.
+ *   closed   After `close()`, from any state.
  *
- * Whenever a connection that was used is gone, and whenever a try without one has failed, the owner hears lost(), and calls want() where
- * somebody still waits.
+ * The listener gets `lost()` whenever the connection in use goes away, and whenever a dial fails while there is none.
  */
 export class ConnectionManager {
   /** Counts the connections used so far. It identifies the current one, for state that only its member knows. */
   generation = 0
   readonly #deps: ConnectionManagerDeps
-  /** Greeted. */
+  /** The connection in use. Its handshake is complete. */
   #current: Connection | null = null
-  /** Dialled, and not greeted yet. */
+  /** The connection whose handshake is in progress. */
   #dialing: Connection | null = null
-  /** The current one is good for answers that are on their way, and for nothing new. */
+  /** A failover is in progress: the current connection delivers outstanding replies but takes no new requests. */
   #leaving = false
   #closed = false
-  /** Connections that failed since one last brought an answer. */
+  /** Failed connections since a member last served a request. */
   #failures = 0
+  /** The earliest time for the next dial. */
   #notBeforeMs = 0
-  /** The same, where nobody waits. */
+  /** The earliest time for the next dial if the client is idle. */
   #idleUntilMs = 0
   #immediateRetryMs = Number.NEGATIVE_INFINITY
-  /** Endpoints that a move has tried. */
+  /** The number of endpoints that the current failover has tried. */
   #tried = 0
   #keepAlive = false
   #backoffTimer: Timer | null = null
@@ -129,15 +136,17 @@ export class ConnectionManager {
   #redialTimer: Timer | null = null
   /** The member has reported that it cannot serve, and has not served since. */
   #unavailable = false
-  /** The last OVERLOADED refusal, when to move if they continue, and the moves since the backoff was reset. */
+  /** When the member last rejected a request as OVERLOADED. */
   #overloadedMs = Number.NEGATIVE_INFINITY
+  /** When to move to another member if the rejections continue. */
   #moveAtMs = 0
+  /** Moves since their backoff was reset. */
   #moves = 0
   #memberId = ''
   #leaderUrl: string | null = null
   #limits: Welcome['limits'] = { ...LIMITS, inFlightMax: 1 }
   #lastUrl = ''
-  /** Since when members are tried in vain; null while there is a connection. */
+  /** Since when no member has been reachable. Null while connected, and infinite once the warning is out. */
   #unreachableSinceMs: number | null = null
   #lastFailure: string | null = null
 
@@ -145,30 +154,30 @@ export class ConnectionManager {
     this.#deps = deps
   }
 
-  /** Whether something new may be sent. */
+  /** Whether new requests may be sent. */
   get open(): boolean {
     return this.#current !== null && !this.#leaving
   }
-  /** What the member asks its clients to keep to. */
+  /** The limits that the member announced in its handshake. */
   get limits(): Welcome['limits'] {
     return this.#limits
   }
-  /** The one that was dialled last. */
+  /** The endpoint that was dialed last. */
   get endpoint(): string {
     return this.#lastUrl
   }
 
-  /** Why there is no connection, for people. */
+  /** A human-readable reason why there is no connection. */
   get disconnectReason(): string {
     return this.#lastFailure ?? (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not greeted yet`)
   }
 
-  /** The member that is connected to, or null. */
+  /** The endpoint in use, or null. */
   get connectedEndpoint(): string | null {
     return this.#current?.endpoint.url ?? null
   }
 
-  /** There is something to send: connects unless that is under way. */
+  /** Connects, after any backoff. Does nothing if already connected or dialing. */
   connect(): void {
     if (this.open || this.#closed || this.#dialing !== null) return
     const atMs = this.#deps.listener.isIdle() ? this.#idleUntilMs : this.#notBeforeMs
@@ -191,20 +200,20 @@ export class ConnectionManager {
     this.#current?.send(frame)
   }
 
-  /** Whether the connection keeps the process alive. */
+  /** Sets whether the connection keeps the process alive. */
   setKeepAlive(on: boolean): void {
     this.#keepAlive = on
     this.#current?.setKeepAlive(on)
     this.#dialing?.setKeepAlive(on)
   }
 
-  /** The member has executed something: it serves. */
+  /** Records that the member has executed a request, and so is healthy. */
   served(): void {
     this.#failures = 0
     if (!this.#leaving) this.#unavailable = false
   }
 
-  /** The member has refused a request as overloaded, or calls still queue up because it did. If that continues, another member is tried. */
+  /** Records an OVERLOADED rejection, or a backlog caused by one. If that continues, tries another member. */
   overloaded(): void {
     const nowMs = this.#nowMs()
     const sinceLastMs = nowMs - this.#overloadedMs
@@ -223,12 +232,12 @@ export class ConnectionManager {
     this.#moveAtMs = nowMs + (MOVE.minMs + share * (MOVE.maxMs - MOVE.minMs)) * MOVE.backoff ** this.#moves
   }
 
-  /** An answer is overdue: asks whether anybody is there. */
+  /** Pings the member because a reply is overdue. */
   probe(): void {
     this.#current?.probe(RECENT_MS)
   }
 
-  /** Somebody waits for what the member says by itself: from now on, silence is looked into. */
+  /** Pings a silent member periodically for as long as the client is waiting for a push. */
   startPinging(): void {
     if (this.#pingTimer !== null || this.#current === null || this.#closed) return
     this.#pingTimer = this.#deps.environment.clocks.after(PING_EVERY_MS, () => {
@@ -240,8 +249,8 @@ export class ConnectionManager {
   }
 
   /**
-   * This client stays connected for good. So it goes home at some time: to the member that it begins with, once that serves again and nothing is under way. Or else
-   * whoever was restarted last would have nobody, and the others everybody.
+   * Makes a permanently connected client return to its first endpoint eventually, while it is idle. Otherwise the
+   * member that was restarted last would have no such clients, and the others all of them.
    */
   scheduleRebalance(): void {
     if (this.#rebalanceTimer !== null || this.#closed || this.#deps.endpoints.count === 1) return
@@ -255,7 +264,7 @@ export class ConnectionManager {
     })
   }
 
-  /** The connection that there is is used until the other one has greeted, or on and on. */
+  /** Dials the first endpoint. The current connection stays in use unless that handshake completes. */
   #rebalance(): void {
     const { endpoints, listener } = this.#deps
     const { endpoint } = this.#current ?? {}
@@ -263,27 +272,25 @@ export class ConnectionManager {
     if (endpoints.preferFirst(this.#nowMs(), endpoint)) this.#dialSpare()
   }
 
-  /** One try at another member. The current connection stays in use until that one has greeted. */
+  /** Makes one attempt at another member. The current connection stays in use until that handshake completes. */
   #dialSpare(): void {
     if (this.#closed) return
     this.#tried = this.#deps.endpoints.count
     this.#dial()
   }
 
-  /** A DNS name or a load balancer may lead to another member the next time. */
+  /** Dials the sole endpoint again later: a DNS name or a load balancer may lead to another member. */
   #redialLater(): void {
     if (this.#redialTimer !== null || this.#closed) return
     const { listener, seed, environment } = this.#deps
-    this.#redialTimer = environment.clocks.after(
-      REDIAL_MS * (1 + jitter(seed, MOVE_REQUEST, this.#jitterCount++) / 2),
-      () => {
-        this.#redialTimer = null
-        if (!this.#needsRedial) return
-        if (this.#dialing === null && (listener.needsConnection() || listener.awaitsPush())) this.#dialSpare()
-        else if (this.#dialing === null) return
-        this.#redialLater()
-      },
-    )
+    const delayMs = REDIAL_MS * (1 + jitter(seed, MOVE_REQUEST, this.#jitterCount++) / 2)
+    this.#redialTimer = environment.clocks.after(delayMs, () => {
+      this.#redialTimer = null
+      if (!this.#needsRedial) return
+      if (this.#dialing === null && (listener.needsConnection() || listener.awaitsPush())) this.#dialSpare()
+      else if (this.#dialing === null) return
+      this.#redialLater()
+    })
   }
 
   get #needsRedial(): boolean {
@@ -291,8 +298,9 @@ export class ConnectionManager {
   }
 
   /**
-   * The member cannot serve now (it shuts down, it has no quorum, it is silent): another one shall. What is under way here may
-   * still be answered until then. False if there is only one endpoint: that connection stays in use for now. `leaderUrl`: who would be best, as the member says.
+   * Moves to another member because this one cannot serve: it is shutting down, has no quorum, or is silent. Requests
+   * in flight may still be answered in the meantime. `leaderUrl` is the member's hint of where to go. Returns false if
+   * there is only one endpoint, in which case the connection stays in use for now.
    */
   failOver(reason: string, leaderUrl: string | null = null): boolean {
     if (this.#closed) return false
@@ -312,7 +320,7 @@ export class ConnectionManager {
     return true
   }
 
-  /** Safe to call twice. Resolves once the socket is gone, or a second has passed. */
+  /** Resolves once the socket has closed, or after 1 s. Safe to call twice. */
   async close(): Promise<void> {
     this.#closed = true
     this.#backoffTimer?.cancel()
@@ -323,7 +331,7 @@ export class ConnectionManager {
     await this.#current?.close()
   }
 
-  /** After close(): stops waiting for the member to confirm it. */
+  /** After `close()`, stops waiting for the member to confirm it. */
   drop(): void {
     this.#current?.drop()
   }
@@ -335,7 +343,7 @@ export class ConnectionManager {
   #dial(): void {
     const { endpoints, environment, hello } = this.#deps
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
-    // Where others have not been tried, nobody stands in line.
+    // Wait in a member's connection queue only if there is no other endpoint left to try.
     const spare = this.open
     const soleEndpoint = endpoints.count === 1 && !spare
     const waitsInQueue = soleEndpoint || (!spare && this.#failures >= endpoints.count)
@@ -356,7 +364,7 @@ export class ConnectionManager {
       if (connection === this.#current) this.failOver(`${connection.endpoint.url} does not answer`)
     },
     recovered: (connection) => {
-      // It was only slow, and no other member was faster. Moving would send everything in flight a second time.
+      // The member was only slow, and no other was faster. Switching would resend everything in flight.
       if (connection !== this.#current || !this.#leaving || this.#unavailable) return
       this.#dialing?.drop()
       this.#dialing = null
@@ -378,7 +386,7 @@ export class ConnectionManager {
     }
     const previous = this.#current
     if (connection.endpoint === previous?.endpoint && welcome.memberId === this.#memberId && !this.#needsRedial) {
-      // The same member again: changing connections would only repeat what is in flight.
+      // This is the same member again. Switching would only resend everything in flight.
       this.#dialing = null
       connection.drop()
       return
@@ -402,7 +410,7 @@ export class ConnectionManager {
     if (this.#deps.listener.awaitsPush()) this.startPinging()
   }
 
-  /** Nothing of one cluster means anything in another one: not a token, not a cursor, not a time. */
+  /** Rejects a member of another cluster, where this client's fencing tokens, cursors and times mean nothing. */
   #wrongCluster(connection: Connection, theirs: string, ours: string): void {
     const { endpoint } = connection
     const { endpoints, listener, environment } = this.#deps
@@ -414,7 +422,7 @@ export class ConnectionManager {
     this.#ended(connection, detail)
   }
 
-  /** Lets go of a connection that nobody wants any more. */
+  /** Drops a connection that is no longer needed. */
   #disconnect(connection: Connection): void {
     this.#current = null
     this.#leaving = false
@@ -438,7 +446,7 @@ export class ConnectionManager {
     else this.#disconnect(this.#current)
   }
 
-  /** Nobody else would have this client: better here than nowhere. */
+  /** Abandons a failover and keeps the current connection. */
   #stay(): void {
     this.#lastUrl = this.#current!.endpoint.url
     if (!this.#leaving) return
@@ -446,7 +454,7 @@ export class ConnectionManager {
     this.#deps.listener.stayed()
   }
 
-  /** When, and where not, to try next. The first try after a loss comes at once; the pauses between more grow. */
+  /** Records a failure and sets the reconnect backoff. The first retry is immediate; later ones back off. */
   #failed(endpoint: Endpoint, reason: string): void {
     const nowMs = this.#nowMs()
     endpoint.failedMs = nowMs
@@ -467,7 +475,7 @@ export class ConnectionManager {
     this.#idleUntilMs = nowMs + delayMs(IDLE_BACKOFF_MS_MAX)
   }
 
-  /** Once for each time without a connection. */
+  /** Warns once per outage. */
   #warnUnreachable(): void {
     this.#unreachableSinceMs = Number.POSITIVE_INFINITY
     this.#deps.environment.warn?.(

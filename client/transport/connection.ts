@@ -1,7 +1,6 @@
 /**
- * One connection to one member, from the dial to its end: greets, takes frames apart, and asks whether anybody is there.
- * Tells its owner of nothing once it was given up, and never ends because of a timeout alone: only where a greeting does not
- * come, or a ping finds silence.
+ * One connection to one member: performs the handshake, decodes frames, and checks liveness with pings. A request
+ * timeout never closes it; only a handshake timeout or an unanswered ping does. Once dropped, it reports nothing more.
  */
 
 import {
@@ -26,9 +25,9 @@ import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
 import type { Dial, Socket } from './socket.js'
 
-/** A ping that found nobody for so long makes its owner look elsewhere; */
+/** If a ping is unanswered for this long, the connection is reported as unresponsive. */
 const UNRESPONSIVE_MS = 250
-/** for so long, it ends the connection. */
+/** If a ping is unanswered for this long, the connection is closed. */
 const DEAD_MS = 3_000
 const CLOSE_MS = 1_000
 
@@ -43,25 +42,25 @@ export interface ConnectionOwner {
   welcomed(connection: Connection, welcome: Welcome): void
   replies(replies: readonly WireReply[]): void
   pushes(pushes: readonly Push[]): void
-  /** The map or the states of a pool: not read yet. */
+  /** A pool's map or worker states, not yet decoded. */
   poolFrame(frame: Uint8Array): void
-  /** A ping has found nobody so far. */
+  /** A ping has been unanswered for UNRESPONSIVE_MS. */
   unresponsive(connection: Connection): void
-  /** After `quiet`: the member has sent something after all. */
+  /** The member has sent something after `unresponsive`. */
   recovered(connection: Connection): void
-  /** Turned away; `ended` follows. */
+  /** The member rejected the session. `ended` follows. */
   rejected(code: ErrorCode, detail: string): void
-  /** Once, unless it was given up or closed before. */
+  /** Called once, unless the connection was dropped or closed first. */
   ended(connection: Connection, reason: string): void
 }
 
-/** How long a member is waited for. */
+/** How long to wait for a handshake. */
 export interface HandshakePolicy {
-  /** From the dial to the welcome, */
+  /** The timeout from the dial to the member's Welcome frame. */
   readonly handshakeMs: number
-  /** or longer, where the member says that many came at once. */
+  /** Extends the timeout if the member reports that the connection is in its queue. */
   readonly waitsInQueue: boolean
-  /** There is nobody else to go to: a machine that takes the connection is enough to wait. */
+  /** There is no other endpoint, so an accepted TCP connection is enough to extend the timeout. */
   readonly soleEndpoint: boolean
 }
 
@@ -71,14 +70,14 @@ export class Connection {
   readonly #owner: ConnectionOwner
   readonly #hello: () => Hello
   readonly #socket: Socket
-  #state: 'dialling' | 'open' | 'closing' | 'over' = 'dialling'
+  #state: 'dialing' | 'open' | 'closing' | 'closed' = 'dialing'
   #receivedMs = 0
   #pinged = false
   #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
   #onClosed: (() => void) | null = null
 
-  /** Dials. No event comes before the constructor has returned. */
+  /** Dials. No event is delivered before the constructor returns. */
   constructor(
     environment: TransportEnvironment,
     endpoint: Endpoint,
@@ -99,17 +98,13 @@ export class Connection {
       message: (bytes) => this.#message(bytes),
       pong: () => this.#received(),
       refused: (code, detail) => {
-        if (this.#state === 'dialling') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
+        if (this.#state === 'dialing') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
       },
       ended: (reason) => this.#ended(reason),
     })
   }
 
-  get open(): boolean {
-    return this.#state === 'open'
-  }
-
-  /** A ping has found nobody so far. */
+  /** Whether a ping has been unanswered for UNRESPONSIVE_MS. */
   get unresponsive(): boolean {
     return this.#unresponsive
   }
@@ -118,12 +113,12 @@ export class Connection {
     this.#socket.send(frame)
   }
 
-  /** Whether it keeps the process alive. */
+  /** Sets whether the socket keeps the process alive. */
   setKeepAlive(on: boolean): void {
     this.#socket.hold(on)
   }
 
-  /** Asks whether anybody is there, unless somebody was heard within the last `sinceMs`. */
+  /** Pings the member, unless it has sent something within the last `sinceMs`. */
   probe(sinceMs: number): void {
     const { clocks } = this.#environment
     const nowMs = clocks.monotonicMs()
@@ -137,18 +132,18 @@ export class Connection {
     })
   }
 
-  /** Given up: what its socket still says is not listened to. Safe to call twice. */
+  /** Terminates the socket and ignores its further events. Safe to call twice. */
   drop(): void {
-    if (this.#state === 'over') return
-    this.#state = 'over'
+    if (this.#state === 'closed') return
+    this.#state = 'closed'
     this.#timer.cancel()
     this.#onClosed?.()
     this.#socket.terminate()
   }
 
-  /** Says goodbye. Resolves once the socket is gone, or a second has passed. Safe to call twice. */
+  /** Closes gracefully. Resolves once the socket has closed, or after 1 s. Safe to call twice. */
   close(): Promise<void> {
-    if (this.#state === 'over' || this.#state === 'closing') return Promise.resolve()
+    if (this.#state === 'closed' || this.#state === 'closing') return Promise.resolve()
     this.#state = 'closing'
     return new Promise((resolve) => {
       this.#after(CLOSE_MS, () => this.drop())
@@ -157,9 +152,9 @@ export class Connection {
     })
   }
 
-  /** Others came as well. Who gave up and came again would make it worse. */
+  /** Waits longer for a member that is busy with many new connections. Redialing would add to its load. */
   #extendHandshake(forMs: number): void {
-    if (this.#state === 'dialling') this.#after(forMs, () => this.#handshakeTimedOut(forMs))
+    if (this.#state === 'dialing') this.#after(forMs, () => this.#handshakeTimedOut(forMs))
   }
 
   #handshakeTimedOut(waitedMs: number): void {
@@ -172,7 +167,7 @@ export class Connection {
   }
 
   #sendHello(): void {
-    if (this.#state === 'dialling') this.#socket.send(encodeHello(this.#hello()))
+    if (this.#state === 'dialing') this.#socket.send(encodeHello(this.#hello()))
   }
 
   #received(): void {
@@ -187,7 +182,7 @@ export class Connection {
   }
 
   #message(bytes: Uint8Array): void {
-    if (this.#state === 'over' || this.#state === 'closing') return
+    if (this.#state === 'closed' || this.#state === 'closing') return
     this.#received()
     try {
       this.#frame(bytes)
@@ -198,7 +193,7 @@ export class Connection {
 
   #frame(bytes: Uint8Array): void {
     const { kind } = openFrame(bytes)
-    const established = this.#state !== 'dialling'
+    const established = this.#state !== 'dialing'
     if (kind === FRAME_KIND.replies && established) this.#owner.replies(decodeReplies(bytes))
     else if (kind === FRAME_KIND.pushes && established) this.#owner.pushes(decodePushes(bytes))
     else if ((kind === FRAME_KIND.map || kind === FRAME_KIND.states) && established) this.#owner.poolFrame(bytes)
@@ -219,29 +214,29 @@ export class Connection {
   }
 
   #fail(reason: string): void {
-    if (this.#state === 'over') return
+    if (this.#state === 'closed') return
     this.#ended(reason)
     this.#socket.terminate()
   }
 
   #ended(reason: string): void {
-    if (this.#state === 'over') return
+    if (this.#state === 'closed') return
     const closing = this.#state === 'closing'
-    this.#state = 'over'
+    this.#state = 'closed'
     this.#timer.cancel()
     this.#onClosed?.()
     if (!closing) this.#owner.ended(this, reason)
   }
 }
 
-/** A timer that is this late was delayed by its own process. */
+/** A timer that is this late was delayed by a stall of this process. */
 const STALLED_MS = 100
 
 /**
- * A timeout for a step of a connection. Node runs timers before it reads sockets, so pending I/O is handled first. If the
- * process itself stalled, the step may not even have begun, so the timeout starts over, once.
+ * A timeout for one step of a connection. Node runs timers before it reads sockets, so this lets pending I/O run first.
+ * If the process itself stalled, the step may not even have begun, so the timeout restarts, once.
  */
-export function stallAwareTimeout(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
+function stallAwareTimeout(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
   const dueMs = clocks.monotonicMs() + delayMs
   let canceled = false
   const expire = () => clocks.soon(() => canceled || task())

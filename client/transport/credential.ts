@@ -1,10 +1,13 @@
-/** What a client shows in its greeting. A file is read again for each connection; what was good before stays in use. Never repeats a secret. */
+/**
+ * Reloads the credential file for each handshake, and decides whether a rejected credential is worth retrying. If a
+ * reload fails, the last good credential stays in use. No message contains the secret.
+ */
 import { readFileSync } from 'node:fs'
 import { credentialIn, type ErrorCode, secretlessPath } from '@leasehold/protocol/core'
 import { checked, invalidArgument } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 
-/** Throws INVALID_ARGUMENT, which names the file. What it returns never throws. */
+/** Reads the file now, and throws INVALID_ARGUMENT if that fails. The returned function rereads it and never throws. */
 export function credentialFileReader(path: string, warn: (detail: string) => void): () => string {
   let credential = read(path)
   let warned = ''
@@ -26,9 +29,8 @@ function read(path: string): string {
   try {
     text = readFileSync(path, 'latin1')
   } catch (error) {
-    throw invalidArgument(
-      `credentialFile ${secretlessPath(path)}: cannot be read (${(error as NodeJS.ErrnoException).code})`,
-    )
+    const { code } = error as NodeJS.ErrnoException
+    throw invalidArgument(`credentialFile ${secretlessPath(path)}: cannot be read (${code})`)
   }
   return checked(() => credentialIn(text, `credentialFile ${path}`))
 }
@@ -36,13 +38,14 @@ function read(path: string): string {
 const RETRY_WINDOW_MS = 60_000
 
 /**
- * Whether a credential that is refused may be good again soon. A token is often renewed a moment after its end, and that must not end leaders and
- * watches for good. Who was never let in, or shows what cannot change, is told at once that no waiting helps.
+ * Treats UNAUTHENTICATED as retryable for a minute, if the previous handshake succeeded and the credential is
+ * reloadable. A JWT is often renewed a moment after it expires, and that must not end `lead()` loops and watches. In
+ * any other case waiting cannot help, so the error is final.
  */
 export class AuthRetryWindow {
   readonly #clocks: Clocks
   readonly #reloadable: boolean
-  /** Null: the last greeting was a welcome. */
+  /** The end of the window. Null if the last handshake succeeded. */
   #untilMs: number | null = Number.NEGATIVE_INFINITY
 
   constructor(clocks: Clocks, reloadable: boolean) {
@@ -54,7 +57,7 @@ export class AuthRetryWindow {
     this.#untilMs = null
   }
 
-  /** A greeting was refused. */
+  /** Called when a handshake is rejected. The first rejection after a success opens the window. */
   isRetryable(code: ErrorCode): boolean {
     if (code !== 'UNAUTHENTICATED' || !this.#reloadable) return false
     const nowMs = this.#clocks.monotonicMs()

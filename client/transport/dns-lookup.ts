@@ -1,13 +1,13 @@
 /**
- * Looks up the names of members for connections that do not wait long. Where the first nameserver is dead the system takes five
- * seconds and more, and a connection has been given up by then. So what is under way is never asked for twice, and an answer that
- * took long is kept for the next try. Any other is asked for anew each time: members move.
+ * DNS lookups for dials with short timeouts. If the first nameserver is dead, the system resolver takes 5 s or more,
+ * and the dial has timed out by then. So concurrent lookups are coalesced, and a slow result is cached for the next
+ * dial. Fast results are not cached, because members move.
  */
 import { type LookupAddress, type LookupOptions, lookup } from 'node:dns'
 import type { LookupFunction } from 'node:net'
 import { SmallLru } from '../util/small-lru.js'
 
-/** An answer that took so long came too late for whoever asked first, or nearly so. */
+/** A result that took this long was too late for the dial that requested it, or nearly so. */
 const SLOW_MS = 500
 const CACHE_MS = 30_000
 const NAMES_MAX = 64
@@ -15,7 +15,7 @@ const NAMES_MAX = 64
 type LookupCallback = (error: NodeJS.ErrnoException | null, address: string | LookupAddress[], family?: number) => void
 type SystemLookup = (name: string, options: LookupOptions, callback: LookupCallback) => void
 
-/** A lookup as node's sockets take it. `find` asks the system. */
+/** Wraps `systemLookup` with coalescing and the cache of slow results, for the `lookup` option of Node's sockets. */
 export function coalescingLookup(
   systemLookup: SystemLookup = lookup,
   nowMs: () => number = () => performance.now(),
@@ -46,10 +46,10 @@ export function coalescingLookup(
   }
 }
 
-/** Round-robin over the addresses of a name, so that a new connection does not return to the member that the last one reached. */
+/** Rotates through a name's addresses, so that a new connection does not reach the same member as the last one. */
 export class RotatingLookup {
   readonly #lookup: LookupFunction
-  /** By host and port. */
+  /** The address last connected to, by host and port. */
   readonly #last = new SmallLru<string | undefined>(NAMES_MAX)
 
   constructor(lookup: LookupFunction) {
@@ -69,11 +69,8 @@ export class RotatingLookup {
         // Sorted, because DNS servers rotate their answers too. The family that worked stays first.
         const same = all.filter((one) => one.family === last.family).sort((a, b) => (a.address < b.address ? -1 : 1))
         const next = same.indexOf(last) + 1
-        callback(null, [
-          ...same.slice(next),
-          ...same.slice(0, next),
-          ...all.filter((one) => one.family !== last.family),
-        ])
+        const otherFamily = all.filter((one) => one.family !== last.family)
+        callback(null, [...same.slice(next), ...same.slice(0, next), ...otherFamily])
       })
   }
 }

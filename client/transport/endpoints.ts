@@ -1,33 +1,33 @@
 /**
- * Which member to go to next. Any member serves, so the order is of no meaning to one client; over all clients it spreads
- * them, since each begins elsewhere. Never comes back to an endpoint that failed lately while there is another one,
- * never follows a hint to an address that the caller did not name, and never follows one twice.
+ * Chooses the endpoint to dial next. Any member can serve any request, so each client shuffles the endpoints, which
+ * spreads clients across members. A recently failed endpoint is used only if there is no other. A hint is followed at
+ * most once, and only to an endpoint that the application configured.
  */
 
 import { jitter } from '../util/backoff.js'
 
-/** An endpoint that failed is tried last for so long. */
-export const FAILED_MS = 10_000
+/** An endpoint that failed is tried last for this long. */
+const FAILED_MS = 10_000
 
 export interface Endpoint {
   /** An origin, without a path. */
   readonly url: string
   /** When it last failed, on the monotonic clock. */
   failedMs: number
-  /** Another cluster answered there, when last asked. */
+  /** The last handshake there was with another cluster. */
   wrongCluster: boolean
 }
 
 export class Endpoints {
-  /** In the order in which this client goes round. */
+  /** In this client's round-robin order. */
   readonly #all: readonly Endpoint[]
   #at = -1
   #hinted: Endpoint | null = null
 
-  /** `seed` decides the order: a function of the client's name and of chance. */
+  /** `seed` determines the order. */
   constructor(urls: readonly string[], seed: number) {
-    const shuffled = [...new Set(urls)].map((url, i) => ({ url, draw: jitter(seed, i, 0) }))
-    shuffled.sort((a, b) => a.draw - b.draw)
+    const shuffled = [...new Set(urls)].map((url, i) => ({ url, rank: jitter(seed, i, 0) }))
+    shuffled.sort((a, b) => a.rank - b.rank)
     this.#all = shuffled.map(({ url }) => ({ url, failedMs: Number.NEGATIVE_INFINITY, wrongCluster: false }))
   }
 
@@ -35,12 +35,12 @@ export class Endpoints {
     return this.#all.length
   }
 
-  /** Whether another cluster answered wherever somebody did. */
+  /** Whether every endpoint belongs to another cluster. */
   get allInWrongCluster(): boolean {
     return this.#all.every((endpoint) => endpoint.wrongCluster)
   }
 
-  /** The one to dial now. `but`: not this one, where there is any other. */
+  /** Returns the endpoint to dial now. Avoids `except` unless it is the only one. */
   next(nowMs: number, except: Endpoint | null): Endpoint {
     const round = this.#all.map((_, i) => this.#all[(this.#at + 1 + i) % this.#all.length]!)
     const others = this.#all.length === 1 ? round : round.filter((one) => one !== except)
@@ -52,7 +52,7 @@ export class Endpoints {
     return chosen
   }
 
-  /** The next one to go to is the first in this client's order. False where that is `current`, or has failed too lately. */
+  /** Makes the first endpoint the next to dial. Returns false if it is `current`, or is not usable now. */
   preferFirst(nowMs: number, current: Endpoint): boolean {
     const first = this.#all[0]!
     if (first === current || first.wrongCluster || nowMs - first.failedMs < FAILED_MS) return false
@@ -60,7 +60,7 @@ export class Endpoints {
     return true
   }
 
-  /** Who leads, as a member told it: the next one to go to, should it come to that, where it is an endpoint of ours. */
+  /** Makes the leader's address the next to dial, if it is one of the configured endpoints. */
   hint(url: string | null): void {
     const origin = originOf(url)
     this.#hinted = this.#all.find((endpoint) => endpoint.url === origin) ?? null
@@ -71,7 +71,7 @@ export function originOf(url: string | null): string | null {
   return url !== null && URL.canParse(url) ? new URL(url).origin : null
 }
 
-/** A number from a name (FNV-1a), for seeds. */
+/** Hashes a name to a seed with FNV-1a. */
 export function seedOf(name: string): number {
   let h = 0x811c9dc5
   for (let i = 0; i < name.length; i++) h = Math.imul(h ^ name.charCodeAt(i), 0x01000193)

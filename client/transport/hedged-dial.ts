@@ -1,7 +1,7 @@
 /**
- * Dials an endpoint that has no alternative. If it accepts the connection and stays silent, it is either a member working through
- * a crowd, or a frozen one behind a load balancer or a DNS name. So the first socket keeps its place, a second one is tried at
- * doubling intervals, and the first to get a response is used.
+ * Hedged dialing for a sole endpoint. If it accepts the connection and stays silent, it is either a member busy with
+ * many new connections, or a frozen one behind a load balancer or DNS name. So the first socket keeps its place in the
+ * queue, a second one is tried at doubling intervals, and the first to get a response is used.
  */
 
 import type { Clocks, Timer } from '../time/clocks.js'
@@ -35,10 +35,10 @@ export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
         refused: (code, detail) => responded() && events.refused?.(code, detail),
         message: (bytes) => socket === current && events.message(bytes),
         pong: () => socket === current && events.pong(),
-        ended: (why) => {
+        ended: (reason) => {
           if (socket !== current) return
           stopHedging()
-          events.ended(why)
+          events.ended(reason)
         },
       }
       const socket = dial(endpoint, filtered)

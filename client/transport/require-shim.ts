@@ -1,12 +1,13 @@
 /**
- * `ws` is CommonJS. A bundler that makes one ES module of a program (esbuild) leaves it its calls of `require` for Node's own
- * modules, and ES modules have no `require`: the program would end as it starts. So one is lent, while `ws` is loaded.
+ * Defines a global `require` while `ws` loads. `ws` is CommonJS, and when esbuild bundles a program into one ES module
+ * it keeps the `require` calls for Node's built-in modules. ES modules have no `require`, so the program would crash on
+ * startup.
  */
 import { createRequire } from 'node:module'
 
 const scope = globalThis as { require?: unknown }
 const installed = scope.require === undefined
-// Any absolute path will do: Node's own modules are the same everywhere.
+// Any absolute path works, because only built-in modules are required.
 if (installed) scope.require = createRequire(process.execPath)
 
 export function removeRequireShim(): void {

@@ -1,6 +1,6 @@
 /**
- * A WebSocket behind the few words that a connection needs, so that tests and simulations can bring sockets of their own.
- * Never keeps a process alive unless it is told to, and never compresses.
+ * The socket interface that connections use, and its WebSocket implementation. Tests and simulations provide their own.
+ * A socket keeps the process alive only on request, and never compresses.
  */
 
 import './require-shim.js'
@@ -15,40 +15,45 @@ import { WebSocket } from './ws.cjs'
 
 removeRequireShim()
 
+/** The callbacks through which a {@link Socket} reports to the client. */
 export interface SocketEvents {
-  /** The machine has taken the connection: somebody may greet, or not. */
+  /** The TCP connection was accepted. That does not prove that the member is running. */
   reached?(): void
-  /** The member says that this client stands in line, and is to wait. */
+  /** The member reports that this connection is waiting in its queue of new connections. */
   inLine?(): void
+  /** The socket is ready to send. */
   opened(): void
-  /** One binary message. Bytes are the receiver's own. */
+  /** One binary message. The receiver owns the bytes. */
   message(bytes: Uint8Array): void
+  /** The reply to a ping. */
   pong(): void
-  /** The member will not have this client; `ended` follows. */
+  /** The member rejected the client's credential. `ended` follows. */
   refused?(code: ErrorCode, detail: string): void
-  /** Once, at the end, whatever happened before. Nothing follows. */
+  /** Called exactly once, as the last event. */
   ended(reason: string): void
 }
 
+/** A message-oriented connection to a member. */
 export interface Socket {
-  /** Ignored when the socket is not open. The bytes belong to the socket from now on. */
+  /** Sends one binary message, and takes ownership of the bytes. Ignored if the socket is not open. */
   send(bytes: Uint8Array): void
+  /** Sends a ping, which the member answers with `pong`. */
   ping(): void
-  /** Says goodbye; `ended` follows. Safe to call twice. */
+  /** Closes gracefully. `ended` follows. Safe to call twice. */
   close(): void
-  /** Ends at once; `ended` follows. Safe to call twice. */
+  /** Closes immediately. `ended` follows. Safe to call twice. */
   terminate(): void
-  /** Whether this socket keeps the process alive. */
+  /** Sets whether the socket keeps the process alive. */
   hold(on: boolean): void
 }
 
-/** Begins to connect to a member's session. Never throws, and calls no event before it has returned. `trust`: over TLS. */
+/** Starts connecting to a member. Must not throw, and must not deliver an event before it returns. */
 export type Dial = (endpoint: string, events: SocketEvents, tls?: TlsContext) => Socket
 
 const CLOSE_MS = 1_000
-/** Of an answer that is no session, so much is read. */
+/** How much of an HTTP error response is kept. */
 const RESPONSE_CHARS_MAX = 4_096
-/** Trying again would not help. */
+/** Errors that redialing would not fix. */
 const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
 const SESSION_PATH = '/v1/session'
 
@@ -57,7 +62,7 @@ interface Refable {
   unref?(): unknown
 }
 
-/** Node's `LookupFunction`, without its name, so that programs without Node's types compile. */
+/** A stand-in for Node's `LookupFunction`, so that programs compile without Node's types. */
 type Lookup = (hostname: string, options: never, found: never) => void
 
 /** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
@@ -102,7 +107,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
   let raw: Refable | null = null
   let keepAlive = false
   let reason = 'closed'
-  /** The member itself said why. */
+  /** The member gave the reason, which a later socket error must not overwrite. */
   let reasonFromServer = false
   const hold = (on: boolean) => {
     keepAlive = on
@@ -146,7 +151,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
   }
 }
 
-/** What a member says that opens no session: mostly a problem document. Calls `done` once. */
+/** Reads the response to a rejected upgrade, usually a problem document. Calls `done` once. */
 function readErrorResponse(response: IncomingMessage, done: (code: ErrorCode | null, detail: string) => void): void {
   let text = ''
   response.setEncoding('utf8')

@@ -1,6 +1,6 @@
 /**
- * Whom a client trusts, and what it shows of itself, over TLS. Files are read again when a connection is made; what was good before stays in use.
- * Never reads anything between connections.
+ * Loads the client's CA, certificate and key into a TLS context. Files are reread when a connection is made, never in
+ * between. If a reload fails, the last good content stays in use.
  */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -19,15 +19,15 @@ import { invalidArgument } from '../errors.js'
 import type { TlsOptions } from '../types.js'
 import { SmallLru } from '../util/small-lru.js'
 
-/** Files are not read more often than this, however many connections are tried. */
+/** The minimum time between reloads, however many connections are attempted. */
 const RELOAD_MS = 1_000
-/** Clients of one process with the same files share what is made of them: each is larger than a client. */
+/** Clients in one process share the parsed files and the contexts, each of which is larger than a client. */
 const loaded = new SmallLru<Loaded>(8)
 const contexts = new SmallLru<SecureContext>(8)
 
 const reader = new CertificateReader({ X509Certificate, createPrivateKey, createSecureContext, atob, btoa })
 
-/** Node's own, without its name: programs that have no types of Node compile as well. */
+/** A stand-in for Node's `SecureContext`, so that programs compile without Node's types. */
 export type SecureContext = object
 
 interface Loaded {
@@ -44,7 +44,7 @@ export class TlsContext {
   #reloadedMs: number
   #warned = ''
 
-  /** Throws INVALID_ARGUMENT, which names the file. */
+  /** Throws INVALID_ARGUMENT, naming the file. */
   constructor(options: TlsOptions, warn: (detail: string) => void, nowMs: () => number) {
     this.#options = options
     this.#warn = warn
@@ -59,7 +59,7 @@ export class TlsContext {
     this.#reloadedMs = nowMs()
   }
 
-  /** For a connection that is made now. */
+  /** The context for a new connection. Reloads the files if they were not read recently. */
   get context(): SecureContext {
     if (this.#nowMs() - this.#reloadedMs < RELOAD_MS) return this.#context
     this.#reloadedMs = this.#nowMs()
@@ -68,7 +68,7 @@ export class TlsContext {
     return this.#context
   }
 
-  /** The CA file and the certificate are replaced independently, so a fault in one does not hold back the other. */
+  /** The CA file and the certificate are reloaded independently, so an error in one does not block the other. */
   #reload(): void {
     const errors: string[] = []
     const reread = <T>(previous: T | undefined, again: (previous: T) => T): T | undefined => {
@@ -138,7 +138,7 @@ const UNKNOWN_CA_CODES: ReadonlySet<unknown> = new Set([
   'CERT_SIGNATURE_FAILURE',
 ])
 
-/** Why a connection failed, where the words of TLS do not say what to do; null where they do, or it is about something else. */
+/** Rewords the TLS errors whose own message does not say what to do. Returns null for any other error. */
 export function explainTlsError(error: Error): string | null {
   const { code, message } = error as NodeJS.ErrnoException
   if (UNKNOWN_CA_CODES.has(code))

@@ -1,11 +1,11 @@
 /**
- * Listening to a caller's signal, for as long as somebody waits under it and no longer. However many wait, the signal has one
- * listener: it walks through all that it has for each one that comes or goes, and Node warns of the eleventh.
+ * Shares one `abort` listener among all waiters on a signal, and removes it with the last of them. A listener for each
+ * would be slow, because EventTarget scans its list on every add and remove, and Node warns at the eleventh.
  */
 
 const noop = () => {}
 
-/** Those who wait under one signal. */
+/** The callbacks that are waiting on one signal. */
 class AbortListeners {
   readonly #signal: AbortSignal
   readonly #tasks = new Set<{ readonly run: () => void }>()
@@ -14,7 +14,7 @@ class AbortListeners {
     this.#signal = signal
   }
 
-  /** Returns how to leave; safe to call twice. */
+  /** Returns a function that removes the callback. That function is safe to call twice. */
   add(run: () => void): () => void {
     const task = { run }
     if (this.#tasks.size === 0) this.#signal.addEventListener('abort', this.#fire)
@@ -27,7 +27,7 @@ class AbortListeners {
   }
 
   readonly #fire = (): void => {
-    // Who comes now comes too late, and who leaves because of one in front of him is not called.
+    // A callback that is added during this loop is not called, nor is one that an earlier callback removes.
     for (const task of [...this.#tasks]) {
       if (!this.#tasks.has(task)) continue
       this.#remove(task)
@@ -38,7 +38,7 @@ class AbortListeners {
 
 const bySignal = new WeakMap<AbortSignal, AbortListeners>()
 
-/** Calls `task` once when the signal fires (not when it has already fired). Returns how to stop listening. */
+/** Calls `task` once when the signal aborts, but not if it already has. Returns a function that stops listening. */
 export function onAbort(signal: AbortSignal | undefined, task: () => void): () => void {
   if (signal === undefined) return noop
   let listeners = bySignal.get(signal)

@@ -3,7 +3,7 @@
 export const BACKOFF_BASE_MS = 50
 export const BACKOFF_MAX_MS = 2_000
 
-/** Full jitter in [0, 1) from three 32-bit numbers: two rounds of the finaliser of MurmurHash3. */
+/** A pseudorandom number in [0, 1) from three 32-bit numbers, mixed with the MurmurHash3 finalizer. */
 export function jitter(client: number, request: number, attempt: number): number {
   let h = Math.imul(client ^ 0x9e3779b9, 0x85ebca6b) ^ mix(request + 0x7f4a7c15)
   h = mix(h ^ Math.imul(attempt + 1, 0xc2b2ae35))
@@ -17,7 +17,7 @@ function mix(value: number): number {
   return h ^ (h >>> 16)
 }
 
-/** Milliseconds to wait after this attempt (1, 2, 3 ...) has failed: uniform below a bound that doubles ("full jitter"). */
+/** The delay after `attempt` (counted from 1) has failed: uniform below a bound that doubles with each attempt. */
 export function backoffMs(
   client: number,
   request: number,

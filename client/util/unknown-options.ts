@@ -1,30 +1,30 @@
 /**
- * Options as callers write them. In plain JavaScript nobody else notices one that does not exist, and `ttlMs` for `ttl` would mean a lease of ten
- * seconds. So one that is misspelt is refused. Others are told of, once each, and do no harm: programs may keep other things in the same object.
- * Where all is well it costs a look at each name, and nothing is made.
+ * Detects unknown option names. Nothing else does in plain JavaScript, where `ttlMs` instead of `ttl` would silently
+ * give a 10 s lease. A likely misspelling is rejected. Any other unknown name gets one warning, because programs may
+ * keep unrelated properties in the same object. For valid options the check is one lookup per name, with no allocation.
  */
 
 import { invalidArgument, type LeaseholdError } from '../errors.js'
 
-/** The names of a call's options: as many as its type has, or it does not compile. */
+/** The set of an options type's names. It does not compile unless it lists them all. */
 export type KnownOptions<Options> = { readonly [Name in keyof Required<Options>]: true }
 
-/** Strange options that are remembered, so that each is told of once. */
+/** The most unknown options that are remembered and warned about. */
 const WARNINGS_MAX = 100
 
-/** Whom it is told, and what has been. */
+/** Where warnings go, and which have been issued. */
 export interface OptionWarnings {
   readonly warnedOptions: Set<string>
   readonly warn: (detail: string) => void
 }
 
-/** For what is made without a client. */
+/** For options of functions that are called without a client. */
 export const PROCESS_WARNINGS: OptionWarnings = {
   warnedOptions: new Set(),
   warn: (detail) => process.emitWarning(detail, 'LeaseholdWarning'),
 }
 
-/** Throws INVALID_ARGUMENT for a misspelt option. `call`: what has these options, for people. */
+/** Throws INVALID_ARGUMENT for a misspelled option, and warns about other unknown ones. `call` is for messages. */
 export function checkOptionNames<Options extends object>(
   warnings: OptionWarnings,
   call: string,
@@ -34,7 +34,7 @@ export function checkOptionNames<Options extends object>(
   for (const option in options) if (known[option] !== true) handleUnknownOption(warnings, call, option, options, known)
 }
 
-/** For what is made once: there nothing else is kept in the same object, and whatever does not exist is refused. */
+/** Throws INVALID_ARGUMENT for any unknown option. For configuration objects, which have no unrelated properties. */
 export function rejectUnknownOptions<Options extends object>(
   what: string,
   options: Options,
@@ -68,7 +68,7 @@ function unknownOptionError(what: string, option: string, suggestion: string | n
   return invalidArgument(`${what} has no option ${option}${help}`)
 }
 
-/** The one that was meant, or null. Slips keep the first letter: `host` is not meant as `cost`. */
+/** The name that was probably meant, or null. The first letter must match: `host` is not a typo for `cost`. */
 function closestName(option: string, names: readonly string[]): string | null {
   const normalized = normalize(option)
   let best: string | null = null
@@ -83,14 +83,14 @@ function closestName(option: string, names: readonly string[]): string | null {
   return best
 }
 
-/** As people write it in other places: without a unit, in any case, with or without hyphens. */
+/** Removes a unit suffix, case, hyphens and underscores, in which other libraries' conventions differ. */
 const normalize = (name: string): string =>
   name
     .replace(/(?<=[a-z])(?:Ms|Millis|Seconds|_ms)$/, '')
     .replace(/[-_]/g, '')
     .toLowerCase()
 
-/** Letters that are missing, that are too many or wrong, and neighbours that changed places. */
+/** The number of insertions, deletions, substitutions and adjacent transpositions that turn `a` into `b`. */
 function editDistance(a: string, b: string): number {
   let before: number[] = []
   let last = Array.from({ length: b.length + 1 }, (_, j) => j)

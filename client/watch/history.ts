@@ -1,4 +1,4 @@
-/** Reading the audit, page by page, as far as it goes at the moment. */
+/** Reads the history of changes page by page. */
 
 import {
   chainedFromFields,
@@ -18,7 +18,7 @@ import { poolsField } from './watch.js'
 
 const OPTIONS: KnownOptions<HistoryOptions> = { ...PAGE_OPTIONS, name: true, pools: true }
 
-/** Pages until the end of what is there now. Throws CURSOR_COMPACTED where it cannot go on from `after`. */
+/** Yields pages up to the current end. Throws CURSOR_COMPACTED if the events after `after` are gone. */
 export async function* history(deps: RpcDeps, options: HistoryOptions): AsyncGenerator<HistoryPage, void, undefined> {
   let after = options.after ?? null
   const callOptions = parseCallOptions(deps, 'history', options, OPTIONS)

@@ -1,4 +1,4 @@
-/** The watches that have a place on the connection, by the id of the request that opened them: whom a push is for. */
+/** Routes pushes to the subscriptions on the current connection, by the id of the request that opened each. */
 
 import type { Op, Push } from '@leasehold/protocol'
 import { type RequestDeps, sendRequest } from '../rpc/request.js'
@@ -20,9 +20,9 @@ export function unsubscribe(deps: SubscriptionDeps, op: Op, id: number): void {
 
 export interface Subscriber {
   event(cursor: string, fields: readonly unknown[]): void
-  /** The server ends it: the wire number of an error, and why. */
+  /** The member ended the subscription. `code` is an error's wire code. */
   ended(code: number, detail: string): void
-  /** The connection is gone, and the watch with it. */
+  /** The connection was lost, and the subscription with it. */
   lost(): void
 }
 

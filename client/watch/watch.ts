@@ -1,7 +1,7 @@
 /**
- * A resumable stream of changes. It goes on from the last event that was handed over, through any number of connections,
- * and says CURSOR_COMPACTED when it cannot. Bounded: a slow reader is dropped by the server's side of it, and resumes.
- * Never skips an event, and keeps the process alive only while somebody waits for the next one.
+ * A resumable stream of changes. After a reconnect it continues from the last event that was delivered, or fails with
+ * CURSOR_COMPACTED if it cannot. It never skips an event. Its buffer is bounded: if the reader is slow, it unsubscribes
+ * and resumes later. It keeps the process alive only while a reader is waiting.
  */
 
 import {
@@ -25,10 +25,10 @@ import { type Subscriber, type SubscriptionDeps, unsubscribe } from './watch-reg
 
 const OPTIONS: KnownOptions<WatchOptions> = { prefix: true, after: true, pools: true, signal: true }
 
-/** Events that wait for a slow reader; with more, the watch is given up and resumed once they are read. */
+/** The most events buffered for a slow reader. At this size the watch unsubscribes until they have been read. */
 const BUFFER_MAX = 4_096
 
-/** The field behind the others of a watch and of a history: left out, any member understands the request. */
+/** The optional last field of watch and history requests. It is omitted if false, so that older members accept them. */
 export const poolsField = (pools = false): readonly true[] => (pools ? [true] : [])
 
 interface Reader {
@@ -36,6 +36,7 @@ interface Reader {
   reject(error: unknown): void
 }
 
+/** An async iterator of lease events, as returned by `client.watch()`. Breaking out of `for await` ends it. */
 export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
   readonly #deps: SubscriptionDeps
   readonly #prefix: string
@@ -51,6 +52,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
   #resumeMs = 0
   #end: { error: unknown } | null = null
 
+  /** Internal. Use `client.watch()`. */
   constructor(deps: SubscriptionDeps & OptionWarnings, options: WatchOptions) {
     checkOptionNames(deps, 'watch', options, OPTIONS)
     const { prefix = '', after, pools } = options
@@ -62,7 +64,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     if (options.signal?.aborted) this.#finish(abortedError(options.signal, 'no'))
   }
 
-  /** Where another watch would go on. Null until the first answer where it began without one. */
+  /** Pass this as `after` to continue in another watch. Null until the watch has opened, if it had no `after`. */
   get cursor(): string | null {
     return this.#cursor
   }
@@ -71,6 +73,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     return this
   }
 
+  /** Waits for the next event. Retryable errors are retried; any other error rejects once and ends the watch. */
   next(): Promise<IteratorResult<LeaseEvent, undefined>> {
     const event = this.#events.shift()
     if (event !== undefined) {
@@ -85,16 +88,17 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     })
   }
 
-  /** Ends the watch: also what `break` out of a `for await` does. */
+  /** Ends the watch. */
   return(): Promise<IteratorResult<LeaseEvent, undefined>> {
     this.#finish(null)
     return Promise.resolve({ done: true, value: undefined })
   }
 
+  /** Internal: receives a pushed event. */
   event(cursor: string, fields: readonly unknown[]): void {
     if (this.#end !== null) return
     const event: LeaseEvent = { ...chainedFromFields(fields), cursor }
-    // A watch that was opened twice, since the first answer was late, brings its events twice.
+    // If the first reply was late, the watch may have been opened twice and receive each event twice.
     if (event.seq <= this.#lastSeq) return
     this.#lastSeq = event.seq
     this.#failures = 0
@@ -106,13 +110,14 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
       return
     }
     this.#events.push(event)
-    // What does not fit is read again later, from the last event that did.
+    // Later events are fetched again, starting after the last buffered one.
     if (this.#events.length >= BUFFER_MAX) this.#unsubscribe()
   }
 
+  /** Internal: the member ended the subscription. */
   ended(code: number, detail: string): void {
     this.#detach()
-    // It may end before the answer that it was opened has been read.
+    // This push can arrive before the reply to the opening request has been read.
     if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
     this.#call = null
     const error = new LeaseholdError(errorOfWire(code), detail, { executed: 'yes' })
@@ -120,6 +125,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     else this.#finish(error)
   }
 
+  /** Internal: the connection was lost. */
   lost(): void {
     this.#openId = 0
     this.#resume()
@@ -148,7 +154,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     this.#resumeLater()
   }
 
-  /** After a pause that doubles while no event comes through. */
+  /** Resumes after a backoff that doubles until an event arrives. */
   #resumeLater(): void {
     const { clocks, session } = this.#deps
     this.#failures++
@@ -156,7 +162,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     this.#resume()
   }
 
-  /** Goes on where somebody waits for it; otherwise with the next call of next(). */
+  /** Reopens the watch if a reader is waiting. Otherwise the next call of `next()` does. */
   #resume(): void {
     if (this.#end === null && this.#readers.length > 0) this.#open()
   }
@@ -168,7 +174,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     const call: Call = new CallbackCall({
       op: OP.watch,
       fields: () => {
-        // Pushes may come in the same turn as the reply: whom they are for is known from the first attempt on.
+        // Pushes can arrive together with the reply, so register before the first attempt is sent.
         this.#deps.watches.add(call.id, this)
         this.#openId = call.id
         return body
@@ -182,7 +188,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     calls.submit(call, Math.max(startMs, nowMs) + timeoutMs, startMs)
   }
 
-  /** Gives the watch on this connection up. The server's pushes that are on their way find nobody. */
+  /** Ends the subscription on this connection. Pushes still in flight are ignored. */
   #unsubscribe(): void {
     const id = this.#openId
     this.#detach()
@@ -198,12 +204,12 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     this.#openId = 0
   }
 
-  /** Null: it was left by its reader. */
+  /** Ends the watch with `error`, or normally if that is null. */
   #finish(error: unknown): void {
     if (this.#end !== null) return
-    // Who waits now is told; otherwise whoever asks next.
+    // Waiting readers get the error now. If there are none, the next reader gets it.
     this.#end = { error: this.#readers.length > 0 ? null : error }
-    // What was not handed over yet is for whoever goes on from the cursor.
+    // Undelivered events are left for a watch that resumes from the cursor.
     if (error instanceof LeaseholdError && error.code === 'ABORTED') this.#events.length = 0
     this.#unsubscribe()
     this.#stopListening()
@@ -214,7 +220,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     }
   }
 
-  /** The error is told once; after that the stream is just over. */
+  /** Rejects with the error once. After that, reports the end of the stream. */
   #ended(): Promise<IteratorResult<LeaseEvent, undefined>> {
     const error = this.#end?.error ?? null
     this.#end = { error: null }
