@@ -88,7 +88,7 @@ export class LeaseHeldError extends LeaseholdError {
 
 const LOSS_HINTS: Partial<Record<LossReason, string>> = {
   // The most common mistake is to expect background renewal.
-  expired: '. It lasts for its ttl unless the work renews it: see ensure()',
+  expired: '. Leases are not renewed in the background: call ensure() as the work proceeds',
   deleted: '. Its pool was deleted',
 }
 

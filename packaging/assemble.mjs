@@ -1,6 +1,7 @@
 /**
- * What each package holds when it is installed: its own compiled code and its siblings', as ES modules, and the client's
- * as CommonJS too, for programs that `require` it (jest; Node before 20.19 and 22.12 can require no ES module).
+ * Assembles the contents of each package: its own compiled code and that of the sibling workspaces it uses, as ES
+ * modules. The client is also built as CommonJS, for jest and for Node before 20.19 and 22.12, which cannot `require`
+ * an ES module.
  */
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
@@ -11,10 +12,10 @@ import { entriesOf, gather, pathTo, ROOT, typesOf, write } from './gather.mjs'
 const CLIENT = { client: '.', protocol: 'protocol', server: 'server' }
 const SERVER = { server: '.', client: 'client', protocol: 'protocol' }
 const MAIN = join(ROOT, 'server/dist/cli/main.js')
-/** Where the client's CommonJS modules stand, in the repository as in a tarball: beside its ES modules. */
+/** The client's CommonJS build, next to its ES modules both in the repository and in a tarball. */
 const COMMONJS = join(ROOT, 'client/dist/cjs')
 
-/** The client as CommonJS modules, whole, with the types of what it exports. They are there at once, or not at all. */
+/** Builds the client as CommonJS, with declarations. The output is renamed into place, so it is never partial. */
 export function assembleCommonJs() {
   const modules = mkdtempSync(join(ROOT, 'client/dist/esm-'))
   const output = join(modules, 'cjs')
@@ -32,13 +33,16 @@ export function assembleCommonJs() {
   }
 }
 
-/** Names what the types need of the language (`using`, causes of errors), so that a program needs neither a newer target nor @types/node. */
+/**
+ * References the libs that the declarations use (`using`, error causes), so that users need neither a newer `target`
+ * nor @types/node.
+ */
 function declareLibs(file) {
   const libs = ['esnext.disposable', 'es2022.error'].map((lib) => `/// <reference lib="${lib}" />\n`)
   writeFileSync(file, libs.join('') + readFileSync(file, 'utf8'))
 }
 
-/** Module by module. Their types were checked when they were compiled. */
+/** Transpiles module by module, without type checks: the sources were checked when they were compiled. */
 function toCommonJs(from, into) {
   const compilerOptions = {
     allowJs: true,
@@ -63,7 +67,7 @@ function toCommonJs(from, into) {
   if (status !== 0) throw new Error(`tsc exited with status ${status}`)
 }
 
-/** What the tarball of a workspace has in `dist`. */
+/** Assembles the `dist` folder of a workspace's tarball. */
 export function assembleWorkspace(name, into) {
   if (name === 'client') {
     gather(into, entriesOf('client'), CLIENT)
@@ -74,15 +78,15 @@ export function assembleWorkspace(name, into) {
   }
 }
 
-/** The package `leasehold`: the command with the server, and the client. */
+/** Assembles the `leasehold` package: the CLI with the server, and the client. */
 export function assembleAll(into) {
   gather(into, [MAIN, ...entriesOf('client')], SERVER)
   shareTypes(into, 'client')
 }
 
 /**
- * Adds the CommonJS modules, and has the ES modules in `folder` take their types from there: so a Client is the same type in a
- * program of either kind, although TypeScript compares classes with private fields by where they are declared.
+ * Adds the CommonJS build, and makes the ES modules in `folder` re-export its declarations. TypeScript compares classes
+ * with private fields by declaration, so this makes `Client` the same type in both module systems.
  */
 function shareTypes(into, folder) {
   const commonJs = join(into, 'cjs')

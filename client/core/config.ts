@@ -99,7 +99,7 @@ function checkCredentialOptions(
     const fixed = given === undefined ? null : checkCredential(given)
     return () => fixed
   }
-  if (credential !== undefined) throw invalidArgument('give credential or credentialFile, not both')
+  if (credential !== undefined) throw invalidArgument('set either credential or credentialFile, not both')
   if (typeof credentialFile !== 'string' || credentialFile === '')
     throw invalidArgument('credentialFile must be a path')
   return credentialFileReader(credentialFile, warn)
@@ -129,10 +129,10 @@ function checkTls(tls: TlsOptions): TlsOptions {
   rejectUnknownOptions('tls', tls, TLS_OPTIONS)
   for (const [name, value] of Object.entries(tls)) {
     if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
-      throw invalidArgument(`tls.${name} must be a path, or a text in PEM form`)
+      throw invalidArgument(`tls.${name} must be a path, or PEM content as a string or bytes`)
   }
   if ((tls.cert === undefined) !== (tls.key === undefined))
-    throw invalidArgument('tls.cert and tls.key belong together')
+    throw invalidArgument('tls.cert and tls.key must be given together')
   return tls
 }
 

@@ -160,7 +160,7 @@ export class LeaderLoop {
   /** Work that returns no valid decision is called again after a delay, with one warning. */
   async #invalidDecision(decision: unknown, lease: Lease): Promise<void> {
     if (!this.#warnedOfDecision) {
-      const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(decision)}: it is called again after a pause`
+      const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(decision)}; calling it again after a delay`
       this.#deps.warn(detail)
     }
     this.#warnedOfDecision = true

@@ -50,7 +50,7 @@ export class PoolFrameRouter {
       else this.#routeMap(frame)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      if (!this.#warned) this.#warn(`what was published of a pool cannot be read, and is passed over: ${error.message}`)
+      if (!this.#warned) this.#warn(`ignoring a malformed pool frame: ${error.message}`)
       this.#warned = true
     }
   }

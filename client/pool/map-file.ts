@@ -40,10 +40,10 @@ export class PoolMapFile {
       const { clusterId, map, states } = parse(readFileSync(this.path, 'utf8'))
       const saved = { clusterId, map: decodeMap(map), states: decodeStates(states) }
       if (saved.map.map.name === this.#pool) return saved
-      this.#warn(`${this.path} holds the map of ${saved.map.map.name}, not of ${this.#pool}: it is passed over`)
+      this.#warn(`ignoring ${this.path}: it holds the map of ${saved.map.map.name}, not of ${this.#pool}`)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-      this.#warn(`the map in ${this.path} cannot be used, and is passed over: ${(error as Error).message}`)
+      this.#warn(`ignoring the pool map in ${this.path}: ${(error as Error).message}`)
     }
     return null
   }
@@ -57,7 +57,7 @@ export class PoolMapFile {
     this.written = writeFile(temporary, serialize(saved))
       .then(() => rename(temporary, this.path))
       .catch((error: Error) => {
-        if (!this.#warned) this.#warn(`the map of ${this.#pool} cannot be kept: ${error.message}`)
+        if (!this.#warned) this.#warn(`cannot save the map of pool ${this.#pool}: ${error.message}`)
         this.#warned = true
       })
       .finally(() => {
@@ -78,8 +78,8 @@ function serialize({ clusterId, map, states }: SavedMap): string {
 /** Throws unless `text` is a complete file of the current layout. */
 function parse(text: string): SavedMap {
   const { layout, texts, hash } = JSON.parse(text) as { layout: unknown; texts: readonly string[]; hash: unknown }
-  if (layout !== LAYOUT) throw new Error(`its layout is ${layout}, not ${LAYOUT}`)
+  if (layout !== LAYOUT) throw new Error(`unsupported layout ${layout}, expected ${LAYOUT}`)
   const [clusterId, map, states] = texts as readonly [string, string, string]
-  if (hash !== hashOf(clusterId, map, states)) throw new Error('it is damaged')
+  if (hash !== hashOf(clusterId, map, states)) throw new Error('checksum mismatch')
   return { clusterId, map: Buffer.from(map, 'base64'), states: Buffer.from(states, 'base64') }
 }

@@ -202,7 +202,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     const reason = connections.open
       ? `${this.name} has no workers yet`
       : `no member could be reached: ${connections.disconnectReason}`
-    return new LeaseholdError('UNREACHABLE', `no map has come in time: ${reason}`, { executed: 'no' })
+    return new LeaseholdError('UNREACHABLE', `timed out waiting for the pool map: ${reason}`, { executed: 'no' })
   }
 
   #scheduleStaleCheck(): void {
@@ -222,7 +222,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
       try {
         listener(change)
       } catch (error) {
-        this.#options.deps().warn(`a listener to changes of ${this.name} threw ${String(error)}`)
+        this.#options.deps().warn(`an onChange listener of pool ${this.name} threw ${String(error)}`)
       }
     }
   }

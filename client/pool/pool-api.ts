@@ -67,12 +67,12 @@ export class PoolApi {
       open.mirror.persistTo(new PoolMapFile(file, name, this.#deps.warn))
     }
     if (file !== undefined && file !== open.file)
-      throw invalidArgument(`the map of ${name} is kept in ${open.file} already`)
+      throw invalidArgument(`pool ${name} already saves its map to ${open.file}`)
     return open.pool
   }
 
   #openPool(name: string): OpenPool {
-    if (this.#open.size >= POOLS_MAX) throw invalidArgument(`a client has the maps of ${POOLS_MAX} pools at most`)
+    if (this.#open.size >= POOLS_MAX) throw invalidArgument(`cannot open more than ${POOLS_MAX} pools in one client`)
     const deps = () => this.#mapDeps
     const mirror = new PoolMapMirror({
       name: checked(() => checkName(name, 'name')),
@@ -96,7 +96,7 @@ export class PoolApi {
   #switchCluster(): void {
     const previous = this.#mapDeps
     this.#mapDeps = previous.reassemble()
-    this.#deps.warn('all endpoints belong to another cluster now: the maps of pools are taken from there')
+    this.#deps.warn('all endpoints now belong to another cluster; switching to its pool maps')
     for (const { mirror } of this.#open.values()) mirror.resubscribe(previous)
     if (previous !== this.#deps) void shutDown(previous)
   }

@@ -166,9 +166,9 @@ export class Pool {
 }
 
 const notReadyError = (name: string) =>
-  new LeaseholdError('UNREACHABLE', `there is no map of ${name} yet: await ready() first`, { executed: 'no' })
+  new LeaseholdError('UNREACHABLE', `pool ${name} has no map yet: await ready() first`, { executed: 'no' })
 
 const isolatedClassError = (name: string) =>
-  new LeaseholdError('POOL_CONFLICT', `the cluster keeps the shards of ${name}: use await find(tenant)`, {
+  new LeaseholdError('POOL_CONFLICT', `pool ${name} is isolated: use await find(tenant)`, {
     executed: 'no',
   })

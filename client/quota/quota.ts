@@ -164,7 +164,7 @@ export class Quota implements AsyncDisposable {
     if (this.#closed) throw closedError('no')
     if (this.#trySpend(tokens) || this.#trySpendPrevious(tokens)) return { taken: tokens, how: 'exact' }
     if (this.#waiting.size >= WAITING_MAX) {
-      throw new LeaseholdError('LIMIT_REACHED', `more than ${WAITING_MAX} wait for tokens of ${this.name}`, {
+      throw new LeaseholdError('LIMIT_REACHED', `${WAITING_MAX} takes are already waiting for quota ${this.name}`, {
         executed: 'no',
       })
     }

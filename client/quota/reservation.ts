@@ -52,7 +52,7 @@ export async function reserve(
 ): Promise<Reservation> {
   // JavaScript callers can omit the options.
   const { key, plan } = options ?? {}
-  if (typeof key !== 'string') throw invalidArgument(`say whose tokens of ${quota}: reserve(${tokens}, { key })`)
+  if (typeof key !== 'string') throw invalidArgument(`missing key for quota ${quota}: call reserve(${tokens}, { key })`)
   const callOptions = parseCallOptions(deps, 'reserve', options, OPTIONS)
   const admission = await sendTake(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], callOptions)
   if (!admission.admitted) throw exceededError(quota, admission.retryAfterMs)

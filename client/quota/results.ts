@@ -29,7 +29,7 @@ export function neverAdmittedError(name: string, tokens: number, limit: number):
 
 /** The take timed out before any member replied. */
 export function unreachableError(name: string): LeaseholdError {
-  return new LeaseholdError('UNREACHABLE', `no member said in time whether there are tokens of ${name}`, {
+  return new LeaseholdError('UNREACHABLE', `timed out waiting for a member to grant tokens of ${name}`, {
     executed: 'no',
   })
 }

@@ -84,7 +84,7 @@ export class AdaptiveThrottle {
     if (share <= 0 || this.#roll(nowMs) >= share) return null
     this.#requested[kindOf(call)]! += 1
     const retryAfterMs = Math.round(RETRY_AFTER_MS * (1 + 2 * jitter(this.#seed, this.#checks, 1)))
-    const detail = 'not sent: members have too much to do, and refuse much of what this client asks'
+    const detail = 'not sent: the client is throttling requests because the cluster is overloaded'
     return overloadedError(detail, { executed: 'no', retryAfterMs })
   }
 

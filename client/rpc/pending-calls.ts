@@ -374,7 +374,7 @@ export class PendingCalls implements CallTable {
   #checkLocally(call: Call): LeaseholdError | null {
     if (this.#closed) return closedError('no')
     if (this.#byId.size >= CALLS_MAX && classOf(call.op, 1) > CLASS.release) {
-      const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
+      const detail = `this client already has ${CALLS_MAX} unanswered requests; send fewer at once`
       return new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' })
     }
     const throttled = this.#throttle.check(call, this.#deps.clocks)

@@ -74,7 +74,7 @@ class UnaryCall<T> extends Call {
   }
 }
 
-/** Turns a reply into a result, or throws. `code` is OK or an error's wire code. `mark` precedes the answered attempt. */
+/** Returns a reply's result, or throws. `code` is OK or an error's wire code. `mark` precedes the answered attempt. */
 export type ReplyReader<T> = (code: number, fields: readonly unknown[], mark: Mark) => T
 
 export interface RequestSpec<T> {

@@ -38,11 +38,6 @@ export class Session {
     return this.#lowest
   }
 
-  /** The number of unanswered sequence numbers. */
-  get unanswered(): number {
-    return this.#unanswered.size
-  }
-
   /** Allocates a sequence number, which stays unanswered until `answered` is called. */
   nextSeq(): number {
     const seq = this.#next++

@@ -145,7 +145,7 @@ export class ClockRateMonitor {
     if (this.#warned || slowness <= NORMAL_DRIFT) return
     this.#warned = true
     this.#warn(
-      `The clocks of this machine go ${(100 * slowness).toFixed(1)} % slower than the cluster's: leases are kept for as much less time here. Somebody corrects one of them faster than 0.5 %: with chrony, set maxslewrate 5000`,
+      `this machine's clocks run ${(100 * slowness).toFixed(1)}% slower than the cluster's, so leases are shortened to match. Limit clock slewing to 0.5% (chrony: maxslewrate 5000)`,
     )
   }
 }

@@ -169,7 +169,10 @@ export class ConnectionManager {
 
   /** A human-readable reason why there is no connection. */
   get disconnectReason(): string {
-    return this.#lastFailure ?? (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not greeted yet`)
+    return (
+      this.#lastFailure ??
+      (this.#dialing === null ? 'not connected yet' : `${this.#lastUrl} has not completed the handshake yet`)
+    )
   }
 
   /** The endpoint in use, or null. */
@@ -414,7 +417,7 @@ export class ConnectionManager {
   #wrongCluster(connection: Connection, theirs: string, ours: string): void {
     const { endpoint } = connection
     const { endpoints, listener, environment } = this.#deps
-    const detail = `${endpoint.url} belongs to cluster ${theirs}; this client began with cluster ${ours}`
+    const detail = `${endpoint.url} belongs to cluster ${theirs}; this client is bound to cluster ${ours}`
     if (!endpoint.wrongCluster) environment.warn?.(detail)
     endpoint.wrongCluster = true
     connection.drop()
@@ -479,7 +482,7 @@ export class ConnectionManager {
   #warnUnreachable(): void {
     this.#unreachableSinceMs = Number.POSITIVE_INFINITY
     this.#deps.environment.warn?.(
-      `no member could be reached for ${UNREACHABLE_WARNING_MS / 1_000} s, and it is tried on: ${this.disconnectReason}`,
+      `no member could be reached for ${UNREACHABLE_WARNING_MS / 1_000} s, still retrying: ${this.disconnectReason}`,
     )
   }
 }

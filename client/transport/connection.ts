@@ -158,7 +158,7 @@ export class Connection {
   }
 
   #handshakeTimedOut(waitedMs: number): void {
-    this.#fail(`${this.endpoint.url} did not greet within ${waitedMs} ms`)
+    this.#fail(`${this.endpoint.url} did not complete the handshake within ${waitedMs} ms`)
   }
 
   #after(delayMs: number, task: () => void): void {
@@ -187,7 +187,7 @@ export class Connection {
     try {
       this.#frame(bytes)
     } catch (error) {
-      this.#fail(`${this.endpoint.url} broke the protocol: ${(error as Error).message}`)
+      this.#fail(`${this.endpoint.url} violated the protocol: ${(error as Error).message}`)
     }
   }
 
@@ -199,7 +199,7 @@ export class Connection {
     else if ((kind === FRAME_KIND.map || kind === FRAME_KIND.states) && established) this.#owner.poolFrame(bytes)
     else if (kind === FRAME_KIND.welcome && !established) this.#welcomed(decodeWelcome(bytes))
     else if (kind === FRAME_KIND.refused) this.#rejected(decodeRefused(bytes))
-    else this.#fail(`${this.endpoint.url} sent a frame of kind ${kind} out of turn`)
+    else this.#fail(`${this.endpoint.url} sent an unexpected frame of kind ${kind}`)
   }
 
   #welcomed(welcome: Welcome): void {

@@ -17,7 +17,7 @@ export function credentialFileReader(path: string, warn: (detail: string) => voi
       warned = ''
     } catch (error) {
       const { message } = error as Error
-      if (message !== warned) warn(`${message}; what was read before stays in use`)
+      if (message !== warned) warn(`${message}; keeping the previous credential`)
       warned = message
     }
     return credential

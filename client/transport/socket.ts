@@ -65,7 +65,7 @@ interface Refable {
 /** A stand-in for Node's `LookupFunction`, so that programs compile without Node's types. */
 type Lookup = (hostname: string, options: never, found: never) => void
 
-/** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
+/** A `Dial` that resolves names with `lookup`. Each connection starts at the address after the last one used. */
 export function webSocketDialer(lookup: Lookup): Dial {
   const addresses = new RotatingLookup(lookup as LookupFunction)
   return (endpoint, events, tls) => connect(addresses, endpoint, events, tls)

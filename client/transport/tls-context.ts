@@ -87,7 +87,7 @@ export class TlsContext {
     )
     this.#loaded = { authorities, identity }
     const message = errors.join('; ')
-    if (message !== '' && message !== this.#warned) this.#warn(`${message}; what was read before stays in use`)
+    if (message !== '' && message !== this.#warned) this.#warn(`${message}; keeping the previous version`)
     this.#warned = message
   }
 }
@@ -142,6 +142,8 @@ const UNKNOWN_CA_CODES: ReadonlySet<unknown> = new Set([
 export function explainTlsError(error: Error): string | null {
   const { code, message } = error as NodeJS.ErrnoException
   if (UNKNOWN_CA_CODES.has(code))
-    return `the member's certificate is of an authority that is not known here: name it in tls.ca (${message})`
-  return code === 'EPROTO' && /wrong version|too long/.test(message) ? 'the member speaks no TLS: say http://' : null
+    return `the member's certificate is signed by an unknown authority: add its CA to tls.ca (${message})`
+  return code === 'EPROTO' && /wrong version|too long/.test(message)
+    ? 'the member does not use TLS: use an http:// endpoint'
+    : null
 }

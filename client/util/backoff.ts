@@ -1,4 +1,4 @@
-/** Exponential backoff with full jitter. Jitter is a function of (client, request, attempt), so runs can be replayed. */
+/** Exponential backoff with full jitter. It is a function of (client, request, attempt), so runs can be replayed. */
 
 export const BACKOFF_BASE_MS = 50
 export const BACKOFF_MAX_MS = 2_000

@@ -60,7 +60,7 @@ function handleUnknownOption(
   const name = `${call} ${option}`
   if (warnedOptions.has(name) || warnedOptions.size >= WARNINGS_MAX) return
   warnedOptions.add(name)
-  warn(`${call} has no option ${option}, and goes on without it; there are ${names.join(', ')}`)
+  warn(`${call} has no option ${option}, so it is ignored; valid options: ${names.join(', ')}`)
 }
 
 function unknownOptionError(what: string, option: string, suggestion: string | null): LeaseholdError {

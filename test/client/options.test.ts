@@ -40,7 +40,7 @@ t.test('what a program keeps beside its options does no harm, and it is told of 
   const client = world.client()
   const options = { ttl: '5s', ttlMs: 60_000, host: 'a', plan: undefined } as AcquireOptions
   for (const name of ['a', 'b']) await client.acquire(name, options)
-  t.match(world.warnings, [/no option ttlMs, .* there are ttl, wait/, /no option host/])
+  t.match(world.warnings, [/no option ttlMs, .* valid options: ttl, wait/, /no option host/])
   t.equal(world.warnings.length, 2)
   for (let n = 0; n < 200; n++) await client.acquire('c', { [`x${n}`]: n } as AcquireOptions)
   t.equal(world.warnings.length, 100, 'and there is an end to it')

@@ -50,12 +50,13 @@ const all = install('leasehold', '.', assembleAll)
 /** Requires and imports every entry of a package, and takes a lease in a cluster in memory. */
 const USE = `
   const { createClient, LeaseholdError } = require(NAME)
+  require(NAME + '/lease')
   const { createFence } = require(NAME + '/fence')
   const { rateLimitHook } = require(NAME + '/ratelimit')
   const { createTestCluster } = require(NAME + '/testing')
   const use = async () => {
     const imported = await import(NAME)
-    for (const entry of ['/fence', '/ratelimit', '/testing']) await import(NAME + entry)
+    for (const entry of ['/lease', '/fence', '/ratelimit', '/testing']) await import(NAME + entry)
     const cluster = await createTestCluster()
     const [first, second] = [cluster.client({ name: 'first' }), cluster.client({ name: 'second' })]
     const { token } = await first.acquire('jobs', { ttl: '10s' })
@@ -104,7 +105,7 @@ t.test('tarballs hold compiled code, documents and the licence', async (t) => {
   const { stdout } = await run('npm', args, { cwd: scratch, maxBuffer: 2 ** 24 })
   const [small, large] = (JSON.parse(stdout) as Packed[]).map(({ size, files }) => {
     const paths = files.map(({ path }) => path)
-    return { size, others: paths.filter((path) => !/^dist\/[\w/.-]+\.(js|d\.ts)$/.test(path)).sort() }
+    return { size, others: paths.filter((path) => !/^dist\/[\w/.-]+\.(c?js|d\.ts)$/.test(path)).sort() }
   })
   t.ok(small!.size < 600_000, `${small!.size} bytes`)
   t.same(small!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])

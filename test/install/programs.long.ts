@@ -71,10 +71,12 @@ t.test('esbuild makes one ES module of a program', { skip: esbuild.why ?? false 
 const TYPED = `
 import { type Client, createClient, type Lease, LeaseholdError } from '@leasehold/client'
 import { createFence, memoryFenceStore } from '@leasehold/client/fence'
+import type { LeaseClient } from '@leasehold/client/lease'
 import { rateLimitHook } from '@leasehold/client/ratelimit'
 import { createTestCluster } from '@leasehold/client/testing'
 export async function use(client: Client = createClient({ endpoints: ['http://127.0.0.1:7420'] })): Promise<void> {
-  const lease: Lease = await client.acquire('jobs', { ttl: '10s' })
+  const leases: LeaseClient = client
+  const lease: Lease = await leases.acquire('jobs', { ttl: '10s' })
   await createFence(memoryFenceStore()).check('jobs', lease.token)
   await use((await createTestCluster()).client({ name: 'same type' }))
   throw new LeaseholdError('CLOSED', typeof rateLimitHook, { executed: 'no' })

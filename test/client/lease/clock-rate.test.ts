@@ -88,7 +88,7 @@ t.test(
       world.pass(5_000)
       world.renew(10_000)
     }
-    t.match(world.warnings, [/clocks of this machine go 8\.\d % slower than the cluster's/])
+    t.match(world.warnings, [/this machine's clocks run 8\.\d% slower than the cluster's/])
     world.ownRate = 1
     for (let i = 0; i < 8; i++) {
       world.pass(5_000)

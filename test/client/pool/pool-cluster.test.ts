@@ -162,9 +162,9 @@ t.test(
     const whole = readFileSync(file, 'utf8')
     cluster.members[0]!.kill()
     const others = [
-      [whole.slice(0, 900), /cannot be used/],
-      [whole.replace(/A(?=\w{0,9}=*"\],"hash")/, 'B'), /: it is damaged/],
-      [whole.replace('"layout":1', '"layout":2'), /layout is 2/],
+      [whole.slice(0, 900), /ignoring the pool map/],
+      [whole.replace(/A(?=\w{0,9}=*"\],"hash")/, 'B'), /: checksum mismatch/],
+      [whole.replace('"layout":1', '"layout":2'), /unsupported layout 2/],
     ] as const
     for (const [text, says] of others) {
       writeFileSync(file, text)

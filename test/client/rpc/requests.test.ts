@@ -220,7 +220,7 @@ t.test('whoever gives up before the first greeting is told which member was sile
   world.greet = () => {}
   const client = world.client()
   const error = await world.time.until(failure(client.get('n', { timeout: 500 })))
-  t.match(error, { code: 'UNREACHABLE', executed: 'no', message: /http:\S+ has not greeted yet/ })
+  t.match(error, { code: 'UNREACHABLE', executed: 'no', message: /http:\S+ has not completed the handshake yet/ })
   await world.time.until(client.close())
 })
 
@@ -340,7 +340,7 @@ t.test('an option that does not exist is told of, once', async (t) => {
   const client = world.client()
   const options = { ttl: '5s', ttlMs: 60_000 } as AcquireOptions
   for (const name of ['a', 'b']) await client.acquire(name, options)
-  t.match(world.warnings, [/no option ttlMs, .* there are ttl, wait/])
+  t.match(world.warnings, [/no option ttlMs, .* valid options: ttl, wait/])
   t.equal(world.warnings.length, 1)
   await world.time.until(client.close())
 })

@@ -198,7 +198,7 @@ claim('a member of another cluster is never used: it is told of, and passed over
     }
   }
   t.ok(other.dials > 0)
-  t.same(cluster.warnings, [`${other.url} belongs to cluster c2; this client began with cluster c1`], 'once')
+  t.same(cluster.warnings, [`${other.url} belongs to cluster c2; this client is bound to cluster c1`], 'once')
   t.ok(lease.remainingMs() < 9_848)
   await cluster.time.until(client.close())
 })
@@ -219,7 +219,7 @@ claim(
     only.network.cut()
     const wrong = await cluster.time.until(acquired)
     t.same([wrong.code, wrong.executed, wrong.retryable], ['WRONG_CLUSTER', 'unknown', false])
-    t.match(wrong.message, /m1\.test belongs to cluster c2; this client began with cluster c1/)
+    t.match(wrong.message, /m1\.test belongs to cluster c2; this client is bound to cluster c1/)
     t.equal((await cluster.time.until(next)).code, 'WRONG_CLUSTER')
     const later = await cluster.time.until(failure(client.get('n')))
     t.same([later.code, later.executed], ['WRONG_CLUSTER', 'no'])
