@@ -216,10 +216,8 @@ export class Client extends LeaseClient {
    * `topKeys(name, { limit: 10, ...options })`.
    */
   async topKeys(name: string, options: TopKeysOptions | number = {}, others: WaitOptions = {}): Promise<TopKeys> {
-    return this.#quotas.top(
-      name,
-      typeof options === 'number' ? { ...others, limit: options } : { ...others, ...options },
-    )
+    const own = typeof options === 'number' ? { limit: options } : options
+    return this.#quotas.top(name, { ...others, ...own })
   }
 
   /** Reads a key's bucket in a per-key quota without taking from it. Every member returns the leader's view. */

@@ -112,12 +112,11 @@ export class LeaseClient implements AsyncDisposable {
     checkWork(work)
     const lease = await this.acquire(name, options)
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
-    const result = await runWithLease(this.#core.activeWork, lease, options.signal, work).catch(
-      async (error: unknown) => {
-        await lease[Symbol.asyncDispose]()
-        throw error
-      },
-    )
+    const running = runWithLease(this.#core.activeWork, lease, options.signal, work)
+    const result = await running.catch(async (error: unknown) => {
+      await lease[Symbol.asyncDispose]()
+      throw error
+    })
     await lease.finish({ timeout: DISPOSE_MS })
     return result
   }

@@ -165,11 +165,8 @@ function checkEndpoint(endpoint: unknown, field: string): string {
   const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
   const url = URL.canParse(text) ? new URL(text) : null
   const http = url !== null && (url.protocol === 'http:' || url.protocol === 'https:')
-  if (!http || url.pathname !== '/' || url.search + url.hash + url.username + url.password !== '')
-    throw invalidArgument(
-      `${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`,
-    )
-  return url.origin
+  if (http && url.pathname === '/' && url.search + url.hash + url.username + url.password === '') return url.origin
+  throw invalidArgument(`${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`)
 }
 
 /** The host name, reduced to the characters and length that a name allows. */

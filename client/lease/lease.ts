@@ -8,7 +8,6 @@ import { abortedError, brandError, checked, invalidArgument, LeaseholdError, Lea
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
-import { cachedDurationMs, knownDurationMs } from '../time/timer-wheel.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, WaitOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
@@ -393,4 +392,25 @@ export class Lease implements AsyncDisposable {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     return parseCallOptions(this.#deps, method, options)
   }
+}
+
+// Calls such as ensure('2s') are on the application's hot path, so the last parsed string is cached.
+let lastText = ''
+let lastMs = 0
+
+/** The milliseconds of a number or of the cached string, or NaN for any other string. Validates nothing. */
+function knownDurationMs(value: Duration): number {
+  if (typeof value === 'number') return value
+  return value === lastText ? lastMs : Number.NaN
+}
+
+/** Like the protocol's `durationMs`, but skips parsing if the string is the same as last time. */
+function cachedDurationMs(value: Duration, field: string): number {
+  if (value === lastText) return lastMs
+  const ms = durationMs(value, field)
+  if (typeof value === 'string') {
+    lastText = value
+    lastMs = ms
+  }
+  return ms
 }

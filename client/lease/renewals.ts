@@ -122,15 +122,6 @@ export function unlessAborted(wait: Promise<void>, signal: AbortSignal | undefin
   }
   return new Promise((resolve, reject) => {
     const stop = onAbort(signal, () => reject(abortedError(signal, 'unknown')))
-    wait.then(
-      () => {
-        stop()
-        resolve()
-      },
-      (error: unknown) => {
-        stop()
-        reject(error)
-      },
-    )
+    wait.finally(stop).then(resolve, reject)
   })
 }

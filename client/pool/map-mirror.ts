@@ -6,8 +6,8 @@
 import type { PublishedMap, PublishedStates } from '@leasehold/protocol'
 import { abortedError, closedError, LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
-import { Alarm, Timeout, type TimerWheel } from '../time/timer-wheel.js'
-import { onAbort } from '../util/abort.js'
+import { withTimeout } from '../time/sleep.js'
+import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { SubscriptionDeps } from '../watch/watch-registry.js'
 import type { PoolFrameReceiver, PoolFrameRouter } from './frame-router.js'
 import type { PoolMapFile } from './map-file.js'
@@ -95,30 +95,24 @@ export class PoolMapMirror implements PoolFrameReceiver {
   }
 
   /** Resolves once there is a map with worker states, even a stale one. */
-  async ready({ signal, timeoutMs }: RequestOptions): Promise<void> {
-    if (signal?.aborted) throw abortedError(signal, 'no')
+  async ready(options: RequestOptions): Promise<void> {
+    if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     if (this.#closed) throw closedError('no')
     this.subscribe()
     if (this.#map.complete) return
     this.#subscription!.retryNow()
     const { calls, wheel } = this.#options.deps()
-    let stop = () => {}
-    const timeout = new Timeout(() => {})
-    let waiter: MapWaiter | null = null
+    let waiter!: MapWaiter
+    const arrived = new Promise<void>((done, failed) => {
+      waiter = { done, failed }
+    })
+    this.#waiters.add(waiter)
+    calls.setWaiter(waiter, true)
     try {
-      await new Promise<void>((done, failed) => {
-        waiter = { done, failed }
-        this.#waiters.add(waiter)
-        calls.setWaiter(waiter, true)
-        timeout.due = () => failed(this.#timeoutError())
-        wheel.start(timeout, timeoutMs)
-        stop = onAbort(signal, () => failed(abortedError(signal!, 'no')))
-      })
+      await withTimeout(wheel, arrived, options, this.#timeoutError, () => 'no')
     } finally {
-      wheel.clear(timeout)
-      stop()
-      this.#waiters.delete(waiter!)
-      calls.setWaiter(waiter!, false)
+      this.#waiters.delete(waiter)
+      calls.setWaiter(waiter, false)
     }
   }
 
@@ -197,7 +191,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     this.#subscription = null
   }
 
-  #timeoutError(): LeaseholdError {
+  readonly #timeoutError = (): LeaseholdError => {
     const { connections } = this.#options.deps()
     const reason = connections.open
       ? `${this.name} has no workers yet`

@@ -20,16 +20,12 @@ export function exceededError(name: string, retryAfterMs: number): LeaseholdErro
 }
 
 export function neverAdmittedError(name: string, tokens: number, limit: number): LeaseholdError {
-  return new NeverAdmittedError(
-    `${tokens} tokens can never be admitted: ${name} admits ${limit} at once`,
-    tokens,
-    limit,
-  )
+  const detail = `${tokens} tokens can never be admitted: ${name} admits ${limit} at once`
+  return new NeverAdmittedError(detail, tokens, limit)
 }
 
 /** The take timed out before any member replied. */
 export function unreachableError(name: string): LeaseholdError {
-  return new LeaseholdError('UNREACHABLE', `timed out waiting for a member to grant tokens of ${name}`, {
-    executed: 'no',
-  })
+  const detail = `timed out waiting for a member to grant tokens of ${name}`
+  return new LeaseholdError('UNREACHABLE', detail, { executed: 'no' })
 }

@@ -1,16 +1,13 @@
 /** The retry policy, and the retry budget: a token bucket that keeps retries from overwhelming a struggling cluster. */
 
 import { LIMITS } from '@leasehold/protocol/core'
-import { BACKOFF_BASE_MS, BACKOFF_MAX_MS, jitter } from '../util/backoff.js'
+import { BACKOFF_BASE_MS, BACKOFF_MAX_MS } from '../util/backoff.js'
 
 /**
  * The longest backoff of a renewal. No lease expires for `holdMs` after an election, so holders get a retry in before
  * then.
  */
 export const RENEWAL_BACKOFF_MS_MAX = LIMITS.holdMs
-
-/** Clients rejected together may get the same retry hint. Their retries are spread over at least this long after it. */
-const SPREAD_MS = 800
 
 export interface RetryPolicy {
   /** The initial budget. */
@@ -38,17 +35,6 @@ export const NO_RETRIES: RetryPolicy = { ...DEFAULT_RETRIES, start: 0, max: 0 }
  * An empty budget still allows one retry this often. Otherwise a grant that outlasts an outage could never be renewed.
  */
 export const PROBE_EVERY_MS = LIMITS.holdMs
-
-/** The backoff after a rejection with a retry hint: `hintMs` plus jitter of at most `spreadMsMax`. */
-export function hintedBackoffMs(
-  client: number,
-  request: number,
-  attempt: number,
-  hintMs: number,
-  spreadMsMax: number,
-): number {
-  return hintMs + jitter(client, request, attempt) * Math.min(Math.max(SPREAD_MS, hintMs), spreadMsMax)
-}
 
 /** Each retry costs one token, and each success adds a fraction of one. */
 export class RetryBudget {

@@ -4,9 +4,12 @@
  */
 
 import type { ErrorCode } from '@leasehold/protocol/core'
-import { backoffMs } from '../util/backoff.js'
+import { backoffMs, jitter } from '../util/backoff.js'
 import type { Call } from './call.js'
-import { hintedBackoffMs, RENEWAL_BACKOFF_MS_MAX, RetryBudget, type RetryPolicy } from './retry-budget.js'
+import { RENEWAL_BACKOFF_MS_MAX, RetryBudget, type RetryPolicy } from './retry-budget.js'
+
+/** Clients rejected together may get the same retry hint. Their retries spread over at least this long after it. */
+const SPREAD_MS = 800
 
 const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
 
@@ -61,7 +64,7 @@ export class RetryController {
     if (hintMs === 0) return backoffMs(this.#seed, id, attempt, backoffMaxMs, backoffBaseMs)
     // A renewal must be retried before its deadline. Another call that would be too late fails now instead.
     const spreadMsMax = isRenewal ? Math.max(0, deadlineMs - nowMs - hintMs) / 2 : Number.POSITIVE_INFINITY
-    return hintedBackoffMs(this.#seed, id, attempt, hintMs, spreadMsMax)
+    return hintMs + jitter(this.#seed, id, attempt) * Math.min(Math.max(SPREAD_MS, hintMs), spreadMsMax)
   }
 }
 

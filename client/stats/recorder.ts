@@ -5,23 +5,10 @@
 
 import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehold/protocol/core'
 import type { Clocks } from '../time/clocks.js'
-import type { Channel, Channels, ConnectionEvent, LeaseChange } from './types.js'
+import type { Channels, ConnectionEvent, LeaseChange } from './types.js'
 
-const NULL_CHANNEL: Channel<unknown> = { hasSubscribers: false, publish() {} }
-const NULL_CHANNELS: Channels = {
-  request: NULL_CHANNEL,
-  retry: NULL_CHANNEL,
-  connection: NULL_CHANNEL,
-  lease: NULL_CHANNEL,
-}
-
-/** Built on first use. */
-let names: ReadonlyMap<Op, string> | null = null
-
-function opName(op: Op): string {
-  names ??= new Map(Object.entries(OP).map(([name, number]) => [number, name]))
-  return names.get(op)!
-}
+const OP_NAMES: ReadonlyMap<Op, string> = new Map(Object.entries(OP).map(([name, op]) => [op, name]))
+const opName = (op: Op): string => OP_NAMES.get(op)!
 
 /** The fields of a call that events report. */
 export interface RecordedCall {
@@ -40,7 +27,7 @@ export class CacheCounts {
 export class StatsRecorder {
   readonly #client: string
   readonly #clocks: Clocks
-  readonly #channels: Channels
+  readonly #channels: Channels | undefined
   requests = 0
   attempts = 0
   retries = 0
@@ -53,7 +40,7 @@ export class StatsRecorder {
   readonly leases = new CacheCounts()
   readonly shards = new CacheCounts()
 
-  constructor(client: string, clocks: Clocks, channels = NULL_CHANNELS) {
+  constructor(client: string, clocks: Clocks, channels: Channels | undefined) {
     this.#client = client
     this.#clocks = clocks
     this.#channels = channels
@@ -64,8 +51,8 @@ export class StatsRecorder {
     this.attempts++
     if (call.attempt === 1) return
     this.retries++
-    const { retry } = this.#channels
-    if (!retry.hasSubscribers) return
+    const retry = this.#channels?.retry
+    if (!retry?.hasSubscribers) return
     const { attempt, rejection } = call
     retry.publish({ client: this.#client, request: opName(call.op), attempt, reason: rejection?.code ?? 'UNREACHABLE' })
   }
@@ -73,7 +60,7 @@ export class StatsRecorder {
   /** Records that a call was submitted, whether or not there is a connection. */
   started(call: RecordedCall): void {
     this.requests++
-    if (this.#channels.request.hasSubscribers) call.startedMs = this.#clocks.monotonicMs()
+    if (this.#channels?.request.hasSubscribers) call.startedMs = this.#clocks.monotonicMs()
   }
 
   /** Records that a member rejected an attempt. */
@@ -83,31 +70,31 @@ export class StatsRecorder {
 
   /** Records a call's result. `code` is the wire code. */
   answered(call: RecordedCall, code: number): void {
-    if (this.#channels.request.hasSubscribers)
+    if (this.#channels?.request.hasSubscribers)
       this.#publishEnd(call, code === OK || code === OFFERED ? 'ok' : errorOfWire(code))
   }
 
   /** Records that a call ended without a result. */
   abandoned(call: RecordedCall, outcome: ErrorCode): void {
-    if (this.#channels.request.hasSubscribers) this.#publishEnd(call, outcome)
+    if (this.#channels?.request.hasSubscribers) this.#publishEnd(call, outcome)
   }
 
   connection(event: Omit<ConnectionEvent, 'client'>): void {
     if (event.state === 'open') this.opened++
     else this.failed++
-    const { connection } = this.#channels
-    if (connection.hasSubscribers) connection.publish({ client: this.#client, ...event })
+    const connection = this.#channels?.connection
+    if (connection?.hasSubscribers) connection.publish({ client: this.#client, ...event })
   }
 
   lease({ name, token }: { readonly name: string; readonly token: number }, state: LeaseChange['state']): void {
-    const { lease } = this.#channels
-    if (lease.hasSubscribers) lease.publish({ client: this.#client, name, token, state })
+    const lease = this.#channels?.lease
+    if (lease?.hasSubscribers) lease.publish({ client: this.#client, name, token, state })
   }
 
   #publishEnd(call: RecordedCall, outcome: ErrorCode | 'ok'): void {
     const { attempt: attempts, startedMs } = call
     // The start time is unknown if the first subscriber arrived after the call began.
     const durationMs = startedMs === 0 ? 0 : this.#clocks.monotonicMs() - startedMs
-    this.#channels.request.publish({ client: this.#client, request: opName(call.op), outcome, attempts, durationMs })
+    this.#channels?.request.publish({ client: this.#client, request: opName(call.op), outcome, attempts, durationMs })
   }
 }

@@ -7,7 +7,6 @@
  * one is near, the timer ticks. A late tick reveals a stall, and each deadline gets back the time that it had left.
  */
 
-import { type Duration, durationMs } from '@leasehold/protocol/core'
 import type { Clocks, Timer } from './clocks.js'
 
 const SLOTS = 512
@@ -268,25 +267,4 @@ function extend(item: Deadline, fromMs: number, nowMs: number): void {
   item.extensions++
   if (item.callMs >= item.deadlineMs) item.callMs = deadlineMs
   item.deadlineMs = deadlineMs
-}
-
-// Calls such as ensure('2s') are on the application's hot path, so the last parsed string is cached.
-let lastText = ''
-let lastMs = 0
-
-/** The milliseconds of a number or of the cached string, or NaN for any other string. Validates nothing. */
-export function knownDurationMs(value: Duration): number {
-  if (typeof value === 'number') return value
-  return value === lastText ? lastMs : Number.NaN
-}
-
-/** Like the protocol's `durationMs`, but skips parsing if the string is the same as last time. */
-export function cachedDurationMs(value: Duration, field: string): number {
-  if (value === lastText) return lastMs
-  const ms = durationMs(value, field)
-  if (typeof value === 'string') {
-    lastText = value
-    lastMs = ms
-  }
-  return ms
 }
