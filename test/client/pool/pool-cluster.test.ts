@@ -84,7 +84,7 @@ t.test('what cannot be read is passed over: the connection and the last map stay
   t.equal(pool.version, 9)
   t.equal(pool.shardOf('x').workers.length, 4)
   t.equal(connection!.gone, false)
-  t.match(cluster.warnings, [/cannot be read, and is passed over/])
+  t.match(cluster.warnings, [/ignoring a malformed pool frame: .*cannot be read/])
 })
 
 t.test('where all members are of another cluster, its map is taken whatever its version; leases are not', async (t) => {
@@ -108,7 +108,7 @@ t.test('where all members are of another cluster, its map is taken whatever its 
   await advance(20)
   t.match(pool, { version: 3, stale: false })
   t.match(await cluster.time.until(client.get('lease').catch((reason) => reason)), { code: 'WRONG_CLUSTER' })
-  t.ok(cluster.warnings.some((warning) => /maps of pools are taken from there/.test(warning)))
+  t.ok(cluster.warnings.some((warning) => /switching to its pool maps/.test(warning)))
 })
 
 t.test('shards that the cluster keeps are asked for once, by however many, and anew beside their use', async (t) => {
