@@ -11,7 +11,7 @@ const SIBLING = /^@leasehold\/(\w+)(\/\w+)?$/
 /** Matches module specifiers: `from '…'`, `import '…'`, `import('…')`, and `new URL('…')` for child processes. */
 const SPECIFIER = /(\bfrom |\bimport |\bimport\(|\bnew URL\()(['"])([^'"\n]+)\2/g
 
-/** Matches comments on their own lines. They are stripped from the JavaScript but kept in the declarations. */
+/** Matches comments on their own lines. */
 const COMMENTS = /^[ \t]*(?:\/\*\*[\s\S]*?\*\/[ \t]*|\/\/ .*)\n/gm
 
 export const readJson = (...path) => JSON.parse(readFileSync(join(ROOT, ...path), 'utf8'))
@@ -36,7 +36,9 @@ export function gather(into, files, places) {
   const reached = new Set(files)
   for (const file of reached) {
     const source = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-    const text = file.endsWith('.d.ts') ? source : source.replace(COMMENTS, '')
+    // Declarations keep their comments for editors, except those of a server that is only embedded for `testing`.
+    const isEmbeddedServer = places.server !== '.' && file.startsWith(join(ROOT, 'server', sep))
+    const text = file.endsWith('.d.ts') && !isEmbeddedServer ? source : source.replace(COMMENTS, '')
     const rewritten = text.replace(SPECIFIER, (found, before, quote, name, at) => {
       // Examples in comments keep the package names that users write.
       const module = isComment(text, at) ? null : moduleOf(name, file)
