@@ -1,4 +1,4 @@
-/** The states of the concurrency limiter: the transition function, and the paths that simulated loads take through it. */
+/** The states of the concurrency limiter: the transition function, and the paths that simulated loads take. */
 import t from 'tap'
 import { type LimiterState, nextState } from '#server/intake/limiter/state.js'
 import { SimulatedMember } from './simulated-load.js'

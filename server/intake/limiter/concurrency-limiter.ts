@@ -286,7 +286,7 @@ export class ConcurrencyLimiter {
     return (2 * inFlight) / Math.min(Math.max(this.#activePrincipals, 1), 4)
   }
 
-  /** A surge shows in the number in flight first. By the time it shows in latency, seconds of work would be admitted. */
+  /** A surge shows in the number in flight first. Once it shows in latency, seconds of work have been admitted. */
   #capSurge(perMs: number): void {
     if (this.inFlight < perMs * (LIMITER.windowMs + 2 * this.#baselineMs)) return
     const backlog = Math.max(perMs, this.#meanPerMs) * (LIMITER.backlogMs + 4 * this.#baselineMs)
