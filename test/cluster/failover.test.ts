@@ -1,4 +1,4 @@
-/** Clients of the library over three real members: whichever goes, and however, what was granted, queued and watched goes on. */
+/** Failover tests with real clients and three in-memory members: leases, queues and watches survive member failures. */
 import type { Client, LeaseholdError } from '@leasehold/client'
 import t, { type Test } from 'tap'
 import { Trio } from '../support/trio.js'
@@ -14,7 +14,7 @@ function claim(name: string, check: (t: Test, trio: Trio) => Promise<void>): voi
   })
 }
 
-claim('any member serves', async (t, trio) => {
+claim('every member serves writes and reads', async (t, trio) => {
   const tokens: number[] = []
   for (const member of trio.members) {
     const client = await trio.clientAt(member, { name: member.name })
@@ -23,18 +23,18 @@ claim('any member serves', async (t, trio) => {
     await trio.until(lease.renew())
     for (const other of trio.members) {
       const reader = await trio.clientAt(other)
-      t.equal((await trio.until(reader.get(lease.name)))?.token, lease.token, 'and every other one knows at once')
+      t.equal((await trio.until(reader.get(lease.name)))?.token, lease.token, 'the grant is immediately visible at every member')
       t.ok((await trio.until(reader.list({ prefix: 'at/' }))).leases.some(({ name }) => name === lease.name))
     }
   }
   t.equal(new Set(tokens).size, 3)
 })
 
-/** Acquires and releases one name after the other until it is told to stop; keeps what it saw. */
+/** Acquires and releases one lease in a loop until stopped, and records the results. */
 class Worker {
   readonly tokens: number[] = []
   readonly errors: string[] = []
-  /** Longest time between two answers. */
+  /** Longest interval between two grants. */
   gapMs = 0
   #stopped = false
   readonly done: Promise<void>
@@ -79,10 +79,10 @@ async function workers(trio: Trio): Promise<Worker[]> {
 async function judged(t: Test, trio: Trio, all: readonly Worker[], gapMsMax: number): Promise<void> {
   await trio.until(Promise.all(all.map((worker) => worker.stop())))
   const tokens = all.flatMap((worker) => worker.tokens)
-  t.equal(new Set(tokens).size, tokens.length, 'no token twice')
+  t.equal(new Set(tokens).size, tokens.length, 'fencing tokens are unique')
   for (const worker of all) {
     t.same(worker.errors, [], 'no caller saw an error')
-    t.ok(worker.gapMs <= gapMsMax, `answered again after ${Math.round(worker.gapMs)} ms`)
+    t.ok(worker.gapMs <= gapMsMax, `the longest gap between grants was ${Math.round(worker.gapMs)} ms`)
     t.same(
       worker.tokens,
       [...worker.tokens].sort((a, b) => a - b),
@@ -91,7 +91,7 @@ async function judged(t: Test, trio: Trio, all: readonly Worker[], gapMsMax: num
 }
 
 claim(
-  'the leader is killed under load: everybody goes on, those at the others without a reconnect',
+  'when the leader is killed under load, all clients continue and only its own reconnect',
   async (t, trio) => {
     const all = await workers(trio)
     const { leader, followers } = trio
@@ -101,13 +101,13 @@ claim(
     t.equal(
       followers.reduce((sum, { network }) => sum + network.connections, 0),
       before[0]! + before[1]! + 2,
-      'its two have gone to the others',
+      'its two clients moved to the followers',
     )
     await judged(t, trio, all, 1_000)
   },
 )
 
-claim('the leader stands still for five seconds: everybody goes on without it', async (t, trio) => {
+claim('clients continue while the leader is paused for five seconds', async (t, trio) => {
   const all = await workers(trio)
   trio.leader.pause(5_000)
   await trio.advance(7_000)
@@ -115,7 +115,7 @@ claim('the leader stands still for five seconds: everybody goes on without it', 
 })
 
 claim(
-  'the leader is cut off from the others, not from its clients: they go to where somebody leads',
+  'clients leave a leader that is partitioned from its peers',
   async (t, trio) => {
     const all = await workers(trio)
     const { leader } = trio
@@ -126,7 +126,7 @@ claim(
   },
 )
 
-claim('every member is restarted in turn under load, and nobody notices', async (t, trio) => {
+claim('a rolling restart under load causes no client errors', async (t, trio) => {
   const all = await workers(trio)
   for (const member of trio.members) {
     await member.stop()
@@ -139,7 +139,7 @@ claim('every member is restarted in turn under load, and nobody notices', async 
 })
 
 claim(
-  'every member is killed in turn under load, and started again: leases held meanwhile are still held',
+  'leases survive killing and restarting each member in turn under load',
   async (t, trio) => {
     const holder = trio.client({ name: 'holder' })
     const leases = await trio.until(
@@ -158,13 +158,13 @@ claim(
     t.same(
       (await trio.until(holder.list({ prefix: 'held/' }))).leases.map(({ token }) => token).sort((a, b) => a - b),
       leases.map(({ token }) => token).sort((a, b) => a - b),
-      'under the same tokens',
+      'the fencing tokens are unchanged',
     )
     await judged(t, trio, all, 1_500)
   },
 )
 
-claim('waits keep their places while the members that they stand at are killed', async (t, trio) => {
+claim('waiters keep their queue positions when their members are killed', async (t, trio) => {
   const owner = await trio.clientAt(trio.followers[0]!, { name: 'owner' })
   const held = await trio.until(owner.acquire('queue', { ttl: '1m' }))
   const order: number[] = []
@@ -183,7 +183,7 @@ claim('waits keep their places while the members that they stand at are killed',
     const member = trio.members[(trio.members.indexOf(trio.leader) + round) % 3]!
     await member.kill()
     await trio.advance(6_000)
-    t.equal((await trio.until(owner.get('queue')))?.waiters, 9, 'after more than the 5 s for which a lost one is kept')
+    t.equal((await trio.until(owner.get('queue')))?.waiters, 9, 'all still wait after the 5 s grace period')
     await trio.until(member.start())
     while (!member.replica.ready) await trio.advance(10)
   }
@@ -223,7 +223,7 @@ claim('a watch sees every change once, in order, while its members are killed', 
 })
 
 claim(
-  'two of three are killed: it is said what is known, and what waits is answered once there is a quorum',
+  'without a quorum requests fail with NO_QUORUM, and pending ones succeed once it is back',
   async (t, trio) => {
     const alive = trio.followers[0]!
     const gone = trio.members.filter((member) => member !== alive)

@@ -1,4 +1,4 @@
-/** Three real servers, each a process of its own with LevelDB, and clients of the library: kill -9 under load, and a goodbye. */
+/** Failover test with three server processes on LevelDB and real clients: SIGKILL and SIGTERM under load. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import t from 'tap'
@@ -35,10 +35,10 @@ class Load {
   }
 }
 
-// Starts and elections of real processes take their time on a machine that does much else.
+// Process startup and elections are slow on a busy machine.
 t.setTimeout(180_000)
 
-/** Six clients wait for what `owner` holds, one after the other; each gives it back at once, and the order is kept. */
+/** Queues six waiters, in order, behind `owner`. Each records its turn and releases immediately. */
 async function standInLine(owner: Client, client: (name: string) => Client) {
   const order: number[] = []
   const waits: Promise<void>[] = []
@@ -55,7 +55,7 @@ async function standInLine(owner: Client, client: (name: string) => Client) {
   return { order, waits }
 }
 
-/** What a watch is told, up to the last one. Resolves once it has begun. */
+/** Collects a watch's sequence numbers until `load/last` changes. Resolves once the watch has started. */
 async function follow(client: Client) {
   const seen: number[] = []
   const watch = client.watch({ prefix: 'load/' })
@@ -69,7 +69,7 @@ async function follow(client: Client) {
   return { seen, watching }
 }
 
-/** What the history has of the same. */
+/** Reads from the history the sequence numbers that the watch should have delivered. */
 async function told(client: Client): Promise<number[]> {
   const all: number[] = []
   for await (const page of client.history({ prefix: 'load/' }))
@@ -78,7 +78,7 @@ async function told(client: Client): Promise<number[]> {
 }
 
 t.test(
-  'leases, waits and watches outlive kill -9 of the leader under load, and a shutdown of the next one',
+  'leases, waiters and watches survive SIGKILL of the leader and SIGTERM of its successor under load',
   async (t) => {
     const cluster = new TestCluster(t)
     await cluster.plan(...NAMES)
@@ -86,7 +86,7 @@ t.test(
     const first = await cluster.settled(...NAMES)
     const endpoints = NAMES.map((name) => cluster.url(name))
     const clients: Client[] = []
-    // No one's requests end for want of time on a machine that does many other things.
+    // The long timeout keeps requests from failing on a busy machine.
     const client = (name: string) => {
       const made = createClient({ endpoints, name, timeout: '60s' })
       clients.push(made)
@@ -115,18 +115,18 @@ t.test(
 
     for (const { errors } of loads) t.same(errors, [], 'no caller saw an error')
     const tokens = loads.flatMap((load) => load.tokens)
-    t.equal(new Set(tokens).size, tokens.length, 'no token twice')
+    t.equal(new Set(tokens).size, tokens.length, 'fencing tokens are unique')
     for (const { tokens: own } of loads) t.ok(own.length > 5)
     await Promise.all(held.map((lease) => lease.renew()))
     const listed = await owner.list({ prefix: 'held/' })
-    t.same(listed.leases.map(({ token }) => token).sort(), held.map(({ token }) => token).sort(), 'held all along')
+    t.same(listed.leases.map(({ token }) => token).sort(), held.map(({ token }) => token).sort(), 'still held')
     t.equal((await owner.get('queue'))?.waiters, 6)
     await queue.release()
     await Promise.all(waits)
-    t.same(order, [0, 1, 2, 3, 4, 5], 'places were kept')
+    t.same(order, [0, 1, 2, 3, 4, 5], 'the queue order is preserved')
 
     await (await owner.acquire('load/last')).release()
     await watching
-    t.same(seen, await told(owner), 'a watch missed nothing, and saw nothing twice')
+    t.same(seen, await told(owner), 'the watch delivered every event exactly once')
   },
 )

@@ -1,4 +1,4 @@
-/** A light load through the client library that writes down what each caller was told, for the judges of histories. */
+/** A light client workload that records every request and its outcome for the history checkers. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, type Lease, LeaseHeldError, LeaseLostError } from '@leasehold/client'
 import { type ChaosLook, PREFIX } from '../chaos/history.js'
@@ -8,13 +8,13 @@ import { Recorder, type Wish } from '../kill/recorder.js'
 import { seeded } from '../kill/workload.js'
 
 const PACE_MS = 15
-/** Each wanted by every client. */
+/** Lease names that all clients contend for. */
 const NAMES = [`${PREFIX.lease}all/long-0`, `${PREFIX.lease}all/long-1`, `${PREFIX.register}0`]
 
 export class RecordedLoad {
   readonly recorder = new Recorder()
   readonly looks: ChaosLook[] = []
-  /** What callers saw that is no answer. */
+  /** Unexpected errors that callers saw. */
   readonly errors: string[] = []
   #stopped = false
   readonly #done: Promise<unknown>
@@ -23,7 +23,7 @@ export class RecordedLoad {
     this.#done = Promise.all(clients.map((client, n) => this.#live(client, n + 1)))
   }
 
-  /** Resolves once so many more changes were acknowledged. */
+  /** Resolves once `count` more writes have been acknowledged. */
   async progress(count: number): Promise<void> {
     const wanted = this.recorder.acknowledged + count
     while (this.recorder.acknowledged < wanted) await sleep(5)
@@ -45,7 +45,7 @@ export class RecordedLoad {
       if (lease === null) continue
       if (random() < 0.5) await this.#look(client, name)
       const { token } = lease
-      // A register changes hands and no more.
+      // Leases checked as registers are only acquired and released, never renewed.
       if (!name.startsWith(PREFIX.register) && random() < 0.5) {
         await this.#ask({ op: 'renew', name, holder, token }, async () => {
           await lease.renew()
@@ -68,7 +68,7 @@ export class RecordedLoad {
     return lease
   }
 
-  /** An outcome that nobody was told stays open. */
+  /** Records one request. If no response arrives, its outcome stays unknown. */
   async #ask(wish: Wish, work: () => Promise<Outcome>): Promise<void> {
     const one = this.recorder.sending(wish)
     try {

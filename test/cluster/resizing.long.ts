@@ -1,6 +1,6 @@
 /**
- * One real server becomes a cluster of three, of five, of three again, and of one that did not exist in the beginning, by the commands
- * of docs/operations.md, while clients of the library go on: none of them sees an error, and nothing they were told is lost.
+ * Resizes a cluster of real servers from one member to five and back to one, with the commands in docs/operations.md.
+ * Clients keep running: none may see an error, and no acknowledged write may be lost.
  */
 import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from 'tap'
@@ -9,12 +9,12 @@ import { judgeChaos } from '../chaos/checker.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { RecordedLoad } from './recorded-load.js'
 
-// Starts of real processes take their time on a machine that does much else.
+// Process startup is slow on a busy machine.
 t.setTimeout(180_000)
 
 const NAMES = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
 const CLIENTS = 4
-/** Acknowledged after each step, before the next one. */
+/** Writes that must be acknowledged between two membership changes. */
 const PROGRESS = 40
 
 const voters = (cluster: TestCluster, at: string, names: readonly string[]) =>
@@ -22,7 +22,7 @@ const voters = (cluster: TestCluster, at: string, names: readonly string[]) =>
     return leader !== null && members.every(({ voter }) => voter) && members.map(({ id }) => id).join() === names.join()
   })
 
-/** A member that the others reach makes room for the next one, which learns and then votes. */
+/** Starts a new member, adds it as a learner and promotes it to voter. */
 async function grow(cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
   const asked = members[members.length - 1]!
   await cluster.start(name, [...members, name]).waitForOutput(/waiting to form/)
@@ -30,17 +30,17 @@ async function grow(cluster: TestCluster, members: readonly string[], name: stri
   await cluster.change(asked, 'promote', name)
 }
 
-/** It is taken out, knows of it, and is stopped. */
+/** Removes a member, waits until it notices, and stops it. */
 async function shrink(t: Test, cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
   await cluster.change(members.find((one) => one !== name)!, 'remove', name)
   await cluster.running.get(name)!.waitForOutput('removed from the cluster')
   const { child, done } = cluster.running.get(name)!
   child.kill('SIGTERM')
-  t.equal((await done).code, 0, `${name} ends cleanly`)
+  t.equal((await done).code, 0, `${name} exits cleanly`)
   cluster.running.delete(name)
 }
 
-t.test('one server becomes three, five, three and one under load', async (t) => {
+t.test('a cluster grows from one member to five and shrinks back to one under load', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan(...NAMES)
   await cluster.startAlone('n1').waitForOutput('"event":"serving"')
@@ -65,7 +65,7 @@ t.test('one server becomes three, five, three and one under load', async (t) => 
 
   while (members.length > 1) {
     const { leader } = await voters(cluster, members[0]!, members)
-    // By turns another one and the leader; of the last two, the one that leads.
+    // Alternate between removing a follower and the leader. Of the last two members, remove the leader.
     const goes = members.length % 2 === 0 ? leader! : members.find((name) => name !== leader)!
     await shrink(t, cluster, members, goes)
     members = members.filter((name) => name !== goes)
@@ -85,5 +85,5 @@ t.test('one server becomes three, five, three and one under load', async (t) => 
   await cluster.kill(last, 'SIGTERM')
   await cluster.startAlone(last).waitForOutput('"event":"serving"')
   await held.renew()
-  t.equal((await first.get('held'))?.token, held.token, 'what was granted in the beginning is held in the end')
+  t.equal((await first.get('held'))?.token, held.token, 'the first lease is still held at the end')
 })

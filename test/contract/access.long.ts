@@ -1,4 +1,7 @@
-/** The three members of `dev --secure`: the contract once more, with TLS and keys on; and what their other ports and processes give away. */
+/**
+ * Runs the lease contract against `dev --secure` (three members with TLS and API keys), and checks that its peer ports,
+ * command lines and logs leak nothing.
+ */
 import { readFileSync } from 'node:fs'
 import { connect as plain, type Socket } from 'node:net'
 import { buffer } from 'node:stream/consumers'
@@ -30,7 +33,7 @@ async function devSecure(t: Test) {
   return { dev, end, env, files: secretFilesIn(data) }
 }
 
-t.test('three real servers keep the contract of leases with TLS and keys on', async (t) => {
+t.test('three real servers satisfy the lease contract with TLS and API keys', async (t) => {
   const { end, env, files } = await devSecure(t)
   await inProcess(
     ['access', 'role', 'set', 'all', '--allow', 'lease:read,hold,operate,history:read', '--for', '*'],
@@ -44,7 +47,7 @@ t.test('three real servers keep the contract of leases with TLS and keys on', as
   await leaseContract(t, () => WireWorld.open(env.LEASEHOLD_URL.split(','), end, shown), 32)
 })
 
-t.test("no member's link answers a stranger or a client, and no process or log shows a secret", async (t) => {
+t.test('peer ports reject untrusted and client certificates, and no command line or log shows a secret', async (t) => {
   const { dev, env, files } = await devSecure(t)
   const { clusterId, members } = JSON.parse((await inProcess(['cluster', 'status', '--json'], env)).out)
   const peers: string[] = members.map(({ id, directoryId }: Record<string, string>) => `${id}@${directoryId}`)
@@ -74,7 +77,7 @@ t.test("no member's link answers a stranger or a client, and no process or log s
     ['run', 'a', '--credential-file', files.admin, '--', process.execPath, MAIN, 'access', 'whoami'],
     others,
   )
-  t.match(inner, { code: 0, out: /principal +admin/ }, 'a command under run asks as run does')
+  t.match(inner, { code: 0, out: /principal +admin/ }, 'the child of `run` inherits its credential')
   const key = read(files.admin).trim()
   const listed = await leasehold(['run', 'a', '--', 'ps', '-eww', '-o', 'args'], {
     ...others,

@@ -1,6 +1,6 @@
 /**
- * The contract of leases, as claims. Whatever serves leases passes it unchanged: the machine alone, a replica in memory,
- * a real server. Names are used once, so that one world may serve all claims; only lower bounds of time are relied on.
+ * The lease contract: tests that every implementation must pass unchanged, from the bare state machine to real servers.
+ * Each lease name is used once, so all tests can share one target. Tests rely only on lower bounds of elapsed time.
  */
 import { ERRORS, type ErrorCode, OFFERED, OK, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
@@ -33,7 +33,7 @@ function offered(t: Test, reply: Reply, claim: string): number {
 type Claim = (t: Test, world: ContractWorld) => Promise<void>
 
 const GRANTS: Record<string, Claim> = {
-  'a free name is granted with its whole ttl, and nobody else gets it meanwhile': async (t, world) => {
+  'a free lease is granted exclusively, with its full TTL': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('grant')
     const reply = await a.acquire(name, { ttlMs: LONG_MS, meta: 'at 10.0.0.1' })
@@ -48,7 +48,7 @@ const GRANTS: Record<string, Claim> = {
     refused(t, await a.acquire(name), 'LEASE_HELD', 'a second acquire by the holder itself')
   },
 
-  'a renewal extends the grant to its whole ttl, under the same token': async (t, world) => {
+  'a renewal restores the full TTL and keeps the fencing token': async (t, world) => {
     const a = await Client.of(world, 'a')
     const name = fresh('renew')
     const token = granted(t, await a.acquire(name, { ttlMs: 5_000 }), 'acquire')
@@ -56,7 +56,7 @@ const GRANTS: Record<string, Claim> = {
     t.same((await a.renew(name, token)).fields.slice(0, 3), [token, 5_000, 5_000])
   },
 
-  'a lease that is not renewed ends, and a renewal ordered after the end always fails': async (t, world) => {
+  'a lease that is not renewed expires, and later renewals fail': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('expire')
     const token = granted(t, await a.acquire(name, { ttlMs: TTL_MS }), 'acquire')
@@ -64,11 +64,11 @@ const GRANTS: Record<string, Claim> = {
     lost(t, await a.renew(name, token), token, 'expired', 'renewing late')
     lost(t, await a.release(name, token), token, 'expired', 'releasing late')
     const next = granted(t, await b.acquire(name), 'the successor')
-    t.ok(next > token, 'tokens only grow')
+    t.ok(next > token, 'fencing tokens increase')
     lost(t, await a.renew(name, token), token, 'expired', 'renewing after the successor')
   },
 
-  'a released name is free at once; repeating the release answers as it did': async (t, world) => {
+  'a released lease is free immediately, and release is idempotent': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('release')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -77,11 +77,11 @@ const GRANTS: Record<string, Claim> = {
     lost(t, await a.renew(name, token), token, 'released', 'renewing after release')
     const next = granted(t, await b.acquire(name, { ttlMs: LONG_MS }), 'the successor')
     t.ok(next > token)
-    t.same(await a.release(name, token), { code: OK, fields: [true] }, 'a late repeat does not touch the successor')
+    t.same(await a.release(name, token), { code: OK, fields: [true] }, 'a late retry does not affect the successor')
     t.equal((await b.renew(name, next)).code, OK)
   },
 
-  'a token that was never issued is unknown, and changes nothing': async (t, world) => {
+  'a fencing token that was never issued is unknown, and changes nothing': async (t, world) => {
     const a = await Client.of(world, 'a')
     const name = fresh('unknown')
     lost(t, await a.renew(name, 2 ** 52), 2 ** 52, 'unknown', 'a free name')
@@ -90,18 +90,18 @@ const GRANTS: Record<string, Claim> = {
     t.equal((await a.renew(name, token)).code, OK)
   },
 
-  'revoking ends the grant, and its holder learns it': async (t, world) => {
+  'revoking ends the grant, and the next renewal reports it': async (t, world) => {
     const [a, operator] = [await Client.of(world, 'a'), await Client.of(world, 'operator')]
     const name = fresh('revoke')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     const seq = ++operator.seq
     t.same(await operator.revoke(name, seq), { code: OK, fields: [token, false] })
-    t.same(await operator.revoke(name, seq), { code: OK, fields: [token, true] }, 'its repeat is answered as it was')
+    t.same(await operator.revoke(name, seq), { code: OK, fields: [token, true] }, 'a retry replays the reply')
     lost(t, await a.renew(name, token), token, 'revoked', 'the holder')
     refused(t, await operator.revoke(name), 'LEASE_NOT_FOUND', 'a free name')
   },
 
-  'after an unclean end a lock-delay keeps everybody out; a clean end does not': async (t, world) => {
+  'a lock-delay applies after expiry but not after release': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('delay')
     granted(t, await a.acquire(name, { ttlMs: TTL_MS, lockDelayMs: LONG_MS }), 'acquire')
@@ -121,7 +121,7 @@ const GRANTS: Record<string, Claim> = {
 }
 
 const WAITING: Record<string, Claim> = {
-  'a waiter is offered what is released, and its validity counts from the claim': async (t, world) => {
+  'a released lease is offered to a waiter, and its TTL starts at the claim': async (t, world) => {
     const [a, b, c] = [await Client.of(world, 'a'), await Client.of(world, 'b'), await Client.of(world, 'c')]
     const name = fresh('wait')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -131,17 +131,17 @@ const WAITING: Record<string, Claim> = {
     const next = offered(t, offer, 'the waiter')
     t.ok(next > token)
     t.same(offer.fields.slice(1), [3_000, 20_000, false], 'three seconds to claim it')
-    refused(t, await c.acquire(name), 'LEASE_HELD', 'others, while the offer stands')
+    refused(t, await c.acquire(name), 'LEASE_HELD', 'another client, during the offer')
     await world.advance(200)
     t.same((await b.renew(name, next)).fields.slice(0, 3), [next, 20_000, 20_000], 'the claim')
   },
 
-  'a free name is granted directly, also to who would wait': async (t, world) => {
+  'a free lease is granted directly, even if the caller is willing to wait': async (t, world) => {
     const a = await Client.of(world, 'a')
     granted(t, await a.acquire(fresh('wait'), { waitMs: 1_000 }), 'no offer')
   },
 
-  'an offer that nobody claims goes to the next one': async (t, world) => {
+  'an unclaimed offer goes to the next waiter': async (t, world) => {
     const [a, b, c] = [await Client.of(world, 'a'), await Client.of(world, 'b'), await Client.of(world, 'c')]
     const name = fresh('lapse')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -156,7 +156,7 @@ const WAITING: Record<string, Claim> = {
     t.equal((await c.renew(name, next)).code, OK)
   },
 
-  'waiters come by priority, then in order of arrival, one offer per release': async (t, world) => {
+  'waiters are served by priority, then in order of arrival, one offer per release': async (t, world) => {
     const holder = await Client.of(world, 'a')
     const name = fresh('order')
     let token = granted(t, await holder.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -172,7 +172,7 @@ const WAITING: Record<string, Claim> = {
       const { last } = await client.queue(name, { priority, ttlMs: LONG_MS })
       waiters.push({ client, last: last.finally(() => order.push(who)) })
     }
-    t.equal((await world.lease(name))?.[6], 4, 'four wait')
+    t.equal((await world.lease(name))?.[6], 4, 'four waiters')
     let current = holder
     for (const who of ['high', 'first', 'second', 'low']) {
       t.equal((await current.release(name, token)).code, OK)
@@ -185,52 +185,52 @@ const WAITING: Record<string, Claim> = {
     t.equal(order.length, 4)
   },
 
-  'a wait that is over is answered with who holds it': async (t, world) => {
+  'a wait that times out returns the current holder': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('timeout')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     const waiting = await b.queue(name, { waitMs: 300 })
     await world.advance(400)
     const reply = await waiting.last
-    refused(t, reply, 'LEASE_HELD', 'the wait is over')
+    refused(t, reply, 'LEASE_HELD', 'after the timeout')
     t.equal(reply.fields[0], 'a')
     await a.release(name, token)
     granted(t, await b.acquire(name), 'it left the queue: the name is free')
   },
 
-  'who gives up leaves the queue, and gives back an offer that raced it': async (t, world) => {
+  'cancelling a wait leaves the queue and releases an offer that raced with it': async (t, world) => {
     const [a, b, c] = [await Client.of(world, 'a'), await Client.of(world, 'b'), await Client.of(world, 'c')]
     const name = fresh('cancel')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await b.queue(name)
     t.equal((await b.cancelWait(b.seq)).code, OK)
-    t.equal((await b.cancelWait(b.seq)).code, OK, 'also when nothing is there')
+    t.equal((await b.cancelWait(b.seq)).code, OK, 'cancelling again succeeds')
     const raced = await b.queue(name)
     const third = await c.queue(name, { ttlMs: LONG_MS })
     await a.release(name, token)
     const offer = offered(t, await raced.last, 'the offer that raced')
     t.equal((await b.cancelWait(b.seq)).code, OK)
-    const next = offered(t, await third.last, 'the next one')
-    refused(t, await b.renew(name, offer), 'LEASE_LOST', 'what was given back')
+    const next = offered(t, await third.last, 'the next waiter')
+    refused(t, await b.renew(name, offer), 'LEASE_LOST', 'the cancelled offer')
     t.equal((await c.renew(name, next)).code, OK)
   },
 
-  'a transfer offers the lease to the named waiter, and the giver has lost it': async (t, world) => {
+  'a transfer offers the lease to the named waiter, and the previous holder loses it': async (t, world) => {
     const [a, b, c] = [await Client.of(world, 'a'), await Client.of(world, 'b'), await Client.of(world, 'c')]
     const name = fresh('transfer')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
-    refused(t, await a.transfer(name, token, 'c'), 'NO_SUCH_WAITER', 'nobody waits yet')
+    refused(t, await a.transfer(name, token, 'c'), 'NO_SUCH_WAITER', 'no waiter yet')
     t.equal((await a.renew(name, token)).code, OK, 'the lease is kept')
     await b.queue(name, { priority: 10 })
     const taker = await c.queue(name, { ttlMs: LONG_MS })
     t.same(await a.transfer(name, token, 'c'), { code: OK, fields: [false] })
-    t.same(await a.transfer(name, token, 'c'), { code: OK, fields: [true] }, 'its repeat is answered as it was')
-    const next = offered(t, await taker.last, 'the named one, whatever the order')
-    lost(t, await a.renew(name, token), token, 'transferred', 'the giver')
+    t.same(await a.transfer(name, token, 'c'), { code: OK, fields: [true] }, 'a retry replays the reply')
+    const next = offered(t, await taker.last, 'the named waiter, regardless of priority')
+    lost(t, await a.renew(name, token), token, 'transferred', 'the previous holder')
     t.equal((await c.renew(name, next)).code, OK)
   },
 
-  'a waiter whose connection is lost is kept for the same request to come back': async (t, world) => {
+  'a disconnected waiter keeps its position if it retries the same request': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('lost')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -239,13 +239,13 @@ const WAITING: Record<string, Claim> = {
     await world.advance(1_000)
     await b.reconnect()
     const again = await b.queue(name, { ttlMs: LONG_MS, seq: b.seq, attempt: 2 })
-    t.equal(again.waiter, waiter, 'it is the same place in the queue')
+    t.equal(again.waiter, waiter, 'the queue position is unchanged')
     await world.advance(5_500)
     await a.release(name, token)
-    offered(t, await again.last, 'it takes over the answer, and counts as lost no more')
+    offered(t, await again.last, 'the retry receives the offer after the grace period')
   },
 
-  'a waiter that does not come back is forgotten': async (t, world) => {
+  'a waiter that does not reconnect is removed': async (t, world) => {
     const [a, b, c] = [await Client.of(world, 'a'), await Client.of(world, 'b'), await Client.of(world, 'c')]
     const name = fresh('lost')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -253,30 +253,30 @@ const WAITING: Record<string, Claim> = {
     b.lose()
     await world.advance(5_600)
     await a.release(name, token)
-    granted(t, await c.acquire(name), 'nobody waits any more')
+    granted(t, await c.acquire(name), 'the queue is empty')
   },
 }
 
 const RETRIES: Record<string, Claim> = {
-  'a repeated acquire has the first outcome, with what is left at its own time': async (t, world) => {
+  'a retried acquire replays the grant with the current remaining time': async (t, world) => {
     const a = await Client.of(world, 'a')
     const name = fresh('retry')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await world.advance(300)
     const again = await a.acquire(name, { ttlMs: LONG_MS, seq: a.seq, attempt: 2 })
-    t.equal(granted(t, again, 'the repeat'), token)
+    t.equal(granted(t, again, 'the retry'), token)
     const [, ttlMs, remainingMs, replayed] = again.fields as [number, number, number, boolean]
     t.same([ttlMs, replayed], [LONG_MS, true])
-    t.ok(remainingMs <= LONG_MS - 300, `${remainingMs} is what is left now`)
+    t.ok(remainingMs <= LONG_MS - 300, `${remainingMs} ms remain`)
   },
 
-  'the same request token with other parameters is refused, and the record untouched': async (t, world) => {
+  'the same request token with different parameters is rejected and leaves the record unchanged': async (t, world) => {
     const a = await Client.of(world, 'a')
     const name = fresh('mismatch')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     const other = await a.acquire(fresh('mismatch'), { ttlMs: LONG_MS, seq: a.seq, attempt: 2 })
     refused(t, other, 'IDEMPOTENCY_MISMATCH', 'another name')
-    t.equal(granted(t, await a.acquire(name, { ttlMs: LONG_MS, seq: a.seq, attempt: 3 }), 'the repeat'), token)
+    t.equal(granted(t, await a.acquire(name, { ttlMs: LONG_MS, seq: a.seq, attempt: 3 }), 'the retry'), token)
   },
 
   'a late retry of an acquire whose grant has ended never gets a second grant': async (t, world) => {
@@ -288,28 +288,28 @@ const RETRIES: Record<string, Claim> = {
     t.equal(await world.lease(name), null)
   },
 
-  'a request below the mark of its session is stale, and not executed': async (t, world) => {
+  'a request below the lowest unanswered sequence number is stale and not executed': async (t, world) => {
     const a = await Client.of(world, 'a')
     granted(t, await a.acquire(fresh('stale'), { seq: 7, lowest: 7 }), 'the newest')
     const name = fresh('stale')
-    refused(t, await a.acquire(name, { seq: 3 }), 'STALE', 'below the mark')
+    refused(t, await a.acquire(name, { seq: 3 }), 'STALE', 'an older sequence number')
     t.equal(await world.lease(name), null)
   },
 
-  'a refusal is an outcome too: its repeat is the same refusal, though the name is free by then': async (t, world) => {
+  'a retry replays a rejection, even if the lease is free by then': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('held')
     const token = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     refused(t, await b.acquire(name), 'LEASE_HELD', 'the first attempt')
     await a.release(name, token)
     const again = await b.acquire(name, { seq: b.seq, attempt: 2 })
-    refused(t, again, 'LEASE_HELD', 'the repeat')
+    refused(t, again, 'LEASE_HELD', 'the retry')
     t.equal(again.fields[3], true, 'replayed')
   },
 }
 
 const READS: Record<string, Claim> = {
-  'readers see what is held, offered and by whom, in the order of names': async (t, world) => {
+  'reads return the state and holder of leases, sorted by name': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const prefix = `${fresh('read')}/`
     const token = granted(t, await a.acquire(`${prefix}x`, { ttlMs: LONG_MS, meta: 'm' }), 'acquire')
@@ -328,7 +328,7 @@ const READS: Record<string, Claim> = {
     t.equal((await world.lease(`${prefix}x`))?.[5], 'offered')
   },
 
-  'the history tells every change of a name, in order, with the reason': async (t, world) => {
+  'the history records every change of a lease, in order, with the reason': async (t, world) => {
     const [a, b] = [await Client.of(world, 'a'), await Client.of(world, 'b')]
     const name = fresh('history')
     const one = granted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
@@ -357,9 +357,9 @@ const READS: Record<string, Claim> = {
     t.same(
       events.map(({ vacant }) => vacant),
       [false, false, false, false, true, false, true],
-      'vacancy is told',
+      'events report whether the lease is vacant',
     )
-    t.equal(events[1]!.renewals, 2, 'renewals are told in summary')
+    t.equal(events[1]!.renewals, 2, 'renewals are reported as a count')
     for (let i = 1; i < events.length; i++) t.ok(events[i]!.seq > events[i - 1]!.seq)
   },
 }
@@ -367,8 +367,8 @@ const READS: Record<string, Claim> = {
 export const LEASE_CLAIMS: Readonly<Record<string, Claim>> = { ...GRANTS, ...WAITING, ...RETRIES, ...READS }
 
 /**
- * Runs every claim. `open` makes a world that has served for a while already (no hold of the horizon is on). Where time
- * is real, `jobs` claims wait for it side by side.
+ * Runs the contract. `open` must return a target whose expiry watermark is no longer held after the first election.
+ * Targets that use real time can set `jobs` to run tests concurrently.
  */
 export async function leaseContract(t: Test, open: () => Promise<ContractWorld>, jobs = 1): Promise<void> {
   const world = await open()

@@ -1,4 +1,4 @@
-/** The contract, held by the machine alone: entries are made here, one for each request. */
+/** Runs the lease contract against the bare state machine, with one log entry per request. */
 import {
   type AuditEvent,
   type Command,
@@ -90,7 +90,7 @@ class MachineWorld implements ContractWorld {
   async close(): Promise<void> {}
 }
 
-t.test('the machine alone keeps the contract of leases', async (t) => {
+t.test('the state machine satisfies the lease contract', async (t) => {
   await leaseContract(t, async () => {
     const world = new MachineWorld()
     await world.advance(1_500)

@@ -1,4 +1,4 @@
-/** The contract, held by a replica over a disk in RAM: batches, flushes and beats included. */
+/** Runs the lease contract against a replica on an in-memory disk, including batching, flushes and time entries. */
 import { auditSeq, parseCommand } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
@@ -19,7 +19,7 @@ class ReplicaWorld implements ContractWorld {
     return {
       send: (op, fields, attempt) => {
         const asked = inbox.ask(this.#world.replica, parseCommand(op, fields, sender), attempt)
-        // Who only joins a queue is answered a moment later.
+        // A batch that holds only queued acquires lingers before it is flushed.
         void this.#world.clock.run(REPLICA_LIMITS.waiterLingerMs)
         return asked
       },
@@ -28,7 +28,7 @@ class ReplicaWorld implements ContractWorld {
   }
 
   async advance(ms: number): Promise<void> {
-    // The last beat before the end may be 250 ms old.
+    // The latest time entry may be up to 250 ms old.
     await this.#world.clock.run(ms + 300)
   }
   async lease(name: string) {
@@ -45,7 +45,7 @@ class ReplicaWorld implements ContractWorld {
   }
 }
 
-t.test('a replica in memory keeps the contract of leases', async (t) => {
+t.test('a replica in memory satisfies the lease contract', async (t) => {
   await leaseContract(t, async () => {
     const world = await World.serving()
     await world.clock.run(1_500)

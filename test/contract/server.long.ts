@@ -1,4 +1,4 @@
-/** The contract, held by one real server: its own process, LevelDB, and the session's frames over WebSocket. */
+/** Runs the lease contract against one server process on LevelDB, over WebSocket sessions. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -16,6 +16,6 @@ async function open(): Promise<WireWorld> {
   })
 }
 
-t.test('one real server keeps the contract of leases', async (t) => {
+t.test('one real server satisfies the lease contract', async (t) => {
   await leaseContract(t, open, 32)
 })

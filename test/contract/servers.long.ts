@@ -1,4 +1,4 @@
-/** The contract, held by three real servers: every connection is at another one, and comes back at the next. */
+/** Runs the lease contract against three server processes. Connections and reconnections go round-robin. */
 import t from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import { leaseContract } from './leases.js'
@@ -8,7 +8,7 @@ const NAMES = ['n1', 'n2', 'n3'] as const
 
 t.setTimeout(180_000)
 
-t.test('three real servers keep the contract of leases', async (t) => {
+t.test('three real servers satisfy the lease contract', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)

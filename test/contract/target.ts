@@ -1,10 +1,10 @@
 /**
- * What the contract suite needs of whatever it is run against: the machine alone, a replica in memory, a real server.
- * Requests are the wire's own, so that every adapter takes the same way through the protocol's checks.
+ * The interface between the contract suite and the implementation under test (state machine, replica or server).
+ * Requests use the wire format, so every adapter goes through the protocol's validation.
  */
 import { type LeaseView, LIMITS, OP, type Op, QUEUED, type Reply } from '@leasehold/protocol'
 
-/** An event of the history, as far as claims look at it. */
+/** The fields of a history event that the contract can check. */
 export interface Told {
   readonly seq: number
   readonly type: string
@@ -18,7 +18,7 @@ export interface Told {
   readonly vacant: boolean
 }
 
-/** One request. `first` may be QUEUED; `last` never is. */
+/** The replies to one request. `first` may be QUEUED; `last` never is. */
 export interface Asked {
   readonly first: Promise<Reply>
   readonly last: Promise<Reply>
@@ -26,14 +26,14 @@ export interface Asked {
 
 export interface Connection {
   send(op: Op, fields: readonly unknown[], attempt: number): Asked
-  /** The connection breaks: nothing is sent to it any more. */
+  /** Drops the connection. No further replies are delivered. */
   lose(): void
 }
 
 export interface ContractWorld {
-  /** A connection of this session; the same session may connect again. `sessionId` is 32 hex digits. */
+  /** Opens a connection for a session, which may reconnect later. `sessionId` is 32 hex digits. */
   connect(clientName: string, sessionId: string): Promise<Connection>
-  /** Cluster time moves on by at least this, and what is due has happened. */
+  /** Advances cluster time by at least `ms` and processes everything that became due. */
   advance(ms: number): Promise<void>
   lease(name: string): Promise<LeaseView | null>
   list(prefix: string): Promise<readonly LeaseView[]>
@@ -48,7 +48,7 @@ export interface AcquireOptions {
   readonly priority?: number
   readonly lockDelayMs?: number
   readonly meta?: string | null
-  /** Repeats an earlier request under its number. */
+  /** Set to an earlier request's sequence number to retry that request. */
   readonly seq?: number
   readonly attempt?: number
   readonly lowest?: number
@@ -56,7 +56,7 @@ export interface AcquireOptions {
 
 let sessions = 0
 
-/** A client as the claims speak of it: numbers its requests, reconnects under the same session. */
+/** A minimal client that numbers its requests and keeps its session across reconnects. */
 export class Client {
   readonly name: string
   readonly #world: ContractWorld
@@ -83,7 +83,7 @@ export class Client {
     this.#connection.lose()
   }
 
-  /** Asks without waiting for the end of a wait. */
+  /** Sends an acquire without waiting for a reply. */
   ask(name: string, o: AcquireOptions = {}): Asked {
     const seq = o.seq ?? ++this.seq
     const holder = o.holder ?? this.name
@@ -98,7 +98,7 @@ export class Client {
   acquire(name: string, options: AcquireOptions = {}): Promise<Reply> {
     return this.ask(name, options).last
   }
-  /** Joins the queue, and is in it once this resolves. `last` stands for the answer that follows. */
+  /** Resolves once the acquire is queued. `last` is its final reply. */
   async queue(name: string, options: AcquireOptions = {}): Promise<{ waiter: number; last: Promise<Reply> }> {
     const { first, last } = this.ask(name, { waitMs: 60_000, ...options })
     const reply = await first

@@ -1,4 +1,4 @@
-/** Three real servers that speak TLS to each other and to their clients, who show certificates: the whole of it together. */
+/** End-to-end test of three server processes with mutual TLS, both between members and with clients. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
@@ -11,7 +11,7 @@ const NAMES = ['n1', 'n2', 'n3'] as const
 
 t.setTimeout(180_000)
 
-t.test('three members over TLS serve clients over TLS, and go on without one of them', async (t) => {
+t.test('three members with mutual TLS serve clients and survive the loss of the leader', async (t) => {
   const files = new CertificateFiles(t)
   const [members, clients] = [new Authority('members'), new Authority('clients')]
   const cluster = new TestCluster(t, (name) => {

@@ -1,4 +1,4 @@
-/** The contract, held by three whole members in one world: every client is at another member, and at the next one when it comes back. */
+/** Runs the lease contract against three in-memory members. Connections and reconnections go round-robin. */
 import { auditSeq, type LeaseView, parseCommand } from '@leasehold/protocol'
 import t from 'tap'
 import { Inbox } from '../support/replica-fixture.js'
@@ -6,13 +6,13 @@ import { Trio } from '../support/trio.js'
 import { leaseContract } from './leases.js'
 import type { Connection, ContractWorld } from './target.js'
 
-/** More than a request takes through two members and back. */
+/** Longer than the round trip of a forwarded request. */
 const STEP_MS = 25
 
 class TrioWorld implements ContractWorld {
   readonly #trio: Trio
   #turn = 0
-  /** Time is moved by one at a time. */
+  /** Serializes advances of virtual time. */
   #moving: Promise<void> = Promise.resolve()
 
   private constructor(trio: Trio) {
@@ -41,7 +41,7 @@ class TrioWorld implements ContractWorld {
   }
 
   async advance(ms: number): Promise<void> {
-    // The last beat before the end may be 250 ms old.
+    // The latest time entry may be up to 250 ms old.
     await this.#move(ms + 300)
   }
   async lease(name: string): Promise<LeaseView | null> {
@@ -57,7 +57,7 @@ class TrioWorld implements ContractWorld {
     return this.#trio.close()
   }
 
-  /** Any member, once it has caught up with what was acknowledged. */
+  /** Returns the next replica, once it has applied every acknowledged write. */
   async #reading() {
     const { replica } = this.#next()
     const caughtUp = replica.readBarrier()
@@ -76,6 +76,6 @@ class TrioWorld implements ContractWorld {
   }
 }
 
-t.test('three members in memory keep the contract of leases', async (t) => {
+t.test('three members in memory satisfy the lease contract', async (t) => {
   await leaseContract(t, () => TrioWorld.open())
 })

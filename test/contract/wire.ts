@@ -1,4 +1,4 @@
-/** Real servers as the contract meets them: the session's frames over WebSocket, each connection at the next member. */
+/** Contract target for real servers: raw WebSocket sessions, spread round-robin over the members. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
   type ChainedEvent,
@@ -32,7 +32,7 @@ export class WireWorld implements ContractWorld {
     this.#reader = reader
   }
 
-  /** Members that serve; `end` ends them. */
+  /** Connects to running members. `stop` is called on close and must shut them down. */
   static async open(
     urls: readonly string[],
     end: () => Promise<unknown>,
@@ -40,7 +40,7 @@ export class WireWorld implements ContractWorld {
   ): Promise<WireWorld> {
     const reader = await RawSession.connect(urls[0]!, 'reader', 'f'.repeat(32), await shown('reader'))
     const world = new WireWorld(urls, end, reader, shown)
-    // Something is timed all along, so that cluster time moves on whatever the claims do.
+    // Cluster time advances only while a timer is pending, so hold one lease for the whole run.
     await reader.send(OP.acquire, [1, 1, 0, 'pace', 'pace', 3_600_000, 0, 0, 0, null]).last
     await world.advance(1_300)
     return world
@@ -56,7 +56,7 @@ export class WireWorld implements ContractWorld {
     }
   }
 
-  /** Cluster time may lag a busy machine's clock: it is asked for, not assumed. */
+  /** Polls cluster time, because it may lag the local clock on a busy machine. */
   async advance(ms: number): Promise<void> {
     const endMs = (await this.#clusterMs()) + ms
     while ((await this.#clusterMs()) < endMs) await sleep(ADVANCE_STEP_MS)

@@ -1,7 +1,12 @@
 /**
- * `npm run sim -- [--seeds N] [--from S] [--minutes M] [--lanes L] [--once] [--stop] [--sizes 1,3,5]`: N simulated worlds, or as many as M
- * minutes allow, each of them twice, which must do the same (--once: no); with --stop until one fails. A failure prints what broke, the last events and how to see it again. Ends with `N passed, M failed`.
- * With `--seed S --history FILE` one world, of which FILE tells what its clients saw: `npm run check-history -- --model lease FILE`.
+ * The simulator's command line:
+ *
+ *   npm run sim -- [--seeds N] [--from S] [--minutes M] [--lanes THREADS] [--once] [--stop] [--sizes 1,3,5]
+ *   npm run sim -- --seed S [--history FILE]
+ *
+ * Runs N seeds, or as many as fit in M minutes. Each seed runs twice to check determinism, unless --once is given.
+ * --stop ends the run at the first failure. A failure prints the violation, the latest events and a replay command.
+ * The last line is `N passed, M failed`. --history writes the input for `npm run check-history -- --model lease FILE`.
  */
 import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
@@ -13,7 +18,7 @@ import { Lane } from './worker-pool.js'
 const SHOWN_MAX = 10
 const LANES_MAX = 64
 const PROGRESS_MS = 60_000
-/** As of a process that an interrupt ended. */
+/** Exit code after SIGINT. */
 const INTERRUPTED = 130
 
 interface Order extends PlayOptions {
@@ -21,9 +26,9 @@ interface Order extends PlayOptions {
   readonly from: number
   readonly minutes: number
   readonly lanes: number
-  /** No further seeds after a failure. */
+  /** Start no more seeds after a failure. */
   readonly stop: boolean
-  /** Where the history of the world goes. */
+  /** Output file for the client history. */
   readonly file: string | null
 }
 
@@ -55,7 +60,7 @@ function orderOf(args: readonly string[]): Order | null {
   return { seeds, from, minutes, lanes, sizes, twice: !once, stop, history, file }
 }
 
-/** Plays all seeds, each thread taking the next one as soon as it is done; none goes on once it was interrupted. */
+/** Runs all seeds on a pool of threads, until done or interrupted. */
 function playAll(
   { seeds, from, minutes, lanes, sizes, twice, stop, history = false }: Order,
   played: (outcome: Outcome) => void,
@@ -86,7 +91,7 @@ async function main(): Promise<number> {
   const order = orderOf(process.argv.slice(2))
   if (order === null) {
     console.error(
-      '--seeds, --from, --lanes and --sizes take whole numbers above 0, --minutes a number above 0, --history a file for one --seed',
+      '--seeds, --from, --lanes and --sizes take positive integers (at most 64 lanes), --minutes takes a positive number, and --history requires --seed',
     )
     return 2
   }

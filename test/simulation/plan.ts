@@ -1,4 +1,4 @@
-/** What a seed makes of its world: how many members and clients, which faults, what limits. Worlds differ, so that each looks elsewhere. */
+/** Derives a simulation's parameters from its seed: cluster size, clients, enabled faults and limits. */
 import { MACHINE_LIMITS, type MachineLimits } from '@leasehold/server/machine'
 import type { RaftLimits } from '@leasehold/server/raft'
 import type { Dice } from './env/prng.js'
@@ -7,12 +7,12 @@ import { BETWEEN_MEMBERS, BY_THEMSELVES, FAULTS, type FaultKind } from './nemesi
 export interface Plan {
   readonly members: number
   readonly clients: number
-  /** Lives that each client lives at the same time. */
+  /** Concurrent workload loops per client. */
   readonly livesPerClient: number
-  /** For how long faults are injected, in true time. */
+  /** Duration of the fault injection phase, in true time. */
   readonly faultyMs: number
   readonly faults: readonly FaultKind[]
-  /** Between two faults, on average. */
+  /** Mean interval between faults. */
   readonly pauseMs: number
   readonly limits: MachineLimits
   readonly replica: {
@@ -28,12 +28,12 @@ const SIMULATED_MS = 120_000
 export function planOf(dice: Dice, sizes: readonly number[]): Plan {
   const members = dice.pick(sizes)
   const possible = FAULTS.filter((kind) => (members > 1 || !BETWEEN_MEMBERS.has(kind)) && !BY_THEMSELVES.has(kind))
-  // Each kind in about two of three worlds: what hides behind one fault shows where that one is missing.
+  // Swarm testing: enable each kind in about two thirds of the runs, because one fault can mask another's bugs.
   const some = possible.filter(() => dice.chance(0.65))
   const plan: Plan = {
     members,
     clients: 4 + dice.int(5),
-    // Mostly one: a world costs as much as is asked for in it, and two worlds find more than one that is twice as busy.
+    // Usually one: cost grows with the request count, and two runs find more than one run that is twice as busy.
     livesPerClient: dice.pick([1, 1, 1, 1, 2, 3]),
     faultyMs: SIMULATED_MS,
     faults: some.length > 0 ? some : possible,
@@ -48,12 +48,12 @@ export function planOf(dice: Dice, sizes: readonly number[]): Plan {
     replica: {
       batchCommandsMax: dice.pick([1, 4, 2_048]),
       checkpointRows: dice.pick([4, 64, 8_192]),
-      // Whoever falls behind the tail needs a snapshot.
+      // A member that falls behind the tail needs a snapshot.
       tailEntries: dice.pick([8, 64, 8_192]),
     },
-    // Where appends are small, a leader's first entry does not travel with the older ones that it brings.
+    // With small appends, a new leader's first entry is sent separately from the older entries before it.
     raft: { appendEntriesMax: dice.pick([1, 4, 1_024]) },
   }
-  // Of short ones many end while somebody still holds tokens.
+  // Short quota grants often expire while tokens are still held.
   return { ...plan, limits: { ...plan.limits, quotaGrantMs: dice.pick([700, 1_500, 5_000]) } }
 }

@@ -6,7 +6,7 @@ import { Lane } from './worker-pool.js'
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
-t.test('seeds that failed once pass', LONG, async (t) => {
+t.test('the regression seeds pass', LONG, async (t) => {
   const lane = new Lane()
   t.teardown(() => lane.end())
   for (const seed of failedSeeds(join(import.meta.dirname, '..', '..', '..'))) {

@@ -1,11 +1,11 @@
-/** What a world's clients saw, judged by itself, and how worlds are summed up. Those that are always played: fixed-seeds.test.ts. */
+/** Tests of the simulator's own checkers and summary. fixed-seeds.test.ts runs the simulations. */
 import t from 'tap'
 import { Dues } from './checkers/expiry.js'
 import { judged } from './checkers/history.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { EVERY_KIND_SEEDS, playSeed, replayOf, report, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
-/** A world whose history is short, and is judged in few steps. */
+/** A seed whose history is short and quick to check. */
 const TOLD_SEED = 2
 const STEPS_MAX = 200_000
 const LONG = { timeout: 900_000 }
@@ -13,13 +13,13 @@ t.setTimeout(LONG.timeout)
 
 const told = playSeed(TOLD_SEED, { sizes: SIZES, twice: false, history: true })
 
-t.test('what clients saw is judged by itself: a release that was taken back fits in no order', LONG, async (t) => {
+t.test('the history check rejects a successful renewal after a release', LONG, async (t) => {
   const { history, breach } = await told
   t.equal(breach, null)
   t.equal(judged(history, STEPS_MAX).unorderable, null)
   const released = history.split('\n').find((line) => /"type":"invoke".*"f":"release"/.test(line))!
   const { key, value, time } = JSON.parse(released)
-  // Whatever became of the others, that token is no longer good.
+  // By the end of the run this fencing token is invalid, whatever else happened.
   const late = history.trimEnd().split('\n').at(-1)!
   const { time: endMs } = JSON.parse(late)
   t.ok(endMs > time)
@@ -33,7 +33,7 @@ t.test('what clients saw is judged by itself: a release that was taken back fits
 })
 
 t.test(
-  'worlds as a whole fall short where a kind of fault never happened, or too many histories got no verdict',
+  'a run fails if a fault kind never occurred, or too many histories got no verdict',
   async (t) => {
     const { history, ...one } = await told
     const summed = (worlds: number, kinds: readonly FaultKind[], untold: number, admitted = 1): readonly string[] => {
@@ -46,30 +46,30 @@ t.test(
     t.same(summed(EVERY_KIND_SEEDS, FAULTS, 1), [])
     t.match(summed(EVERY_KIND_SEEDS, FAULTS.slice(1), 1), [`never injected: ${FAULTS[0]}`])
     t.same(summed(EVERY_KIND_SEEDS, FAULTS, 3), [])
-    t.match(summed(EVERY_KIND_SEEDS, FAULTS, 4), [/^no verdict on 160 of 4000 histories, more than 3 %/])
+    t.match(summed(EVERY_KIND_SEEDS, FAULTS, 4), [/^no verdict on 160 of 4000 histories, more than 3%/])
     t.same(summed(WHOLE_RUN_SEEDS, FAULTS, 1), [])
-    t.match(summed(WHOLE_RUN_SEEDS, FAULTS, 2), [/^no verdict on 400 of 20000 histories, more than 1 %/])
+    t.match(summed(WHOLE_RUN_SEEDS, FAULTS, 2), [/^no verdict on 400 of 20000 histories, more than 1%/])
     t.same(summed(EVERY_KIND_SEEDS, FAULTS, 1, 0), [
-      'no bucket by key admitted anything',
-      'no map of workers was taken',
+      'no per-key quota admitted anything',
+      'no pool map was read',
       'no quota admitted anything',
     ])
-    t.same(summed(EVERY_KIND_SEEDS - 1, [], 100), [], 'few worlds owe nothing')
+    t.same(summed(EVERY_KIND_SEEDS - 1, [], 100), [], 'short runs are exempt')
   },
 )
 
 t.test(
-  'what plays a world again names the sizes that it was chosen from, where they are not the usual ones',
+  'the replay command includes non-default cluster sizes',
   async (t) => {
     t.equal(replayOf(7, SIZES), 'npm run sim -- --seeds 1 --from 7')
     t.equal(replayOf(7, [5]), 'npm run sim -- --seeds 1 --from 7 --sizes 5')
     t.equal(replayOf(7, [1, 3]), 'npm run sim -- --seeds 1 --from 7 --sizes 1,3')
     const failed = { seed: 7, breach: { step: 1, atMs: 2, what: 'x' }, lastEvents: [] } as never
-    t.match(report(failed, [1, 3]), /again: npm run sim -- --seeds 1 --from 7 --sizes 1,3$/)
+    t.match(report(failed, [1, 3]), /replay: npm run sim -- --seeds 1 --from 7 --sizes 1,3$/)
   },
 )
 
-t.test('a dead holder stays for a hold, also for one that began in the millisecond of the grant', async (t) => {
+t.test('the expiry check allows for a watermark hold that began in the millisecond of the grant', async (t) => {
   const broken: string[] = []
   const claims = { hold: (holds: boolean, what: () => string) => void (holds || broken.push(what())) }
   const grants = [{ token: 1, endMs: 10_300, name: 'a' }]
@@ -82,5 +82,5 @@ t.test('a dead holder stays for a hold, also for one that began in the milliseco
   t.same(broken, [])
   times.wellMs += 200
   dues.look()
-  t.match(broken, [/^kept in office: a under 1/])
+  t.match(broken, [/^late expiry: a with token 1/])
 })

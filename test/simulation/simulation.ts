@@ -1,6 +1,6 @@
 /**
- * One simulated world, decided by its seed: members and clients live in it while faults rage; then everything heals, every request must
- * come to its end, and all members must be the same.
+ * One seeded simulation. Members and clients run while faults are injected. Then all faults are healed, every request
+ * must complete, and all members must converge.
  */
 import { auditSeq, type ChainedEvent, type PeerId, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '#server/log/index.js'
@@ -29,21 +29,21 @@ import { live, NAMES } from './workload/lease-workload.js'
 import { Fleet } from './workload/pool-workload.js'
 import { Takers } from './workload/quota-workload.js'
 
-/** A healed world serves again within this. */
+/** Deadline for a healed cluster to serve again. */
 const RECOVERY_MS_MAX = 5_000
-/** Whatever clients have under way when all is well comes to its end within this: waits, leases, lock-delays included. */
+/** Deadline for clients to finish their work after healing, including waits, leases and lock-delays. */
 const FINISH_MS_MAX = 40_000
-/** Leases that nobody renews end within this: the longest ttl and lock-delay, a hold, a beat, and clocks that go slow. */
+/** Deadline for abandoned leases to expire: longest TTL, lock-delay, watermark hold, time entry and clock error. */
 const EXPIRY_MS_MAX = 6_000 + 1_500 + 1_000 + 500
 const QUIET_MS = 600
-/** For each name; few need a tenth of it. What takes more is left open here, counted, and can be judged with more patience. */
+/** Linearizability checker steps per lease name. Few need a tenth of this; any that need more count as undecided. */
 const HISTORY_STEPS_MAX = 200_000
 const READ_EVERY_MS = 60
-/** Of the worlds: in so many somebody takes from quotas. */
+/** Share of simulations with a quota workload. */
 const QUOTAS_SHARE = 0.3
-/** In so many there is a pool of workers. */
+/** Share of simulations with a pool workload. */
 const POOLS_SHARE = 0.3
-/** A world goes on until so much was asked for. */
+/** Minimum number of operations per simulation. */
 export const OPERATIONS_MIN = 500
 
 export interface Outcome {
@@ -56,27 +56,28 @@ export interface Outcome {
   readonly answered: number
   readonly executed: number
   readonly entries: number
-  /** Tokens that quotas have admitted, of all their kinds together. */
+  /** Quota tokens admitted by shared quotas. */
   readonly admitted: number
-  /** The same of buckets by key. */
+  /** Quota tokens admitted by per-key quotas. */
   readonly admittedByKey: number
-  /** Maps of a pool's workers that readers took. */
+  /** Pool maps that readers accepted. */
   readonly maps: number
   readonly beliefs: number
   readonly leaders: number
   readonly injected: Injected
   readonly lastEvents: readonly string[]
-  /** Names of which the histories of clients were judged by themselves, and those of them that got no verdict within its steps. */
+  /** Lease names checked for linearizability. */
   readonly names: number
+  /** Lease names that got no verdict within the step limit. */
   readonly untold: number
-  /** What the clients saw, as lines for the checker of histories; empty where it was not asked for. */
+  /** The client history in the checker's input format. Empty unless requested. */
   readonly history: string
 }
 
 export interface WorldOptions {
-  /** Sizes of clusters to choose from. */
+  /** Cluster sizes to choose from. */
   readonly sizes: readonly number[]
-  /** Whether the outcome is to tell what the clients saw. */
+  /** Include the client history in the outcome. */
   readonly history?: boolean
 }
 
@@ -94,7 +95,7 @@ class World implements ClientWorld {
   readonly reigns: Reigns
   readonly times: Times
   finishing = false
-  /** By then a snapshot has come that could not be read at first. */
+  /** Time by which a snapshot that was unreadable will have been resent. */
   #sentAgainMs = 0
   asked = 0
   answered = 0
@@ -134,7 +135,7 @@ class World implements ClientWorld {
     this.#health = new Health({ times, scheduler, members, network, reigns, timed })
     this.#dues = new Dues({ claims, ledger, reigns, times, sweepPerEntryMax: limits.sweepPerEntryMax })
     const disturbed = () => this.#health.disturbed()
-    // Of its own, so that the worlds without quotas are what they were.
+    // A separate generator, so that these workloads do not affect the seed's other random choices.
     const chances = new Dice(~seed)
     this.#takers = chances.chance(QUOTAS_SHARE) ? new Takers(this, chances.fork()) : null
     this.#fleet = chances.chance(POOLS_SHARE) ? new Fleet(this, chances.fork()) : null
@@ -147,7 +148,7 @@ class World implements ClientWorld {
     this.nemesis = new Nemesis({ members, scheduler, trace, plan, paths, network, disturbed }, this.#dice.fork())
   }
 
-  /** Between members. */
+  /** Creates the network between members. */
   #newNetwork(): VirtualNetwork {
     const { scheduler } = this
     const after = (delayMs: number, task: () => void) => {
@@ -164,7 +165,7 @@ class World implements ClientWorld {
     return this.#takers?.admitted ?? 0
   }
 
-  /** Maps of workers that somebody took. */
+  /** Pool maps that readers accepted. */
   get maps(): number {
     return this.#fleet?.taken ?? 0
   }
@@ -182,7 +183,7 @@ class World implements ClientWorld {
     return this.#reach(client.number, client, except)
   }
 
-  /** For somebody who takes from quotas. */
+  /** Opens a connection for the quota workload. */
   reach(number: number): Connection | null {
     return this.#reach(number, { answer() {}, view() {}, broken() {} }, null)
   }
@@ -241,7 +242,7 @@ class World implements ClientWorld {
     this.nemesis.ended(member)
   }
 
-  /** All of it, from birth to the last comparison. */
+  /** Runs the simulation from bootstrap to the final comparison. */
   async story(): Promise<void> {
     const peers = this.members.map(({ peer }) => peer)
     for (const member of this.members) await member.form(peers)
@@ -254,7 +255,7 @@ class World implements ClientWorld {
     void this.#watch()
     this.#look()
     const { faultyMs } = this.plan
-    // Worlds in which hardly anything works last longer.
+    // Run longer if the faults let too few operations through.
     const enough = () =>
       this.scheduler.nowMs > faultyMs && (this.asked > OPERATIONS_MIN || this.scheduler.nowMs > 4 * faultyMs)
     await this.nemesis.rage(enough)
@@ -266,10 +267,10 @@ class World implements ClientWorld {
     this.finishing = true
     let finished = 0
     for (const one of lives) one.then(() => finished++)
-    await this.#within(FINISH_MS_MAX, 'every request comes to its end', () => finished === lives.length)
+    await this.#within(FINISH_MS_MAX, 'every request completes', () => finished === lives.length)
     await this.#within(
       EXPIRY_MS_MAX,
-      'what nobody renews ends',
+      'abandoned leases expire',
       () => !this.members.some((one) => !one.outsider && one.machine?.hasTimers),
     )
     const lacks = ({ outsider, host }: Member) => !outsider && host?.replica.status.appliedIndex !== this.ledger.last
@@ -278,13 +279,13 @@ class World implements ClientWorld {
     await this.#compare()
   }
 
-  /** A member could not read what another one needs. It tries that again seldom, and does not know when its disk is mended. */
+  /** A member could not read data that a peer needs. It retries rarely, and cannot tell when its disk is repaired. */
   #resigned(): void {
     this.#health.disturbed()
     this.#sentAgainMs = this.scheduler.nowMs + LOG_LIMITS.snapshotStallMsMax + RECOVERY_MS_MAX
   }
 
-  /** Somebody who asks every member again and again, also one that does not know yet that it leads no more. */
+  /** Keeps reading from random members, including deposed leaders that have not noticed yet, to catch stale reads. */
   async #watch(): Promise<void> {
     while (!this.finishing) {
       await this.scheduler.sleep(this.#dice.between(0, 2 * READ_EVERY_MS))
@@ -295,13 +296,13 @@ class World implements ClientWorld {
     }
   }
 
-  /** How the cluster is, and what is due by now. */
-  /** As of this moment: entries are held against what is counted, and one that is 20 ms old would let cluster time seem to run. */
+  /** Samples before returning. Against totals that are 20 ms old, cluster time would appear to run too fast. */
   #timesNow(): Readonly<Times> {
     this.#health.look()
     return this.times
   }
 
+  /** Periodically samples liveness and checks expiry deadlines. */
   #look(): void {
     this.#health.look()
     this.#dues.look()
@@ -314,25 +315,25 @@ class World implements ClientWorld {
     this.claims.hold(holds(), () => `not within ${ms} ms: ${claim}${this.#state()}`)
   }
 
-  /** For people: where each member stands. */
+  /** Describes all members for a failure report. */
   #state(): string {
     return this.members.map((member) => `\n  ${stateOf(member)}`).join('')
   }
 
-  /** Everybody stands at the end of the ledger, with one state and one audit. */
+  /** Checks that all voters have applied the whole log and have the same state and history. */
   async #compare(): Promise<void> {
     const { claims, ledger } = this
     const digests = new Set<string>()
     const audits = new Set<string>()
     for (const { name, host, outsider } of this.members) {
       if (outsider) continue
-      if (host === null) return claims.broken(`${name} is not there in the end`)
+      if (host === null) return claims.broken(`${name} is not serving at the end`)
       const { appliedIndex } = host.replica.status
       claims.hold(
         appliedIndex === ledger.last,
         () => `${name} ends at entry ${appliedIndex} of ${ledger.last}${this.#state()}`,
       )
-      // The one that it serves from: after a snapshot, that may not have applied anything yet.
+      // Use the state that it serves from: a machine restored from a snapshot may not have applied an entry yet.
       digests.add(digestOf((host.replica.state as WatchedMachine).tables))
       const events: ChainedEvent[] = []
       for (let after: number | null = 0; after !== null; ) {
@@ -343,19 +344,19 @@ class World implements ClientWorld {
       claims.hold(events.length === ledger.model.historyRange.last, () => `${name} has ${events.length} events`)
       audits.add(JSON.stringify(events))
     }
-    claims.hold(digests.size === 1, 'the states of the members differ in the end')
-    claims.hold(audits.size === 1, 'the audits of the members differ in the end')
+    claims.hold(digests.size === 1, 'the members have different final states')
+    claims.hold(audits.size === 1, 'the members have different final histories')
   }
 }
 
-/** Plays one seed to its end, or to the first claim that breaks. */
+/** Runs one seed to completion or to the first violation. */
 export async function play(seed: number, options: WorldOptions): Promise<Outcome> {
   const world = new World(seed, options)
   const { scheduler, trace, claims, ledger, holders } = world
   let over = false
   world.story().then(
     () => (over = true),
-    (error: unknown) => claims.broken(`the story ends: ${error instanceof Error ? error.stack : String(error)}`),
+    (error: unknown) => claims.broken(`the simulation threw: ${error instanceof Error ? error.stack : String(error)}`),
   )
   await scheduler.run(
     () => over || claims.breach !== null,
@@ -364,12 +365,12 @@ export async function play(seed: number, options: WorldOptions): Promise<Outcome
       trace.mix(scheduler.nowMs)
     },
   )
-  if (!over) claims.broken('nothing happens any more')
+  if (!over) claims.broken('deadlock: no steps are scheduled')
   const history = world.history.lines()
-  // A world that broke is not judged by what was seen of it up to there.
+  // Skip the linearizability check if the run has already failed.
   const { unorderable, names, untold } =
     claims.breach === null ? judged(history, HISTORY_STEPS_MAX) : { unorderable: null, names: 0, untold: 0 }
-  claims.hold(unorderable === null, () => `what clients saw fits in no order:\n  ${unorderable}`)
+  claims.hold(unorderable === null, () => `the client history is not linearizable:\n  ${unorderable}`)
   return {
     seed,
     breach: claims.breach,

@@ -1,17 +1,17 @@
 /**
- * A thread that plays seeds, one after the other: of several, worlds are played side by side. Tests play theirs here, too: a test runner
- * follows every promise of its own thread, and worlds are made of promises, so that they would take a third longer there.
+ * A worker thread that runs one seed at a time. Tests use it even without parallelism, because the test runner tracks
+ * every promise on its own thread, which makes simulations a third slower.
  */
 import { Worker } from 'node:worker_threads'
 import type { PlayOptions } from './seeds.js'
 import type { Outcome } from './simulation.js'
 
-/** Worlds leave much that is soon forgotten; with room for it the collector has far less to do. */
+/** Simulations create much short-lived garbage, so a large young generation saves GC time. */
 const RESOURCES = { maxYoungGenerationSizeMb: 64 }
-/** Nor has it what a test runner loads into each thread. */
+/** Setting execArgv keeps the test runner's preloads out of the thread. */
 const OPTIONS = { resourceLimits: RESOURCES, execArgv: ['--enable-source-maps'] }
 
-/** What is asked of the thread; it answers with an outcome. */
+/** A message to the thread, which responds with an `Outcome`. */
 export interface Asked {
   readonly seed: number
   readonly options: PlayOptions
@@ -27,7 +27,7 @@ export class Lane {
     this.#worker.on('error', (error) => this.#settle?.reject(error as Error))
   }
 
-  /** One seed at a time. Null where the lane ended meanwhile; rejects where the thread broke. */
+  /** Runs a seed; calls must not overlap. Resolves with null if the worker is ended, and rejects if it crashes. */
   play(seed: number, options: PlayOptions): Promise<Outcome | null> {
     return new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }

@@ -1,4 +1,4 @@
-/** The thread of a lane: takes a seed, hands back its outcome. */
+/** Entry point of a `SimulationWorker` thread: receives a seed and returns its outcome. */
 import { parentPort } from 'node:worker_threads'
 import { playSeed } from './seeds.js'
 import type { Asked } from './worker-pool.js'

@@ -1,4 +1,4 @@
-/** Certificates in files of a folder that goes with the test. */
+/** Writes certificates to a temporary directory that is removed when the test ends. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ export class CertificateFiles {
     t.teardown(() => rmSync(this.#folder, { recursive: true, force: true }))
   }
 
-  /** Writes, or writes again, what is there under a name. */
+  /** Writes or overwrites the certificate, key and CA bundle for `name`, and returns their paths. */
   write(
     name: string,
     { cert, key }: Made,

@@ -1,4 +1,4 @@
-/** An applied state in which nothing is: fakes override what their tests are about. */
+/** An empty `AppliedState`. Fakes override the parts that their tests need. */
 import { type Configuration, clusterMs } from '@leasehold/protocol'
 import { Machine, type MemberView } from '@leasehold/server/machine'
 import type { AppliedState } from '@leasehold/server/replica'

@@ -1,6 +1,6 @@
 import { auditSeq, type ChainedEvent, clusterMs, fencingToken, term, wallMs } from '@leasehold/protocol'
 
-/** An event of the audit as a replica would hand it out; its hashes are made up. */
+/** Builds a history event with dummy hashes. */
 export const event = (seq: number, name = `n${seq}`): ChainedEvent => ({
   seq: auditSeq(seq),
   type: 'granted',

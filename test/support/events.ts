@@ -1,4 +1,4 @@
-/** Reads server-sent events off a response, one by one. */
+/** Parses server-sent events from a response body. */
 export interface SentEvent {
   readonly id: string | null
   readonly event: string | null

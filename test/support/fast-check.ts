@@ -1,6 +1,6 @@
 /**
- * fast-check for every test: what is generated follows from one number, so that a run gives the same result as the one before. `npm test`
- * leaves it at 1; `npm run test:long` derives it from the commit; TEST_SEED=N in front of either, or of a single file, sets it.
+ * fast-check with a fixed seed, so that runs are reproducible. `npm test` uses 1, and `npm run test:long` derives the
+ * seed from the commit. TEST_SEED=N overrides both, and also works for a single file.
  */
 import fc from 'fast-check'
 import { SEED } from './seed.js'

@@ -1,4 +1,4 @@
-/** A whole member in memory: the real machine, log, store and replica over a disk in RAM, served on port 0 when asked to. */
+/** An in-memory member: the real state machine, log, store and replica, optionally served over HTTP. */
 import { createHttp, type HttpOptions } from '@leasehold/server/http'
 import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
@@ -12,11 +12,11 @@ export interface ReplicaSetup {
   readonly telemetry?: Telemetry
   readonly disk?: MemoryDisk
   readonly machine?: Partial<MachineLimits>
-  /** A cluster of one, which uses the newest format. Left out: nobody is a member, and the first format stays. */
+  /** Bootstraps a one-member cluster, which uses the newest format. By default there are no members and format 1. */
   readonly formed?: boolean
 }
 
-/** Forms the disk where it is empty, and resolves once the replica serves. */
+/** Bootstraps a new disk unless one is given, and resolves once the replica is serving. */
 export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> {
   const { clock = realClock, telemetry = new Remembered() } = setup
   const disk = setup.disk ?? new MemoryDisk()
@@ -43,7 +43,7 @@ export interface Served {
   close(): Promise<void>
 }
 
-/** Listens on a free port of 127.0.0.1. The replica is a whole one in memory unless it is given. */
+/** Listens on a free port of 127.0.0.1. Uses an in-memory replica unless one is given. */
 export async function serve(
   setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers'>> = {},
 ): Promise<Served> {

@@ -1,4 +1,4 @@
-/** A session's connection in memory: what a client would send goes straight in, what it would get is kept. */
+/** An in-memory session socket. It passes frames directly to the server and records those it receives. */
 import {
   decodePushes,
   decodeRefused,
@@ -25,7 +25,7 @@ export const hello = (from: Partial<Hello> = {}): Uint8Array =>
   })
 
 export class Peer implements Socket {
-  /** Not there yet while the connection is being accepted: a refusal may come first. */
+  /** Null during `accept`, which may already reject and close the connection. */
   #handle: SocketHandle | null = null
   readonly frames: Uint8Array[] = []
   readonly replies: WireReply[] = []
@@ -58,7 +58,7 @@ export class Peer implements Socket {
     else if (kind === FRAME_KIND.pushes) this.pushes.push(...decodePushes(bytes))
     else if (kind === FRAME_KIND.refused) this.refused = decodeRefused(bytes)
   }
-  /** It has read all that it was sent. */
+  /** Simulates the client reading everything sent so far. */
   read(): void {
     for (const left of this.#unread.splice(0)) left()
   }

@@ -1,4 +1,4 @@
-/** Maps of pools as a machine would give them. */
+/** Builders for pool maps and workers. */
 import { checkPoolSpec, type PoolMap, type PoolSpec, type PoolWorker, WORKER } from '@leasehold/protocol'
 
 const ZONES = ['a', 'b', 'c']

@@ -1,14 +1,14 @@
-/** HTTP as bytes on a socket: for what no client library would send. */
+/** Raw HTTP over a socket, for requests that no client library would send. */
 import { connect } from 'node:net'
 
 export interface RawAnswer {
-  /** 0 where nothing came that begins like an answer. */
+  /** 0 if no status line was received. */
   readonly status: number
   readonly head: string
   readonly body: string
 }
 
-/** Sends the bytes, waits until the server closes (or `untilMs`), and returns what came. */
+/** Sends the bytes and returns the response, once the server closes the connection or `timeoutMs` passes. */
 export function exchange(port: number, bytes: string | Buffer, untilMs = 10_000): Promise<RawAnswer> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')
@@ -27,7 +27,7 @@ export function exchange(port: number, bytes: string | Buffer, untilMs = 10_000)
   })
 }
 
-/** A request that closes its connection. */
+/** Builds a request with `Connection: close`. */
 export function request(method: string, path: string, body?: string | Buffer, headers: readonly string[] = []): Buffer {
   const lines = [`${method} ${path} HTTP/1.1`, 'Host: localhost', 'Connection: close', ...headers]
   if (body !== undefined) {

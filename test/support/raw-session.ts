@@ -1,6 +1,6 @@
 /**
- * A session on the wire, bare: frames out, replies in, and nothing else. No retries, no clock rules, no reconnects; tests
- * that judge a server do not judge it through the client library.
+ * A minimal WebSocket session, for testing a server without the client library. It sends frames and returns replies,
+ * with no retries, clock rules or reconnects.
  */
 import {
   decodeReplies,
@@ -23,13 +23,13 @@ interface Pending {
 }
 
 export interface RawRequest {
-  /** The first reply: QUEUED, or the answer. Rejects when the connection ends before it. */
+  /** The first reply, which may be QUEUED. Rejects if the connection closes first. */
   readonly first: Promise<Reply>
-  /** The answer. Rejects when the connection ends before it. */
+  /** The final reply. Rejects if the connection closes first. */
   readonly last: Promise<Reply>
 }
 
-/** What a session shows, and whom it trusts over TLS. */
+/** A session's credential, and the CA that it trusts for TLS. */
 export interface Shown {
   readonly credential?: string | null
   readonly ca?: string
@@ -44,7 +44,7 @@ export class RawSession {
   readonly #writer = new RequestFrameWriter()
   #sending = false
   #nextId = 1
-  /** Frames that came in: a session on which nothing moves is seen by it. */
+  /** Number of frames received, for detecting a stalled session. */
   received = 0
   #ended: Error | null = null
 
@@ -52,10 +52,10 @@ export class RawSession {
     this.#socket = socket
     this.welcome = welcome
     socket.on('message', (data: Buffer) => this.#take(data))
-    socket.on('close', () => this.#end(new Error('the connection ended')))
+    socket.on('close', () => this.#end(new Error('the connection closed')))
   }
 
-  /** `url` is the server's, http. Resolves once the server has greeted; rejects when it does not. */
+  /** Connects to the server's HTTP URL. Resolves after the handshake, and rejects if that fails. */
   static connect(
     url: string,
     clientName: string,
@@ -78,7 +78,7 @@ export class RawSession {
           reject(error)
         }
       })
-      const early = (): void => reject(new Error('closed before the greeting'))
+      const early = (): void => reject(new Error('closed before the handshake'))
       socket.once('close', early)
       socket.on('error', reject)
     })
@@ -87,12 +87,12 @@ export class RawSession {
   get open(): boolean {
     return this.#ended === null
   }
-  /** Requests that still wait for an answer. */
+  /** Number of requests that await a final reply. */
   get pending(): number {
     return this.#pending.size
   }
 
-  /** All requests of one turn of the loop travel in one frame. */
+  /** Sends a request. Requests made synchronously share a frame. */
   send(op: Op, fields: readonly unknown[], attempt = 1, remainingMs = 30_000): RawRequest {
     if (this.#ended !== null) {
       const last = Promise.reject(this.#ended)
@@ -129,13 +129,13 @@ export class RawSession {
     return { first, last }
   }
 
-  /** Breaks the connection off. */
+  /** Drops the connection without a closing handshake. */
   terminate(): void {
     this.#socket.terminate()
     this.#end(new Error('terminated'))
   }
 
-  /** Closes politely, and resolves once the connection is gone. */
+  /** Closes gracefully, and resolves once the connection is closed. */
   async close(): Promise<void> {
     if (this.#socket.readyState === WebSocket.CLOSED) return
     const closed = new Promise((resolve) => this.#socket.once('close', resolve))

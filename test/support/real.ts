@@ -1,4 +1,4 @@
-/** Real time and randomness for tests that speak over real sockets, and telemetry that remembers. */
+/** A real clock and random source for tests that use real sockets, and a `Telemetry` that records its calls. */
 import { randomBytes } from 'node:crypto'
 import type { Clock, Random, Telemetry } from '@leasehold/server/ports'
 
@@ -29,7 +29,7 @@ export class Remembered implements Telemetry {
   readonly requests: [op: string, outcome: string, reason: string][] = []
   readonly refusals: [workClass: string, cause: string][] = []
   readonly connectionsRefused: string[] = []
-  /** How many requests have come. */
+  /** Number of requests received. */
   came = 0
   readonly gauges = new Map<string, number>()
   readonly stages: string[] = []

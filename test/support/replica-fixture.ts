@@ -1,4 +1,4 @@
-/** A replica of the real parts over a disk in RAM, under a clock that the test moves: started, crashed and started again. */
+/** A real replica on an in-memory disk and a virtual clock, which tests can crash and restart. */
 import type { ClientCommand, Reply } from '@leasehold/protocol'
 import { QUEUED } from '@leasehold/protocol'
 import { RaftLog } from '@leasehold/server/log'
@@ -11,7 +11,7 @@ import { VirtualClock } from './virtual-clock.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
-/** A recipient that hands each answer to whoever asked. */
+/** A `Recipient` that records replies and resolves a promise for each request. */
 export class Inbox implements Recipient {
   readonly replies: { readonly id: number; readonly attempt: number; readonly reply: Reply }[] = []
   flushes = 0
@@ -42,7 +42,7 @@ export interface WorldOptions extends Partial<Omit<ReplicaOptions, 'log' | 'stor
   readonly telemetry?: Telemetry
 }
 
-/** One member: its disk and clock outlive its runs. */
+/** One member. Its disk and clock survive restarts. */
 export class World {
   readonly disk = new MemoryDisk()
   readonly clock = new VirtualClock()
@@ -63,7 +63,7 @@ export class World {
     return world
   }
 
-  /** Starts a process over the disk as it is. */
+  /** Starts the replica from the current disk contents. */
   async start(): Promise<void> {
     const { clock, disk } = this
     const telemetry = this.#options.telemetry ?? silent
@@ -83,7 +83,7 @@ export class World {
     this.replica = await starting
   }
 
-  /** The process ends at once; the disk keeps what was synced. */
+  /** Simulates a crash. Only synced writes survive. */
   async crash(): Promise<void> {
     this.disk.crash()
     this.clock.stopAll()

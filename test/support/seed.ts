@@ -1,10 +1,10 @@
-/** The number that decides what tests throw dice for: the same for each run, unless TEST_SEED names another one. */
+/** The seed of all randomized tests: TEST_SEED, or 1 by default. */
 export const SEED = seedOf(process.env.TEST_SEED)
 
-/** A whole number above 0 that leaves room to count up from it. */
+/** Parses a seed. The upper limit leaves room for tests that count up from it. */
 export function seedOf(text: string | undefined): number {
   const seed = Number(text ?? 1)
   if (!Number.isInteger(seed) || seed < 1 || seed > 2 ** 30)
-    throw new Error(`TEST_SEED is no number from 1 to 2^30: ${text}`)
+    throw new Error(`TEST_SEED must be an integer from 1 to 2^30, got ${text}`)
   return seed
 }

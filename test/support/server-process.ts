@@ -1,4 +1,4 @@
-/** A real server as a process of its own, as `npm start` runs it: on a free port, ended by its process id alone. */
+/** Runs a real server in a child process on a free port, and stops it by PID. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -9,9 +9,9 @@ export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', im
 
 export interface ServerOptions {
   readonly dataPath: string
-  /** Put in front of the command: a tracer, say. */
+  /** A wrapper command, such as a tracer. */
   readonly under?: readonly string[]
-  /** The program of the server; MAIN unless a test plants a fault in it. */
+  /** Node's arguments for the server program. Defaults to MAIN; tests override it to inject a bug. */
   readonly program?: readonly string[]
   /** Extra flags. */
   readonly flags?: readonly string[]
@@ -19,7 +19,7 @@ export interface ServerOptions {
 
 export class ServerProcess {
   readonly url: string
-  /** Of the server itself, not of what it runs under. */
+  /** PID of the server, not of its wrapper. */
   readonly pid: number
   readonly #child: ChildProcess
   readonly #exited: Promise<{ code: number | null; signal: NodeJS.Signals | null }>
@@ -38,7 +38,7 @@ export class ServerProcess {
     this.#stderr = stderr
   }
 
-  /** Resolves once it serves; rejects, with what it said, when it ends before. */
+  /** Resolves once the server is serving. Rejects with its stderr if it exits first. */
   static async start(options: ServerOptions): Promise<ServerProcess> {
     const program = [...WITHOUT_RUNNER, process.execPath, ...(options.program ?? [MAIN])]
     const flags = ['serve', '--listen', '127.0.0.1:0', '--data', options.dataPath, '--log-format', 'json']
@@ -56,7 +56,7 @@ export class ServerProcess {
       })
     })
     const ended = exited.then(({ code, signal }) => {
-      throw new Error(`the server ended (${code ?? signal}) before it served: ${stderr.join('')}`)
+      throw new Error(`the server exited (${code ?? signal}) before it served: ${stderr.join('')}`)
     })
     ended.catch(() => {})
     return new ServerProcess(child, await Promise.race([serving, ended]), exited, stderr)
@@ -69,7 +69,7 @@ export class ServerProcess {
     return this.#exited
   }
 
-  /** Ends the server process and waits until it is gone. */
+  /** Signals the server and waits for it to exit. */
   async end(signal: NodeJS.Signals): Promise<{ code: number | null; signal: NodeJS.Signals | null }> {
     if (this.#child.exitCode === null && this.#child.signalCode === null) process.kill(this.pid, signal)
     return this.#exited

@@ -1,7 +1,7 @@
 /**
- * Three whole members in one world: the server's own machine, log, store, replica and sessions, each over a disk in RAM and with
- * a clock of its own, linked by a virtual network, and clients of the library that reach them over connections in memory.
- * Time is the test's: the same seed gives the same run.
+ * An in-memory cluster of three members. Each runs the real state machine, log, store, replica and sessions with its
+ * own disk and clock. Members use a virtual network, and real clients connect in memory. The test controls time, so the
+ * same seed gives the same run.
  */
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
 import { type Acceptor, SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
@@ -62,7 +62,7 @@ export class TrioMember {
   readonly name: string
   readonly url: string
   readonly disk = new MemoryDisk()
-  /** Between it and clients. */
+  /** The network between this member and its clients. */
   readonly network: TestNetwork
   readonly #trio: Trio
   running: Running | null = null
@@ -101,7 +101,7 @@ export class TrioMember {
     this.running = new Running(clock, state, store, replica, random)
   }
 
-  /** kill -9: what was not synced is gone, connections and links break. */
+  /** Simulates SIGKILL: unsynced writes are lost, and connections and links break. */
   async kill(): Promise<void> {
     this.running!.machine.kill()
     this.running = null
@@ -111,7 +111,7 @@ export class TrioMember {
     await this.#trio.time.settle()
   }
 
-  /** SIGSTOP for so long: nothing of it runs, nobody is told. */
+  /** Simulates SIGSTOP for `ms`. Peers and clients are not notified. */
   pause(ms: number): void {
     const { links, time } = this.#trio
     this.running!.machine.sleep(ms)
@@ -123,12 +123,12 @@ export class TrioMember {
     })
   }
 
-  /** No member hears it, nor it them; its clients do. */
+  /** Partitions this member from its peers, but not from its clients. */
   isolate(): void {
     this.#trio.links.isolate(this.name, NAMES)
   }
 
-  /** SIGTERM: says goodbye, finishes what it took, and ends. */
+  /** Simulates SIGTERM: drains sessions, finishes accepted requests and shuts down. */
   async stop(): Promise<void> {
     const { running } = this
     if (running === null) return
@@ -167,7 +167,7 @@ export class Trio {
     this.members = NAMES.map((name) => new TrioMember(name, this))
   }
 
-  /** Resolves once all three serve. */
+  /** Resolves once all three members are ready. */
   static async serving(seed = 1): Promise<Trio> {
     const trio = new Trio(seed)
     for (const member of trio.members) await member.form()
@@ -178,19 +178,19 @@ export class Trio {
 
   get leader(): TrioMember {
     const led = this.members.find(({ running, name }) => running?.replica.status.leader === name)
-    if (led === undefined) throw new Error('nobody leads')
+    if (led === undefined) throw new Error('there is no leader')
     return led
   }
   get followers(): TrioMember[] {
     const { leader } = this
     return this.members.filter((member) => member !== leader)
   }
-  /** The member that this connection count says a client is at: of one client in all. */
+  /** The first member with a client connection. Meaningful only if there is a single client. */
   get used(): TrioMember {
     return this.members.find(({ network }) => network.connections > 0)!
   }
 
-  /** Of all members, or those named first; a client begins anywhere. */
+  /** Creates a client whose endpoints are the members in `at`. It may connect to any of them first. */
   client(options: Partial<ClientOptions> = {}, at: readonly TrioMember[] = this.members): Client {
     const machine = new TestMachine(this.time)
     const client = createClient(
@@ -208,7 +208,7 @@ export class Trio {
     return client
   }
 
-  /** A client whose session is at this member now. */
+  /** Creates a client that is connected to the given member. */
   async clientAt(member: TrioMember, options: Partial<ClientOptions> = {}): Promise<Client> {
     for (;;) {
       const before = member.network.connections

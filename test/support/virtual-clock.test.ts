@@ -1,7 +1,7 @@
 import t from 'tap'
 import { VirtualClock } from './virtual-clock.js'
 
-t.test('timers fire in the order of their due times, soon-tasks between them', async (t) => {
+t.test('timers fire in order, with soon tasks between them', async (t) => {
   const clock = new VirtualClock({ monotonicMs: 0 })
   const seen: string[] = []
   clock.after(20, () => seen.push(`after at ${clock.monotonicMs()}`))
@@ -13,11 +13,11 @@ t.test('timers fire in the order of their due times, soon-tasks between them', a
   t.same(seen, ['every at 15', 'soon', 'after at 20', 'every at 30', 'soon'])
   stop()
   clock.advance(100)
-  t.equal(seen.length, 5, 'a stopped timer is silent')
+  t.equal(seen.length, 5, 'a stopped timer does not fire')
   t.equal(clock.timers, 0)
 })
 
-t.test('a stall fires what became due once each, late', async (t) => {
+t.test('after a stall, each overdue timer fires once', async (t) => {
   const clock = new VirtualClock({ monotonicMs: 0 })
   let fired = 0
   clock.every(10, () => fired++)
@@ -27,7 +27,7 @@ t.test('a stall fires what became due once each, late', async (t) => {
   t.equal(fired, 2)
 })
 
-t.test('the clocks part when a test says so', async (t) => {
+t.test('the monotonic and wall clocks can be moved separately', async (t) => {
   const clock = new VirtualClock({ monotonicMs: 5, wallMs: 100 })
   clock.sleep(50)
   t.same([clock.monotonicMs(), clock.wallMs()], [5, 150])

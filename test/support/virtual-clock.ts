@@ -1,6 +1,6 @@
 /**
- * A clock that tests move. Nothing happens by itself: timers fire in order of their due time while `advance` or `run`
- * moves on, `soon` tasks run when asked to. The monotonic and the wall clock move together unless a test parts them.
+ * A manually driven clock. Timers fire in order during `advance` or `run`, and `soon` tasks run only on request. The
+ * monotonic and wall clocks move together unless a test sets them separately.
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import type { Clock } from '@leasehold/server/ports'
@@ -34,7 +34,7 @@ export class VirtualClock implements Clock {
     return this.#add(delayMs, 0, task)
   }
   every(periodMs: number, task: () => void): () => void {
-    if (!(periodMs > 0)) throw new RangeError('a period is more than 0 ms')
+    if (!(periodMs > 0)) throw new RangeError('the period must be greater than 0 ms')
     return this.#add(periodMs, periodMs, task)
   }
   next(task: () => void): void {
@@ -44,38 +44,38 @@ export class VirtualClock implements Clock {
     this.#soon.push(task)
   }
 
-  /** Timers that are armed: 0 after everything was closed. */
+  /** Number of pending timers. It should be 0 once everything is closed. */
   get timers(): number {
     return this.#timers.size
   }
 
-  /** The process is gone: none of its timers and soon-tasks will ever run. */
+  /** Drops all timers and `soon` tasks, as a crash would. */
   stopAll(): void {
     this.#timers.clear()
     this.#soon = []
   }
 
-  /** Sets the wall clock alone (a person or NTP did it). */
+  /** Sets only the wall clock, as an operator or NTP would. */
   setWall(wallMs: number): void {
     this.#wallMs = wallMs
   }
-  /** Sets the monotonic clock alone, back too: a broken clock. */
+  /** Sets only the monotonic clock, even backward, to simulate a broken clock. */
   setMonotonic(monotonicMs: number): void {
     this.#monotonicMs = monotonicMs
   }
 
-  /** Both clocks jump ahead while nothing runs (the process was stopped, the loop was stuck); then what is due runs, once each. */
+  /** Simulates a stalled process: both clocks jump ahead, and then each overdue timer fires once. */
   stall(ms: number): void {
     this.#monotonicMs += ms
     this.#wallMs += ms
     this.#fireDue()
   }
-  /** The machine sleeps: the wall clock moves, the monotonic one stands still. */
+  /** Simulates system suspend: the wall clock advances and the monotonic clock does not. */
   sleep(ms: number): void {
     this.#wallMs += ms
   }
 
-  /** Moves time on, firing timers and soon-tasks on the way, synchronously. */
+  /** Advances time synchronously, running timers and `soon` tasks. */
   advance(ms: number): void {
     const endMs = this.#monotonicMs + ms
     this.runSoon()
@@ -87,7 +87,7 @@ export class VirtualClock implements Clock {
     this.#moveTo(endMs)
   }
 
-  /** Like advance, and lets promises and in-memory I/O settle after each timer. */
+  /** Like `advance`, but lets promises and in-memory I/O settle after each timer. */
   async run(ms: number): Promise<void> {
     const endMs = this.#monotonicMs + ms
     await this.settle()
@@ -99,33 +99,33 @@ export class VirtualClock implements Clock {
     this.#moveTo(endMs)
   }
 
-  /** Runs soon-tasks, including those that they add. */
+  /** Runs `soon` tasks, including any that they add. */
   runSoon(): void {
     for (let guard = 0; this.#soon.length > 0; guard++) {
-      if (guard === 100_000) throw new Error('soon-tasks that never end')
+      if (guard === 100_000) throw new Error('soon tasks keep scheduling more tasks')
       const tasks = this.#soon
       this.#soon = []
       for (const task of tasks) task()
     }
   }
 
-  /** Runs soon-tasks and lets promises settle, until three turns of the loop bring nothing new. */
+  /** Runs `soon` tasks and lets promises settle, until three event-loop iterations add no task. */
   async settle(): Promise<void> {
     for (let quiet = 0, guard = 0; quiet < 3; guard++) {
-      if (guard === 2_000) throw new Error('a world that never comes to rest')
+      if (guard === 2_000) throw new Error('the clock did not settle in 2000 iterations')
       quiet = this.#soon.length > 0 ? 0 : quiet + 1
       this.runSoon()
       await turn()
     }
   }
 
-  /** Like run, several times faster, for worlds whose only asynchrony is promises and this clock. */
+  /** A much faster `run` for code whose only asynchrony is promises and this clock. */
   async runPromises(ms: number): Promise<void> {
     const endMs = this.#monotonicMs + ms
     for (;;) {
       do {
         this.runSoon()
-        // From within a microtask, the next tick comes once no microtask is left.
+        // A tick scheduled from a microtask runs after all microtasks.
         await new Promise((resolve) => process.nextTick(resolve))
       } while (this.#soon.length > 0)
       const next = this.#next(endMs)

@@ -1,20 +1,20 @@
 /**
- * A link of the simulated network: two ordered streams, as TCP makes them. What is sent is held up while the way is blocked and arrives
- * later, whole and in order; or the link ends, and then a random rest of what was on its way never arrives. An end that is down tells
- * nothing any more; the other end learns of it by a message of its own, or by silence.
+ * A link of the virtual network: two ordered streams, like a TCP connection. While the route is blocked, messages are
+ * held and later delivered in order. If the link breaks, a random suffix of the messages in flight is lost. A closed
+ * end emits no more events; the other end finds out from a close message or a silence timeout.
  */
 import type { PeerId } from '@leasehold/protocol'
 import { CHANNEL, type Channel } from '@leasehold/server/ports'
 
-/** What a link needs of the world around it. */
+/** What a link needs from its network. */
 export interface LinkWorld {
   readonly nowMs: number
   after(delayMs: number, task: () => void): () => void
   /** Uniform in [0, 1). */
   random(): number
-  /** How long so many bytes take. */
+  /** Returns the latency of a message of this size. */
   delayMs(bytes: number): number
-  /** Nothing gets from one to the other now. */
+  /** Whether the route is blocked in this direction. */
   blocked(from: PeerId, to: PeerId): boolean
   frozen(peer: PeerId): boolean
   readonly silenceMsMax: number
@@ -25,7 +25,7 @@ export interface LinkBounds {
   readonly bytesMax: number
 }
 
-/** What one end tells its transport. */
+/** Callbacks from a link end to its transport. */
 export interface EndOwner {
   readonly self: PeerId
   up(end: LinkEnd): void
@@ -69,9 +69,9 @@ export class LinkEnd {
   #lastDueMs = 0
   #stopTimer: (() => void) | null = null
   #stopSilence: (() => void) | null = null
-  /** What is sent goes nowhere: the connection has ended, and this end does not know it yet. */
+  /** Outgoing messages are dropped: the connection is broken, though this end may not know yet. */
   #severed = false
-  /** The other machine is gone, and nothing of it will ever come. */
+  /** The other machine died silently and will never send again. */
   #deserted = false
 
   constructor(owner: EndOwner, peer: PeerId, world: LinkWorld, bounds: (channel: Channel) => LinkBounds) {
@@ -82,15 +82,15 @@ export class LinkEnd {
     for (const channel of Object.values(CHANNEL)) this.#lanes.set(channel, { messages: 0, bytes: 0, refused: false })
   }
 
-  /** The dialler's end stands; the other follows. */
+  /** Brings the dialing end up. The other end comes up when the `open` item arrives. */
   dialled(): void {
     this.state = 'up'
-    // First of all: what the owner sends, and its own end if it dies of this, come behind it.
+    // Queue this first, ahead of anything the owner sends and of the close if the owner crashes in the callback.
     this.#push({ kind: 'go', dueMs: this.#due(1) })
     this.owner.up(this)
   }
 
-  /** False where the channel is full. */
+  /** Returns false if the channel is full. */
   send(channel: Channel, bytes: Uint8Array): boolean {
     const lane = this.#lanes.get(channel)!
     const { messagesMax, bytesMax } = this.#bounds(channel)
@@ -104,7 +104,7 @@ export class LinkEnd {
     return true
   }
 
-  /** This end is over. `told`: its owner hears of it; `silent`: the other end does not, the whole machine is gone. */
+  /** Closes this end. `notify` calls the owner back. `silent` sends no close message, as if the machine died. */
   end({ told, silent = false }: { told: boolean; silent?: boolean }): void {
     if (this.state === 'down') return
     const before = this.state
@@ -119,7 +119,7 @@ export class LinkEnd {
     if (told && before === 'up') this.owner.down(this)
   }
 
-  /** This end is over and tells nothing any more; what it has sent still arrives, and then the end. */
+  /** Closes this end gracefully, without notifying the owner. Sent messages still arrive, followed by the close. */
   finish(): void {
     if (this.state === 'down') return
     this.state = 'down'
@@ -130,7 +130,7 @@ export class LinkEnd {
     this.#push({ kind: 'end', dueMs: this.#due(1) })
   }
 
-  /** From here on nothing passes in this direction; a random part of what is on its way still arrives, and then the end. */
+  /** Breaks this direction. A random prefix of the messages in flight still arrives, followed by the close. */
   cut(): void {
     if (this.#severed) return
     this.#severed = true
@@ -138,7 +138,7 @@ export class LinkEnd {
     this.#push({ kind: 'end', dueMs: this.#due(1) })
   }
 
-  /** Whether something passes has changed: what was held up goes on, or silence begins. */
+  /** Call when the route is blocked or unblocked, to start the silence timeout or resume delivery. */
   wayChanged(): void {
     for (const channel of this.#lanes.keys()) this.#offerRoom(channel)
     const held = this.#held
@@ -146,7 +146,7 @@ export class LinkEnd {
     this.#stopTimer = null
     this.other.#listen(held)
     if (held) return
-    // It was sent again by now, at a pace of its own.
+    // Held messages are retransmitted with fresh latencies.
     this.#lastDueMs = this.#world.nowMs
     this.#flight = this.#flight.map((item) => ({
       ...item,
@@ -160,7 +160,7 @@ export class LinkEnd {
     return this.#world.blocked(from, to) || this.#world.frozen(to)
   }
 
-  /** The stream towards this end is silent, or no longer so. Who is frozen itself notices nothing. */
+  /** Starts or cancels the silence timeout of the incoming stream. A frozen process does not time out. */
   #listen(held: boolean): void {
     this.#stopSilence?.()
     this.#stopSilence = null
@@ -206,7 +206,7 @@ export class LinkEnd {
       other.state = 'up'
       other.owner.up(other)
     }
-    // Each side owns its bytes, as it would behind a socket.
+    // Copy the bytes, as a socket would.
     else other.owner.message(other, item.channel, item.bytes.slice())
   }
 
@@ -217,7 +217,7 @@ export class LinkEnd {
     this.#offerRoom(channel)
   }
 
-  /** Tells a sender that was refused, in a step of its own; one that is frozen hears of it when it thaws. */
+  /** Notifies a rejected sender, in a separate step, that the channel is writable. Waits while the sender is frozen. */
   #offerRoom(channel: Channel): void {
     const lane = this.#lanes.get(channel)!
     const { messagesMax, bytesMax } = this.#bounds(channel)

@@ -1,9 +1,9 @@
 /**
- * The network of a simulated world: the port `Transport`, driven by a clock and a source of chance that the world hands in, and by
- * nothing else: the same seed gives the same run. It delays, holds up, parts, breaks and reconnects. A link is ordered and
- * reliable, as over TCP, so a single message is never lost alone: the link goes down with it.
+ * A deterministic implementation of the `Transport` port, driven only by the given clock and random source. It can
+ * delay, partition, break and reconnect links. Links are ordered and reliable like TCP, so a message is lost only
+ * together with its link.
  *
- * Faults are between members, named by member id, and outlive their processes and directories.
+ * Faults are keyed by member ID, so they outlive processes and data directories.
  */
 import type { PeerId } from '@leasehold/protocol'
 import { PEER_LIMITS } from '@leasehold/server/peers'
@@ -11,12 +11,12 @@ import { CHANNEL, type Channel, type Clock, type Transport, type TransportListen
 import { type EndOwner, type LinkBounds, LinkEnd, type LinkWorld } from './virtual-link.js'
 
 export interface NetworkSettings {
-  /** Of a small message, mostly near `usual`, one in twenty up to `most`. */
+  /** Latency of a small message: near `usual` 95% of the time, otherwise up to `most`. */
   delayMs: { usual: number; most: number }
   bytesPerMs: number
-  /** That a message takes its link down. */
+  /** Probability that a message breaks its link. */
   breakChance: number
-  /** Until another attempt at a link. */
+  /** Backoff before redialing. */
   retryMs: { min: number; max: number }
   silenceMsMax: number
   bounds: Readonly<Record<Channel, LinkBounds>>
@@ -24,14 +24,14 @@ export interface NetworkSettings {
 }
 
 export interface NetworkOptions {
-  /** The world's own time. */
+  /** The simulation's true time. */
   readonly clock: Pick<Clock, 'monotonicMs' | 'after'>
   /** Uniform in [0, 1). */
   readonly random: () => number
   readonly settings?: Partial<NetworkSettings>
 }
 
-/** What has happened so far. */
+/** Totals since the network was created. */
 export interface NetworkCounts {
   messages: number
   linksUp: number
@@ -55,7 +55,7 @@ export const NETWORK_DEFAULTS: NetworkSettings = {
   frameBytesMax: L.frameBytesMax,
 }
 
-/** `n1` of `n1@d1`, and of `n1`. */
+/** Returns the member ID, given either a peer ID (`n1@d1`) or a member ID (`n1`). */
 export function memberIn(name: string): string {
   const at = name.indexOf('@')
   return at < 0 ? name : name.slice(0, at)
@@ -65,7 +65,7 @@ export class VirtualNetwork {
   /** May be changed at any time. */
   readonly settings: NetworkSettings
   readonly counts: NetworkCounts = { messages: 0, linksUp: 0, linksDown: 0, severed: 0, refused: 0 }
-  /** Told of each member whose message took its link down. */
+  /** Called with the sender whenever a message breaks its link. */
   broken: (from: string) => void = () => {}
   readonly world: LinkWorld
   readonly #transports = new Map<string, VirtualTransport>()
@@ -92,34 +92,34 @@ export class VirtualNetwork {
         const base = random() < 0.95 ? usual * (0.5 + random()) : usual + (most - usual) * random()
         return base + bytes / own.bytesPerMs
       },
-      // Asked at every message, and nearly always there is nothing.
+      // These run for every message, and the sets are almost always empty.
       blocked: (from, to) => blocked.size > 0 && blocked.has(`${memberIn(from)}>${memberIn(to)}`),
       frozen: (peer) => frozen.size > 0 && frozen.has(memberIn(peer)),
     }
   }
 
-  /** The transport of a process that starts now. Its member's former one must be closed or crashed. */
+  /** Creates the transport of a new process. The member's previous transport must be closed or crashed. */
   transport(self: PeerId): VirtualTransport {
     const member = memberIn(self)
-    if (this.#transports.has(member)) throw new Error(`${member} has a transport already`)
+    if (this.#transports.has(member)) throw new Error(`${member} already has a transport`)
     const transport = new VirtualTransport(self, this, () => this.#transports.delete(member))
     this.#transports.set(member, transport)
     return transport
   }
 
-  /** Of a running process, under exactly this name. */
+  /** Returns the transport of the running process with exactly this peer ID. */
   find(peer: PeerId): VirtualTransport | null {
     const transport = this.#transports.get(memberIn(peer))
     return transport?.self === peer ? transport : null
   }
 
-  /** Whether a link stands between these processes, and both ways are open. */
+  /** Whether the link between two processes is up and unblocked in both directions. */
   joined(a: PeerId, b: PeerId): boolean {
     if (this.world.blocked(a, b) || this.world.blocked(b, a)) return false
     return this.find(a)?.isLinked(b) === true && this.find(b)?.isLinked(a) === true
   }
 
-  /** Nothing gets from one member to the other any more; the other way stays as it is. */
+  /** Blocks traffic in one direction. */
   block(from: string, to: string): void {
     this.#blocked.add(`${memberIn(from)}>${memberIn(to)}`)
     this.#wayChanged(from, to)
@@ -127,16 +127,16 @@ export class VirtualNetwork {
   unblock(from: string, to: string): void {
     if (this.#blocked.delete(`${memberIn(from)}>${memberIn(to)}`)) this.#wayChanged(from, to)
   }
-  /** Both ways. */
+  /** Blocks traffic in both directions. */
   part(a: string, b: string): void {
     this.block(a, b)
     this.block(b, a)
   }
-  /** One member from all the others that there are. */
+  /** Partitions a member from all of `others`. */
   isolate(member: string, others: readonly string[]): void {
     for (const other of others) if (memberIn(other) !== memberIn(member)) this.part(member, other)
   }
-  /** Every way is open again. Frozen members stay so. */
+  /** Unblocks all routes. Frozen members stay frozen. */
   heal(): void {
     for (const way of [...this.#blocked]) {
       const [from, to] = way.split('>') as [string, string]
@@ -144,7 +144,7 @@ export class VirtualNetwork {
     }
   }
 
-  /** The member's process stands still: what comes for it waits, the others hear nothing of it. Its own timers are the world's to stop. */
+  /** Simulates a paused process: incoming messages wait and peers see silence. The caller must pause its timers. */
   freeze(member: string): void {
     this.#frozen.add(memberIn(member))
     this.#allWaysChanged(member)
@@ -153,7 +153,7 @@ export class VirtualNetwork {
     if (this.#frozen.delete(memberIn(member))) this.#allWaysChanged(member)
   }
 
-  /** The connection between two members ends; a random part of what is on its way still arrives. */
+  /** Breaks the link between two members. A random prefix of the messages in flight still arrives. */
   sever(a: string, b: string): void {
     const end = this.#end(a, b)
     if (end === null) return
@@ -162,7 +162,7 @@ export class VirtualNetwork {
     end.other.cut()
   }
 
-  /** The process is gone, nothing is told to it any more. `silent`: its machine is, too, so nobody is told but by silence. */
+  /** Simulates a process crash. With `silent` the machine dies too, so peers notice only by timeout. */
   crash(member: string, { silent = false }: { silent?: boolean } = {}): void {
     this.#transports.get(memberIn(member))?.end(silent)
   }
@@ -177,7 +177,7 @@ export class VirtualNetwork {
     for (const end of this.#transports.get(memberIn(from))?.all ?? []) {
       if (memberIn(end.peer) === memberIn(to)) streams.add(end)
     }
-    // Where the sender's process is gone, its stream is known by the other end alone.
+    // If the sender has crashed, its stream is reachable only through the receiving end.
     for (const end of this.#transports.get(memberIn(to))?.all ?? []) {
       if (memberIn(end.peer) === memberIn(from)) streams.add(end.other)
     }
@@ -201,7 +201,7 @@ export class VirtualTransport implements Transport, EndOwner {
   readonly #gone: () => void
   readonly #peers = new Set<PeerId>()
   readonly #ends = new Map<PeerId, LinkEnd>()
-  /** Links that their diallers have and that stand here once their `go` comes. */
+  /** Incoming links whose `open` item has not arrived yet. */
   readonly #accepting = new Map<PeerId, LinkEnd>()
   readonly #retries = new Map<PeerId, () => void>()
   #listener: TransportListener | null = null
@@ -217,13 +217,13 @@ export class VirtualTransport implements Transport, EndOwner {
     return this.#ends.values()
   }
 
-  /** Those that stand, and those that will once their `go` comes. */
+  /** Established links and those still being accepted. */
   get all(): readonly LinkEnd[] {
     return [...this.#ends.values(), ...this.#accepting.values()]
   }
 
   async start(listener: TransportListener): Promise<void> {
-    if (this.#listener !== null) throw new Error('a transport is started once')
+    if (this.#listener !== null) throw new Error('the transport is already started')
     if (this.#closed) return
     this.#listener = listener
     for (const peer of this.#peers) this.#tryLater(peer, 0)
@@ -252,12 +252,12 @@ export class VirtualTransport implements Transport, EndOwner {
     }
   }
 
-  /** All members of a world are of one version. */
+  /** All simulated members run the same version. */
   setMinFormat(): void {}
 
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean {
     const { settings, counts, world } = this.#network
-    if (bytes.length > settings.frameBytesMax) throw new RangeError(`a message of ${bytes.length} bytes`)
+    if (bytes.length > settings.frameBytesMax) throw new RangeError(`message too large: ${bytes.length} bytes`)
     const end = this.#ends.get(to)
     if (end?.state !== 'up') return false
     const taken = end.send(channel, bytes)
@@ -270,7 +270,7 @@ export class VirtualTransport implements Transport, EndOwner {
     return taken
   }
 
-  /** Each message is on its way as soon as it is sent. */
+  /** Messages are never buffered. */
   flush(): void {}
 
   isLinked(peer: PeerId): boolean {
@@ -281,7 +281,7 @@ export class VirtualTransport implements Transport, EndOwner {
     this.end(false)
   }
 
-  /** Nothing is told here any more. */
+  /** Closes all links without notifying the listener. */
   end(silent: boolean): void {
     if (this.#closed) return
     this.#closed = true
@@ -294,11 +294,11 @@ export class VirtualTransport implements Transport, EndOwner {
     this.#accepting.clear()
   }
 
-  // what its ends tell it
+  // EndOwner
 
   up(end: LinkEnd): void {
     const former = this.#ends.get(end.peer)
-    // The dialler has no use for a link that it began anew; here it had not been noticed.
+    // The dialer has replaced a link that this side had not yet noticed was broken.
     if (former !== undefined && former !== end) former.end({ told: true })
     this.#ends.set(end.peer, end)
     this.#accepting.delete(end.peer)
@@ -327,7 +327,7 @@ export class VirtualTransport implements Transport, EndOwner {
 
   #retryMs(): number {
     const { min, max } = this.#network.settings.retryMs
-    // Mostly soon: the pauses of a real one double.
+    // Skew toward short delays, like the real transport's exponential backoff.
     return min + (max - min) * this.#network.world.random() ** 3
   }
 
@@ -346,7 +346,7 @@ export class VirtualTransport implements Transport, EndOwner {
     const there = this.#network.find(peer)
     if (there === null || !there.#names(this.self) || world.frozen(this.self) || world.frozen(peer)) return false
     if (world.blocked(this.self, peer) || world.blocked(peer, this.self)) return false
-    // Attempts that cross end as one: of two at once, whichever comes first here.
+    // If both sides dial at once, the first attempt wins.
     if (this.#accepts(peer) || there.#accepts(this.self)) return false
     const bounds = (channel: Channel): LinkBounds => settings.bounds[channel]
     const here = new LinkEnd(this, peer, world, bounds)

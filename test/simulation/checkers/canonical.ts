@@ -1,6 +1,6 @@
 /**
- * One text for one value, whatever the order of its fields: what came over a wire is compared with what was sent. Written by hand: it is
- * taken of every entry by every member, and sorting within a replacer of JSON.stringify takes several times as long.
+ * Serializes a value with sorted keys, so that a decoded command compares equal to the one that was sent. This runs for
+ * every entry on every member, and sorting in a JSON.stringify replacer is several times slower.
  */
 export function canonical(value: unknown): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value) ?? 'null'

@@ -1,11 +1,13 @@
 /**
- * How fast cluster time goes, against true time, on both sides.
+ * Checks upper and lower bounds on the rate of cluster time against true time.
  *
- * It never outruns true time by more than a clock's rate error, and stands still while no leader or no quorum is up and running (less
- * what a leader may go on for until it notices, and the stall with which it may wake up). And it goes no slower than a clock may while a leader works; a change of leader may lose
- * a beat and what was on its way, and nothing else is lost: neither rounding, nor ticks that come late, add up.
+ * Upper bound: cluster time never outruns true time by more than the clock rate error. It stops while no leader or no
+ * quorum is running, apart from the time a leader needs to notice and the stall it may count on resuming from a pause.
  *
- * Each entry is compared with the worst of all before it, so that both bounds hold over every stretch of a history.
+ * Lower bound: while a leader is healthy, cluster time is no slower than the slowest allowed clock. A leader change may
+ * lose one time entry interval plus the entries in flight. Rounding and late ticks must not accumulate.
+ *
+ * Each entry is compared with the worst earlier entry, so both bounds hold over every interval of a run.
  */
 
 import { RATE_ERROR } from '../env/clocks.js'
@@ -13,15 +15,16 @@ import type { Claims } from './invariant.js'
 import type { Times } from './liveness.js'
 
 /**
- * Whoever leads next goes on from the last entry that is left: that is a beat and a tick old at most, or was on its way. Until it is
- * elected no leader works, so that an election timeout need not be allowed for.
+ * Cluster time that one leader change may lose. The new leader resumes from the last surviving entry, which is at most
+ * a time entry interval, a tick and a replication delay old. Elections do not count as healthy time in the first place.
  */
 export const LOST_PER_LEADER_MS = 250 + 42 + 100
-/** Stamps are whole milliseconds, and health is looked at now and then. */
+/** Timestamps are whole milliseconds. */
 const UP_SLACK_MS = 1.001
+/** Liveness is only sampled periodically. */
 const DOWN_SLACK_MS = 100
 
-/** The moment of a stamp. */
+/** The simulator's counters at the moment a timestamp was assigned. */
 export interface Mark extends Readonly<Times> {
   readonly atMs: number
   readonly leaders: number
@@ -29,33 +32,33 @@ export interface Mark extends Readonly<Times> {
 
 export class Pace {
   readonly #claims: Claims
-  /** The lowest of (stamp - true time at the fastest rate) so far. */
+  /** Minimum so far of (timestamp - true time at the fastest rate). */
   #ahead = Number.POSITIVE_INFINITY
-  /** The lowest of (well time at the slowest rate - stamp) so far. */
+  /** Minimum so far of (healthy time at the slowest rate - timestamp). */
   #behind = Number.POSITIVE_INFINITY
 
   constructor(claims: Claims) {
     this.#claims = claims
   }
 
-  /** An entry is committed that was stamped at this mark. */
+  /** Checks the timestamp of a committed entry against the counters sampled when it was assigned. */
   committed(index: number, timeMs: number, { atMs, wellMs, stillMs, leaders }: Mark): void {
     const ahead = timeMs - (atMs - stillMs) * (1 + RATE_ERROR)
     this.#claims.hold(
       ahead <= this.#ahead + UP_SLACK_MS,
-      () => `cluster time outruns true time: entry ${index} is stamped ${timeMs}, ${ahead - this.#ahead} ms too far`,
+      () => `cluster time outruns true time: entry ${index} has timestamp ${timeMs}, ${ahead - this.#ahead} ms ahead`,
     )
     this.#ahead = Math.min(this.#ahead, ahead)
     const behind = slowest(wellMs, leaders) - timeMs
     this.#claims.hold(
       behind <= this.#behind + DOWN_SLACK_MS,
       () =>
-        `cluster time lags while a leader works: entry ${index} is stamped ${timeMs}, ${behind - this.#behind} ms too little`,
+        `cluster time lags under a healthy leader: entry ${index} has timestamp ${timeMs}, ${behind - this.#behind} ms behind`,
     )
     this.#behind = Math.min(this.#behind, behind)
   }
 }
 
-/** How far cluster time has got at least after so much time with a leader who works, and so many leaders. */
+/** Lower bound on cluster time after `healthyMs` with a healthy leader, across `leaders` leaders. */
 export const slowest = (wellMs: number, leaders: number): number =>
   wellMs * (1 - RATE_ERROR) - leaders * LOST_PER_LEADER_MS

@@ -1,7 +1,7 @@
 /**
- * The committed history of a world, as the first member to apply each entry has it. Every other application of the same
- * index, by any member, in any run, must be the same entry and have the same outcome; the naive model must agree; replies must come from
- * it, in an order that real time allows.
+ * The authoritative committed log of a simulation, recorded from the first member to apply each entry. Every later
+ * application of that index, by any member or incarnation, must have the same entry and result, and the reference model
+ * must agree. Replies must come from this log, in an order consistent with real time.
  */
 import type { ClientCommand, Reply } from '@leasehold/protocol'
 import type { ApplyResult, Entry, MachineLimits } from '@leasehold/server/machine'
@@ -14,13 +14,13 @@ import { digestOf } from './digest.js'
 import type { Claims } from './invariant.js'
 import type { Holders } from './mutual-exclusion.js'
 
-/** States are compared at every so many entries; computing a digest takes longer than applying an entry. */
+/** Entries between state comparisons. Computing a digest costs more than applying an entry. */
 const DIGEST_EVERY = 64
 
-/** Where in the log a reply was made. */
+/** The log position that produced a reply. */
 export interface Place {
   readonly index: number
-  /** Null for the final answer of one that waited. */
+  /** Null for the final reply to a queued acquire. */
   readonly command: ClientCommand | null
 }
 
@@ -31,11 +31,11 @@ interface Line {
   digest: string | null
 }
 
-/** What the ledger asks of whoever knows disks and leaders, when an entry is applied for the first time. */
+/** Called when an entry is applied for the first time, by the member named `by`. */
 export type Committed = (entry: Entry, by: string) => void
 
 export class Ledger {
-  /** The highest index of which an answer has left a member. */
+  /** Highest index for which any member has sent a reply. */
   ackedIndex = 0
   /** Commands that were executed, retries and replays included. */
   executed = 0
@@ -47,7 +47,7 @@ export class Ledger {
   readonly #committed: Committed
   readonly #lines: Line[] = []
   readonly #places = new WeakMap<readonly unknown[], Place>()
-  /** Attempts that were sent, less those that were executed, by command. */
+  /** Per command: attempts sent minus attempts executed. */
   readonly #owed = new Map<string, number>()
 
   constructor(
@@ -69,13 +69,13 @@ export class Ledger {
     return this.#lines[index - 1]
   }
 
-  /** An attempt leaves its client. */
+  /** Records that a client sent an attempt. */
   sent(command: ClientCommand): void {
     const key = canonical(command)
     this.#owed.set(key, (this.#owed.get(key) ?? 0) + 1)
   }
 
-  /** A member has applied an entry. Returns the outcome with replies that can be told from all others. */
+  /** Checks an entry that a member applied. Returns the result with replies that can be traced back by identity. */
   applied(by: string, entry: Entry, applied: ApplyResult, machine: Machine): ApplyResult {
     const { index } = entry
     const print = printOf(entry)
@@ -83,13 +83,13 @@ export class Ledger {
     if (index === this.last + 1) this.#first(by, entry, print, applied, outcome)
     const line = this.line(index)
     if (line === undefined)
-      this.#claims.broken(`${by} applies entry ${index}, and the last one before it is ${this.last}`)
+      this.#claims.broken(`${by} applies entry ${index}, but the committed log ends at ${this.last}`)
     else {
       this.#claims.hold(
         line.print === print,
-        () => `${by} applies another entry ${index}:\n  ${print}\n  ${line.print}`,
+        () => `${by} applies a different entry ${index}:\n  ${print}\n  ${line.print}`,
       )
-      this.#claims.hold(line.outcome === outcome, () => `${by}: outcome of ${index}:\n  ${outcome}\n  ${line.outcome}`)
+      this.#claims.hold(line.outcome === outcome, () => `${by} has a different result for ${index}:\n  ${outcome}\n  ${line.outcome}`)
       if (index % DIGEST_EVERY === 0) this.#compare(by, line, machine)
     }
     return this.#traceable(entry, applied)
@@ -102,7 +102,7 @@ export class Ledger {
     const wanted = outcomeOf({ ...this.model.apply(entry), drawn: applied.drawn, moreDue: applied.moreDue })
     this.#claims.hold(
       wanted === outcome,
-      () => `entry ${entry.index} is not what the model does:\n  ${outcome}\n  ${wanted}`,
+      () => `entry ${entry.index} differs from the reference model:\n  ${outcome}\n  ${wanted}`,
     )
     for (const event of applied.events) this.#holders.event(event)
     for (const command of applied.executed ? entry.commands : []) {
@@ -118,7 +118,7 @@ export class Ledger {
   #compare(by: string, line: Line, machine: Machine): void {
     const digest = digestOf(machine.tables)
     line.digest ??= digest
-    this.#claims.hold(line.digest === digest, () => `${by} has another state after entry ${line.entry.index}`)
+    this.#claims.hold(line.digest === digest, () => `${by} has a different state after entry ${line.entry.index}`)
   }
 
   #traceable(entry: Entry, applied: ApplyResult): ApplyResult {
@@ -139,7 +139,7 @@ export class Ledger {
     return own
   }
 
-  /** A member hands out an answer. Null for one that came from no entry. */
+  /** Checks a reply that a member is sending. Returns null if it did not come from a log entry. */
   answered(
     by: string,
     fields: readonly unknown[],
@@ -148,14 +148,14 @@ export class Ledger {
     const place = this.#places.get(fields) ?? null
     if (place === null) return null
     const { index, command } = place
-    this.#claims.hold(index <= this.last, () => `${by} answers from entry ${index}, which is not committed`)
+    this.#claims.hold(index <= this.last, () => `${by} replies from entry ${index}, which is not committed`)
     this.#claims.hold(
       index > sent.ackedIndex,
-      () => `${by} answers from entry ${index} what was sent after an answer from ${sent.ackedIndex} had left`,
+      () => `${by} replies from entry ${index} to a request sent after entry ${sent.ackedIndex} was acknowledged`,
     )
     if (command !== null) {
       const [found, wanted] = [canonical(command), canonical(sent.command)]
-      this.#claims.hold(found === wanted, () => `${by} answers ${found} to who asked ${wanted}`)
+      this.#claims.hold(found === wanted, () => `${by} sends the reply for ${found} to the sender of ${wanted}`)
     }
     if (index > this.ackedIndex) this.ackedIndex = index
     return place
@@ -180,13 +180,13 @@ const outcomeOf = ({ executed, replies, settled, revoked, events, moreDue }: App
     moreDue,
   ])
 
-/** A machine that shows the ledger everything it applies. */
+/** A state machine that reports every entry it applies to the `CommittedLog`. */
 export class WatchedMachine extends Machine {
   readonly #by: string
   readonly #ledger: Ledger
   readonly #alive: (machine: WatchedMachine) => boolean
 
-  /** `alive` says whether its process still is; it is asked at every entry, with the machine that applies it. */
+  /** `alive` is called with this machine for every entry, and returns whether its process is still running. */
   constructor(by: string, ledger: Ledger, limits: Partial<MachineLimits>, alive: (machine: WatchedMachine) => boolean) {
     super(limits)
     this.#by = by

@@ -1,18 +1,18 @@
 /**
- * A digest of everything that a machine's tables hold, whatever the order of their rows. How renewals are packed into rows is a
- * machine's own business (a start packs them anew), so they count one by one.
+ * An order-independent digest of a state machine's tables. Renewals are hashed individually, because their packing into
+ * rows is local to each member and changes on restart.
  */
 import type { StoredTable } from '@leasehold/server/machine'
 
 const RENEWAL_FIELDS = 3
 
-/** What counts as one, as texts. */
+/** Yields the strings to hash: one per row, or one per renewal. */
 function* textsOf(table: StoredTable): Generator<string> {
   const renewals = new Set<string>()
   for (const [key, row] of table.rows()) {
     const fields = table.encode(row)
     if (table.name !== 'renewals') yield JSON.stringify([table.name, key, fields])
-    // The same one may stand in a row more than once.
+    // The same renewal may be stored more than once.
     else
       for (let at = 0; at < fields.length; at += RENEWAL_FIELDS)
         renewals.add(JSON.stringify(fields.slice(at, at + RENEWAL_FIELDS)))

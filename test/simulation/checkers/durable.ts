@@ -1,6 +1,6 @@
 /**
- * What has reached each member's disk, as the disk itself knows it: entries by index, votes by term. A store is watched from the
- * outside, and what it staged counts from the moment at which its batch is synced; what it says of itself counts for nothing.
+ * Tracks which entries and votes are durable on each member's disk. The store is observed from outside: staged writes
+ * count once the simulated disk syncs their batch, regardless of what the store reports.
  */
 import type { Entry } from '@leasehold/server/machine'
 import type { HardState, IncomingSnapshot, Store } from '@leasehold/server/storage'
@@ -11,17 +11,17 @@ export interface Staged {
 }
 
 interface Watching {
-  /** Entries as they are handed over. */
+  /** Called when entries are staged. */
   readonly staged: (entries: readonly Entry[]) => void
-  /** A snapshot was installed that ends here. */
+  /** Called with the last index of an installed snapshot. */
   readonly installed: (last: number) => void
 }
 
-/** One directory. */
+/** The durable Raft state of one data directory. */
 export class Durable {
   /** Terms of entries, by index. */
   readonly #terms: number[] = []
-  /** Whom it has voted for, by term. */
+  /** Votes cast, by term. */
   readonly #votes = new Map<number, string | null>()
   term = 0
   #staged: Staged = { entries: [], hardState: null }
@@ -30,7 +30,7 @@ export class Durable {
   has(index: number, term: number): boolean {
     return this.#terms[index] === term
   }
-  /** Of two logs, that with the later term at its end is ahead, then the longer one: who is behind gets no vote (Raft 5.4.1). */
+  /** Whether this log is more up to date: a later last term, or the same last term and more entries (Raft 5.4.1). */
   isAheadOf(other: Durable): boolean {
     const [own, its] = [this.#terms.length, other.#terms.length]
     const ownTerm = this.#terms[own - 1] ?? 0
@@ -41,7 +41,7 @@ export class Durable {
     return this.#votes.get(term) ?? null
   }
 
-  /** The batch in flight is on the disk. */
+  /** Marks the in-flight batch as durable. */
   synced(): void {
     const flight = this.#flight
     this.#flight = null
@@ -55,24 +55,24 @@ export class Durable {
     if (flight.hardState.votedFor !== null) this.#votes.set(this.term, flight.hardState.votedFor)
   }
 
-  /** The process is gone; what was not synced never will be. */
+  /** Discards everything that was not synced. */
   crashed(): void {
     this.#staged = { entries: [], hardState: null }
     this.#flight = null
   }
 
-  /** The directory was formed: the first entry is there. */
+  /** Records the bootstrap entry. */
   formed(): void {
     this.#terms[1] = 1
   }
 
-  /** A snapshot has taken the place of everything up to here, and of what stood after it. */
+  /** Replaces the whole log with a snapshot that ends at `last`. */
   installed(last: number, termOf: (index: number) => number): void {
     this.#terms.length = 0
     for (let index = 1; index <= last; index++) this.#terms[index] = termOf(index)
   }
 
-  /** The same store, with its writes noted. */
+  /** Wraps a store so that its writes are tracked. */
   watch(store: Store, { staged, installed }: Watching): Store {
     const watched: Partial<Store> = {
       receiveSnapshot: () => {
@@ -104,7 +104,7 @@ export class Durable {
   }
 }
 
-/** The same object, some of its members replaced. Made once, as properties: it stands in the way of every call. */
+/** Wraps an object and overrides some members. Uses plain properties, not a Proxy, because it is on every hot path. */
 export function tampered<T extends object>(of: T, parts: Partial<T>): T {
   const own: Record<PropertyKey, unknown> = Object.create(null)
   for (let from: object = of; from !== Object.prototype; from = Object.getPrototypeOf(from))

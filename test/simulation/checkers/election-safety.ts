@@ -1,6 +1,6 @@
 /**
- * Who leads, who stamps, and what a quorum has on its disks: the claims about consensus, judged from what members do and from
- * what their disks hold, never from what they say of each other.
+ * Checks Raft's safety properties: one leader per term, log matching, and durability of committed entries. It relies on
+ * what members do and what their disks contain, never on their view of each other.
  */
 import { type Configuration, INTERNAL_OP, type PeerId } from '@leasehold/protocol'
 import type { Entry } from '@leasehold/server/machine'
@@ -10,9 +10,9 @@ import type { Durable } from './durable.js'
 import type { Claims } from './invariant.js'
 import type { Times } from './liveness.js'
 
-/** Configurations whose quorums count: an entry may be committed under the one before. */
+/** Number of recent configurations whose quorums count. An entry may commit under an earlier configuration. */
 const CONFIGURATIONS_KEPT = 3
-/** After so many entries a change of the configuration is behind everybody. */
+/** Entries after which a configuration change is assumed to have reached every member. */
 const SETTLED_ENTRIES = 32
 
 interface Stamp extends Mark {
@@ -25,13 +25,13 @@ export class Reigns {
   readonly #durables: ReadonlyMap<PeerId, Durable>
   readonly #leaderOf = new Map<number, string>()
   readonly #stamps = new Map<string, Stamp>()
-  /** Every entry that was ever staged anywhere, by term and index: what follows what, and its stamp. */
+  /** Fingerprint of every entry ever staged by any member, by term and index. */
   readonly #staged = new Map<string, string>()
   readonly #timesNow: () => Times
   readonly #pace: Pace
   /** How many terms had a leader. */
   changes = 0
-  /** Who leads the highest term that ever had a leader. */
+  /** Leader of the highest term that had one. */
   leader: string | null = null
   #highestTerm = 0
   #configuredAt = 0
@@ -52,12 +52,12 @@ export class Reigns {
     this.#durables = durables
   }
 
-  /** Those in force lately, the newest first. */
+  /** Recent configurations, newest first. */
   get configurations(): readonly Configuration[] {
     return this.#configurations
   }
 
-  /** By the last configuration that is committed. */
+  /** Whether the peer is a voter in the latest committed configuration. */
   votes(peer: PeerId): boolean {
     return this.#configurations[0]!.voters.includes(peer)
   }
@@ -73,14 +73,14 @@ export class Reigns {
     }
     this.#claims.hold(
       this.#quorum((durable) => durable.votedFor(term) === member),
-      () => `${member} leads term ${term} without the votes of a quorum on disks`,
+      () => `${member} leads term ${term} without durable votes from a quorum`,
     )
   }
 
-  /** By what is on the disks, nobody who lacks this entry could be elected, and so replace it (Raft 5.4.2, figure 8). */
+  /** Checks that no member lacking this entry could be elected and overwrite it (Raft 5.4.2, figure 8). */
   #final(index: number, term: number): void {
     const { voters, outgoing } = this.#configurations[0]!
-    // Around a change two majorities count, one after the other.
+    // Skip the check around a configuration change, when more than one majority is valid.
     if (outgoing.length > 0 || index < this.#configuredAt + SETTLED_ENTRIES) return
     for (const peer of voters) {
       const log = this.#durables.get(peer)!
@@ -93,7 +93,7 @@ export class Reigns {
     }
   }
 
-  /** Of the configuration in force, or of one just before: a leader goes by what it has applied itself. */
+  /** Whether a quorum of any recent configuration matches. A leader uses the configuration that it has applied. */
   #quorum(has: (durable: Durable) => boolean): boolean {
     const most = (peers: readonly PeerId[]): boolean =>
       peers.filter((peer) => has(this.#durables.get(peer)!)).length > peers.length / 2
@@ -105,13 +105,13 @@ export class Reigns {
   stamped(member: string, term: number, index: number, timeMs: number): void {
     this.#claims.hold(
       this.#leaderOf.get(term) === member,
-      () => `${member} stamps entry ${index} in term ${term}, which it does not lead`,
+      () => `${member} timestamps entry ${index} in term ${term}, which it does not lead`,
     )
     const mark = { atMs: this.#scheduler.nowMs, leaders: this.changes, ...this.#timesNow() }
     this.#stamps.set(`${term}:${index}`, { ...mark, timeMs })
   }
 
-  /** Entries of the same term and index are the same, wherever they stand. */
+  /** Checks log matching: entries with the same term and index are identical on all members. */
   staged(member: string, entries: readonly Entry[]): void {
     for (const { term, index, timeMs, wallMs, commands } of entries) {
       const key = `${term}:${index}`
@@ -119,11 +119,11 @@ export class Reigns {
       const known = this.#staged.get(key)
       if (known === undefined) this.#staged.set(key, print)
       else
-        this.#claims.hold(known === print, () => `log matching: ${member} has another entry ${index} of term ${term}`)
+        this.#claims.hold(known === print, () => `log matching: ${member} has a different entry ${index} of term ${term}`)
     }
   }
 
-  /** An entry is applied for the first time: it must be on the disks of a quorum, and its stamp must be true. */
+  /** Checks a newly committed entry: it must be durable on a quorum and carry the timestamp its leader assigned. */
   committed({ term, index, timeMs, commands }: Entry, by: string): void {
     for (const command of commands) {
       if (command.op !== INTERNAL_OP.configure) continue
@@ -133,17 +133,17 @@ export class Reigns {
     this.#configurations.length = Math.min(this.#configurations.length, CONFIGURATIONS_KEPT)
     this.#claims.hold(
       this.#quorum((durable) => durable.has(index, term)),
-      () => `${by} applies entry ${index} of term ${term}, which is not on the disks of a quorum`,
+      () => `${by} applies entry ${index} of term ${term}, which is not durable on a quorum`,
     )
     this.#final(index, term)
-    // The entry that forms a cluster is nobody's.
+    // The bootstrap entry has no leader.
     if (index === 1) return
     const stamp = this.#stamps.get(`${term}:${index}`)
     if (stamp === undefined) {
-      this.#claims.broken(`entry ${index} of term ${term} was stamped by nobody`)
+      this.#claims.broken(`entry ${index} of term ${term} was not timestamped by any leader`)
       return
     }
-    this.#claims.hold(stamp.timeMs === timeMs, () => `entry ${index} was stamped ${stamp.timeMs} and has ${timeMs}`)
+    this.#claims.hold(stamp.timeMs === timeMs, () => `entry ${index} was timestamped ${stamp.timeMs} but carries ${timeMs}`)
     this.#pace.committed(index, timeMs, stamp)
   }
 }

@@ -1,14 +1,14 @@
 /**
- * What nobody renews ends, in true time, and while faults go on: the name of a holder that is gone can be had again. The bound is the
- * design's (its sections 3 and 6), in which only time with a working leader counts:
+ * Checks that a lease that is not renewed expires within a bound, even during faults. Only true time with a healthy
+ * leader counts toward the bound, which is:
  *
- *   (what remained at the last renewal + one beat + a tick) at the slowest rate that a clock may have
- *   + one hold, where one was under way or has begun since then
- *   + a beat, and what was on its way, for each other leader since then (elections are time without a working leader)
- *   + the entries that end it, where each may end one lease alone
+ *   (time remaining at the last renewal + one time entry interval + one tick) at the slowest allowed clock rate
+ *   + one hold of the expiry watermark, if a hold was in progress or has started since
+ *   + one time entry interval and a replication delay per leader change (elections are not healthy time)
+ *   + the time to commit the entries that expire it, if each entry may expire only a few leases
  *
- * One hold, however many leaders: the next one may begin 10 s later, and none of these leases, delays and offers lasts so long. The same
- * bound holds for an offer that nobody claims, and for a lock-delay, so that the next waiter is reached in the end.
+ * One hold is enough for any number of leaders: holds start at least 10 s apart, and no lease in the workload lasts
+ * that long. The same bound applies to unclaimed offers and lock-delays, so the next waiter is eventually served.
  */
 
 import { NAMES } from '../workload/lease-workload.js'
@@ -20,16 +20,16 @@ import type { Times } from './liveness.js'
 
 const HOLD_MS = 1_000
 const BEAT_MS = 250
-/** Late ones included. */
+/** Tick interval plus the maximum timer lateness. */
 const TICK_MS = 30 + 12
-/** Where a leader works. */
+/** Commit latency with a healthy leader. */
 const COMMIT_MS = 50
 
 interface Due {
   readonly endMs: number
-  /** It is over when cluster time has got so far at the slowest pace. */
+  /** The lease must be gone when the lower bound on cluster time reaches this value. */
   readonly dueMs: number
-  /** When the last hold began, as it was first seen; NaN where one was under way: that one is allowed for. */
+  /** Start of the latest hold when this deadline was set. NaN if that hold was in progress, so it is allowed for. */
   readonly holdAtMs: number
   look: number
 }
@@ -65,7 +65,7 @@ export class Dues {
     let due = this.#byToken.get(token)
     if (due?.endMs !== endMs) {
       const leftMs = Math.max(0, endMs - model.timeMs)
-      // In the millisecond in which it begins, the horizon still equals time.
+      // Use the hold's start time: in its first millisecond the watermark still equals cluster time.
       const held = model.timeMs - model.holdAtMs < HOLD_MS
       const dueMs = nowMs + leftMs + BEAT_MS + TICK_MS + this.#entriesMs
       due = { endMs, dueMs, holdAtMs: held ? Number.NaN : model.holdAtMs, look: 0 }
@@ -76,7 +76,7 @@ export class Dues {
     this.#claims.hold(
       lateMs <= 0,
       () =>
-        `kept in office: ${name} under ${token} ends at ${endMs}, it is ${model.timeMs}, the horizon ${model.watermarkMs}: ${lateMs} ms too late`,
+        `late expiry: ${name} with token ${token} was due at ${endMs}; cluster time ${model.timeMs}, watermark ${model.watermarkMs}, ${lateMs} ms late`,
     )
   }
 }

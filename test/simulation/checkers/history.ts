@@ -1,6 +1,6 @@
 /**
- * What the clients of a world asked and heard, for the checker of histories: it knows nothing of logs and machines, only what came back
- * and when. All times are true ones.
+ * Records the clients' requests and replies for the linearizability checker, which sees nothing of logs or state
+ * machines. All times are true time.
  */
 import {
   type Acquire,
@@ -23,12 +23,12 @@ import { MODELS } from '../../linearizability/models.js'
 import { type Told, writeLines } from '../../linearizability/write-lines.js'
 import type { Scheduler } from '../env/scheduler.js'
 
-/** One request, however often it was sent. */
+/** One request, across all its attempts. */
 interface Call {
   readonly command: ClientCommand
   readonly calledMs: number
   attempts: number
-  /** When it first heard that it is queued. */
+  /** When the first QUEUED reply arrived. */
   queuedMs: number | null
   cancelledMs: number | null
   answer: { readonly atMs: number; readonly code: number; readonly fields: readonly unknown[] } | null
@@ -38,7 +38,7 @@ export class ClientHistory {
   readonly #scheduler: Scheduler
   readonly #calls: Call[] = []
   readonly #looks: Told[] = []
-  /** Acquires by request token: one may be given up later. */
+  /** Acquires by request token, so that a later cancellation can find them. */
   readonly #byRequest = new Map<string, Call>()
 
   constructor(scheduler: Scheduler) {
@@ -63,13 +63,13 @@ export class ClientHistory {
   }
 
   looked(key: string, calledMs: number, view: LeaseView | null): void {
-    // What is delayed is nobody's.
+    // A lease in its lock-delay has no holder.
     const value = view === null || view[5] === 'delayed' ? null : view[2]
     const end = { atMs: this.#scheduler.nowMs, type: 'ok', value } as const
     this.#looks.push({ f: 'get', key, input: null, calledMs, end })
   }
 
-  /** As the checker reads it. */
+  /** Returns the history in the checker's input format. */
   lines(): string {
     return writeLines([...this.#calls.flatMap(toldOf), ...this.#looks])
   }
@@ -78,14 +78,15 @@ export class ClientHistory {
 const requestOf = ({ scope, key }: { scope: string; key: unknown }): string => `${scope} ${key}`
 
 export interface Judged {
-  /** Why no order of what clients saw is right; null where there is one, or where it could not be told within the bounds. */
+  /** Why the history is not linearizable. Null if it is, or if the step limit was reached first. */
   readonly unorderable: string | null
-  /** Names of which clients saw anything, and those of them that got no verdict. */
+  /** Number of lease names in the history. */
   readonly names: number
+  /** Number of lease names that got no verdict. */
   readonly untold: number
 }
 
-/** `stepsMax`: for each name. */
+/** Checks a history for linearizability, with at most `stepsMax` steps per lease name. */
 export function judged(lines: string, stepsMax: number): Judged {
   const { lines: read, faults } = readLines(new TextEncoder().encode(lines))
   const paired = pairUp(read, MODELS.lease!)
@@ -124,7 +125,7 @@ function toldOf(call: Call): Told[] {
     const failed = refused ? { atMs: answer.atMs, type: 'fail' as const } : end
     return [{ ...base, f: 'transfer', input: { token, to: command.to }, end: failed }]
   }
-  // How long it was renewed for, the answer tells; of one that was not answered nobody needs to know.
+  // The reply carries the TTL. Without a successful reply the value does not matter.
   const ttlMs = good ? (answer.fields as GrantedFields)[1] : 1
   return [{ ...base, f: 'renew', input: { token, ttlMs }, end }]
 }
@@ -133,12 +134,12 @@ function acquireOf(call: Call, command: Acquire): Told[] {
   const { calledMs, queuedMs, cancelledMs, answer, attempts } = call
   const { name: key, holder, ttlMs, waitMs, priority, lockDelayMs } = command
   const value = gotOf(answer)
-  // There was no room to remember the request, so it was not executed.
+  // The idempotency table was full, so the request was not executed.
   const full = answer?.code === ERRORS.LIMIT_REACHED.wire
   const type = full ? 'fail' : 'ok'
   const end: Told['end'] = value === undefined && !full ? null : { atMs: answer!.atMs, type, value }
   const delay = lockDelayMs > 0 ? { lockDelayMs } : {}
-  // What was given up may have been granted and given back at once, like an offer: so it counts as one that may wait.
+  // A cancelled acquire may have been granted and released at once, like an offer, so model it as one that may wait.
   const mayLapse = end === null && cancelledMs !== null
   const input = { ttlMs, holder, ...delay, ...(waitMs > 0 || mayLapse ? { waitMs: Math.max(waitMs, 1) } : {}) }
   const token = typeof value === 'object' && value !== null ? value.token : value
@@ -146,7 +147,7 @@ function acquireOf(call: Call, command: Acquire): Told[] {
     cancelledMs !== null && token != null
       ? [{ f: 'release', key, input: { token }, calledMs: cancelledMs, end: null }]
       : []
-  // Only of one that was sent once it is certain that it kept its place.
+  // The queue position is certain only if the request was sent once.
   if (queuedMs === null || attempts > 1) return [{ f: 'acquire', key, input, calledMs, end }, ...back]
   const ticket = requestOf(command.request!)
   const queued = { atMs: queuedMs, type: 'ok', value: 'queued' } as const
@@ -157,7 +158,7 @@ function acquireOf(call: Call, command: Acquire): Told[] {
   ]
 }
 
-/** Undefined: nobody knows. */
+/** Returns the fencing token, the offer, null if the lease was held, or undefined if the outcome is unknown. */
 function gotOf(answer: Call['answer']): number | { token: number; claimWithinMs: number } | null | undefined {
   if (answer?.code === ERRORS.LEASE_HELD.wire) return null
   if (answer?.code !== OK && answer?.code !== OFFERED) return undefined

@@ -1,4 +1,4 @@
-/** What must hold in a simulated world. The first claim that breaks ends it: what comes after says nothing. */
+/** Records the first invariant violation of a simulation. The run ends there, since later events are meaningless. */
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 
@@ -18,7 +18,7 @@ export class Claims {
     this.#trace = trace
   }
 
-  /** Never throws: it is called from within code that would take that for a failure of its own. */
+  /** Never throws, because it is called from inside production code that would handle the error as its own. */
   hold(holds: boolean, what: string | (() => string)): void {
     if (!holds) this.broken(typeof what === 'string' ? what : what())
   }

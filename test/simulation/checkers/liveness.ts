@@ -1,9 +1,10 @@
 /**
- * Whether the cluster works, as the world itself knows it: from processes, disks and links, never from what members say of each
- * other. (Of itself a leader may say that its data is damaged, and hand over for a while: believed where its disk is damaged.) Two counts of true time come of it, for the claims about cluster time (clock-rate.ts) and about dead holders (expiry.ts): how long
- * there was a leader who could do its work, and how long nobody can have done it.
+ * Measures how long the cluster was healthy and how long it was stalled, in true time, for the checks in clock-rate.ts
+ * and expiry.ts. It inspects processes, disks and links, not the members' view of each other. The one exception is a
+ * leader that reports corruption and tries to step down, which is believed if its disk really was damaged.
  *
- * It looks now and then, so that it costs next to nothing, and whenever an entry is stamped; a stretch between two looks counts where both find the same.
+ * To stay cheap, it samples periodically and whenever a timestamp is assigned. An interval counts only if the samples
+ * at both ends agree.
  */
 import type { Configuration, PeerId } from '@leasehold/protocol'
 import { NETWORK_DEFAULTS, type VirtualNetwork } from '../../support/virtual-network.js'
@@ -13,33 +14,33 @@ import type { Scheduler } from '../env/scheduler.js'
 import type { Reigns } from './election-safety.js'
 
 export const LOOK_EVERY_MS = 20
-/** After a fault is over: slow writes and held-up messages come to their end, a link is found again, its peer has answered. */
+/** Recovery time after a fault ends: slow writes and delayed messages complete, links reconnect, peers respond. */
 const SETTLE_MS = 1_000
 /**
- * So long a leader may go on for a quorum that is there no more: an answer is on its way (600 ms at most), and is fresh for ten ticks of
- * 30 ms, each up to 12 ms late.
+ * How long a leader may continue after losing its quorum. A response may be in flight for 600 ms, and then counts as
+ * recent for ten ticks of 30 ms, each up to 12 ms late.
  */
 const GOES_ON_MS = (600 + 10 * (30 + 12) + 60) / (1 - RATE_ERROR)
-/** What a leader that wakes up from a pause may make of it at most: what the shortest election takes. */
+/** The most that a leader may add to cluster time on resuming from a pause: the minimum election timeout. */
 const WAKES_WITH_MS = 300 / (1 - RATE_ERROR)
 const NEVER = Number.POSITIVE_INFINITY
 
-/** Counted from the birth of the world, in true time. */
+/** Totals since the start of the simulation, in true time. */
 export interface Times {
-  /** In which a leader worked, with a quorum that it could reach, and had something to time. */
+  /** Time in which a leader was healthy, could reach a quorum, and had a pending timer. */
   wellMs: number
-  /** In which nobody can have moved time on: nobody who leads was running, or no quorum was, less what it takes to notice. */
+  /** Time in which cluster time cannot have advanced: no leader or no quorum was running, less the detection delay. */
   stillMs: number
 }
 
 export interface HealthParts {
-  /** Kept up by this. */
+  /** Updated in place by the tracker. */
   readonly times: Times
   readonly scheduler: Scheduler
   readonly members: readonly Member[]
   readonly network: VirtualNetwork
   readonly reigns: Reigns
-  /** Whether anything has an end to come: else nobody moves time on. */
+  /** Whether any timer is pending. Otherwise the leader does not advance cluster time. */
   readonly timed: () => boolean
 }
 
@@ -47,20 +48,21 @@ export class Health {
   readonly #parts: HealthParts
   #lookedMs = 0
   #well: unknown = null
-  /** As they were at the last look: how many leaders there had been, and how often each process had gone on. */
+  /** Number of leaders at the last sample. */
   #changes = 0
+  /** Each process's resume count at the last sample. */
   readonly #wakes: (number | undefined)[] = []
   #leaderlessMs = NEVER
   #quorumlessMs = NEVER
   #configuration: Configuration | null = null
-  /** When what is named here was last found at fault: a member's process, or the way between two. */
+  /** When each process or link was last seen faulty. */
   readonly #faultyMs = new Map<unknown, number>()
 
   constructor(parts: HealthParts) {
     this.#parts = parts
   }
 
-  /** Something was begun that keeps a leader from its work for a while though nothing fails now: it hands over, or members change. */
+  /** Records a disruption that is not a failure, such as a leadership transfer or a membership change. */
   disturbed(): void {
     this.#faultyMs.set(this, this.#parts.scheduler.nowMs)
   }
@@ -89,7 +91,7 @@ export class Health {
     times.stillMs += Math.max(0, Math.min(sinceMs, nowMs - stillFromMs))
   }
 
-  /** Somebody leads, or has gone on, perhaps for less than the time between two looks. */
+  /** Whether a leader was elected or a process resumed since the last sample, however briefly. */
   #stirred(): boolean {
     const { members, reigns } = this.#parts
     let stirred = this.#changes !== reigns.changes
@@ -102,14 +104,14 @@ export class Health {
     return stirred
   }
 
-  /** Of the highest term that ever had one; null while it does not run, or leads no more. */
+  /** Leader of the highest term that had one. Null if it is not running or has stepped down. */
   get #leader(): Member | null {
     const { members, reigns } = this.#parts
     const leader = members.find(({ peer }) => peer === reigns.leader)
     return leader?.log?.leading && running(leader) ? leader : null
   }
 
-  /** What is the same as long as the same leader goes on working in the same term; null where none can. */
+  /** Returns a value that identifies the healthy leader across samples, or null if there is none. */
   #workingReign(): unknown {
     const { members, network, timed } = this.#parts
     const { usual, most } = network.settings.delayMs
@@ -128,7 +130,7 @@ export class Health {
     return quorate(this.#configuration!, (peer) => reached.has(peer)) ? leader.log : null
   }
 
-  /** Whether it is well now and has been for a while. */
+  /** Whether `what` is healthy now and has been for SETTLE_MS. */
   #settled(what: unknown, well: boolean): boolean {
     const { nowMs } = this.#parts.scheduler
     if (!well || !this.#faultyMs.has(what)) this.#faultyMs.set(what, well && nowMs === 0 ? -SETTLE_MS : nowMs)

@@ -1,6 +1,6 @@
 /**
- * Who counts on which grant, and until when, in true time: by each client's own clock and its rules, from the answers that
- * have reached it. At most one holder a name, and no grant ends while its holder may count on it.
+ * Checks mutual exclusion. It tracks until when, in true time, each client may rely on a grant, given its own clock and
+ * the replies it received. A lease has at most one such holder, and never expires while that holder may rely on it.
  */
 import type { AuditEvent } from '@leasehold/protocol'
 import type { Scheduler } from '../env/scheduler.js'
@@ -12,18 +12,18 @@ interface Belief {
   readonly client: string
   /** True time. */
   untilMs: number
-  /** Its holder has asked to end it, or an operator did: it counts on it no more. */
+  /** The holder gave the grant up or an operator revoked it, so it is no longer protected. */
   quit: boolean
 }
 
 export class Holders {
-  /** How often somebody had a grant to count on. */
+  /** Number of grants and renewals that a client could rely on. */
   beliefs = 0
   readonly #scheduler: Scheduler
   readonly #claims: Claims
   readonly #byToken = new Map<number, Belief>()
   readonly #byName = new Map<string, Belief>()
-  /** Ends by time, by token: when they were first applied anywhere. */
+  /** When each expiry was first applied, by fencing token. */
   readonly #expiredMs = new Map<number, number>()
   readonly #revoked = new Set<number>()
 
@@ -32,7 +32,7 @@ export class Holders {
     this.#claims = claims
   }
 
-  /** An answer has reached its client: the grant counts until then. */
+  /** Records a reply that lets the client rely on a grant until `untilMs`. */
   granted(client: string, name: string, token: number, untilMs: number): void {
     const nowMs = this.#scheduler.nowMs
     if (this.#revoked.has(token) || untilMs <= nowMs) return
@@ -43,7 +43,7 @@ export class Holders {
     }
     this.#claims.hold(
       belief.client === client && belief.name === name,
-      () => `token ${token} is of ${belief.client} for ${belief.name} and of ${client} for ${name}`,
+      () => `token ${token} was granted to ${belief.client} for ${belief.name} and to ${client} for ${name}`,
     )
     if (belief.quit) return
     belief.untilMs = Math.max(belief.untilMs, untilMs)
@@ -51,28 +51,23 @@ export class Holders {
     const expiredMs = this.#expiredMs.get(token) ?? Number.POSITIVE_INFINITY
     this.#claims.hold(
       expiredMs >= belief.untilMs,
-      () => `early end: ${name} under ${token} expired at ${expiredMs}, its holder may count on it until ${untilMs}`,
+      () => `early expiry: ${name} with token ${token} expired at ${expiredMs}, its holder may rely on it until ${untilMs}`,
     )
     const other = this.#byName.get(name)
     if (other !== undefined && other !== belief && !other.quit && other.untilMs > nowMs)
       this.#claims.broken(
-        `two holders: ${name} under ${other.token} of ${other.client} until ${other.untilMs}, and under ${token} of ${client}`,
+        `two holders: ${name} is held by ${other.client} (token ${other.token}) until ${other.untilMs}, and by ${client} (token ${token})`,
       )
     if (other === undefined || other.token < token || other.untilMs <= nowMs) this.#byName.set(name, belief)
   }
 
-  /** The client counts on it no more, from before it says so to anybody. */
+  /** Records that the client stopped relying on a grant. Call it before sending the release. */
   quit(token: number): void {
     const belief = this.#byToken.get(token)
     if (belief !== undefined) belief.quit = true
   }
 
-  counts(token: number): boolean {
-    const belief = this.#byToken.get(token)
-    return belief !== undefined && !belief.quit && belief.untilMs > this.#scheduler.nowMs
-  }
-
-  /** An event of the audit was applied for the first time. */
+  /** Checks a history event when it is first applied. */
   event(event: AuditEvent): void {
     const { token, type, name } = event
     const belief = this.#byToken.get(token)
@@ -85,7 +80,7 @@ export class Holders {
     this.#expiredMs.set(token, nowMs)
     if (belief !== undefined && !belief.quit && belief.untilMs > nowMs)
       this.#claims.broken(
-        `early end: ${name} under ${token} expired while its holder may count on it until ${belief.untilMs}`,
+        `early expiry: ${name} with token ${token} expired while its holder may rely on it until ${belief.untilMs}`,
       )
   }
 }

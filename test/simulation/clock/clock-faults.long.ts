@@ -1,4 +1,4 @@
-/** Thousands of worlds of clock traps, and the faults that they catch. */
+/** Runs thousands of clock fault scenarios, and checks that they catch a set of mutants. */
 import { type ClusterMs, type GrantedFields, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
@@ -8,17 +8,17 @@ import { type Plant, play } from './clock-faults.js'
 import { springTraps } from './run-clock-faults.js'
 
 const SEEDS = 2_000
-/** A planted fault that so many worlds do not notice has survived. */
+/** A mutant survives if this many seeds do not catch it. */
 const PLANT_SEEDS = 400
 
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
-t.test("the client's local end is never after the moment at which another may hold the lease", LONG, (t) =>
+t.test('a lease expires locally before another client can acquire it', LONG, (t) =>
   springTraps(t, SEED, SEEDS),
 )
 
-/** Seeds until the fault is noticed; 0 where it survives. */
+/** Returns the first seed that catches the mutant, or 0 if it survives. */
 async function noticedAfter(plant: Plant): Promise<number> {
   for (let seed = 1; seed <= PLANT_SEEDS; seed++) {
     const { violation } = await play(seed, plant)
@@ -32,7 +32,7 @@ const withRemaining = (
   remainingMs: number,
 ): GrantedFields => [token, ttlMs, remainingMs, replayed, holder, stampMs]
 
-/** Stamps each batch with the time at which it began to gather: when the one before it was closed. */
+/** Mutant: timestamps each batch with the time it was opened, which is when the previous batch was sealed. */
 function stampedAtOpening(log: ReplicatedLog): ReplicatedLog {
   let closedMs: ClusterMs | null = null
   const append: ReplicatedLog['append'] = (drafts) => {
@@ -49,7 +49,7 @@ function stampedAtOpening(log: ReplicatedLog): ReplicatedLog {
   })
 }
 
-/** Answers a replayed acquire with what remained at its first answer. */
+/** Mutant: a replayed acquire returns the remaining time of the original reply. */
 function replaysFirstRemaining(replica: Replica): Replica {
   const first = new Map<number, number>()
   const remember = (to: Recipient): Recipient => ({
@@ -86,19 +86,19 @@ function replaysFirstRemaining(replica: Replica): Replica {
 }
 
 const PLANTS: Readonly<Record<string, Plant>> = {
-  'validity counted from the arrival of the answer': {
+  'validity counted from the arrival of the reply': {
     renewed: (holder, _, fields) => [{ monotonicMs: holder.monotonicMs(), steadyMs: holder.wallMs() }, fields],
   },
   'drift ignored': {
     renewed: (_, mark, fields) => [mark, withRemaining(fields, Math.ceil((fields[2] + 2) / (1 - LIMITS.driftMin)))],
   },
-  'a batch stamped when it opens': { tampering: { log: (log) => stampedAtOpening(log) } },
-  'a replay with what remained at first': { tampering: { replica: replaysFirstRemaining } },
+  'a batch timestamped when it opens': { tampering: { log: (log) => stampedAtOpening(log) } },
+  'a replay that returns the original remaining time': { tampering: { replica: replaysFirstRemaining } },
 }
 
-t.test('planted faults are noticed', LONG, async (t) => {
+t.test('the scenarios catch every mutant', LONG, async (t) => {
   for (const [name, plant] of Object.entries(PLANTS)) {
     const seed = await noticedAfter(plant)
-    t.ok(seed > 0, `${name}: noticed by seed ${seed}`)
+    t.ok(seed > 0, `${name}: caught by seed ${seed}`)
   }
 })

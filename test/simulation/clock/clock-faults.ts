@@ -1,7 +1,7 @@
 /**
- * The clock traps: one lease in one simulated world, from the real client over a virtual network to the real session,
- * replica and machine over a disk in RAM, each side's clocks at a rate of their own. A rival asks for the same name, more
- * and more often towards its end. The client's check must say 0 before the rival has it, and ever after.
+ * Clock fault scenarios for a single lease. The real client talks over a virtual network to a real in-memory member,
+ * and each side's clock has its own rate. A rival tries to acquire the lease, more often as expiry approaches. The
+ * holder's `remainingMs()` must reach 0 before the rival succeeds, and stay there.
  */
 import { type Client, type Lease, LeaseholdError } from '@leasehold/client'
 import { Grant, type Mark } from '@leasehold/client/internals'
@@ -21,13 +21,13 @@ export type Trap = (typeof TRAPS)[number]
 export interface Outcome {
   readonly trap: Trap
   readonly ttlMs: number
-  /** A lease came out of it, and a rival had the name after it: something was checked. */
+  /** Whether the holder and then the rival got the lease, so that the run checked something. */
   readonly judged: boolean
   /** What went wrong, or null. */
   readonly violation: string | null
 }
 
-/** The fastest and slowest clocks that are assumed. */
+/** Maximum clock rate error that Leasehold assumes. */
 const RATE_ERROR = 0.005
 const NAME = 'trap/lease'
 
@@ -37,7 +37,7 @@ class World {
   readonly cluster: TestCluster
   readonly machine: TestMachine
   readonly client: Client
-  /** Latency of a message in either direction, unless a trap says otherwise. */
+  /** Maximum one-way latency, unless a scenario overrides it. */
   readonly latencyMsMax: number
   #judged = false
   #violation: string | null = null
@@ -58,7 +58,7 @@ class World {
   latency(): number {
     return this.random.next() * this.latencyMsMax
   }
-  /** A share of the ttl. */
+  /** Returns a random fraction of the TTL. */
   share(min: number, max: number): number {
     return this.ttlMs * this.random.between(min, max)
   }
@@ -66,7 +66,7 @@ class World {
     const monotonicMs = this.random.between(0, 1e6)
     return this.cluster.machine({ rate: rateOf(this.random), monotonicMs })
   }
-  /** Each synced batch takes up to this long from now on. */
+  /** Makes each synced write take up to `msMax` from now on. */
   slowDisk(msMax: number): void {
     this.cluster.disk.before = (step) => {
       if (step.kind !== 'commit' || msMax === 0) return
@@ -78,15 +78,15 @@ class World {
     return { trap, ttlMs: this.ttlMs, judged: this.#judged, violation: this.#violation }
   }
 
-  /** From here on a rival wants the name; ends when it has it, and a little later. */
+  /** Has a rival compete for the lease, and checks the holder's view until shortly after the rival wins. */
   async judge(lease: Lease): Promise<void> {
     let had = false
     let failedAtMs: number | null = null
     const look = (when: string) => {
       const remainingMs = lease.remainingMs()
       if (remainingMs === 0) failedAtMs ??= this.nowMs
-      else if (failedAtMs !== null) this.#fault(`came back to life with ${remainingMs} ms ${when}`)
-      else if (had) this.#fault(`says ${remainingMs} ms ${when}`)
+      else if (failedAtMs !== null) this.#fault(`became valid again with ${remainingMs} ms ${when}`)
+      else if (had) this.#fault(`still reports ${remainingMs} ms ${when}`)
     }
     const rival: Recipient = {
       reply: (_id, _attempt, code) => {
@@ -115,7 +115,7 @@ class World {
 }
 
 function rateOf(random: SeededRandom): number {
-  // The extremes are where the margin is smallest.
+  // Favor the extremes, which have the smallest safety margin.
   const drawn = random.next()
   if (drawn < 0.3) return 1 - RATE_ERROR
   return drawn < 0.6 ? 1 + RATE_ERROR : random.between(1 - RATE_ERROR, 1 + RATE_ERROR)
@@ -136,7 +136,7 @@ function acquireBy(holder: string, ttlMs: number) {
 const isReplies = (bytes: Uint8Array | null) => bytes !== null && bytes[1] === FRAME_KIND.replies
 const isRequests = (bytes: Uint8Array | null) => bytes !== null && bytes[1] === FRAME_KIND.requests
 
-/** A lease, some renewals later. */
+/** Renews the lease up to twice, at random times. */
 async function held(world: World, lease: Lease): Promise<Lease> {
   const renewals = Math.floor(world.random.next() * 3)
   for (let i = 0; i < renewals; i++) {
@@ -147,7 +147,7 @@ async function held(world: World, lease: Lease): Promise<Lease> {
 }
 
 const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
-  /** The answer to the first attempt is lost with its connection; the retry comes late, and is answered from the record. */
+  /** The first reply is lost with its connection. The retry is late and is answered from the idempotency record. */
   'lost-reply': async (world) => {
     const { cluster } = world
     await cluster.until(world.client.ready())
@@ -166,7 +166,7 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
     return held(world, lease)
   },
 
-  /** A renewal arrives while the disk is busy with the batch before it. */
+  /** A renewal arrives while the previous batch is being synced. */
   'late-joiner': async (world) => {
     const { cluster } = world
     const lease = await cluster.until(world.client.acquire(NAME, { ttl: world.ttlMs }))
@@ -183,7 +183,7 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
     return held(world, lease)
   },
 
-  /** The name is offered to a waiter; the offer and its claim take their time. */
+  /** The lease is offered to a waiter, and both the offer and the claim are delayed. */
   'late-claim': async (world) => {
     const { cluster } = world
     const first = cluster.client({ name: 'first', machine: world.newMachine() })
@@ -197,7 +197,7 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
       if (direction === 'down' && isReplies(bytes)) return offerLateMs
       return direction === 'up' && isRequests(bytes) ? claimLateMs : world.latency()
     }
-    // Whether its answer comes in time is not what is tried here.
+    // This scenario does not care whether the release's reply arrives in time.
     const released = before.release().catch(() => {})
     const lease = await cluster.until(waiting)
     await cluster.until(released)
@@ -205,7 +205,7 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
     return lease
   },
 
-  /** The member is held up, each time for less than an election takes, while renewals come in. */
+  /** The member stalls repeatedly, each time for less than an election timeout, while renewals arrive. */
   stall: async (world) => {
     const { cluster, random, ttlMs } = world
     const lease = await cluster.until(world.client.acquire(NAME, { ttl: ttlMs }))
@@ -219,7 +219,7 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
     return lease
   },
 
-  /** The answer to a renewal comes after the local end, and after a check that said so. */
+  /** A renewal's reply arrives after the holder has already seen the lease expire locally. */
   'late-reply': async (world) => {
     const { cluster } = world
     const lease = await held(world, await cluster.until(world.client.acquire(NAME, { ttl: world.ttlMs })))
@@ -230,13 +230,13 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
   },
 }
 
-/** A fault on purpose: in the member, or in what the client makes of an answer. */
+/** A deliberate bug in the member, or in how the client handles a renewal's reply. */
 export interface Plant {
   readonly tampering?: Tampering
   readonly renewed?: (holder: TestMachine, mark: Mark, fields: GrantedFields) => [Mark, GrantedFields]
 }
 
-/** Replaces what grants make of answers, until the returned function is called. */
+/** Patches `Grant.renewed`. Returns a function that restores it. */
 function plantRenewed(holder: TestMachine, renewed: NonNullable<Plant['renewed']>): () => void {
   const honest = Grant.prototype.renewed
   Grant.prototype.renewed = function (this: Grant, mark, fields) {
@@ -247,11 +247,11 @@ function plantRenewed(holder: TestMachine, renewed: NonNullable<Plant['renewed']
   }
 }
 
-/** Runs the world of this seed. Whatever is thrown is a defect, too. */
+/** Runs the scenario for one seed. A thrown error is also a failure. */
 export async function play(seed: number, plant: Plant = {}): Promise<Outcome> {
   const random = new SeededRandom(seed)
   const trap = TRAPS[seed % TRAPS.length]!
-  // Every magnitude of ttl is as likely as any other; every phase of the tick, too.
+  // Log-uniform TTL from 100 ms to 10 s, which also covers every phase of the tick.
   const ttlMs = Math.round(100 * 100 ** random.next())
   const memberRate = rateOf(random)
   const cluster = await createTestCluster({
@@ -268,7 +268,7 @@ export async function play(seed: number, plant: Plant = {}): Promise<Outcome> {
     const lease = await PLAYS[trap](world)
     await world.judge(lease)
   } catch (error) {
-    // The retry came when the grant had ended, or no answer came at all: nobody here ever had it.
+    // The retry arrived after the grant expired, or no reply arrived. Either way the client never held the lease.
     if (!(error instanceof LeaseholdError && ['LEASE_LOST', 'UNREACHABLE'].includes(error.code))) throw error
   } finally {
     restore()

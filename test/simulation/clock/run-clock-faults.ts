@@ -1,4 +1,4 @@
-/** Worlds of clock traps, each decided by its seed. One world alone: SEED=123 node --enable-source-maps test/dist/simulation/clock/clock-faults.test.js */
+/** Runs clock fault scenarios over a range of seeds. Set the SEED environment variable to run a single one. */
 import type { Test } from 'tap'
 import { type Outcome, play, TRAPS } from './clock-faults.js'
 
@@ -9,11 +9,11 @@ async function outcomeOf(seed: number): Promise<Outcome> {
   try {
     return await play(seed)
   } catch (error) {
-    throw new Error(`seed ${seed} broke; again with: ${replay(seed)}`, { cause: error })
+    throw new Error(`seed ${seed} threw; replay with: ${replay(seed)}`, { cause: error })
   }
 }
 
-/** The client's local end is never after the moment at which another may hold the lease, in so many worlds. */
+/** Checks, for `count` seeds, that a lease expires locally before another client can acquire it. */
 export async function springTraps(t: Test, first: number, worlds: number): Promise<void> {
   const one = process.env.SEED
   const seeds = one === undefined ? Array.from({ length: worlds }, (_, i) => first + i) : [Number(one)]
@@ -21,11 +21,11 @@ export async function springTraps(t: Test, first: number, worlds: number): Promi
   for (const seed of seeds) {
     const { trap, judged: was, violation } = await outcomeOf(seed)
     if (violation !== null) {
-      t.fail(`seed ${seed} (${trap}): ${violation}; again with: ${replay(seed)}`)
+      t.fail(`seed ${seed} (${trap}): ${violation}; replay with: ${replay(seed)}`)
       return
     }
     if (was) judged.set(trap, (judged.get(trap) ?? 0) + 1)
   }
-  t.comment(`judged: ${[...judged].map(([trap, count]) => `${trap} ${count}`).join(', ')}`)
-  if (one === undefined) for (const trap of TRAPS) t.ok((judged.get(trap) ?? 0) > 0, `${trap} was sprung`)
+  t.comment(`checked: ${[...judged].map(([trap, count]) => `${trap} ${count}`).join(', ')}`)
+  if (one === undefined) for (const trap of TRAPS) t.ok((judged.get(trap) ?? 0) > 0, `${trap} was exercised`)
 }

@@ -1,19 +1,19 @@
 /**
- * Clocks of a simulated machine: their rates are wrong, within what is assumed; their wall clocks jump. A process sees them through
- * the port, with timers that are never early and often a little late.
+ * Simulated clocks. Their rates are off by up to the assumed error, and wall clocks can jump. Timers never fire early
+ * and often fire slightly late.
  */
 import type { Clock } from '@leasehold/server/ports'
 import type { Dice } from './prng.js'
 import type { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
 
-/** The fastest and slowest clocks that are assumed. */
+/** Maximum clock rate error that Leasehold assumes. */
 export const RATE_ERROR = 0.005
 const BIRTH_MS = Date.UTC(2026, 0, 1)
 const LATE_MS = 1
 const LATE_MS_MAX = 12
 
-/** The hardware: it outlives processes. */
+/** A machine's hardware clock, which outlives its processes. */
 export class Oscillator {
   readonly #scheduler: Scheduler
   rate: number
@@ -34,13 +34,13 @@ export class Oscillator {
   wallMs(): number {
     return Math.floor(this.monotonicMs() + this.#wallShiftMs)
   }
-  /** From now on it goes at another rate. */
+  /** Changes the rate from now on, without a jump. */
   setRate(rate: number): void {
     this.#baseMs = this.monotonicMs()
     this.#baseTrueMs = this.#scheduler.nowMs
     this.rate = rate
   }
-  /** Somebody sets the wall clock. */
+  /** Steps the wall clock. */
   jump(byMs: number): void {
     this.#wallShiftMs += byMs
   }
@@ -51,7 +51,7 @@ export class ProcessClock implements Clock {
   readonly #oscillator: Oscillator
   readonly #scheduler: Scheduler
   readonly #dice: Dice
-  /** Each process counts from its own start. */
+  /** Origin of this process's monotonic clock. */
   readonly #startMs: number
 
   constructor(process: Process, oscillator: Oscillator, scheduler: Scheduler, dice: Dice) {
@@ -74,7 +74,7 @@ export class ProcessClock implements Clock {
   }
 
   every(periodMs: number, task: () => void): () => void {
-    if (!(periodMs > 0)) throw new RangeError('a period is more than 0 ms')
+    if (!(periodMs > 0)) throw new RangeError('the period must be greater than 0 ms')
     return this.#arm(periodMs, periodMs, task)
   }
 
@@ -91,7 +91,7 @@ export class ProcessClock implements Clock {
     let dueMs = this.monotonicMs() + Math.max(0, delayMs)
     const fire = (): void => {
       const earlyMs = dueMs - this.monotonicMs()
-      // The rate has changed since it was armed.
+      // The clock rate changed after the timer was set.
       if (earlyMs > 1e-6) armed = this.#process.after(earlyMs / this.#oscillator.rate, fire)
       else {
         if (periodMs > 0) {

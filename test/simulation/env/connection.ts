@@ -1,6 +1,6 @@
 /**
- * A client's connection to one member: requests one way, answers the other, in order, late, or lost with the connection. Both sides
- * learn of its end in their own time.
+ * A simulated connection between a client and a member. Messages arrive in order after a random delay, or are lost with
+ * the connection. Each side notices a disconnect at its own time.
  */
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
 import { ERRORS } from '@leasehold/protocol'
@@ -15,7 +15,7 @@ import type { Trace } from './trace.js'
 
 const LATENCY_MS = 0.4
 const LATENCY_MS_MAX = 30
-/** How long the far side may take to notice that a connection is gone. */
+/** Maximum time for the member to notice a disconnect. */
 const NOTICE_MS_MAX = 3_000
 
 /** A member as clients see it. */
@@ -33,11 +33,11 @@ export interface ConnectionParts {
   readonly ledger: Ledger
   readonly claims: Claims
   readonly trace: Trace
-  /** Whether bytes get from the client to the member, and from the member to the client. */
+  /** Whether traffic currently gets through in this direction. */
   passes(direction: 'there' | 'back'): boolean
 }
 
-/** What was sent under one id and attempt. */
+/** One attempt of a request. */
 export interface Sent {
   readonly command: ClientCommand
   readonly sentMs: number
@@ -52,14 +52,14 @@ export interface Answers {
   broken(): void
 }
 
-/** Codes of answers that a member gives by itself, from no entry. */
+/** Error codes that a member may return without a log entry. */
 const REFUSALS = new Set<number>(
   (['OVERLOADED', 'SHUTTING_DOWN', 'NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const).map(
     (code) => ERRORS[code].wire,
   ),
 )
 
-/** A read of one lease at one member, by whoever knew of an answer from this index when it was asked for. */
+/** Reads a lease and checks that the result is not stale. `ackedIndex` is its value when the read was issued. */
 export function read(
   { replica, process, name: member }: Host,
   name: string,
@@ -72,7 +72,7 @@ export function read(
     const { appliedIndex } = replica.status
     claims.hold(
       appliedIndex >= ackedIndex,
-      () => `stale read: ${member} reads at ${appliedIndex} what was asked after an answer from ${ackedIndex}`,
+      () => `stale read: ${member} reads at ${appliedIndex} after entry ${ackedIndex} was acknowledged`,
     )
     const view = replica.state.lease(name)
     if (appliedIndex === ledger.last) {
@@ -90,13 +90,13 @@ export class Connection implements Recipient {
   readonly #parts: ConnectionParts
   readonly #client: Answers
   readonly #sent = new Map<string, Sent>()
-  /** What was asked of quotas, and is not answered. */
+  /** Quota requests that await a reply. */
   readonly #asked = new Map<number, { readonly given: Told; readonly arrived: Told }>()
   readonly #asker: Recipient = {
     reply: (id, _attempt, code, fields) => {
       const asked = this.#asked.get(id)
       if (!this.host.process.effect()) return
-      if (asked === undefined) return this.#parts.claims.broken(`${this.host.name} answers ${id} twice`)
+      if (asked === undefined) return this.#parts.claims.broken(`${this.host.name} replies to ${id} twice`)
       this.#asked.delete(id)
       asked.given(code, fields)
       this.#back(() => asked.arrived(code, fields))
@@ -125,14 +125,14 @@ export class Connection implements Recipient {
     return sent
   }
 
-  /** Reads a lease. The view is undefined where the member could not tell. */
+  /** Reads a lease. The client receives undefined if the read fails. */
   look(id: number, name: string): void {
     const { ackedIndex } = this.#parts.ledger
     const told = (view: LeaseView | null | undefined) => this.#back(() => this.#client.view(id, view))
     this.#there(() => read(this.host, name, ackedIndex, this.#parts, told))
   }
 
-  /** Asks the member's quotas. `given`: as the answer leaves the member; `arrived`: at the client, if ever. */
+  /** Sends a quota request. `onSent` runs when the member replies, `onReceived` if the reply reaches the client. */
   quotas(
     id: number,
     ask: (desk: QuotaService, to: Recipient, nowMs: number) => void,
@@ -149,11 +149,11 @@ export class Connection implements Recipient {
     if (!process.effect()) return
     const sent = this.#sent.get(`${id}:${attempt}`)
     if (sent === undefined) {
-      claims.broken(`${name} answers ${id}, attempt ${attempt}, that was never sent there`)
+      claims.broken(`${name} replies to ${id}, attempt ${attempt}, which was never sent to it`)
       return
     }
     const place = ledger.answered(name, fields, sent)
-    if (place === null) claims.hold(REFUSALS.has(code), () => `${name} gives answer ${code} from no entry`)
+    if (place === null) claims.hold(REFUSALS.has(code), () => `${name} replies with code ${code} without a log entry`)
     this.#buffered.push([id, attempt, code, fields])
   }
 
@@ -166,7 +166,7 @@ export class Connection implements Recipient {
     })
   }
 
-  /** The client's side closes it, or it breaks in between: what is under way is lost. */
+  /** Closes or breaks the connection. Messages in flight are lost. */
   close(): void {
     if (!this.open) return
     this.open = false

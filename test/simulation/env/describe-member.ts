@@ -1,9 +1,9 @@
-/** Where a member stands, for people who read why a world failed. */
+/** Describes a member's state for failure reports. */
 import type { Member } from './member.js'
 
 export function stateOf({ name, host, process, refusal, log, disk }: Member): string {
   if (process === null) return `${name} is down: ${refusal ?? 'killed'}`
-  if (host === null || log === null) return `${name} starts`
+  if (host === null || log === null) return `${name} is starting`
   const { term, role, leader, commitIndex, lastIndex, peers } = log.status
   const { ready, inFlight, status } = host.replica
   const matches = peers.map(({ peer, match, active }) => `${peer} ${match} ${active}`).join(', ')

@@ -1,6 +1,6 @@
 /**
- * A member's disk: in RAM, with the latencies and failures of a real one, decided by the seed. It outlives processes. What
- * is synced is told to the book of what is durable at the moment at which it is.
+ * An in-memory disk with seeded latencies and failures. It outlives the member's processes, and reports each sync to
+ * `DurableState` at the moment it happens.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import type { Durable } from '../checkers/durable.js'
@@ -19,11 +19,11 @@ export class SimulatedDisk {
   memory = new MemoryDisk()
   slow = false
   full = false
-  /** The next write, and only it, fails. */
+  /** Fails the next write only. */
   failing = false
-  /** Writes do not come back until it is over. */
+  /** Writes blocked by a hang, or null if the disk is not hanging. */
   #hanging: (() => void)[] | null = null
-  /** Called at the next commit, before it is done: a fault that waits for a flush. */
+  /** Called once, at the start of the next commit, to inject a fault during a flush. */
   onCommit: (() => void) | null = null
   #durable: Durable
   readonly #dice: Dice
@@ -37,7 +37,7 @@ export class SimulatedDisk {
     return this.#hanging !== null
   }
 
-  /** Its steps belong to this process from now on. */
+  /** Attributes all further disk operations to this process. */
   attach(process: Process): void {
     this.memory.before = (step) => this.#step(process, step)
   }
@@ -51,7 +51,7 @@ export class SimulatedDisk {
     for (const go of held) go()
   }
 
-  /** The process is gone, or the power: of what was not synced, some is there and some is not. */
+  /** Simulates a crash or power loss: a random subset of unsynced writes survives. */
   crash(count: (kind: FaultKind) => void, allKept: boolean): void {
     this.#hanging = null
     this.failing = false
@@ -71,13 +71,13 @@ export class SimulatedDisk {
     this.#durable.crashed()
   }
 
-  /** Another, empty disk is in its place. */
+  /** Replaces the disk with an empty one. */
   wipe(durable: Durable): void {
     this.memory = new MemoryDisk()
     this.#durable = durable
   }
 
-  /** After a crash: some synced batches vanish, of which at least one was acknowledged. Returns how to get them back. */
+  /** After a crash, drops the last few synced batches, at least one of them acknowledged. Returns an undo function. */
   loseTail(): () => void {
     const whole = this.memory.copy({ unsynced: 'kept' })
     this.memory.crash({ kept: () => true, lostBatches: 2 + this.#dice.int(3) })
@@ -115,7 +115,7 @@ export class SimulatedDisk {
     })
   }
 
-  /** Flips one bit of one row, behind everybody's back. Returns how to take it back, or null where there is no row. */
+  /** Silently flips one bit of one row. Returns an undo function, or null if there are no rows. */
   flip(): (() => void) | null {
     const rows = this.memory.rows()
     if (rows.length === 0) return null
@@ -124,7 +124,7 @@ export class SimulatedDisk {
     bad[this.#dice.int(bad.length)]! ^= 1 << this.#dice.int(8)
     this.memory.damageRow(key, bad)
     return () => {
-      // Whoever has written it anew has mended it.
+      // If the row has been overwritten since, it is already repaired.
       const now = this.memory.rows().find(([other]) => Buffer.compare(other, key) === 0)?.[1]
       if (now !== undefined && Buffer.compare(now, bad) === 0) this.memory.damageRow(key, value)
     }

@@ -1,6 +1,6 @@
 /**
- * One member of a simulated world: the real machine, store, log and replica over its own disk and clocks, wired as a server is.
- * Its hardware outlives its processes; a process ends at any effect, and another one is started over what is left.
+ * A simulated member: the real state machine, store, log and replica, wired as in a server, on a simulated disk and
+ * clock. The hardware outlives the process, which can crash at any side effect and restart from what is on disk.
  */
 import { memberOf, type PeerId, peerIdOf } from '@leasehold/protocol'
 import { type LogListener, RaftLog, type ReplicatedLog } from '@leasehold/server/log'
@@ -31,7 +31,7 @@ const addressesOf = (peers: readonly PeerId[]) => Object.fromEntries(peers.map((
 const founding = (peers: readonly PeerId[]) =>
   bootstrapEntry({ voters: peers, outgoing: [], learners: [], addresses: addressesOf(peers) })
 
-/** What a member logs when it cannot read what others need of it. */
+/** The event that a member logs when it cannot read data that its peers need. */
 const OWN_DAMAGE = 'own data damaged'
 
 export interface MemberParts {
@@ -44,17 +44,17 @@ export interface MemberParts {
   readonly limits: MachineLimits
   readonly network: VirtualNetwork
   readonly count: (kind: FaultKind) => void
-  /** Told of who leads from now on, before it has done anything as a leader. */
+  /** Called when the member is elected, before it acts as leader. */
   readonly leads: (member: Member) => void
-  /** It found its own data damaged, and tries to hand its office over for a while. */
+  /** Called when the member finds its own data corrupt and starts trying to transfer leadership. */
   readonly resigns: (member: Member) => void
-  /** Of every directory that there ever was. */
+  /** Durable state of every data directory, including wiped ones. */
   readonly durables: Map<PeerId, Durable>
 }
 
 export class Member {
   readonly name: string
-  /** Changes with its directory. */
+  /** Changes when the data directory is replaced. */
   peer: PeerId
   readonly disk: SimulatedDisk
   durable = new Durable()
@@ -63,25 +63,25 @@ export class Member {
   store: Store | null = null
   machine: WatchedMachine | null = null
   log: ReplicatedLog | null = null
-  /** As clients see it; null while it does not serve. */
+  /** The client-facing interface. Null while the member is not serving. */
   host: Host | null = null
-  /** Takes back the damage that was done to its disk; null where none was. */
+  /** Undoes injected disk damage. Null if the disk is undamaged. */
   repair: (() => void) | null = null
-  /** What is missing on its disk was acknowledged: it must not start over it. */
+  /** The disk lost acknowledged writes, so the member must refuse to start. */
   mustRefuse = false
-  /** Flushes of its store when it was opened. */
+  /** The store's flush count when it was opened. */
   #flushesBefore = 0
-  /** Says why it does not start. */
+  /** The storage error that prevented the last start. */
   refusal: string | null = null
   #directories = 1
   #seedPeers: Readonly<Record<PeerId, string>> = {}
   readonly #parts: MemberParts
   readonly #dice: Dice
-  /** Of its quotas: apart, so that worlds without quotas are what they were. */
+  /** A separate generator for quotas, so that they do not affect the other random choices of a seed. */
   readonly #chances: Dice
   readonly #ended: (member: Member) => void
 
-  /** `ended` is told whenever a process has ended, or has refused to start. */
+  /** `onExit` is called whenever a process exits or refuses to start. */
   constructor(name: string, parts: MemberParts, dice: Dice, ended: (member: Member) => void) {
     this.name = name
     this.peer = peerIdOf(name, this.#directoryId)
@@ -98,14 +98,14 @@ export class Member {
     return `d${this.#directories}-${this.name}`
   }
 
-  /** Its directory begins with the entry that forms the cluster, the same in every member. */
+  /** Initializes the data directory with the bootstrap entry, which is the same on all members. */
   async form(peers: readonly PeerId[]): Promise<void> {
     this.#seedPeers = addressesOf(peers)
     await bootstrapDirectory(this.disk.memory, this.#identity, founding(peers))
     this.durable.formed()
   }
 
-  /** Its disk is lost. The new directory is nobody that the cluster knows, until a change of the configuration admits it. */
+  /** Replaces the disk. The new directory has a new identity, which a configuration change must add to the cluster. */
   async wipe(others: readonly PeerId[]): Promise<void> {
     this.crash('its disk is lost')
     this.mend()
@@ -122,14 +122,14 @@ export class Member {
     return { clusterId: 'cluster', memberId: this.name, directoryId: this.#directoryId }
   }
 
-  /** By what is committed, its directory does not vote. */
+  /** Whether this directory is not a voter in the committed configuration. */
   get outsider(): boolean {
     return !this.#parts.reigns.votes(this.peer)
   }
 
   /**
-   * Its side file is level with its volume: until this process has flushed for the first time, what the crash before took
-   * from the side file is missing there, and a tail that vanishes then can be noticed by nobody.
+ * Whether the sidecar file is up to date with the volume. After a crash it may lag until the new process first flushes,
+ * and a lost log tail is undetectable in that window.
    */
   get witnessed(): boolean {
     return this.store !== null && this.store.flushes > this.#flushesBefore
@@ -149,14 +149,14 @@ export class Member {
     this.#run(process).catch((error: unknown) => this.#failed(process, error))
   }
 
-  /** What was done to its disk is undone. */
+  /** Undoes injected disk damage. */
   mend(): void {
     this.repair?.()
     this.repair = null
     this.mustRefuse = false
   }
 
-  /** Its process stands still: nothing gets through to it, and it notices nothing. */
+  /** Suspends the process, like SIGSTOP. */
   pause(): void {
     this.process?.pause()
     this.#parts.network.freeze(this.name)
@@ -166,7 +166,7 @@ export class Member {
     this.process?.resume()
   }
 
-  /** Ends the process at once. `allKept`: of what was not synced, everything survives this time. */
+  /** Kills the process. With `allKept`, all unsynced writes survive. */
   crash(how: string, allKept = false): void {
     const { process } = this
     if (process === null) return
@@ -197,7 +197,7 @@ export class Member {
     const machine = freshMachine()
     const opened = await openStore(this.disk.memory.mount(), { tables: machine.tables, fatal, memberId: this.name })
     if (!process.alive) return
-    this.#parts.claims.hold(!this.mustRefuse, `${this.name} starts over a disk that has lost what it had promised`)
+    this.#parts.claims.hold(!this.mustRefuse, `${this.name} starts on a disk that lost acknowledged writes`)
     const store = this.durable.watch(opened, {
       staged: (entries) => this.#parts.reigns.staged(this.name, entries),
       installed: (last) => {
@@ -221,7 +221,7 @@ export class Member {
     this.host = { name: this.name, process, replica, desk, monotonicMs: () => clock.monotonicMs() }
   }
 
-  /** Each message is an effect, too. Null where there is nobody to talk to. */
+  /** Returns a transport on which each send is a possible crash point, or null in a cluster of one. */
   #transport(process: Process): Transport | null {
     const { network, plan } = this.#parts
     if (plan.members === 1) return null
@@ -231,17 +231,18 @@ export class Member {
     })
   }
 
-  /** Shows who leads and who stamps what to the book of reigns. */
+  /** Watches the log for reports of corruption. */
   readonly #telemetry: Telemetry = {
     ...silent,
     log: (_level, event) => {
-      // Nobody is believed whose disk nothing was done to.
+      // Believe the report only if damage was injected.
       if (event !== OWN_DAMAGE || this.repair === null) return
       this.#note('resigns')
       this.#parts.resigns(this)
     },
   }
 
+  /** Reports elections and timestamps to the election safety checker. */
   #watch(log: ReplicatedLog): ReplicatedLog {
     const { reigns } = this.#parts
     return tampered<ReplicatedLog>(log, {
@@ -272,7 +273,7 @@ export class Member {
     const why = error instanceof Error ? error.message : String(error)
     const refused = error instanceof StorageError
     const sound = this.repair === null && !this.disk.full
-    this.#parts.claims.hold(!(refused && sound), `${this.name} refuses a sound disk: ${why}`)
+    this.#parts.claims.hold(!(refused && sound), `${this.name} rejects an undamaged disk: ${why}`)
     if (refused) this.refusal = why
     this.crash(`does not start: ${why}`)
   }

@@ -1,7 +1,7 @@
-/** Chance in a simulated world: every decision comes from its seed, and from nothing else. */
+/** The seeded random number generator behind every choice in a simulation. */
 import { SeededRandom } from '@leasehold/client/testing'
 
-/** Spreads neighbouring seeds over all numbers (the finalizer of MurmurHash3, by Austin Appleby, public domain). */
+/** Decorrelates adjacent seeds (the finalizer of MurmurHash3, by Austin Appleby, public domain). */
 function spread(seed: number): number {
   let h = seed | 0
   h = Math.imul(h ^ (h >>> 16), 0x85ebca6b)
@@ -14,7 +14,7 @@ export class Dice extends SeededRandom {
     super(spread(seed))
   }
 
-  /** A whole number in [0, below). */
+  /** Returns an integer in [0, below). */
   int(below: number): number {
     return Math.floor(this.next() * below)
   }
@@ -27,13 +27,13 @@ export class Dice extends SeededRandom {
     return list[this.int(list.length)]!
   }
 
-  /** Mostly near `usual`, seldom up to `most`: how long things take. */
+  /** Returns a long-tailed latency: near `usual` 95% of the time, otherwise up to `most`. */
   tailed(usual: number, most: number): number {
     const x = this.next()
     return x < 0.95 ? usual * (0.5 + x) : usual + (most - usual) * this.next()
   }
 
-  /** Dice of its own for one part of the world, so that parts do not disturb each other's throws. */
+  /** Returns an independent generator, so that components do not affect each other's random choices. */
   fork(): Dice {
     return new Dice(this.int(0x1_0000_0000))
   }

@@ -1,21 +1,21 @@
 /**
- * One run of a member's process. Whatever it asked the world for comes back through here: held up while it is paused, and never
- * once it has ended. Code that is still running in the step of a crash finds that nothing it does has an effect.
+ * One incarnation of a member's process. All its callbacks go through here: they are deferred while it is paused and
+ * dropped once it has exited. Code that keeps running in the step of a crash has no side effects.
  */
 import type { Scheduler } from './scheduler.js'
 
 export class Process {
   readonly #scheduler: Scheduler
   readonly #crash: () => void
-  /** How often it was paused and has gone on. */
+  /** Number of times it resumed from a pause. */
   wakes = 0
   #alive = true
-  /** What has come while it was paused, in order; null while it runs. */
+  /** Steps deferred by a pause, in order. Null while running. */
   #held: (() => void)[] | null = null
-  /** Effects until a crash that was chosen beforehand. */
+  /** Side effects left until a scheduled crash. */
   #effectsLeft = Number.POSITIVE_INFINITY
 
-  /** `crash` ends it and does what else there is to do. */
+  /** `crash` must end this process and clean up after it. */
   constructor(scheduler: Scheduler, crash: () => void) {
     this.#scheduler = scheduler
     this.#crash = crash
@@ -28,7 +28,7 @@ export class Process {
     return this.#held !== null
   }
 
-  /** A step of this process at a moment of true time, or when it wakes up. Returns how to call it off. */
+  /** Schedules a task at a true time, or on resume if paused then. Returns a cancel function. */
   at(timeMs: number, task: () => void): () => void {
     let wanted = true
     const step = (): void => {
@@ -51,7 +51,7 @@ export class Process {
     if (this.#alive) this.#held ??= []
   }
 
-  /** Everything that came in the meantime happens now, each in a step of its own. */
+  /** Runs the deferred tasks, each in its own step. */
   resume(): void {
     const held = this.#held
     if (held === null) return
@@ -60,12 +60,12 @@ export class Process {
     for (const step of held) this.#scheduler.at(this.#scheduler.nowMs, step)
   }
 
-  /** Ends it at one of its next effects (a write, a message, a timer set): in the midst of whatever it does then. */
+  /** Schedules a crash at the nth side effect from now (a write, a message or setting a timer). */
   crashAfter(effects: number): void {
     this.#effectsLeft = effects
   }
 
-  /** Before each effect on the world: false where it has no effect any more. */
+  /** Call before each side effect, and skip the effect on false: the process is dead or has just crashed. */
   effect(): boolean {
     if (!this.#alive) return false
     this.#effectsLeft--

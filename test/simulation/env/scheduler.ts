@@ -1,12 +1,12 @@
 /**
- * True time of a simulated world, and the order in which everything happens. Nothing runs but what was scheduled here, one
- * step after the other; between two steps all promises settle. Must never touch a real timer, or real I/O.
+ * The event queue and true time of a simulation. Steps run one at a time, and all promises settle between steps. It
+ * must never use real timers or I/O.
  */
 
 export interface Scheduled {
   readonly timeMs: number
   readonly order: number
-  /** Null once it was called off. */
+  /** Set to null to cancel. */
   task: (() => void) | null
 }
 
@@ -14,7 +14,7 @@ const before = (a: Scheduled, b: Scheduled): boolean =>
   a.timeMs < b.timeMs || (a.timeMs === b.timeMs && a.order < b.order)
 
 export class Scheduler {
-  /** Milliseconds since the world began, as no clock in it shows them. */
+  /** True time since the start of the simulation. No simulated clock shows it exactly. */
   nowMs = 0
   steps = 0
   #order = 0
@@ -31,14 +31,14 @@ export class Scheduler {
     return this.at(this.nowMs + delayMs, task)
   }
 
-  /** Resolves after so much true time. */
+  /** Resolves after `delayMs` of true time. */
   sleep(delayMs: number): Promise<void> {
     return new Promise((resolve) => this.after(delayMs, resolve))
   }
 
   /**
-   * Runs until `over` says so, or nothing is left. `settled` runs after each step, once all promises have settled. Microtasks run
-   * to their end before the next tick of the process: that is what parts the steps, at a fraction of a turn of the loop.
+ * Runs until `done` returns true or the queue is empty. `settled` runs after each step, once all promises have settled.
+ * Steps are separated by process.nextTick, which waits for microtasks and is far cheaper than an event-loop iteration.
    */
   run(over: () => boolean, settled: (orderOfStep: number) => void): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -77,7 +77,7 @@ export class Scheduler {
     heap[at] = one
   }
 
-  /** The next step that was not called off. */
+  /** Removes and returns the next step that was not cancelled. */
   #pop(): Scheduled | null {
     while (this.#heap.length > 0) {
       const first = this.#heap[0]!

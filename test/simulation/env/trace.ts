@@ -1,4 +1,4 @@
-/** What happened in a world: a hash over everything, to compare runs by, and the last events, for people. */
+/** The trace of a simulation: a hash of all events for comparing runs, and the latest events for failure reports. */
 
 const KEPT = 48
 
@@ -16,7 +16,7 @@ export class Trace {
   }
 
   mix(value: number): void {
-    // Fractions of time matter, too.
+    // Include the fraction, since times are not whole milliseconds.
     const whole = Math.trunc(value)
     const rest = ((value - whole) * 0x4000_0000) | 0
     this.#a = Math.imul(this.#a ^ whole, 0x01000193) ^ (this.#a >>> 15)
@@ -38,7 +38,7 @@ export class Trace {
     this.#last[this.#count++ % KEPT] = [timeMs, what, words]
   }
 
-  /** The last events, the oldest first, one a line. */
+  /** Returns the latest events, oldest first, one per line. */
   last(count: number = KEPT): string[] {
     const from = Math.max(0, this.#count - Math.min(count, KEPT))
     const lines: string[] = []

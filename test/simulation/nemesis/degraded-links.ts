@@ -1,18 +1,18 @@
 /**
- * Links between members that stand and are no good: slow, or broken by what is sent over them. Such times overlap, and after the last of
- * them all links are as they were.
+ * Faults that make links between members slow or flaky. They may overlap, and the defaults are restored when the last
+ * one ends.
  */
 import { NETWORK_DEFAULTS, type NetworkSettings } from '../../support/virtual-network.js'
 import type { Dice } from '../env/prng.js'
 
-/** That a message takes its link down: now and then one does, or hardly any link that is used lasts. */
+/** Probabilities that a message breaks its link, from occasional breaks to links that barely stay up. */
 const BREAK_CHANCES = [0.002, 0.01, 0.05]
 
 export class BadLinks {
   readonly #settings: NetworkSettings
   readonly #dice: Dice
   readonly #delays = new Set<NetworkSettings['delayMs']>()
-  /** Times under way in which messages break links. */
+  /** Number of active `makeFlaky` faults. */
   #frays = 0
 
   constructor(settings: NetworkSettings, dice: Dice) {
@@ -20,7 +20,7 @@ export class BadLinks {
     this.#dice = dice
   }
 
-  /** As long as one is left, the last one counts. Returns how to end it. */
+  /** Slows all links down. If delays overlap, the newest applies. Returns an undo function. */
   delay(): () => void {
     const delay = { usual: this.#dice.between(5, 60), most: this.#dice.between(100, 600) }
     this.#delays.add(delay)
@@ -32,8 +32,8 @@ export class BadLinks {
   }
 
   /**
-   * Any message may take its link down: what is under way arrives up to some point, the rest is lost, and is sent again over another
-   * link, also what arrived and was never answered. Returns how to end it.
+ * Lets any message break its link. A prefix of the messages in flight arrives and the rest is lost, so senders must
+ * resend on a new link, including messages that arrived but were not answered. Returns an undo function.
    */
   fray(): () => void {
     this.#settings.breakChance = this.#dice.pick(BREAK_CHANCES)

@@ -1,4 +1,4 @@
-/** Every kind of fault that worlds inject. A run over many seeds in which one of them never happened has failed. */
+/** All fault kinds. A run of many seeds fails if one of them never occurred. */
 export const FAULTS = [
   'client link break',
   'client cut off',
@@ -27,17 +27,17 @@ export const FAULTS = [
   'disk wiped',
   'member joins',
   'member removed',
-  /** These come by themselves: a write under way at a crash came about unseen, or an unsynced one is gone; somebody lagged too far. */
+  // The rest are not injected directly: see INDIRECT_FAULTS.
   'write came about in a crash',
   'unsynced write lost',
   'snapshot installed',
 ] as const
 export type FaultKind = (typeof FAULTS)[number]
 
-/** How often each was injected. */
+/** Number of occurrences of each fault kind. */
 export type Injected = Map<FaultKind, number>
 
-/** Those that take more than one member. */
+/** Faults that need more than one member. */
 export const BETWEEN_MEMBERS: ReadonlySet<FaultKind> = new Set([
   'link break',
   'link broken by a message',
@@ -53,10 +53,10 @@ export const BETWEEN_MEMBERS: ReadonlySet<FaultKind> = new Set([
   'member removed',
 ])
 
-/** Those that are begun and then strike several times, or never: each strike counts, the beginning does not. */
+/** Faults that trigger any number of times once enabled. Each trigger is counted; enabling them is not. */
 export const BY_STRIKES: ReadonlySet<FaultKind> = new Set(['link broken by a message', 'leader lost young'])
 
-/** Those that nobody injects on purpose. */
+/** Consequences of other faults: a crash completes or loses a write, or a member lags enough to need a snapshot. */
 export const BY_THEMSELVES: ReadonlySet<FaultKind> = new Set([
   'write came about in a crash',
   'unsynced write lost',

@@ -1,20 +1,20 @@
 /**
- * Leaders that are lost as soon as they lead, one after the other: each is parted from nearly everybody with entries that hardly anybody
- * else has, some also crash in the midst of writing them, and each is back when the next one is lost. So the logs of a cluster part as in
- * figure 8 of the Raft paper: an older leader returns, and brings its old entries to a majority that could still elect somebody else.
+ * Partitions several leaders in a row as soon as each is elected. Each keeps entries that few others have, may crash
+ * while writing them, and is reconnected when the next leader is partitioned. Logs then diverge as in figure 8 of the
+ * Raft paper: an old leader returns and replicates its entries to a majority that could still elect another member.
  *
- * It must never ask what members hold: it strikes by when somebody leads, and nothing else.
+ * This fault must react only to elections, and never inspect the members' logs.
  */
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import type { Member } from '../env/member.js'
 import type { Dice } from '../env/prng.js'
 
-/** Lost in a row, the one that leads at the beginning included. */
+/** Minimum number of leaders partitioned in a row, including the initial one. */
 const LOST_MIN = 2
 const LOST_MAX = 4
-/** Effects of the one after them until it crashes, half of the time. */
+/** The leader after the last partitioned one crashes, half of the time, within this many side effects. */
 const EFFECTS_MAX = 30
-/** By then the end of a link has mostly arrived; soon after it, another attempt at the link would succeed. */
+/** Long enough for most peers to notice a broken link, and too short for them to reconnect. */
 const NOTICED_MS = 20
 
 export class YoungLeaders {
@@ -22,11 +22,11 @@ export class YoungLeaders {
   readonly #network: VirtualNetwork
   readonly #lost: (member: Member) => void
   readonly #dice: Dice
-  /** Still to be lost. */
+  /** Leaders still to be partitioned. */
   #left = 0
   #back: (() => void) | null = null
 
-  /** `lost` is told of each one. */
+  /** `onLost` is called for each partitioned leader. */
   constructor(members: readonly Member[], network: VirtualNetwork, lost: (member: Member) => void, dice: Dice) {
     this.#members = members
     this.#network = network
@@ -34,7 +34,7 @@ export class YoungLeaders {
     this.#dice = dice
   }
 
-  /** The leader is lost now, the next ones when they lead. Returns how to end it; null where nobody leads, or where it goes on already. */
+  /** Partitions the current leader. Returns an undo function, or null if there is no leader or churn is under way. */
   begin(): (() => void) | null {
     const leader = this.#members.find(({ log }) => log?.leading)
     if (leader === undefined || this.#left > 0) return null
@@ -43,7 +43,7 @@ export class YoungLeaders {
     return () => this.#end()
   }
 
-  /** Told of each new leader, before it has sent or written anything. */
+  /** Called for each new leader, before it sends or writes anything. */
   leads(member: Member): void {
     if (this.#left > 0) this.#lose(member)
     else if (this.#back !== null && this.#dice.chance(0.5)) {
@@ -66,7 +66,7 @@ export class YoungLeaders {
     this.#back = null
   }
 
-  /** From all, or all but one where even two are no majority. */
+  /** Partitions the member from all others, or from all but one if two are still a minority. */
   #part(member: Member): () => void {
     const network = this.#network
     const others = this.#members.filter((other) => other !== member)
@@ -75,7 +75,7 @@ export class YoungLeaders {
     const part = (): void => {
       for (const other of parted) network.part(member.name, other.name)
     }
-    // Where links break first, the others notice at once: one of them soon leads while the old leader still takes itself for one.
+    // Breaking the links first lets the others notice at once and elect a leader before the old one steps down.
     const broken = this.#dice.chance(0.5)
     if (broken) for (const other of parted) network.sever(member.name, other.name)
     else part()

@@ -1,7 +1,4 @@
-/**
- * Injects faults, one after the other and on top of each other, as the seed decides; counts each kind when it has its effect; and
- * takes them all back in the end.
- */
+/** Injects random, overlapping faults, counts each when it takes effect, and heals them all at the end. */
 import { type PeerId, ProtocolError } from '@leasehold/protocol'
 import type { Replica } from '@leasehold/server/replica'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
@@ -15,24 +12,26 @@ import { BadLinks } from './degraded-links.js'
 import { BY_STRIKES, type FaultKind, type Injected } from './fault-kinds.js'
 import { YoungLeaders } from './leader-churn.js'
 
-/** What it may do to the paths between clients and members. */
+/** Faults on the network between clients and members. */
 export interface Paths {
-  /** Breaks some connection; false where there is none. */
+  /** Breaks a random connection. Returns false if there is none. */
   breakOne(): boolean
   cut(client: number, member: string, direction: 'both' | 'there' | 'back'): () => void
 }
 
 const OUTAGE_MS = 700
 const OUTAGE_MS_MAX = 8_000
-/** Long enough for some elections. */
+/** Long enough for several elections. */
 const LEADERS_LOST_MS = 2_000
 const DOWN_MS_MAX = 6_000
 const PAUSE_MS_MAX = 5_000
-/** Effects of a process until it crashes in the midst of something. */
+/** Maximum number of side effects before a scheduled crash. */
 const EFFECTS_MAX = 40
-/** An operator sees to a new directory so often, on average at this distance, until it votes. */
+/** Typical time until the simulated operator notices a wiped member. */
 const NOTICED_MS = 3_000
+/** Number of attempts that the operator makes to turn a wiped member into a voter. */
 const ADMIT_TRIES = 12
+/** Mean interval between those attempts. */
 const ADMIT_MS = 500
 
 export class Nemesis {
@@ -45,12 +44,13 @@ export class Nemesis {
   readonly #network: VirtualNetwork
   readonly #disturbed: () => void
   readonly #dice: Dice
-  /** How to take back what is still going on. */
+  /** Undo functions of the active faults. */
   readonly #ongoing = new Set<() => void>()
-  /** Perhaps about to be removed. */
+  /** Members whose removal may still take effect. */
   readonly #leaving = new Set<Member>()
-  /** Outsiders that an operator sees to, and new directories that have got in. */
+  /** Non-voters that the operator is currently adding. */
   readonly #admitted = new Set<Member>()
+  /** New directories that have been promoted to voter. */
   readonly #joined = new Set<PeerId>()
   readonly #badLinks: BadLinks
   readonly #youngLeaders: YoungLeaders
@@ -64,7 +64,7 @@ export class Nemesis {
       plan: Plan
       paths: Paths
       network: VirtualNetwork
-      /** Told when a leader is asked for something that keeps it from its work. */
+      /** Called when the leader is given a task that disrupts its normal work. */
       disturbed: () => void
     },
     dice: Dice,
@@ -83,7 +83,7 @@ export class Nemesis {
     this.#youngLeaders = new YoungLeaders(parts.members, parts.network, lost, dice.fork())
   }
 
-  /** Faults until it is enough. */
+  /** Injects faults until `enough` returns true. */
   async rage(enough: () => boolean): Promise<void> {
     while (!enough()) {
       await this.#scheduler.sleep(this.#dice.between(0, 2 * this.#plan.pauseMs))
@@ -91,7 +91,7 @@ export class Nemesis {
     }
   }
 
-  /** All faults off, everybody starts. */
+  /** Undoes all faults and starts all members. */
   heal(): void {
     this.#over = true
     for (const back of this.#ongoing) back()
@@ -104,11 +104,11 @@ export class Nemesis {
     }
   }
 
-  /** A member's process has ended: another one is started after a while. */
+  /** Restarts a member some time after its process exits. */
   ended(member: Member): void {
     const downMs = this.#over ? 50 : this.#dice.tailed(800, DOWN_MS_MAX)
     this.#scheduler.after(downMs, () => {
-      // What refused to start is repaired now and then; a bad block may also come back by itself.
+      // A member that refused to start is usually repaired before the next attempt.
       if (member.refusal !== null && this.#dice.chance(0.7)) {
         member.mend()
       }
@@ -116,7 +116,7 @@ export class Nemesis {
     })
   }
 
-  /** Told of who leads from now on. */
+  /** Called for each new leader. */
   leads(member: Member): void {
     this.#youngLeaders.leads(member)
   }
@@ -143,7 +143,7 @@ export class Nemesis {
     this.injected.set(kind, (this.injected.get(kind) ?? 0) + 1)
   }
 
-  /** Null where it could not be; how to take it back where it lasts. */
+  /** Starts a fault. Returns an undo function if it lasts, undefined if it is one-off, or null if not applicable. */
   #begin(kind: FaultKind, member: Member): (() => void) | null | undefined {
     switch (kind) {
       case 'client link break':
@@ -202,7 +202,7 @@ export class Nemesis {
     }
   }
 
-  /** One member from all others; or it is only not heard, or only hears nothing. */
+  /** Partitions a member from all others, in both directions or in one. */
   #isolate(kind: FaultKind, member: Member): () => void {
     const network = this.#network
     const ways = kind === 'member cut off' ? 'both' : this.#dice.pick(['deaf', 'dumb'] as const)
@@ -236,7 +236,7 @@ export class Nemesis {
     else if (kind === 'crash within') member.process.crashAfter(1 + this.#dice.int(EFFECTS_MAX))
     else {
       const { process } = member
-      // At the commit itself, or a few effects later: before the side file, before the next batch, before an answer.
+      // Crash at the commit or shortly after: before the sidecar write, the next batch or a reply.
       member.disk.onCommit = () => process.crashAfter(1 + this.#dice.int(6))
     }
     return undefined
@@ -282,7 +282,7 @@ export class Nemesis {
     }
   }
 
-  /** A bit of the disk flips while the process is down, so that its next start must notice, or be none the worse. */
+  /** Flips a bit while the process is down. The next start must either detect it or be unaffected. */
   #flip(member: Member): null | undefined {
     if (member.repair !== null) return null
     if (member.process !== null) member.crash('killed')
@@ -290,7 +290,7 @@ export class Nemesis {
     return member.repair === null ? null : undefined
   }
 
-  /** A minority may lose all it has. */
+  /** Wipes a disk, as long as only a minority is affected. */
   #wipe(member: Member): null | undefined {
     if (!this.#expendable(member)) return null
     this.#anew(member)
@@ -302,7 +302,7 @@ export class Nemesis {
     return !member.outsider && !this.#leaving.has(member) && lost + 1 <= (this.#members.length - 1) / 2
   }
 
-  /** In most worlds somebody notices after a while. */
+  /** Gives the member an empty directory. If joins are enabled, the operator adds it back after a while. */
   #anew(member: Member): void {
     const noticed = (): void => {
       if (this.#plan.faults.includes('member joins')) this.#join()
@@ -311,7 +311,7 @@ export class Nemesis {
     void member.wipe(this.#members.flatMap((other) => (other === member ? [] : [other.peer])))
   }
 
-  /** An operator sees to an outsider until it votes in the place of its former self. */
+  /** Has the operator add a non-voter back in place of its old directory. */
   #join(): null {
     const member = this.#members.find((one) => one.outsider && !this.#admitted.has(one))
     if (member === undefined) return null
@@ -327,7 +327,7 @@ export class Nemesis {
     }
   }
 
-  /** Another step: it learns, then it is promoted. Whether that was done may never be told: the leader may be gone by then. */
+  /** Adds the member as a learner, or promotes it. The outcome may stay unknown if the leader fails. */
   #admitFurther(member: Member): void {
     const leader = this.#leader
     const configuration = leader?.state.configuration
@@ -345,7 +345,7 @@ export class Nemesis {
     leader.changeMembers(change).then(done, () => {})
   }
 
-  /** A member has to go; it may come back with a new directory. */
+  /** Removes a member, which may rejoin with a new directory. */
   #remove(member: Member): null {
     const leader = this.#leader
     if (leader === undefined || leader.status.memberId === member.name || !this.#expendable(member)) return null
@@ -358,7 +358,7 @@ export class Nemesis {
     this.#leaving.add(member)
     this.#disturbed()
     leader.changeMembers({ kind: 'remove', member: member.name }).then(done, (error: unknown) => {
-      // Where the outcome is not known it may go at any time, for all that anybody knows.
+      // If the outcome is unknown, the removal may still take effect at any time.
       if (error instanceof ProtocolError && error.code !== 'OUTCOME_UNKNOWN') this.#leaving.delete(member)
     })
     return null
@@ -368,10 +368,10 @@ export class Nemesis {
     return this.#members.find(({ host, log }) => host !== null && log?.leading)?.host?.replica
   }
 
-  /** Batches that were synced are gone after a crash: the disk lied, and the next start must say so. */
+  /** Crashes the member and drops synced batches, like a disk that ignores fsync. The next start must detect it. */
   #loseTail(member: Member): null | undefined {
     if (member.repair !== null || !member.witnessed) return null
-    // The side file must be as it was left: it is what tells.
+    // Keep unsynced writes: the sidecar file is what reveals the loss.
     member.crash('killed', true)
     member.repair = member.disk.loseTail()
     member.mustRefuse = true

@@ -1,6 +1,6 @@
 /**
- * A model client: it asks as the library does (request tokens, attempts, several members, the lowest sequence number that it
- * still waits for), and lives lives of grants. What it is told goes to the holders' book by the rules of the client's clock.
+ * A simulated client that follows the library's protocol: request tokens, retries, failover, and the lowest unanswered
+ * sequence number. It reports each grant to the mutual exclusion checker, with the validity that its own clock implies.
  */
 import { validityMs } from '@leasehold/client/internals'
 import {
@@ -22,17 +22,17 @@ import type { Dice } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 
-/** What a client needs of its world. */
+/** What a client needs from the simulation. */
 export interface ClientWorld {
   readonly scheduler: Scheduler
   readonly holders: Holders
   readonly history: ClientHistory
   readonly trace: Trace
-  /** No new work; what is under way goes on until it is done. */
+  /** When true, clients start no new work but finish what is in progress. */
   readonly finishing: boolean
-  /** A connection to a member that takes one, not `except` where there is another; null where none does. */
+  /** Connects to a serving member, avoiding `except` if possible. Returns null if no member is serving. */
   connect(client: Client, except: string | null): Connection | null
-  /** A request begins, or has come to its end. */
+  /** Counts the start or end of an operation. */
   operation(what: 'asked' | 'answered' | 'abandoned'): void
 }
 
@@ -44,7 +44,7 @@ export interface Answer {
 interface Pending {
   readonly call: ReturnType<ClientHistory['called']>
   readonly sent: Sent[]
-  /** Told of a grant that comes of it, also where the answer came too late for its attempt. False once the client has given up: it counts on none. */
+  /** Called for each grant, even one that arrives after its attempt timed out. Returns false once cancelled. */
   readonly counts: (token: number) => boolean
   wake: ((what: Answer | 'again' | 'late' | 'broken' | 'queued') => void) | null
 }
@@ -87,7 +87,7 @@ export class Client implements Answers {
     this.#scope = this.#newScope()
   }
 
-  /** Names the next request, whatever the attempt. `done` when its last word is known. */
+  /** Allocates a request token, shared by all attempts. Call `done` once the final outcome is known. */
   request(): { token: () => RequestToken; key: number; scope: string; done: () => void } {
     const key = ++this.#seq
     const scope = this.#scope
@@ -98,10 +98,7 @@ export class Client implements Answers {
     return { token, key, scope, done: () => void unanswered.delete(key) }
   }
 
-  /**
-   * Asks until there is an answer that is one, whatever becomes of members and connections; null where the client has lost its
-   * patience, and does not know.
-   */
+  /** Retries until a final reply arrives. Returns null if the client times out, with the outcome unknown. */
   async ask(make: () => ClientCommand, waitMs = 0, counts: Pending['counts'] = () => true): Promise<Answer | null> {
     const { scheduler, history } = this.world
     const id = ++this.#ids
@@ -148,7 +145,7 @@ export class Client implements Answers {
     return what
   }
 
-  /** Reads a lease, once; undefined where it could not be read. */
+  /** Reads a lease, without retries. Returns undefined if the read fails. */
   async look(name: string): Promise<LeaseView | null | undefined> {
     const connection = await this.#connected()
     const id = ++this.#ids
@@ -164,7 +161,7 @@ export class Client implements Answers {
     return view
   }
 
-  /** A new process under the old name: it knows nothing of its requests. */
+  /** Simulates a restart under the same name, with a new session. */
   restart(): void {
     this.#scope = this.#newScope()
     this.#seq = 0
@@ -189,7 +186,7 @@ export class Client implements Answers {
     }
   }
 
-  // what a connection tells
+  // ConnectionListener
 
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     const pending = this.#pending.get(id)
@@ -229,5 +226,5 @@ export class Client implements Answers {
   }
 }
 
-/** Of all answers only a grant has so many fields; a newer version may add some. */
+/** Only a grant reply has this many fields. Newer versions may add more. */
 const isGrant = (fields: readonly unknown[]): fields is GrantedFields => fields.length >= 5

@@ -1,4 +1,4 @@
-/** The lives that model clients live: acquire, wait, claim, renew, transfer, release, give up, go away, look, revoke. */
+/** The lease workload: clients acquire, wait, claim, renew, transfer, release, cancel, restart, read and revoke. */
 import { type Acquire, fencingToken, OFFERED, OK, OP, type Revoke } from '@leasehold/protocol'
 import type { Client } from './client.js'
 
@@ -12,7 +12,7 @@ export async function live(client: Client, clients: number): Promise<void> {
   while (!world.finishing) {
     await world.scheduler.sleep(dice.tailed(THINK_MS, 10 * THINK_MS))
     const roll = dice.next()
-    // A few names are wanted by many.
+    // Skew toward the first names, to create contention.
     const name = NAMES[Math.min(dice.int(NAMES.length), dice.int(NAMES.length))]!
     if (roll < 0.15) await client.look(name)
     else if (roll < 0.18) await revoke(client, name)
@@ -29,7 +29,7 @@ async function revoke(client: Client, name: string): Promise<void> {
 
 const holderOf = (number: number): string => `h${number}`
 
-/** One grant from its wish to its end. */
+/** Runs one lease from acquire to its end. */
 async function hold(client: Client, name: string, clients: number): Promise<void> {
   const { dice } = client
   const wish: Omit<Acquire, 'request'> = {
@@ -57,7 +57,7 @@ async function hold(client: Client, name: string, clients: number): Promise<void
     const answer = await client.ask(() => ({ op: OP.cancelWait, principal: client.name, scope, key }))
     if (answer !== null) done()
   }
-  // Some give up while they wait.
+  // Some waiters cancel.
   const impatience =
     wish.waitMs > 0 && dice.chance(0.15)
       ? client.world.scheduler.sleep(dice.between(0, wish.waitMs)).then(cancel)
@@ -65,7 +65,7 @@ async function hold(client: Client, name: string, clients: number): Promise<void
   const answer = await asked
   await impatience
   if (answer === null) {
-    // Half of those who never heard give up, the others are gone.
+    // After a timeout, half of the clients cancel and the rest disappear.
     if (!givenUp && dice.chance(0.5)) await cancel()
     return
   }
@@ -80,7 +80,7 @@ async function use(client: Client, name: string, raw: number, offered: boolean, 
   const token = fencingToken(raw)
   const principal = client.name
   const renew = () => client.ask(() => ({ op: OP.renew, principal, name, token }))
-  // Some who are offered are gone.
+  // Some clients never claim their offer.
   if (offered && dice.chance(0.1)) return
   if (offered && (await renew())?.code !== OK) return
   for (let uses = dice.int(4); uses > 0; uses--) {
@@ -89,7 +89,7 @@ async function use(client: Client, name: string, raw: number, offered: boolean, 
   }
   await scheduler.sleep(dice.between(0, ttlMs / 4))
   const end = dice.next()
-  // Some just stop, and some of those come back too late.
+  // Some holders stop renewing, and some of those renew too late.
   if (end < 0.25) {
     if (end > 0.15) return
     await scheduler.sleep(ttlMs * dice.between(0.8, 2))

@@ -1,6 +1,6 @@
 /**
- * A pool in a simulated world: workers that join, check in, crash, leave and come back, and readers that hold its map through failovers, now from this
- * member, now from that one. A worker's id is a lease, and its holder is judged as every other one is (checkers/mutual-exclusion.ts).
+ * The pool workload: workers join, check in, crash, leave and rejoin, while readers fetch the pool map from random
+ * members. A worker's ID is a lease, so checkers/mutual-exclusion.ts covers it too.
  */
 import { checkPoolSpec, deckOf, OK, OP, type PoolMap, WORKER, type WorkerFields } from '@leasehold/protocol'
 import type { Claims } from '../checkers/invariant.js'
@@ -26,9 +26,9 @@ const READ_EVERY_MS = 1_000
 export class Fleet {
   readonly #world: FleetWorld
   readonly #dice: Dice
-  /** The table of workers that each version stands for, as it was seen first. */
+  /** The first content seen for each map version. */
   readonly #tables = new Map<number, string>()
-  /** Maps that readers have taken. */
+  /** Number of maps that readers accepted. */
   taken = 0
 
   constructor(world: FleetWorld, dice: Dice) {
@@ -36,7 +36,7 @@ export class Fleet {
     this.#dice = dice
   }
 
-  /** All that they do, until the world comes to its end. */
+  /** Starts the workload, which runs until the simulation finishes. */
   begin(clients: readonly Client[]): void {
     void this.#govern(clients[0]!)
     for (let i = 0; i < WORKERS; i++) void this.#work(clients[i % clients.length]!, `w${i}`, this.#dice.fork())
@@ -57,7 +57,7 @@ export class Fleet {
     }
   }
 
-  /** One id, and who works under it: now and then he crashes, leaves, or another process comes under the same id. */
+  /** Runs successive processes under one worker ID. Each checks in for a while, then crashes or leaves. */
   async #work(client: Client, worker: string, dice: Dice): Promise<void> {
     const { scheduler } = this.#world
     const ttlMs = dice.pick(TTLS_MS)
@@ -81,7 +81,7 @@ export class Fleet {
     }
   }
 
-  /** Holds a map as clients do: never an older one, never an empty one in the place of one that was not. */
+  /** Tracks the map as a client does, ignoring older versions. An empty map must never replace a non-empty one. */
   async #read(dice: Dice): Promise<void> {
     const { scheduler, claims, members } = this.#world
     let held: PoolMap | null = null
@@ -111,7 +111,7 @@ export class Fleet {
     }
   }
 
-  /** A version is one table, whoever shows it. */
+  /** Checks that a map version has the same content on every member. */
   #compare({ version, workers, spec, history }: PoolMap, member: string): void {
     const table = JSON.stringify([
       spec,
@@ -122,7 +122,7 @@ export class Fleet {
     this.#tables.set(version, known ?? table)
     this.#world.claims.hold(
       known === undefined || known === table,
-      () => `${member} shows another map ${version}:\n  ${table}\n  ${known}`,
+      () => `${member} has different content for map ${version}:\n  ${table}\n  ${known}`,
     )
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Who takes from quotas in a simulated world: clients that ask a member for each token, and clients that draw tokens and spend all of
- * them by themselves, whenever they like, up to the last moment that their own clock allows. Every admission is written down at its true
- * time, whatever becomes of the answer, and judged over every window.
+ * The quota workload. Some clients send every take to a member. Others draw (prefetch) tokens and spend them locally,
+ * up to the last moment their own clock allows. Each admission is recorded in true time, even if the reply is lost, and
+ * the quota's bound is checked over every interval.
  */
 import { validityMs } from '@leasehold/client/internals'
 import {
@@ -29,14 +29,14 @@ export interface TakersWorld {
   readonly scheduler: Scheduler
   readonly claims: Claims
   readonly finishing: boolean
-  /** A connection of its own to a member that takes one; null where none does. */
+  /** Opens a new connection to a serving member. Returns null if there is none. */
   reach(number: number): Connection | null
 }
 
 interface QuotaPlan {
   readonly name: string
   readonly parent: string | null
-  /** As it is made, and what it is changed to from time to time. Both have the same perMs. */
+  /** The initial bandwidth and the one it alternates with. Both have the same perMs. */
   readonly ways: readonly [Bandwidth, Bandwidth]
 }
 
@@ -44,13 +44,13 @@ const SECOND_MS = 1_000
 const DRAWERS = 2
 const ASKERS = 2
 const SPENT_AT_ONCE_MAX = 4
-/** How long nobody else takes, at most, while somebody keeps what he has drawn. */
+/** Maximum time that other clients pause while one hoards drawn tokens. */
 const LULL_MS_MAX = 8_000
 const LULL_REACHES = 3
 const KEYED_NAME = 'quota/keys'
 const KEYED: Bandwidth = { tokens: 20, perMs: SECOND_MS, burst: 20 }
 
-/** Small ones, so that every token counts, and a parent that is tighter than its children together. */
+/** Returns small quotas, so that every token matters, under a parent that is tighter than its children combined. */
 function plansOf(dice: Dice): readonly QuotaPlan[] {
   const way = (tokens: number, burst: number): Bandwidth => ({ tokens, perMs: SECOND_MS, burst })
   const burst = 4 + dice.int(30)
@@ -61,7 +61,7 @@ function plansOf(dice: Dice): readonly QuotaPlan[] {
   ]
 }
 
-/** The most that either way admits: whatever is set when, no window may have more. */
+/** Returns a bound that covers both bandwidths, whenever the quota switches between them. */
 function boundOf([one, other]: QuotaPlan['ways']): Bandwidth {
   return { ...one, tokens: Math.max(one.tokens, other.tokens), burst: Math.max(one.burst, other.burst) }
 }
@@ -83,7 +83,7 @@ export class Takers {
     for (const { name, ways } of this.#plans) this.#books.set(name, new Admissions([boundOf(ways)], 0, 1 + RATE_ERROR))
   }
 
-  /** All that they do, until the world comes to its end. `clients`: who makes and changes the quotas. */
+  /** Starts the workload, which runs until the simulation finishes. The first client manages the quotas. */
   begin(clients: readonly Client[]): void {
     void this.#govern(clients[0]!)
     for (let i = 0; i < ASKERS; i++) void this.#ask(clients.length + i, this.#dice.fork())
@@ -92,7 +92,7 @@ export class Takers {
     void this.#askByKey(clients.length + ASKERS + DRAWERS + 1, this.#dice.fork())
   }
 
-  /** Makes the quotas, and changes them now and then. */
+  /** Creates the quotas and changes them periodically. */
   async #govern(client: Client): Promise<void> {
     const { scheduler } = this.#world
     const set = async ({ name, parent, ways }: QuotaPlan, way: 0 | 1) => {
@@ -105,7 +105,7 @@ export class Takers {
     await client.ask(() => ({ op: OP.quotaSet, principal: client.name, name: KEYED_NAME, spec, request: null }))
     while (!this.#world.finishing) {
       await scheduler.sleep(this.#dice.between(500, 12_000))
-      // The world may have come to rest meanwhile, and is compared.
+      // The final comparison may have started during the sleep.
       if (this.#world.finishing) return
       await set(this.#dice.pick(this.#plans), this.#dice.chance(0.5) ? 0 : 1)
     }
@@ -124,7 +124,7 @@ export class Takers {
     return this.#plans.find(({ name }) => name === quota)!.parent
   }
 
-  /** Asks a member for some tokens, now and then, whatever member it comes to. */
+  /** Sends takes to a random member at random intervals. */
   async #ask(number: number, dice: Dice): Promise<void> {
     const { scheduler } = this.#world
     let connection: Connection | null = null
@@ -144,7 +144,7 @@ export class Takers {
     connection?.quotas(
       id,
       (desk, to, nowMs) => desk.take(request, to, id, 1, nowMs + 1_000),
-      // Taken is taken, also where the answer never arrives.
+      // The tokens count as admitted even if the reply is lost.
       (code, fields) => {
         if (code === OK) this.#admit(quota, (fields as TakenFields)[0])
       },
@@ -152,8 +152,8 @@ export class Takers {
   }
 
   /**
-   * Now and then somebody draws all that he gets of one quota and keeps it to the last moment, while nobody else takes: the bucket fills as far
-   * as it may. Then all of it is spent at once, what he has and what there is.
+ * Provokes the largest possible burst. One client draws all it can and holds it to the last moment, while the others
+ * pause and the bucket refills. Then the drawn tokens and the bucket are spent at once.
    */
   async #hoard(number: number, dice: Dice): Promise<void> {
     const { scheduler } = this.#world
@@ -179,7 +179,7 @@ export class Takers {
       const endMs = scheduler.nowMs + dice.between(LULL_MS_MAX / 4, LULL_MS_MAX)
       while (scheduler.nowMs < endMs && !this.#world.finishing) {
         await scheduler.sleep(20)
-        // As late as it may be, and before the connection takes the tab with it.
+        // Spend as late as possible, but before closing the connection drops the allotment.
         if (kept.granted > 0 && kept.endMs - scheduler.nowMs < 21) break
       }
       if (kept.granted > 0) await scheduler.sleep(Math.max(0, Math.min(20, kept.endMs - scheduler.nowMs - 0.01)))
@@ -196,7 +196,7 @@ export class Takers {
     }
   }
 
-  /** Asks for one key without pause, and for others so rarely that they may never be denied, whatever happens. */
+  /** Takes constantly for one key, and so rarely for other keys that those must never be denied. */
   async #askByKey(number: number, dice: Dice): Promise<void> {
     const { scheduler, claims } = this.#world
     let connection: Connection | null = null
@@ -206,7 +206,7 @@ export class Takers {
         connection?.close()
         connection = this.#world.reach(number)
       }
-      // Half of a burst for each, in all the time that there is.
+      // Each light key takes at most half a burst in the whole run.
       const light = dice.chance(0.3)
       const key = light ? `light-${Math.floor(turn / (KEYED.burst / 2))}` : 'heavy'
       const request = { mode: TAKE.all, items: [{ quota: KEYED_NAME, cost: 1, key }] }
@@ -217,13 +217,13 @@ export class Takers {
         (code) => {
           if (code === OK) this.admittedByKey++
           const denied = code === ERRORS.QUOTA_EXCEEDED.wire
-          claims.hold(!light || !denied, () => `${key} was denied, and asked for half of a burst at most`)
+          claims.hold(!light || !denied, () => `${key} was denied although it requested at most half a burst`)
         },
       )
     }
   }
 
-  /** Draws tokens of one quota, and spends them all. */
+  /** Draws tokens from one quota and spends them locally. */
   async #draw(number: number, dice: Dice): Promise<void> {
     const { scheduler } = this.#world
     const rate = dice.between(1 - RATE_ERROR, 1 + RATE_ERROR)
@@ -259,7 +259,7 @@ export class Takers {
     }
   }
 
-  /** A little now, a little later, the last of it at the last moment. */
+  /** Spends some tokens now, some later, and the rest just before they expire. */
   #spend(quota: string, tab: Tab, dice: Dice): void {
     const { scheduler } = this.#world
     const spend = (most: number): void => {
@@ -272,13 +272,13 @@ export class Takers {
   }
 }
 
-/** What a client has drawn, by its own account. Spent and given back it never is twice. */
+/** A client's record of the tokens it drew. Each token is spent or returned at most once. */
 class Tab {
   readonly number: number
   granted = 0
   spent = 0
   returned = 0
-  /** In true time, by the client's own clock. */
+  /** The true time at which the allotment expires on the client's clock. */
   endMs = 0
 
   constructor(number: number) {
@@ -297,7 +297,7 @@ class Tab {
     return tokens
   }
 
-  /** Gives some back now and then, before it says so. */
+  /** Sometimes marks unused tokens as returned, ahead of the next usage report. */
   reports(dice: Dice): Tab {
     const left = this.granted - this.spent - this.returned
     if (left > 0 && dice.chance(0.2)) this.returned += 1 + dice.int(left)
