@@ -3,7 +3,7 @@ import type { Client, LeaseholdError } from '@leasehold/client'
 import t, { type Test } from 'tap'
 import { Trio } from '../support/trio.js'
 
-function claim(name: string, check: (t: Test, trio: Trio) => Promise<void>): void {
+function testWithTrio(name: string, check: (t: Test, trio: Trio) => Promise<void>): void {
   t.test(name, async (t) => {
     const trio = await Trio.serving()
     try {
@@ -14,7 +14,7 @@ function claim(name: string, check: (t: Test, trio: Trio) => Promise<void>): voi
   })
 }
 
-claim('every member serves writes and reads', async (t, trio) => {
+testWithTrio('every member serves writes and reads', async (t, trio) => {
   const tokens: number[] = []
   for (const member of trio.members) {
     const client = await trio.clientAt(member, { name: member.name })
@@ -65,7 +65,7 @@ class Worker {
   }
 }
 
-async function workers(trio: Trio): Promise<Worker[]> {
+async function startWorkers(trio: Trio): Promise<Worker[]> {
   const all: Worker[] = []
   for (const member of trio.members)
     for (let i = 0; i < 2; i++) {
@@ -76,7 +76,7 @@ async function workers(trio: Trio): Promise<Worker[]> {
   return all
 }
 
-async function judged(t: Test, trio: Trio, all: readonly Worker[], gapMsMax: number): Promise<void> {
+async function checkWorkers(t: Test, trio: Trio, all: readonly Worker[], gapMsMax: number): Promise<void> {
   await trio.until(Promise.all(all.map((worker) => worker.stop())))
   const tokens = all.flatMap((worker) => worker.tokens)
   t.equal(new Set(tokens).size, tokens.length, 'fencing tokens are unique')
@@ -90,10 +90,10 @@ async function judged(t: Test, trio: Trio, all: readonly Worker[], gapMsMax: num
   }
 }
 
-claim(
+testWithTrio(
   'when the leader is killed under load, all clients continue and only its own reconnect',
   async (t, trio) => {
-    const all = await workers(trio)
+    const all = await startWorkers(trio)
     const { leader, followers } = trio
     const before = followers.map(({ network }) => network.connections)
     await leader.kill()
@@ -103,31 +103,31 @@ claim(
       before[0]! + before[1]! + 2,
       'its two clients moved to the followers',
     )
-    await judged(t, trio, all, 1_000)
+    await checkWorkers(t, trio, all, 1_000)
   },
 )
 
-claim('clients continue while the leader is paused for five seconds', async (t, trio) => {
-  const all = await workers(trio)
+testWithTrio('clients continue while the leader is paused for five seconds', async (t, trio) => {
+  const all = await startWorkers(trio)
   trio.leader.pause(5_000)
   await trio.advance(7_000)
-  await judged(t, trio, all, 2_000)
+  await checkWorkers(t, trio, all, 2_000)
 })
 
-claim(
+testWithTrio(
   'clients leave a leader that is partitioned from its peers',
   async (t, trio) => {
-    const all = await workers(trio)
+    const all = await startWorkers(trio)
     const { leader } = trio
     leader.isolate()
     await trio.advance(3_000)
     t.equal(leader.network.connections, 0)
-    await judged(t, trio, all, 2_000)
+    await checkWorkers(t, trio, all, 2_000)
   },
 )
 
-claim('a rolling restart under load causes no client errors', async (t, trio) => {
-  const all = await workers(trio)
+testWithTrio('a rolling restart under load causes no client errors', async (t, trio) => {
+  const all = await startWorkers(trio)
   for (const member of trio.members) {
     await member.stop()
     await trio.advance(300)
@@ -135,17 +135,17 @@ claim('a rolling restart under load causes no client errors', async (t, trio) =>
     while (!member.replica.ready) await trio.advance(10)
     await trio.advance(1_000)
   }
-  await judged(t, trio, all, 1_500)
+  await checkWorkers(t, trio, all, 1_500)
 })
 
-claim(
+testWithTrio(
   'leases survive killing and restarting each member in turn under load',
   async (t, trio) => {
     const holder = trio.client({ name: 'holder' })
     const leases = await trio.until(
       Promise.all(Array.from({ length: 50 }, (_, i) => holder.acquire(`held/${i}`, { ttl: '30s' }))),
     )
-    const all = await workers(trio)
+    const all = await startWorkers(trio)
     for (const member of trio.members) {
       await member.kill()
       await trio.advance(1_500)
@@ -160,11 +160,11 @@ claim(
       leases.map(({ token }) => token).sort((a, b) => a - b),
       'the fencing tokens are unchanged',
     )
-    await judged(t, trio, all, 1_500)
+    await checkWorkers(t, trio, all, 1_500)
   },
 )
 
-claim('waiters keep their queue positions when their members are killed', async (t, trio) => {
+testWithTrio('waiters keep their queue positions when their members are killed', async (t, trio) => {
   const owner = await trio.clientAt(trio.followers[0]!, { name: 'owner' })
   const held = await trio.until(owner.acquire('queue', { ttl: '1m' }))
   const order: number[] = []
@@ -192,7 +192,7 @@ claim('waiters keep their queue positions when their members are killed', async 
   t.same(order, [0, 1, 2, 3, 4, 5, 6, 7, 8])
 })
 
-claim('a watch sees every change once, in order, while its members are killed', async (t, trio) => {
+testWithTrio('a watch sees every change once, in order, while its members are killed', async (t, trio) => {
   const watcher = trio.client({ name: 'watcher' })
   const worker = trio.client({ name: 'worker' })
   const seen: number[] = []
@@ -222,7 +222,7 @@ claim('a watch sees every change once, in order, while its members are killed', 
   t.same(seen, wanted)
 })
 
-claim(
+testWithTrio(
   'without a quorum requests fail with NO_QUORUM, and pending ones succeed once it is back',
   async (t, trio) => {
     const alive = trio.followers[0]!
@@ -231,8 +231,8 @@ claim(
     for (const member of gone) await member.kill()
     await trio.advance(3_000)
     t.equal(alive.replica.ready, false)
-    const refused = await trio.until(client.acquire('n').catch((error: LeaseholdError) => error))
-    t.match(refused, { code: 'NO_QUORUM', executed: 'no', retryable: true })
+    const rejected = await trio.until(client.acquire('n').catch((error: LeaseholdError) => error))
+    t.match(rejected, { code: 'NO_QUORUM', executed: 'no', retryable: true })
     const read = await trio.until(client.get('n').catch((error: LeaseholdError) => error))
     t.match(read, { code: 'NO_QUORUM' })
     const acquired = client.acquire('n', { timeout: '30s' })

@@ -39,7 +39,7 @@ class Load {
 t.setTimeout(180_000)
 
 /** Queues six waiters, in order, behind `owner`. Each records its turn and releases immediately. */
-async function standInLine(owner: Client, client: (name: string) => Client) {
+async function queueWaiters(owner: Client, client: (name: string) => Client) {
   const order: number[] = []
   const waits: Promise<void>[] = []
   for (let i = 0; i < 6; i++) {
@@ -56,7 +56,7 @@ async function standInLine(owner: Client, client: (name: string) => Client) {
 }
 
 /** Collects a watch's sequence numbers until `load/last` changes. Resolves once the watch has started. */
-async function follow(client: Client) {
+async function startWatch(client: Client) {
   const seen: number[] = []
   const watch = client.watch({ prefix: 'load/' })
   const watching = (async () => {
@@ -70,7 +70,7 @@ async function follow(client: Client) {
 }
 
 /** Reads from the history the sequence numbers that the watch should have delivered. */
-async function told(client: Client): Promise<number[]> {
+async function readHistory(client: Client): Promise<number[]> {
   const all: number[] = []
   for await (const page of client.history({ prefix: 'load/' }))
     for (const { seq, name } of page.events) if (name !== 'load/last') all.push(seq)
@@ -88,17 +88,17 @@ t.test(
     const clients: Client[] = []
     // The long timeout keeps requests from failing on a busy machine.
     const client = (name: string) => {
-      const made = createClient({ endpoints, name, timeout: '60s' })
-      clients.push(made)
-      return made
+      const created = createClient({ endpoints, name, timeout: '60s' })
+      clients.push(created)
+      return created
     }
     t.teardown(() => Promise.all(clients.map((one) => one.close())))
 
     const owner = client('owner')
     const held = await Promise.all(Array.from({ length: 20 }, (_, i) => owner.acquire(`held/${i}`, { ttl: '5m' })))
     const queue = await owner.acquire('queue', { ttl: '5m' })
-    const { order, waits } = await standInLine(owner, client)
-    const { seen, watching } = await follow(client('watcher'))
+    const { order, waits } = await queueWaiters(owner, client)
+    const { seen, watching } = await startWatch(client('watcher'))
     const loads = Array.from({ length: 6 }, (_, i) => new Load(client(`load-${i}`), `load/${i}`))
     await sleep(500)
     await cluster.kill(first, 'SIGKILL')
@@ -127,6 +127,6 @@ t.test(
 
     await (await owner.acquire('load/last')).release()
     await watching
-    t.same(seen, await told(owner), 'the watch delivered every event exactly once')
+    t.same(seen, await readHistory(owner), 'the watch delivered every event exactly once')
   },
 )

@@ -7,7 +7,7 @@ import type { Outcome } from '../kill/history.js'
 import { Recorder, type Wish } from '../kill/recorder.js'
 import { seeded } from '../kill/workload.js'
 
-const PACE_MS = 15
+const INTERVAL_MS = 15
 /** Lease names that all clients contend for. */
 const NAMES = [`${PREFIX.lease}all/long-0`, `${PREFIX.lease}all/long-1`, `${PREFIX.register}0`]
 
@@ -20,7 +20,7 @@ export class RecordedLoad {
   readonly #done: Promise<unknown>
 
   constructor(clients: readonly Client[]) {
-    this.#done = Promise.all(clients.map((client, n) => this.#live(client, n + 1)))
+    this.#done = Promise.all(clients.map((client, n) => this.#runClient(client, n + 1)))
   }
 
   /** Resolves once `count` more writes have been acknowledged. */
@@ -34,25 +34,25 @@ export class RecordedLoad {
     await this.#done
   }
 
-  async #live(client: Client, number: number): Promise<void> {
+  async #runClient(client: Client, number: number): Promise<void> {
     const random = seeded(number)
     for (let turn = 1; !this.#stopped; turn++) {
-      await sleep(PACE_MS * (0.5 + random()))
+      await sleep(INTERVAL_MS * (0.5 + random()))
       const own = random() < 0.3
       const name = own ? `${PREFIX.lease}own-${number}/long-${turn}` : NAMES[Math.floor(random() * NAMES.length)]!
       const holder = `client-${number}/${turn}`
       const lease = await this.#acquire(client, name, holder)
       if (lease === null) continue
-      if (random() < 0.5) await this.#look(client, name)
+      if (random() < 0.5) await this.#read(client, name)
       const { token } = lease
       // Leases checked as registers are only acquired and released, never renewed.
       if (!name.startsWith(PREFIX.register) && random() < 0.5) {
-        await this.#ask({ op: 'renew', name, holder, token }, async () => {
+        await this.#record({ op: 'renew', name, holder, token }, async () => {
           await lease.renew()
           return { kind: 'granted', token, remainingMs: lease.remainingMs() }
         })
       }
-      await this.#ask({ op: 'release', name, holder, token }, async () => {
+      await this.#record({ op: 'release', name, holder, token }, async () => {
         const own = await lease.release()
         return own ? { kind: 'ended' } : { kind: 'lost', token, reason: lease.lost ?? '' }
       })
@@ -61,7 +61,7 @@ export class RecordedLoad {
 
   async #acquire(client: Client, name: string, holder: string): Promise<Lease | null> {
     let lease: Lease | null = null
-    await this.#ask({ op: 'acquire', name, holder }, async () => {
+    await this.#record({ op: 'acquire', name, holder }, async () => {
       lease = await client.acquire(name, { ttl: ttlMsOf(name), holder })
       return { kind: 'granted', token: lease.token, remainingMs: lease.remainingMs() }
     })
@@ -69,8 +69,8 @@ export class RecordedLoad {
   }
 
   /** Records one request. If no response arrives, its outcome stays unknown. */
-  async #ask(wish: Wish, work: () => Promise<Outcome>): Promise<void> {
-    const one = this.recorder.sending(wish)
+  async #record(request: Wish, work: () => Promise<Outcome>): Promise<void> {
+    const one = this.recorder.sending(request)
     try {
       const outcome = await work()
       if (outcome.kind !== 'lost') this.recorder.acknowledged++
@@ -78,12 +78,12 @@ export class RecordedLoad {
     } catch (error) {
       if (error instanceof LeaseHeldError) one.outcome = { kind: 'refused', code: error.code }
       else if (error instanceof LeaseLostError) one.outcome = { kind: 'lost', token: error.token, reason: error.reason }
-      else this.errors.push(`${wish.op} ${wish.name}: ${error}`)
+      else this.errors.push(`${request.op} ${request.name}: ${error}`)
     }
     if (one.outcome !== null) one.answeredMs = this.recorder.now()
   }
 
-  async #look(client: Client, name: string): Promise<void> {
+  async #read(client: Client, name: string): Promise<void> {
     const sentMs = this.recorder.now()
     const found = await client.get(name)
     const answeredMs = this.recorder.now()

@@ -17,7 +17,7 @@ const CLIENTS = 4
 /** Writes that must be acknowledged between two membership changes. */
 const PROGRESS = 40
 
-const voters = (cluster: TestCluster, at: string, names: readonly string[]) =>
+const waitForVoters = (cluster: TestCluster, at: string, names: readonly string[]) =>
   cluster.until(at, ({ members, leader }) => {
     return leader !== null && members.every(({ voter }) => voter) && members.map(({ id }) => id).join() === names.join()
   })
@@ -59,17 +59,17 @@ t.test('a cluster grows from one member to five and shrinks back to one under lo
   for (const name of NAMES.slice(1)) {
     await grow(cluster, members, name)
     members = [...members, name]
-    for (const at of members) await voters(cluster, at, members)
+    for (const at of members) await waitForVoters(cluster, at, members)
     await load.progress(PROGRESS)
   }
 
   while (members.length > 1) {
-    const { leader } = await voters(cluster, members[0]!, members)
+    const { leader } = await waitForVoters(cluster, members[0]!, members)
     // Alternate between removing a follower and the leader. Of the last two members, remove the leader.
-    const goes = members.length % 2 === 0 ? leader! : members.find((name) => name !== leader)!
-    await shrink(t, cluster, members, goes)
-    members = members.filter((name) => name !== goes)
-    for (const at of members) await voters(cluster, at, members)
+    const leaving = members.length % 2 === 0 ? leader! : members.find((name) => name !== leader)!
+    await shrink(t, cluster, members, leaving)
+    members = members.filter((name) => name !== leaving)
+    for (const at of members) await waitForVoters(cluster, at, members)
     await load.progress(PROGRESS)
   }
 

@@ -13,7 +13,7 @@ import { decodeGreeting, encodeGreeting, VERSIONS } from '#server/peers/handshak
 import { Authority } from '#server/tls/certificate-authority.js'
 import { inProcess, leasehold, MAIN, scratch, startLeasehold } from '../cli/support/process.js'
 import { leaseContract } from './leases.js'
-import { WireWorld } from './wire.js'
+import { WireTarget } from './wire.js'
 
 t.setTimeout(300_000)
 
@@ -40,11 +40,11 @@ t.test('three real servers satisfy the lease contract with TLS and API keys', as
     env,
   )
   const keys = new Map<string, ReturnType<typeof inProcess>>()
-  const shown = async (name: string) => {
+  const credentials = async (name: string) => {
     if (!keys.has(name)) keys.set(name, inProcess(['access', 'key', 'create', name], env))
     return { credential: (await keys.get(name)!).out.trim(), ca: read(files.ca) }
   }
-  await leaseContract(t, () => WireWorld.open(env.LEASEHOLD_URL.split(','), end, shown), 32)
+  await leaseContract(t, () => WireTarget.open(env.LEASEHOLD_URL.split(','), end, credentials), 32)
 })
 
 t.test('peer ports reject untrusted and client certificates, and no command line or log shows a secret', async (t) => {
@@ -58,17 +58,17 @@ t.test('peer ports reject untrusted and client certificates, and no command line
   ]
   for (const [at, to] of peers.entries()) {
     const from = peers.at(at - 1)!
-    const where = { host: '127.0.0.1', port: Number(members[at].peerUrl.split(':')[1]), ca: read(files.ca) }
+    const address = { host: '127.0.0.1', port: Number(members[at].peerUrl.split(':')[1]), ca: read(files.ca) }
     const dials: (() => Socket)[] = [
-      () => plain(where),
-      ...certificates.map((shown) => () => secure({ ...where, ...shown })),
+      () => plain(address),
+      ...certificates.map((credentials) => () => secure({ ...address, ...credentials })),
     ]
     const hello = encodeGreeting({ kind: 'hello', versions: VERSIONS, clusterId, from, to, nonce: 'ab' })
     const ask = encodeGreeting({ kind: 'ask', ask: { versions: VERSIONS, peer: from, members: [], founds: false } })
     for (const dial of dials)
-      for (const greeting of [hello, ask]) {
+      for (const message of [hello, ask]) {
         const socket = dial()
-        socket.write(greeting)
+        socket.write(message)
         t.match(decodeGreeting(await buffer(socket)), { kind: 'refused', code: 'UNTRUSTED' })
       }
   }

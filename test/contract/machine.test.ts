@@ -17,9 +17,9 @@ import {
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { leaseContract } from './leases.js'
-import type { Asked, Connection, ContractWorld } from './target.js'
+import type { PendingReply, Connection, ContractTarget } from './target.js'
 
-class MachineWorld implements ContractWorld {
+class MachineTarget implements ContractTarget {
   readonly #machine = new Machine()
   readonly #events: AuditEvent[] = []
   readonly #waiting = new Map<WaiterId, (reply: Reply) => void>()
@@ -53,7 +53,7 @@ class MachineWorld implements ContractWorld {
     const own = new Set<WaiterId>()
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
-      send: (op, fields): Asked => {
+      send: (op, fields): PendingReply => {
         const reply = this.#apply(parseCommand(op, fields, sender))
         if (op !== OP.acquire || reply.code !== QUEUED) {
           const answered = Promise.resolve(reply)
@@ -64,7 +64,7 @@ class MachineWorld implements ContractWorld {
         const last = new Promise<Reply>((resolve) => this.#waiting.set(waiter, resolve))
         return { first: Promise.resolve(reply), last }
       },
-      lose: () => {
+      disconnect: () => {
         for (const waiter of own) this.#apply({ op: INTERNAL_OP.waiterLost, waiter })
         own.clear()
       },
@@ -92,8 +92,8 @@ class MachineWorld implements ContractWorld {
 
 t.test('the state machine satisfies the lease contract', async (t) => {
   await leaseContract(t, async () => {
-    const world = new MachineWorld()
-    await world.advance(1_500)
-    return world
+    const target = new MachineTarget()
+    await target.advance(1_500)
+    return target
   })
 })

@@ -4,13 +4,13 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Inbox, World } from '../support/replica-fixture.js'
 import { leaseContract } from './leases.js'
-import type { Connection, ContractWorld } from './target.js'
+import type { Connection, ContractTarget } from './target.js'
 
-class ReplicaWorld implements ContractWorld {
-  readonly #world: World
+class ReplicaTarget implements ContractTarget {
+  readonly #fixture: World
 
-  constructor(world: World) {
-    this.#world = world
+  constructor(fixture: World) {
+    this.#fixture = fixture
   }
 
   async connect(clientName: string, sessionId: string): Promise<Connection> {
@@ -18,37 +18,37 @@ class ReplicaWorld implements ContractWorld {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const asked = inbox.ask(this.#world.replica, parseCommand(op, fields, sender), attempt)
+        const pending = inbox.ask(this.#fixture.replica, parseCommand(op, fields, sender), attempt)
         // A batch that holds only queued acquires lingers before it is flushed.
-        void this.#world.clock.run(REPLICA_LIMITS.waiterLingerMs)
-        return asked
+        void this.#fixture.clock.run(REPLICA_LIMITS.waiterLingerMs)
+        return pending
       },
-      lose: () => this.#world.replica.detach(inbox),
+      disconnect: () => this.#fixture.replica.detach(inbox),
     }
   }
 
   async advance(ms: number): Promise<void> {
     // The latest time entry may be up to 250 ms old.
-    await this.#world.clock.run(ms + 300)
+    await this.#fixture.clock.run(ms + 300)
   }
   async lease(name: string) {
-    return this.#world.replica.state.lease(name)
+    return this.#fixture.replica.state.lease(name)
   }
   async list(prefix: string) {
-    return this.#world.replica.state.list({ prefix, after: null, limit: 1_000 }).leases
+    return this.#fixture.replica.state.list({ prefix, after: null, limit: 1_000 }).leases
   }
   async history(name: string) {
-    return (await this.#world.replica.readEvents({ after: auditSeq(0), limit: 1_000, name })).events
+    return (await this.#fixture.replica.readEvents({ after: auditSeq(0), limit: 1_000, name })).events
   }
   close(): Promise<void> {
-    return this.#world.close()
+    return this.#fixture.close()
   }
 }
 
 t.test('a replica in memory satisfies the lease contract', async (t) => {
   await leaseContract(t, async () => {
-    const world = await World.serving()
-    await world.clock.run(1_500)
-    return new ReplicaWorld(world)
+    const fixture = await World.serving()
+    await fixture.clock.run(1_500)
+    return new ReplicaTarget(fixture)
   })
 })

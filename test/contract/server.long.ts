@@ -5,12 +5,12 @@ import { join } from 'node:path'
 import t from 'tap'
 import { ServerProcess } from '../support/server-process.js'
 import { leaseContract } from './leases.js'
-import { WireWorld } from './wire.js'
+import { WireTarget } from './wire.js'
 
-async function open(): Promise<WireWorld> {
+async function open(): Promise<WireTarget> {
   const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-contract-'))
   const server = await ServerProcess.start({ dataPath })
-  return WireWorld.open([server.url], async () => {
+  return WireTarget.open([server.url], async () => {
     await server.end('SIGTERM')
     await rm(dataPath, { recursive: true, force: true })
   })

@@ -2,7 +2,7 @@
 import t from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import { leaseContract } from './leases.js'
-import { WireWorld } from './wire.js'
+import { WireTarget } from './wire.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
@@ -14,6 +14,6 @@ t.test('three real servers satisfy the lease contract', async (t) => {
   for (const name of NAMES) cluster.start(name)
   await cluster.settled(...NAMES)
   const urls = NAMES.map((name) => cluster.url(name))
-  const open = () => WireWorld.open(urls, () => Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM'))))
+  const open = () => WireTarget.open(urls, () => Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM'))))
   await leaseContract(t, open, 32)
 })

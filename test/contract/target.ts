@@ -5,7 +5,7 @@
 import { type LeaseView, LIMITS, OP, type Op, QUEUED, type Reply } from '@leasehold/protocol'
 
 /** The fields of a history event that the contract can check. */
-export interface Told {
+export interface HistoryEvent {
   readonly seq: number
   readonly type: string
   readonly name: string
@@ -19,25 +19,25 @@ export interface Told {
 }
 
 /** The replies to one request. `first` may be QUEUED; `last` never is. */
-export interface Asked {
+export interface PendingReply {
   readonly first: Promise<Reply>
   readonly last: Promise<Reply>
 }
 
 export interface Connection {
-  send(op: Op, fields: readonly unknown[], attempt: number): Asked
+  send(op: Op, fields: readonly unknown[], attempt: number): PendingReply
   /** Drops the connection. No further replies are delivered. */
-  lose(): void
+  disconnect(): void
 }
 
-export interface ContractWorld {
+export interface ContractTarget {
   /** Opens a connection for a session, which may reconnect later. `sessionId` is 32 hex digits. */
   connect(clientName: string, sessionId: string): Promise<Connection>
   /** Advances cluster time by at least `ms` and processes everything that became due. */
   advance(ms: number): Promise<void>
   lease(name: string): Promise<LeaseView | null>
   list(prefix: string): Promise<readonly LeaseView[]>
-  history(name: string): Promise<readonly Told[]>
+  history(name: string): Promise<readonly HistoryEvent[]>
   close(): Promise<void>
 }
 
@@ -59,32 +59,32 @@ let sessions = 0
 /** A minimal client that numbers its requests and keeps its session across reconnects. */
 export class Client {
   readonly name: string
-  readonly #world: ContractWorld
+  readonly #target: ContractTarget
   readonly #sessionId = (++sessions).toString(16).padStart(32, '0')
   #connection: Connection
   seq = 0
 
-  private constructor(world: ContractWorld, name: string, connection: Connection) {
-    this.#world = world
+  private constructor(target: ContractTarget, name: string, connection: Connection) {
+    this.#target = target
     this.name = name
     this.#connection = connection
   }
 
-  static async of(world: ContractWorld, name: string): Promise<Client> {
-    const client = new Client(world, name, { send: () => never, lose: () => {} })
+  static async connect(target: ContractTarget, name: string): Promise<Client> {
+    const client = new Client(target, name, { send: () => never, disconnect: () => {} })
     await client.reconnect()
     return client
   }
 
   async reconnect(): Promise<void> {
-    this.#connection = await this.#world.connect(this.name, this.#sessionId)
+    this.#connection = await this.#target.connect(this.name, this.#sessionId)
   }
-  lose(): void {
-    this.#connection.lose()
+  disconnect(): void {
+    this.#connection.disconnect()
   }
 
   /** Sends an acquire without waiting for a reply. */
-  ask(name: string, o: AcquireOptions = {}): Asked {
+  sendAcquire(name: string, o: AcquireOptions = {}): PendingReply {
     const seq = o.seq ?? ++this.seq
     const holder = o.holder ?? this.name
     const lowest = o.lowest ?? 1
@@ -96,11 +96,11 @@ export class Client {
     )
   }
   acquire(name: string, options: AcquireOptions = {}): Promise<Reply> {
-    return this.ask(name, options).last
+    return this.sendAcquire(name, options).last
   }
   /** Resolves once the acquire is queued. `last` is its final reply. */
   async queue(name: string, options: AcquireOptions = {}): Promise<{ waiter: number; last: Promise<Reply> }> {
-    const { first, last } = this.ask(name, { waitMs: 60_000, ...options })
+    const { first, last } = this.sendAcquire(name, { waitMs: 60_000, ...options })
     const reply = await first
     if (reply.code !== QUEUED) throw new Error(`not queued: ${JSON.stringify(reply)}`)
     return { waiter: reply.fields[0] as number, last }
@@ -122,4 +122,4 @@ export class Client {
   }
 }
 
-const never: Asked = { first: new Promise(() => {}), last: new Promise(() => {}) }
+const never: PendingReply = { first: new Promise(() => {}), last: new Promise(() => {}) }

@@ -4,26 +4,26 @@ import t from 'tap'
 import { Inbox } from '../support/replica-fixture.js'
 import { Trio } from '../support/trio.js'
 import { leaseContract } from './leases.js'
-import type { Connection, ContractWorld } from './target.js'
+import type { Connection, ContractTarget } from './target.js'
 
 /** Longer than the round trip of a forwarded request. */
 const STEP_MS = 25
 
-class TrioWorld implements ContractWorld {
+class TrioTarget implements ContractTarget {
   readonly #trio: Trio
   #turn = 0
   /** Serializes advances of virtual time. */
-  #moving: Promise<void> = Promise.resolve()
+  #advancing: Promise<void> = Promise.resolve()
 
   private constructor(trio: Trio) {
     this.#trio = trio
   }
 
-  static async open(): Promise<TrioWorld> {
+  static async open(): Promise<TrioTarget> {
     const trio = await Trio.serving()
     trio.links.settings.delayMs = { usual: 0.5, most: 2 }
     await trio.advance(1_500)
-    return new TrioWorld(trio)
+    return new TrioTarget(trio)
   }
 
   async connect(clientName: string, sessionId: string): Promise<Connection> {
@@ -32,36 +32,36 @@ class TrioWorld implements ContractWorld {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const asked = inbox.ask(replica, parseCommand(op, fields, sender), attempt)
-        void this.#move(STEP_MS)
-        return asked
+        const pending = inbox.ask(replica, parseCommand(op, fields, sender), attempt)
+        void this.#advance(STEP_MS)
+        return pending
       },
-      lose: () => replica.detach(inbox),
+      disconnect: () => replica.detach(inbox),
     }
   }
 
   async advance(ms: number): Promise<void> {
     // The latest time entry may be up to 250 ms old.
-    await this.#move(ms + 300)
+    await this.#advance(ms + 300)
   }
   async lease(name: string): Promise<LeaseView | null> {
-    return (await this.#reading()).state.lease(name)
+    return (await this.#replicaForRead()).state.lease(name)
   }
   async list(prefix: string) {
-    return (await this.#reading()).state.list({ prefix, after: null, limit: 1_000 }).leases
+    return (await this.#replicaForRead()).state.list({ prefix, after: null, limit: 1_000 }).leases
   }
   async history(name: string) {
-    return (await (await this.#reading()).readEvents({ after: auditSeq(0), limit: 1_000, name })).events
+    return (await (await this.#replicaForRead()).readEvents({ after: auditSeq(0), limit: 1_000, name })).events
   }
   close(): Promise<void> {
     return this.#trio.close()
   }
 
   /** Returns the next replica, once it has applied every acknowledged write. */
-  async #reading() {
+  async #replicaForRead() {
     const { replica } = this.#next()
     const caughtUp = replica.readBarrier()
-    await this.#move(STEP_MS)
+    await this.#advance(STEP_MS)
     await caughtUp
     return replica
   }
@@ -70,12 +70,12 @@ class TrioWorld implements ContractWorld {
     return this.#trio.members[this.#turn++ % this.#trio.members.length]!
   }
 
-  #move(ms: number): Promise<void> {
-    this.#moving = this.#moving.then(() => this.#trio.advance(ms))
-    return this.#moving
+  #advance(ms: number): Promise<void> {
+    this.#advancing = this.#advancing.then(() => this.#trio.advance(ms))
+    return this.#advancing
   }
 }
 
 t.test('three members in memory satisfy the lease contract', async (t) => {
-  await leaseContract(t, () => TrioWorld.open())
+  await leaseContract(t, () => TrioTarget.open())
 })

@@ -12,47 +12,47 @@ import {
   type Reply,
 } from '@leasehold/protocol'
 import { RawSession, type Shown } from '../support/raw-session.js'
-import type { Connection, ContractWorld } from './target.js'
+import type { Connection, ContractTarget } from './target.js'
 
 const ADVANCE_STEP_MS = 40
 
-type Shows = (clientName: string) => Promise<Shown>
+type CredentialsFor = (clientName: string) => Promise<Shown>
 
-export class WireWorld implements ContractWorld {
+export class WireTarget implements ContractTarget {
   readonly #urls: readonly string[]
-  readonly #end: () => Promise<unknown>
-  readonly #shown: Shows
+  readonly #stop: () => Promise<unknown>
+  readonly #credentials: CredentialsFor
   readonly #reader: RawSession
   readonly #sessions: RawSession[] = []
 
-  private constructor(urls: readonly string[], end: () => Promise<unknown>, reader: RawSession, shown: Shows) {
-    this.#shown = shown
+  private constructor(urls: readonly string[], stop: () => Promise<unknown>, reader: RawSession, credentials: CredentialsFor) {
+    this.#credentials = credentials
     this.#urls = urls
-    this.#end = end
+    this.#stop = stop
     this.#reader = reader
   }
 
   /** Connects to running members. `stop` is called on close and must shut them down. */
   static async open(
     urls: readonly string[],
-    end: () => Promise<unknown>,
-    shown: Shows = async () => ({}),
-  ): Promise<WireWorld> {
-    const reader = await RawSession.connect(urls[0]!, 'reader', 'f'.repeat(32), await shown('reader'))
-    const world = new WireWorld(urls, end, reader, shown)
+    stop: () => Promise<unknown>,
+    credentials: CredentialsFor = async () => ({}),
+  ): Promise<WireTarget> {
+    const reader = await RawSession.connect(urls[0]!, 'reader', 'f'.repeat(32), await credentials('reader'))
+    const target = new WireTarget(urls, stop, reader, credentials)
     // Cluster time advances only while a timer is pending, so hold one lease for the whole run.
     await reader.send(OP.acquire, [1, 1, 0, 'pace', 'pace', 3_600_000, 0, 0, 0, null]).last
-    await world.advance(1_300)
-    return world
+    await target.advance(1_300)
+    return target
   }
 
   async connect(clientName: string, sessionId: string): Promise<Connection> {
     const url = this.#urls[this.#sessions.length % this.#urls.length]!
-    const session = await RawSession.connect(url, clientName, sessionId, await this.#shown(clientName))
+    const session = await RawSession.connect(url, clientName, sessionId, await this.#credentials(clientName))
     this.#sessions.push(session)
     return {
       send: (op, fields, attempt) => session.send(op, fields, attempt),
-      lose: () => session.terminate(),
+      disconnect: () => session.terminate(),
     }
   }
 
@@ -92,6 +92,6 @@ export class WireWorld implements ContractWorld {
 
   async close(): Promise<void> {
     for (const session of [...this.#sessions, this.#reader]) session.terminate()
-    await this.#end()
+    await this.#stop()
   }
 }

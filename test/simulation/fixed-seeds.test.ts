@@ -1,3 +1,3 @@
-import { playWorlds } from './slice.js'
+import { testSeeds } from './slice.js'
 
-playWorlds({ first: 1, worlds: 5, twice: 1 })
+testSeeds({ first: 1, count: 5, twice: 1 })

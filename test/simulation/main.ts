@@ -11,9 +11,9 @@
 import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
-import { type PlayOptions, report, SIZES, Summary } from './seeds.js'
+import { type RunOptions, report, SIZES, Summary } from './seeds.js'
 import type { Outcome } from './simulation.js'
-import { Lane } from './worker-pool.js'
+import { SimulationWorker } from './worker-pool.js'
 
 const SHOWN_MAX = 10
 const LANES_MAX = 64
@@ -21,7 +21,7 @@ const PROGRESS_MS = 60_000
 /** Exit code after SIGINT. */
 const INTERRUPTED = 130
 
-interface Order extends PlayOptions {
+interface CliOptions extends RunOptions {
   readonly seeds: number
   readonly from: number
   readonly minutes: number
@@ -32,7 +32,7 @@ interface Order extends PlayOptions {
   readonly file: string | null
 }
 
-function orderOf(args: readonly string[]): Order | null {
+function parseOptions(args: readonly string[]): CliOptions | null {
   const { values } = parseArgs({
     args: [...args],
     options: {
@@ -52,44 +52,44 @@ function orderOf(args: readonly string[]): Order | null {
   const seeds = one ? 1 : values.seeds !== undefined ? Number(values.seeds) : Number.isFinite(minutes) ? 2 ** 31 : 100
   const [from, lanes] = [Number(values.seed ?? values.from), Number(values.lanes)]
   const sizes = values.sizes.split(',').map(Number)
-  const whole = [seeds, from, lanes, ...sizes].every((n) => Number.isInteger(n) && n > 0)
+  const integers = [seeds, from, lanes, ...sizes].every((n) => Number.isInteger(n) && n > 0)
   const { once, stop } = values
   const file = values.history ?? null
   const history = file !== null
-  if (!whole || !(minutes > 0) || lanes > LANES_MAX || (history && !one)) return null
+  if (!integers || !(minutes > 0) || lanes > LANES_MAX || (history && !one)) return null
   return { seeds, from, minutes, lanes, sizes, twice: !once, stop, history, file }
 }
 
 /** Runs all seeds on a pool of threads, until done or interrupted. */
-function playAll(
-  { seeds, from, minutes, lanes, sizes, twice, stop, history = false }: Order,
-  played: (outcome: Outcome) => void,
+function runAll(
+  { seeds, from, minutes, lanes, sizes, twice, stop, history = false }: CliOptions,
+  onOutcome: (outcome: Outcome) => void,
   interrupted: AbortSignal,
 ): Promise<void> {
-  const options: PlayOptions = { sizes, twice, history }
+  const options: RunOptions = { sizes, twice, history }
   const untilMs = performance.now() + minutes * 60_000
   let last = from + seeds
   let next = from
-  const play = async (): Promise<void> => {
-    const lane = new Lane()
-    interrupted.addEventListener('abort', () => lane.end())
+  const run = async (): Promise<void> => {
+    const worker = new SimulationWorker()
+    interrupted.addEventListener('abort', () => worker.end())
     try {
       while (next < last && performance.now() < untilMs) {
-        const outcome = await lane.play(next++, options)
+        const outcome = await worker.run(next++, options)
         if (outcome === null) return
-        played(outcome)
-        if (stop && outcome.breach !== null) last = next
+        onOutcome(outcome)
+        if (stop && outcome.violation !== null) last = next
       }
     } finally {
-      await lane.end()
+      await worker.end()
     }
   }
-  return Promise.all(Array.from({ length: Math.min(lanes, seeds) }, play)).then(() => {})
+  return Promise.all(Array.from({ length: Math.min(lanes, seeds) }, run)).then(() => {})
 }
 
 async function main(): Promise<number> {
-  const order = orderOf(process.argv.slice(2))
-  if (order === null) {
+  const cli = parseOptions(process.argv.slice(2))
+  if (cli === null) {
     console.error(
       '--seeds, --from, --lanes and --sizes take positive integers (at most 64 lanes), --minutes takes a positive number, and --history requires --seed',
     )
@@ -103,22 +103,22 @@ async function main(): Promise<number> {
     () => console.log(`${summary.passed} passed, ${summary.failed} failed so far`),
     PROGRESS_MS,
   )
-  const played = (outcome: Outcome): void => {
+  const onOutcome = (outcome: Outcome): void => {
     summary.add(outcome)
-    if (order.file !== null) writeFileSync(order.file, outcome.history)
-    if (outcome.breach !== null && summary.failed <= SHOWN_MAX) console.log(report(outcome, order.sizes))
+    if (cli.file !== null) writeFileSync(cli.file, outcome.history)
+    if (outcome.violation !== null && summary.failed <= SHOWN_MAX) console.log(report(outcome, cli.sizes))
   }
-  await playAll(order, played, interrupt.signal)
+  await runAll(cli, onOutcome, interrupt.signal)
   clearInterval(progress)
   for (const line of summary.lines()) console.log(line)
   const seconds = (performance.now() - startMs) / 1_000
   const count = summary.passed + summary.failed
   console.log(`${seconds.toFixed(0)} s, ${((60 * count) / seconds).toFixed(0)} seeds a minute`)
-  const { shortfalls } = summary
-  for (const one of shortfalls) console.log(one)
-  console.log(`${summary.passed} passed, ${summary.failed + shortfalls.length} failed`)
+  const { coverageGaps } = summary
+  for (const one of coverageGaps) console.log(one)
+  console.log(`${summary.passed} passed, ${summary.failed + coverageGaps.length} failed`)
   if (interrupt.signal.aborted) return INTERRUPTED
-  return summary.failed + shortfalls.length === 0 ? 0 : 1
+  return summary.failed + coverageGaps.length === 0 ? 0 : 1
 }
 
 process.exitCode = await main()

@@ -2,20 +2,20 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
-import { OPERATIONS_MIN, type Outcome, play } from './simulation.js'
+import { OPERATIONS_MIN, type Outcome, simulate } from './simulation.js'
 
 /** Minimum simulated duration of every run. */
 export const SIMULATED_MS_MIN = 120_000
 /** From this many seeds on, every fault kind must have occurred and nearly every history must have a verdict. */
 export const EVERY_KIND_SEEDS = 40
 /** Maximum share of lease histories that may exceed the linearizability checker's step limit. */
-const UNTOLD_SHARE_MAX = 0.01
+const UNDECIDED_SHARE_MAX = 0.01
 /** Below this many seeds a looser share applies, because a few hard histories may cluster by chance. */
 export const WHOLE_RUN_SEEDS = 200
-const UNTOLD_SHARE_MAX_OF_FEW = 0.03
+const UNDECIDED_SHARE_MAX_SHORT_RUN = 0.03
 const EVENTS_SHOWN = 25
 
-export interface PlayOptions {
+export interface RunOptions {
   /** Cluster sizes to choose from. */
   readonly sizes: readonly number[]
   /** Run each seed twice and require identical traces. */
@@ -27,41 +27,41 @@ export interface PlayOptions {
 /** Weighted toward three members, the most common size in production. */
 export const SIZES: readonly number[] = [1, 3, 3, 3, 5]
 
-export async function playSeed(seed: number, { sizes, twice, history = false }: PlayOptions): Promise<Outcome> {
-  const outcome = await play(seed, { sizes, history })
-  const broken = (what: string): Outcome => ({
+export async function runSeed(seed: number, { sizes, twice, history = false }: RunOptions): Promise<Outcome> {
+  const outcome = await simulate(seed, { sizes, history })
+  const failure = (what: string): Outcome => ({
     ...outcome,
-    breach: { step: outcome.steps, atMs: outcome.simulatedMs, what },
+    violation: { step: outcome.steps, atMs: outcome.simulatedMs, what },
   })
-  if (outcome.breach !== null) return outcome
+  if (outcome.violation !== null) return outcome
   if (twice) {
-    const again = await play(seed, { sizes })
-    if (again.hash !== outcome.hash) return broken(`not deterministic: trace hashes ${outcome.hash} and ${again.hash}`)
+    const second = await simulate(seed, { sizes })
+    if (second.hash !== outcome.hash) return failure(`not deterministic: trace hashes ${outcome.hash} and ${second.hash}`)
   }
-  if (outcome.simulatedMs < SIMULATED_MS_MIN) return broken('the simulation was too short')
-  if (outcome.operations < OPERATIONS_MIN) return broken(`only ${outcome.operations} operations were started`)
+  if (outcome.simulatedMs < SIMULATED_MS_MIN) return failure('the simulation was too short')
+  if (outcome.operations < OPERATIONS_MIN) return failure(`only ${outcome.operations} operations were started`)
   return outcome
 }
 
 /** Reads the regression seeds from seeds.txt. */
-export function failedSeeds(root: string): number[] {
+export function regressionSeeds(root: string): number[] {
   const text = readFileSync(join(root, 'test', 'simulation', 'seeds.txt'), 'utf8')
   return text.split('\n').flatMap((line) => (/^\d/.test(line) ? [Number.parseInt(line, 10)] : []))
 }
 
 /** Returns the command that replays a seed. It includes the sizes, because they affect what the seed does. */
-export function replayOf(seed: number, sizes: readonly number[]): string {
+export function replayCommand(seed: number, sizes: readonly number[]): string {
   const chosen = sizes.join() === SIZES.join() ? '' : ` --sizes ${sizes.join()}`
   return `npm run sim -- --seeds 1 --from ${seed}${chosen}`
 }
 
 /** Formats a violation and the events before it. test/mutants/runner.ts parses the first line. */
-export function report({ seed, breach, lastEvents }: Outcome, sizes: readonly number[]): string {
-  const { step, atMs, what } = breach!
+export function report({ seed, violation, lastEvents }: Outcome, sizes: readonly number[]): string {
+  const { step, atMs, what } = violation!
   return [
     `seed ${seed} fails at step ${step}, ${atMs.toFixed(3)} ms: ${what}`,
     ...lastEvents.slice(-EVENTS_SHOWN).map((line) => `  ${line}`),
-    `  replay: ${replayOf(seed, sizes)}`,
+    `  replay: ${replayCommand(seed, sizes)}`,
   ].join('\n')
 }
 
@@ -75,11 +75,11 @@ export class Summary {
   admittedByKey = 0
   maps = 0
   names = 0
-  untold = 0
+  undecided = 0
   readonly injected = new Map<FaultKind, number>(FAULTS.map((kind) => [kind, 0]))
 
   add(outcome: Outcome): void {
-    if (outcome.breach === null) this.passed++
+    if (outcome.violation === null) this.passed++
     else this.failed++
     this.simulatedMs += outcome.simulatedMs
     this.operations += outcome.operations
@@ -88,21 +88,21 @@ export class Summary {
     this.admittedByKey += outcome.admittedByKey
     this.maps += outcome.maps
     this.names += outcome.names
-    this.untold += outcome.untold
+    this.undecided += outcome.undecided
     for (const [kind, count] of outcome.injected) this.injected.set(kind, (this.injected.get(kind) ?? 0) + count)
   }
 
   /** Coverage gaps of the run as a whole, even if every seed passed. Short runs are exempt. */
-  get shortfalls(): readonly string[] {
-    const worlds = this.passed + this.failed
-    if (worlds < EVERY_KIND_SEEDS) return []
-    const never = [...this.injected].flatMap(([kind, count]) => (count === 0 ? [`never injected: ${kind}`] : []))
-    const shareMax = worlds < WHOLE_RUN_SEEDS ? UNTOLD_SHARE_MAX_OF_FEW : UNTOLD_SHARE_MAX
-    if (this.admittedByKey === 0) never.push('no per-key quota admitted anything')
-    if (this.maps === 0) never.push('no pool map was read')
-    if (this.admitted === 0) never.push('no quota admitted anything')
-    if (this.untold <= shareMax * this.names) return never
-    return [...never, `no verdict on ${this.untold} of ${this.names} histories, more than ${100 * shareMax}%`]
+  get coverageGaps(): readonly string[] {
+    const seeds = this.passed + this.failed
+    if (seeds < EVERY_KIND_SEEDS) return []
+    const gaps = [...this.injected].flatMap(([kind, count]) => (count === 0 ? [`never injected: ${kind}`] : []))
+    const shareMax = seeds < WHOLE_RUN_SEEDS ? UNDECIDED_SHARE_MAX_SHORT_RUN : UNDECIDED_SHARE_MAX
+    if (this.admittedByKey === 0) gaps.push('no per-key quota admitted anything')
+    if (this.maps === 0) gaps.push('no pool map was read')
+    if (this.admitted === 0) gaps.push('no quota admitted anything')
+    if (this.undecided <= shareMax * this.names) return gaps
+    return [...gaps, `no verdict on ${this.undecided} of ${this.names} histories, more than ${100 * shareMax}%`]
   }
 
   lines(): string[] {
@@ -112,7 +112,7 @@ export class Summary {
       `${this.admitted} tokens admitted by quotas, within the bound in every seed that passed`,
       `${this.admittedByKey} tokens admitted by per-key quotas, with no light key denied`,
       `${this.maps} pool maps read, with identical content for each version`,
-      `${this.names} lease histories checked for linearizability, ${this.untold} of them without a verdict`,
+      `${this.names} lease histories checked for linearizability, ${this.undecided} of them without a verdict`,
       ...[...this.injected].map(([kind, count]) => `  ${kind.padEnd(26)}${String(count).padStart(8)}`),
     ]
   }

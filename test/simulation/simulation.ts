@@ -6,28 +6,28 @@ import { auditSeq, type ChainedEvent, type PeerId, peerIdOf } from '@leasehold/p
 import { LOG_LIMITS } from '#server/log/index.js'
 import { PoolOracle } from '../machine/model/pools.js'
 import { VirtualNetwork } from '../support/virtual-network.js'
-import { Ledger, type WatchedMachine } from './checkers/committed-log.js'
-import { digestOf } from './checkers/digest.js'
-import type { Durable } from './checkers/durable.js'
-import { Reigns } from './checkers/election-safety.js'
-import { Dues } from './checkers/expiry.js'
-import { ClientHistory, judged } from './checkers/history.js'
-import { type Breach, Claims } from './checkers/invariant.js'
-import { Health, LOOK_EVERY_MS, type Times } from './checkers/liveness.js'
-import { Holders } from './checkers/mutual-exclusion.js'
-import { type Answers, Connection, type ConnectionParts, read } from './env/connection.js'
-import { stateOf } from './env/describe-member.js'
+import { CommittedLog, type WatchedMachine } from './checkers/committed-log.js'
+import { digestTables } from './checkers/digest.js'
+import type { DurableState } from './checkers/durable.js'
+import { ElectionSafetyChecker } from './checkers/election-safety.js'
+import { ExpiryChecker } from './checkers/expiry.js'
+import { ClientHistory, checkHistory } from './checkers/history.js'
+import { type Violation, Invariants } from './checkers/invariant.js'
+import { LivenessTracker, SAMPLE_EVERY_MS, type Times } from './checkers/liveness.js'
+import { MutualExclusionChecker } from './checkers/mutual-exclusion.js'
+import { type ConnectionListener, Connection, type ConnectionDeps, read } from './env/connection.js'
+import { describeMember } from './env/describe-member.js'
 import { Member } from './env/member.js'
-import { Dice } from './env/prng.js'
+import { Prng } from './env/prng.js'
 import { Scheduler } from './env/scheduler.js'
 import { Trace } from './env/trace.js'
-import type { FaultKind, Injected } from './nemesis/fault-kinds.js'
+import type { FaultKind, FaultCounts } from './nemesis/fault-kinds.js'
 import { Nemesis } from './nemesis/nemesis.js'
-import { type Plan, planOf } from './plan.js'
-import { Client, type ClientWorld } from './workload/client.js'
-import { live, NAMES } from './workload/lease-workload.js'
-import { Fleet } from './workload/pool-workload.js'
-import { Takers } from './workload/quota-workload.js'
+import { type Plan, createPlan } from './plan.js'
+import { Client, type ClientEnvironment } from './workload/client.js'
+import { runLeaseWorkload, NAMES } from './workload/lease-workload.js'
+import { PoolWorkload } from './workload/pool-workload.js'
+import { QuotaWorkload } from './workload/quota-workload.js'
 
 /** Deadline for a healed cluster to serve again. */
 const RECOVERY_MS_MAX = 5_000
@@ -48,12 +48,12 @@ export const OPERATIONS_MIN = 500
 
 export interface Outcome {
   readonly seed: number
-  readonly breach: Breach | null
+  readonly violation: Violation | null
   readonly hash: string
   readonly simulatedMs: number
   readonly steps: number
   readonly operations: number
-  readonly answered: number
+  readonly completed: number
   readonly executed: number
   readonly entries: number
   /** Quota tokens admitted by shared quotas. */
@@ -62,90 +62,90 @@ export interface Outcome {
   readonly admittedByKey: number
   /** Pool maps that readers accepted. */
   readonly maps: number
-  readonly beliefs: number
+  readonly grantsSeen: number
   readonly leaders: number
-  readonly injected: Injected
+  readonly injected: FaultCounts
   readonly lastEvents: readonly string[]
   /** Lease names checked for linearizability. */
   readonly names: number
   /** Lease names that got no verdict within the step limit. */
-  readonly untold: number
+  readonly undecided: number
   /** The client history in the checker's input format. Empty unless requested. */
   readonly history: string
 }
 
-export interface WorldOptions {
+export interface SimulationOptions {
   /** Cluster sizes to choose from. */
   readonly sizes: readonly number[]
   /** Include the client history in the outcome. */
   readonly history?: boolean
 }
 
-class World implements ClientWorld {
+class Simulation implements ClientEnvironment {
   readonly scheduler = new Scheduler()
   readonly trace = new Trace()
-  readonly claims = new Claims(this.scheduler, this.trace)
+  readonly invariants = new Invariants(this.scheduler, this.trace)
   readonly history = new ClientHistory(this.scheduler)
-  readonly holders = new Holders(this.scheduler, this.claims)
+  readonly mutualExclusion = new MutualExclusionChecker(this.scheduler, this.invariants)
   readonly plan: Plan
-  readonly ledger: Ledger
+  readonly committedLog: CommittedLog
   readonly members: Member[] = []
   readonly clients: Client[] = []
   readonly nemesis: Nemesis
-  readonly reigns: Reigns
+  readonly elections: ElectionSafetyChecker
   readonly times: Times
   finishing = false
   /** Time by which a snapshot that was unreadable will have been resent. */
-  #sentAgainMs = 0
-  asked = 0
-  answered = 0
-  readonly #dice: Dice
-  readonly #health: Health
-  readonly #dues: Dues
-  readonly #takers: Takers | null
-  readonly #fleet: Fleet | null
+  #snapshotRetryMs = 0
+  started = 0
+  completed = 0
+  readonly #rng: Prng
+  readonly #liveness: LivenessTracker
+  readonly #expiry: ExpiryChecker
+  readonly #quotaWorkload: QuotaWorkload | null
+  readonly #poolWorkload: PoolWorkload | null
   readonly #connections = new Set<Connection>()
-  readonly #cuts = new Set<{ client: number; member: string; direction: 'both' | 'there' | 'back' }>()
+  readonly #cuts = new Set<{ client: number; member: string; direction: 'both' | 'toMember' | 'toClient' }>()
 
-  constructor(seed: number, { sizes }: WorldOptions) {
-    this.#dice = new Dice(seed)
-    this.plan = planOf(this.#dice.fork(), sizes)
-    const durables = new Map<PeerId, Durable>()
-    const founders = Array.from({ length: this.plan.members }, (_, i) => peerIdOf(`n${i + 1}`, `d1-n${i + 1}`))
-    const times = { wellMs: 0, stillMs: 0 }
+  constructor(seed: number, { sizes }: SimulationOptions) {
+    this.#rng = new Prng(seed)
+    this.plan = createPlan(this.#rng.fork(), sizes)
+    const durables = new Map<PeerId, DurableState>()
+    const initialVoters = Array.from({ length: this.plan.members }, (_, i) => peerIdOf(`n${i + 1}`, `d1-n${i + 1}`))
+    const times = { healthyMs: 0, stalledMs: 0 }
     this.times = times
-    this.reigns = new Reigns(this.scheduler, this.claims, durables, founders, () => this.#timesNow())
-    const { scheduler, trace, claims, holders, plan, reigns } = this
+    this.elections = new ElectionSafetyChecker(this.scheduler, this.invariants, durables, initialVoters, () => this.#sampleTimes())
+    const { scheduler, trace, invariants, mutualExclusion, plan, elections } = this
     const { limits } = plan
-    this.ledger = new Ledger({ claims, scheduler, trace, holders, limits }, (entry, by) => reigns.committed(entry, by))
-    const { ledger } = this
+    this.committedLog = new CommittedLog({ invariants, scheduler, trace, mutualExclusion, limits }, (entry, by) => elections.checkCommitted(entry, by))
+    const { committedLog } = this
     const network = this.#newNetwork()
     for (let i = 1; i <= plan.members; i++) {
       const count = (kind: FaultKind) => this.nemesis.count(kind)
-      const leads = (member: Member) => this.nemesis.leads(member)
-      const resigns = () => this.#resigned()
-      const hooks = { count, leads, resigns }
-      const parts = { scheduler, trace, claims, ledger, reigns, plan, limits, network, durables, ...hooks }
-      const member = new Member(`n${i}`, parts, this.#dice.fork(), (ended) => this.#ended(ended))
+      const onElected = (member: Member) => this.nemesis.onElected(member)
+      const onCorruption = () => this.#onCorruption()
+      const hooks = { count, onElected, onCorruption }
+      const deps = { scheduler, trace, invariants, committedLog, elections, plan, limits, network, durables, ...hooks }
+      const member = new Member(`n${i}`, deps, this.#rng.fork(), (ended) => this.#onExit(ended))
       this.members.push(member)
     }
-    for (let i = 0; i < plan.clients; i++) this.clients.push(new Client(i, this, this.#dice.fork()))
+    for (let i = 0; i < plan.clients; i++) this.clients.push(new Client(i, this, this.#rng.fork()))
     const { members } = this
-    const timed = () => ledger.model.hasTimers
-    this.#health = new Health({ times, scheduler, members, network, reigns, timed })
-    this.#dues = new Dues({ claims, ledger, reigns, times, sweepPerEntryMax: limits.sweepPerEntryMax })
-    const disturbed = () => this.#health.disturbed()
+    const hasTimers = () => committedLog.model.hasTimers
+    this.#liveness = new LivenessTracker({ times, scheduler, members, network, elections, hasTimers })
+    this.#expiry = new ExpiryChecker({ invariants, committedLog, elections, times, sweepPerEntryMax: limits.sweepPerEntryMax })
+    const onDisruption = () => this.#liveness.recordDisruption()
     // A separate generator, so that these workloads do not affect the seed's other random choices.
-    const chances = new Dice(~seed)
-    this.#takers = chances.chance(QUOTAS_SHARE) ? new Takers(this, chances.fork()) : null
-    this.#fleet = chances.chance(POOLS_SHARE) ? new Fleet(this, chances.fork()) : null
-    if (this.#fleet !== null) ledger.model.poolOracle = new PoolOracle(limits)
-    const paths = {
+    const workloadRng = new Prng(~seed)
+    this.#quotaWorkload = workloadRng.chance(QUOTAS_SHARE) ? new QuotaWorkload(this, workloadRng.fork()) : null
+    this.#poolWorkload = workloadRng.chance(POOLS_SHARE) ? new PoolWorkload(this, workloadRng.fork()) : null
+    if (this.#poolWorkload !== null) committedLog.model.poolOracle = new PoolOracle(limits)
+    const clientNetwork = {
       breakOne: () => this.#breakOne(),
-      cut: (client: number, member: string, direction: 'both' | 'there' | 'back') =>
+      cut: (client: number, member: string, direction: 'both' | 'toMember' | 'toClient') =>
         this.#cut(client, member, direction),
     }
-    this.nemesis = new Nemesis({ members, scheduler, trace, plan, paths, network, disturbed }, this.#dice.fork())
+    this.nemesis = new Nemesis({ members, scheduler, trace, plan, clientNetwork, network, onDisruption }, this.#rng.fork())
   }
 
   /** Creates the network between members. */
@@ -157,239 +157,239 @@ class World implements ClientWorld {
         one.task = null
       }
     }
-    const dice = this.#dice.fork()
-    return new VirtualNetwork({ clock: { monotonicMs: () => scheduler.nowMs, after }, random: () => dice.next() })
+    const rng = this.#rng.fork()
+    return new VirtualNetwork({ clock: { monotonicMs: () => scheduler.nowMs, after }, random: () => rng.next() })
   }
 
   get admitted(): number {
-    return this.#takers?.admitted ?? 0
+    return this.#quotaWorkload?.admitted ?? 0
   }
 
   /** Pool maps that readers accepted. */
   get maps(): number {
-    return this.#fleet?.taken ?? 0
+    return this.#poolWorkload?.taken ?? 0
   }
 
   get admittedByKey(): number {
-    return this.#takers?.admittedByKey ?? 0
+    return this.#quotaWorkload?.admittedByKey ?? 0
   }
 
-  operation(what: 'asked' | 'answered' | 'abandoned'): void {
-    if (what === 'asked') this.asked++
-    if (what === 'answered') this.answered++
+  countOperation(what: 'started' | 'completed' | 'abandoned'): void {
+    if (what === 'started') this.started++
+    if (what === 'completed') this.completed++
   }
 
   connect(client: Client, except: string | null): Connection | null {
-    return this.#reach(client.number, client, except)
+    return this.#connect(client.number, client, except)
   }
 
   /** Opens a connection for the quota workload. */
-  reach(number: number): Connection | null {
-    return this.#reach(number, { answer() {}, view() {}, broken() {} }, null)
+  openConnection(number: number): Connection | null {
+    return this.#connect(number, { onReply() {}, onView() {}, onDisconnect() {} }, null)
   }
 
-  #reach(number: number, answers: Answers, except: string | null): Connection | null {
+  #connect(number: number, listener: ConnectionListener, except: string | null): Connection | null {
     const serving = this.members.flatMap(({ host }) => (host === null || host.process.paused ? [] : [host]))
     const others = serving.filter((host) => host.name !== except)
-    const host = this.#dice.pick(others.length > 0 ? others : serving)
+    const host = this.#rng.pick(others.length > 0 ? others : serving)
     if (host === undefined) return null
-    const { scheduler, ledger, claims, trace } = this
-    const parts: ConnectionParts = {
+    const { scheduler, committedLog, invariants, trace } = this
+    const deps: ConnectionDeps = {
       scheduler,
-      dice: this.#dice,
-      ledger,
-      claims,
+      rng: this.#rng,
+      committedLog,
+      invariants,
       trace,
-      passes: (direction) => this.#passes(number, host.name, direction),
+      canSend: (direction) => this.#canSend(number, host.name, direction),
     }
-    const connection = new Connection(host, answers, parts)
+    const connection = new Connection(host, listener, deps)
     this.#connections.add(connection)
     return connection
   }
 
-  #passes(client: number, member: string, direction: 'there' | 'back'): boolean {
+  #canSend(client: number, member: string, direction: 'toMember' | 'toClient'): boolean {
     for (const cut of this.#cuts) {
       if (
         cut.client === client &&
         cut.member === member &&
-        cut.direction !== (direction === 'there' ? 'back' : 'there')
+        cut.direction !== (direction === 'toMember' ? 'toClient' : 'toMember')
       )
         return false
     }
     return true
   }
 
-  #cut(client: number, member: string, direction: 'both' | 'there' | 'back'): () => void {
+  #cut(client: number, member: string, direction: 'both' | 'toMember' | 'toClient'): () => void {
     const cut = { client, member, direction }
     this.#cuts.add(cut)
     return () => void this.#cuts.delete(cut)
   }
 
   #breakOne(): boolean {
-    const open = this.#open()
+    const open = this.#openConnections()
     if (open.length === 0) return false
-    this.#dice.pick(open).close()
+    this.#rng.pick(open).close()
     return true
   }
 
-  #open(): Connection[] {
+  #openConnections(): Connection[] {
     for (const one of this.#connections) if (!one.open) this.#connections.delete(one)
     return [...this.#connections]
   }
 
-  #ended(member: Member): void {
-    for (const connection of this.#open()) if (connection.host.name === member.name) connection.close()
-    this.nemesis.ended(member)
+  #onExit(member: Member): void {
+    for (const connection of this.#openConnections()) if (connection.host.name === member.name) connection.close()
+    this.nemesis.onExit(member)
   }
 
   /** Runs the simulation from bootstrap to the final comparison. */
-  async story(): Promise<void> {
+  async run(): Promise<void> {
     const peers = this.members.map(({ peer }) => peer)
-    for (const member of this.members) await member.form(peers)
+    for (const member of this.members) await member.bootstrap(peers)
     for (const member of this.members) member.start()
-    const lives: Promise<void>[] = []
+    const loops: Promise<void>[] = []
     for (const client of this.clients)
-      for (let i = 0; i < this.plan.livesPerClient; i++) lives.push(live(client, this.clients.length))
-    this.#takers?.begin(this.clients)
-    this.#fleet?.begin(this.clients)
-    void this.#watch()
-    this.#look()
+      for (let i = 0; i < this.plan.loopsPerClient; i++) loops.push(runLeaseWorkload(client, this.clients.length))
+    this.#quotaWorkload?.begin(this.clients)
+    this.#poolWorkload?.begin(this.clients)
+    void this.#readFromAll()
+    this.#sample()
     const { faultyMs } = this.plan
     // Run longer if the faults let too few operations through.
     const enough = () =>
-      this.scheduler.nowMs > faultyMs && (this.asked > OPERATIONS_MIN || this.scheduler.nowMs > 4 * faultyMs)
-    await this.nemesis.rage(enough)
+      this.scheduler.nowMs > faultyMs && (this.started > OPERATIONS_MIN || this.scheduler.nowMs > 4 * faultyMs)
+    await this.nemesis.injectUntil(enough)
     this.trace.note(this.scheduler.nowMs, 'heal')
     this.nemesis.heal()
-    await this.#within(RECOVERY_MS_MAX, 'a healed cluster serves', () =>
+    await this.#expectWithin(RECOVERY_MS_MAX, 'a healed cluster serves', () =>
       this.members.every(({ host }) => host !== null),
     )
     this.finishing = true
     let finished = 0
-    for (const one of lives) one.then(() => finished++)
-    await this.#within(FINISH_MS_MAX, 'every request completes', () => finished === lives.length)
-    await this.#within(
+    for (const one of loops) one.then(() => finished++)
+    await this.#expectWithin(FINISH_MS_MAX, 'every request completes', () => finished === loops.length)
+    await this.#expectWithin(
       EXPIRY_MS_MAX,
       'abandoned leases expire',
-      () => !this.members.some((one) => !one.outsider && one.machine?.hasTimers),
+      () => !this.members.some((one) => !one.isNonVoter && one.machine?.hasTimers),
     )
-    const lacks = ({ outsider, host }: Member) => !outsider && host?.replica.status.appliedIndex !== this.ledger.last
-    while (this.scheduler.nowMs < this.#sentAgainMs && this.members.some(lacks)) await this.scheduler.sleep(20)
+    const isBehind = ({ isNonVoter, host }: Member) => !isNonVoter && host?.replica.status.appliedIndex !== this.committedLog.lastIndex
+    while (this.scheduler.nowMs < this.#snapshotRetryMs && this.members.some(isBehind)) await this.scheduler.sleep(20)
     await this.scheduler.sleep(QUIET_MS)
-    await this.#compare()
+    await this.#checkConvergence()
   }
 
   /** A member could not read data that a peer needs. It retries rarely, and cannot tell when its disk is repaired. */
-  #resigned(): void {
-    this.#health.disturbed()
-    this.#sentAgainMs = this.scheduler.nowMs + LOG_LIMITS.snapshotStallMsMax + RECOVERY_MS_MAX
+  #onCorruption(): void {
+    this.#liveness.recordDisruption()
+    this.#snapshotRetryMs = this.scheduler.nowMs + LOG_LIMITS.snapshotStallMsMax + RECOVERY_MS_MAX
   }
 
   /** Keeps reading from random members, including deposed leaders that have not noticed yet, to catch stale reads. */
-  async #watch(): Promise<void> {
+  async #readFromAll(): Promise<void> {
     while (!this.finishing) {
-      await this.scheduler.sleep(this.#dice.between(0, 2 * READ_EVERY_MS))
-      const { host } = this.#dice.pick(this.members)
-      const { ackedIndex } = this.ledger
+      await this.scheduler.sleep(this.#rng.between(0, 2 * READ_EVERY_MS))
+      const { host } = this.#rng.pick(this.members)
+      const { ackedIndex } = this.committedLog
       if (host === null) continue
-      host.process.after(0, () => read(host, this.#dice.pick(NAMES), ackedIndex, this, () => {}))
+      host.process.after(0, () => read(host, this.#rng.pick(NAMES), ackedIndex, this, () => {}))
     }
   }
 
   /** Samples before returning. Against totals that are 20 ms old, cluster time would appear to run too fast. */
-  #timesNow(): Readonly<Times> {
-    this.#health.look()
+  #sampleTimes(): Readonly<Times> {
+    this.#liveness.sample()
     return this.times
   }
 
   /** Periodically samples liveness and checks expiry deadlines. */
-  #look(): void {
-    this.#health.look()
-    this.#dues.look()
-    this.scheduler.after(LOOK_EVERY_MS, () => this.#look())
+  #sample(): void {
+    this.#liveness.sample()
+    this.#expiry.check()
+    this.scheduler.after(SAMPLE_EVERY_MS, () => this.#sample())
   }
 
-  async #within(ms: number, claim: string, holds: () => boolean): Promise<void> {
+  async #expectWithin(ms: number, description: string, holds: () => boolean): Promise<void> {
     const untilMs = this.scheduler.nowMs + ms
     while (!holds() && this.scheduler.nowMs < untilMs) await this.scheduler.sleep(20)
-    this.claims.hold(holds(), () => `not within ${ms} ms: ${claim}${this.#state()}`)
+    this.invariants.check(holds(), () => `not within ${ms} ms: ${description}${this.#describeMembers()}`)
   }
 
   /** Describes all members for a failure report. */
-  #state(): string {
-    return this.members.map((member) => `\n  ${stateOf(member)}`).join('')
+  #describeMembers(): string {
+    return this.members.map((member) => `\n  ${describeMember(member)}`).join('')
   }
 
   /** Checks that all voters have applied the whole log and have the same state and history. */
-  async #compare(): Promise<void> {
-    const { claims, ledger } = this
+  async #checkConvergence(): Promise<void> {
+    const { invariants, committedLog } = this
     const digests = new Set<string>()
-    const audits = new Set<string>()
-    for (const { name, host, outsider } of this.members) {
-      if (outsider) continue
-      if (host === null) return claims.broken(`${name} is not serving at the end`)
+    const histories = new Set<string>()
+    for (const { name, host, isNonVoter } of this.members) {
+      if (isNonVoter) continue
+      if (host === null) return invariants.fail(`${name} is not serving at the end`)
       const { appliedIndex } = host.replica.status
-      claims.hold(
-        appliedIndex === ledger.last,
-        () => `${name} ends at entry ${appliedIndex} of ${ledger.last}${this.#state()}`,
+      invariants.check(
+        appliedIndex === committedLog.lastIndex,
+        () => `${name} ends at entry ${appliedIndex} of ${committedLog.lastIndex}${this.#describeMembers()}`,
       )
       // Use the state that it serves from: a machine restored from a snapshot may not have applied an entry yet.
-      digests.add(digestOf((host.replica.state as WatchedMachine).tables))
+      digests.add(digestTables((host.replica.state as WatchedMachine).tables))
       const events: ChainedEvent[] = []
       for (let after: number | null = 0; after !== null; ) {
         const page = await host.replica.readEvents({ after: auditSeq(after), limit: 1_000 })
         events.push(...page.events)
         after = page.next
       }
-      claims.hold(events.length === ledger.model.historyRange.last, () => `${name} has ${events.length} events`)
-      audits.add(JSON.stringify(events))
+      invariants.check(events.length === committedLog.model.historyRange.last, () => `${name} has ${events.length} events`)
+      histories.add(JSON.stringify(events))
     }
-    claims.hold(digests.size === 1, 'the members have different final states')
-    claims.hold(audits.size === 1, 'the members have different final histories')
+    invariants.check(digests.size === 1, 'the members have different final states')
+    invariants.check(histories.size === 1, 'the members have different final histories')
   }
 }
 
 /** Runs one seed to completion or to the first violation. */
-export async function play(seed: number, options: WorldOptions): Promise<Outcome> {
-  const world = new World(seed, options)
-  const { scheduler, trace, claims, ledger, holders } = world
-  let over = false
-  world.story().then(
-    () => (over = true),
-    (error: unknown) => claims.broken(`the simulation threw: ${error instanceof Error ? error.stack : String(error)}`),
+export async function simulate(seed: number, options: SimulationOptions): Promise<Outcome> {
+  const sim = new Simulation(seed, options)
+  const { scheduler, trace, invariants, committedLog, mutualExclusion } = sim
+  let done = false
+  sim.run().then(
+    () => (done = true),
+    (error: unknown) => invariants.fail(`the simulation threw: ${error instanceof Error ? error.stack : String(error)}`),
   )
   await scheduler.run(
-    () => over || claims.breach !== null,
+    () => done || invariants.violation !== null,
     (order) => {
       trace.mix(order)
       trace.mix(scheduler.nowMs)
     },
   )
-  if (!over) claims.broken('deadlock: no steps are scheduled')
-  const history = world.history.lines()
+  if (!done) invariants.fail('deadlock: no steps are scheduled')
+  const history = sim.history.lines()
   // Skip the linearizability check if the run has already failed.
-  const { unorderable, names, untold } =
-    claims.breach === null ? judged(history, HISTORY_STEPS_MAX) : { unorderable: null, names: 0, untold: 0 }
-  claims.hold(unorderable === null, () => `the client history is not linearizable:\n  ${unorderable}`)
+  const { nonLinearizable, names, undecided } =
+    invariants.violation === null ? checkHistory(history, HISTORY_STEPS_MAX) : { nonLinearizable: null, names: 0, undecided: 0 }
+  invariants.check(nonLinearizable === null, () => `the client history is not linearizable:\n  ${nonLinearizable}`)
   return {
     seed,
-    breach: claims.breach,
+    violation: invariants.violation,
     hash: trace.hash,
     simulatedMs: scheduler.nowMs,
     steps: scheduler.steps,
-    operations: world.asked,
-    answered: world.answered,
-    executed: ledger.executed,
-    entries: ledger.last,
-    admitted: world.admitted,
-    admittedByKey: world.admittedByKey,
-    maps: world.maps,
-    beliefs: holders.beliefs,
-    leaders: world.reigns.changes,
-    injected: world.nemesis.injected,
+    operations: sim.started,
+    completed: sim.completed,
+    executed: committedLog.executed,
+    entries: committedLog.lastIndex,
+    admitted: sim.admitted,
+    admittedByKey: sim.admittedByKey,
+    maps: sim.maps,
+    grantsSeen: mutualExclusion.grantsSeen,
+    leaders: sim.elections.leaderCount,
+    injected: sim.nemesis.injected,
     lastEvents: trace.last(),
     names,
-    untold,
+    undecided,
     history: options.history ? history : '',
   }
 }

@@ -5,7 +5,7 @@
 import t from 'tap'
 import { SEED } from '../support/seed.js'
 import { report, SIZES, Summary } from './seeds.js'
-import { Lane } from './worker-pool.js'
+import { SimulationWorker } from './worker-pool.js'
 
 /** Must be at least EVERY_KIND_SEEDS, so that each slice checks fault coverage. */
 const SLICE_SEEDS = 50
@@ -13,24 +13,24 @@ const SLICE_SEEDS = 50
 const LONG = { timeout: 900_000 }
 
 /** Slice 1 holds the first 50 seeds, and so on. */
-export const playSlice = (slice: number): void =>
-  playWorlds({ first: SEED + (slice - 1) * SLICE_SEEDS, worlds: SLICE_SEEDS, twice: 5 })
+export const testSlice = (slice: number): void =>
+  testSeeds({ first: SEED + (slice - 1) * SLICE_SEEDS, count: SLICE_SEEDS, twice: 5 })
 
 /** Runs `count` seeds. The first `twice` of them run twice, to check determinism. */
-export function playWorlds({ first, worlds, twice }: { first: number; worlds: number; twice: number }): void {
+export function testSeeds({ first, count, twice }: { first: number; count: number; twice: number }): void {
   t.setTimeout(LONG.timeout)
   t.test('invariants hold under faults, the cluster recovers, and runs are deterministic', LONG, async (t) => {
     const summary = new Summary()
-    const lane = new Lane()
-    t.teardown(() => lane.end())
-    for (let seed = first; seed < first + worlds && summary.failed === 0; seed++) {
-      const outcome = (await lane.play(seed, { sizes: SIZES, twice: seed < first + twice }))!
+    const worker = new SimulationWorker()
+    t.teardown(() => worker.end())
+    for (let seed = first; seed < first + count && summary.failed === 0; seed++) {
+      const outcome = (await worker.run(seed, { sizes: SIZES, twice: seed < first + twice }))!
       summary.add(outcome)
-      if (outcome.breach !== null) t.fail(report(outcome, SIZES))
+      if (outcome.violation !== null) t.fail(report(outcome, SIZES))
     }
     for (const line of summary.lines()) t.comment(line)
     if (summary.failed === 0)
-      t.equal(summary.shortfalls.join(), '', 'every fault kind occurred, and the histories got verdicts')
+      t.equal(summary.coverageGaps.join(), '', 'every fault kind occurred, and the histories got verdicts')
     t.equal(summary.failed, 0, `${summary.passed} seeds passed, starting at ${first}`)
   })
 }

@@ -1,3 +1,3 @@
-import { playSlice } from './slice.js'
+import { testSlice } from './slice.js'
 
-playSlice(1)
+testSlice(1)

@@ -3,7 +3,7 @@
  * every promise on its own thread, which makes simulations a third slower.
  */
 import { Worker } from 'node:worker_threads'
-import type { PlayOptions } from './seeds.js'
+import type { RunOptions } from './seeds.js'
 import type { Outcome } from './simulation.js'
 
 /** Simulations create much short-lived garbage, so a large young generation saves GC time. */
@@ -12,12 +12,12 @@ const RESOURCES = { maxYoungGenerationSizeMb: 64 }
 const OPTIONS = { resourceLimits: RESOURCES, execArgv: ['--enable-source-maps'] }
 
 /** A message to the thread, which responds with an `Outcome`. */
-export interface Asked {
+export interface SeedRequest {
   readonly seed: number
-  readonly options: PlayOptions
+  readonly options: RunOptions
 }
 
-export class Lane {
+export class SimulationWorker {
   readonly #worker = new Worker(new URL('./worker.js', import.meta.url), OPTIONS)
   #settle: { resolve: (outcome: Outcome | null) => void; reject: (error: Error) => void } | null = null
   #ended: Promise<unknown> | null = null
@@ -28,11 +28,11 @@ export class Lane {
   }
 
   /** Runs a seed; calls must not overlap. Resolves with null if the worker is ended, and rejects if it crashes. */
-  play(seed: number, options: PlayOptions): Promise<Outcome | null> {
+  run(seed: number, options: RunOptions): Promise<Outcome | null> {
     return new Promise((resolve, reject) => {
       this.#settle = { resolve, reject }
       if (this.#ended !== null) resolve(null)
-      else this.#worker.postMessage({ seed, options } satisfies Asked)
+      else this.#worker.postMessage({ seed, options } satisfies SeedRequest)
     })
   }
 

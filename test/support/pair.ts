@@ -39,9 +39,9 @@ export class Peer implements Socket {
   readonly #unread: (() => void)[] = []
   readonly #writer = new RequestFrameWriter()
 
-  constructor(sessions: Sessions, greet: Uint8Array | null = hello()) {
+  constructor(sessions: Sessions, helloFrame: Uint8Array | null = hello()) {
     this.#handle = sessions.accept(this)
-    if (greet !== null) this.handle.message(greet)
+    if (helloFrame !== null) this.handle.message(helloFrame)
   }
 
   get handle(): SocketHandle {
@@ -49,9 +49,9 @@ export class Peer implements Socket {
     return this.#handle
   }
 
-  send(bytes: Uint8Array, left?: () => void): void {
+  send(bytes: Uint8Array, onFlushed?: () => void): void {
     this.frames.push(bytes)
-    if (left !== undefined) this.#unread.push(left)
+    if (onFlushed !== undefined) this.#unread.push(onFlushed)
     const { kind } = openFrame(bytes)
     if (kind === FRAME_KIND.welcome) this.welcome = decodeWelcome(bytes)
     else if (kind === FRAME_KIND.replies) this.replies.push(...decodeReplies(bytes))
@@ -60,7 +60,7 @@ export class Peer implements Socket {
   }
   /** Simulates the client reading everything sent so far. */
   read(): void {
-    for (const left of this.#unread.splice(0)) left()
+    for (const onFlushed of this.#unread.splice(0)) onFlushed()
   }
   close(code: number): void {
     this.closedWith ??= code

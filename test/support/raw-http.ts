@@ -9,11 +9,11 @@ export interface RawAnswer {
 }
 
 /** Sends the bytes and returns the response, once the server closes the connection or `timeoutMs` passes. */
-export function exchange(port: number, bytes: string | Buffer, untilMs = 10_000): Promise<RawAnswer> {
+export function exchange(port: number, bytes: string | Buffer, timeoutMs = 10_000): Promise<RawAnswer> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')
     const chunks: Buffer[] = []
-    const timer = setTimeout(() => socket.destroy(), untilMs)
+    const timer = setTimeout(() => socket.destroy(), timeoutMs)
     socket.on('data', (chunk) => chunks.push(chunk))
     socket.on('error', () => {})
     socket.on('close', () => {

@@ -51,7 +51,7 @@ export class RawSession {
   private constructor(socket: WebSocket, welcome: Welcome) {
     this.#socket = socket
     this.welcome = welcome
-    socket.on('message', (data: Buffer) => this.#take(data))
+    socket.on('message', (data: Buffer) => this.#onMessage(data))
     socket.on('close', () => this.#end(new Error('the connection closed')))
   }
 
@@ -148,7 +148,7 @@ export class RawSession {
     if (this.#writer.count > 0 && this.#ended === null) this.#socket.send(this.#writer.take())
   }
 
-  #take(data: Buffer): void {
+  #onMessage(data: Buffer): void {
     this.received++
     if (openFrame(data).kind !== FRAME_KIND.replies) return
     for (const [id, , code, fields] of decodeReplies(data)) {

@@ -57,10 +57,10 @@ export class World {
   }
 
   static async serving(options: WorldOptions = {}): Promise<World> {
-    const world = new World(options)
-    await bootstrapDirectory(world.disk, { clusterId: 'cluster', memberId: 'n1', directoryId: 'd1' })
-    await world.start()
-    return world
+    const fixture = new World(options)
+    await bootstrapDirectory(fixture.disk, { clusterId: 'cluster', memberId: 'n1', directoryId: 'd1' })
+    await fixture.start()
+    return fixture
   }
 
   /** Starts the replica from the current disk contents. */
@@ -72,8 +72,8 @@ export class World {
     this.store = await openStore(disk, { tables: this.machine.tables, fatal, memberId: 'n1' })
     const random = realRandom
     const log = new RaftLog({ store: this.store, transport: null, clock, random, telemetry, fatal })
-    const parts = { log, store: this.store, machine: this.machine, clock, random }
-    const starting = createReplica({ memberId: 'n1', fatal, ...this.#options, telemetry, ...parts })
+    const deps = { log, store: this.store, machine: this.machine, clock, random }
+    const starting = createReplica({ memberId: 'n1', fatal, ...this.#options, telemetry, ...deps })
     let started = false
     starting.then(
       () => (started = true),

@@ -20,20 +20,20 @@ const NAMES = ['n1', 'n2', 'n3'] as const
 const directoryOf = (name: string): string => `d-${name}`
 const peerOf = (name: string) => peerIdOf(name, directoryOf(name))
 
-function founding(): Entry {
+function initialEntry(): Entry {
   const addresses = Object.fromEntries(NAMES.map((name) => [peerOf(name), `${name}:1`]))
   return bootstrapEntry({ voters: NAMES.map(peerOf), outgoing: [], learners: [], addresses })
 }
 
 /** One process of a member. */
-class Running implements Acceptor {
+class MemberProcess implements Acceptor {
   readonly machine: TestMachine
   readonly state: Machine
   readonly store: Store
   readonly replica: Replica
   readonly intake: Intake
   readonly sessions: Sessions
-  readonly #guard: Authenticator
+  readonly #authenticator: Authenticator
 
   constructor(machine: TestMachine, state: Machine, store: Store, replica: Replica, random: SeededRandom) {
     this.machine = machine
@@ -42,7 +42,7 @@ class Running implements Acceptor {
     this.replica = replica
     const shared = { replica, clock: machine, telemetry: silent }
     this.intake = createIntake({ ...shared, random })
-    this.#guard = new Authenticator(shared)
+    this.#authenticator = new Authenticator(shared)
     const info = {
       get leaderUrl() {
         return replica.state.members.find(({ id }) => id === replica.status.leader)?.url ?? null
@@ -53,7 +53,7 @@ class Running implements Acceptor {
 
   accept(socket: Socket): SocketHandle {
     return this.sessions.accept(socket, (credential, name) =>
-      this.#guard.identify({ address: 'test', visitor: null }, credential, name),
+      this.#authenticator.identify({ address: 'test', visitor: null }, credential, name),
     )
   }
 }
@@ -65,7 +65,7 @@ export class TrioMember {
   /** The network between this member and its clients. */
   readonly network: TestNetwork
   readonly #trio: Trio
-  running: Running | null = null
+  running: MemberProcess | null = null
 
   constructor(name: string, trio: Trio) {
     this.name = name
@@ -78,11 +78,11 @@ export class TrioMember {
     return this.running!.replica
   }
 
-  async form(): Promise<void> {
+  async bootstrap(): Promise<void> {
     await bootstrapDirectory(
       this.disk,
       { clusterId: 'trio', memberId: this.name, directoryId: directoryOf(this.name) },
-      founding(),
+      initialEntry(),
     )
   }
 
@@ -98,7 +98,7 @@ export class TrioMember {
     const log = new RaftLog({ ...shared, store, transport: links.transport(peerOf(this.name)) })
     const url = this.url
     const replica = await createReplica({ ...shared, log, store, machine: state, memberId: this.name, url })
-    this.running = new Running(clock, state, store, replica, random)
+    this.running = new MemberProcess(clock, state, store, replica, random)
   }
 
   /** Simulates SIGKILL: unsynced writes are lost, and connections and links break. */
@@ -134,7 +134,7 @@ export class TrioMember {
     if (running === null) return
     running.intake.drain()
     running.sessions.drain()
-    await this.#trio.until(this.#answered(running))
+    await this.#trio.until(this.#drained(running))
     running.sessions.close()
     running.intake.close()
     await this.#trio.until(running.replica.close())
@@ -142,7 +142,7 @@ export class TrioMember {
     this.network.cut('stopped')
   }
 
-  async #answered({ intake, machine }: Running): Promise<void> {
+  async #drained({ intake, machine }: MemberProcess): Promise<void> {
     for (let tries = 0; intake.inFlight > 0 && tries < 100; tries++)
       await new Promise<void>((resolve) => void machine.after(5, resolve))
   }
@@ -170,24 +170,20 @@ export class Trio {
   /** Resolves once all three members are ready. */
   static async serving(seed = 1): Promise<Trio> {
     const trio = new Trio(seed)
-    for (const member of trio.members) await member.form()
+    for (const member of trio.members) await member.bootstrap()
     await trio.until(Promise.all(trio.members.map((member) => member.start())))
     while (!trio.members.every(({ replica }) => replica.ready)) await trio.advance(10)
     return trio
   }
 
   get leader(): TrioMember {
-    const led = this.members.find(({ running, name }) => running?.replica.status.leader === name)
-    if (led === undefined) throw new Error('there is no leader')
-    return led
+    const leader = this.members.find(({ running, name }) => running?.replica.status.leader === name)
+    if (leader === undefined) throw new Error('there is no leader')
+    return leader
   }
   get followers(): TrioMember[] {
     const { leader } = this
     return this.members.filter((member) => member !== leader)
-  }
-  /** The first member with a client connection. Meaningful only if there is a single client. */
-  get used(): TrioMember {
-    return this.members.find(({ network }) => network.connections > 0)!
   }
 
   /** Creates a client whose endpoints are the members in `at`. It may connect to any of them first. */
@@ -221,12 +217,12 @@ export class Trio {
 
   async advance(ms: number): Promise<void> {
     await this.time.advance(ms)
-    this.#check()
+    this.#throwIfFatal()
   }
 
   async until<T>(promise: Promise<T>, limitMs = 600_000): Promise<T> {
     const value = await this.time.until(promise, limitMs)
-    this.#check()
+    this.#throwIfFatal()
     return value
   }
 
@@ -237,7 +233,7 @@ export class Trio {
     await this.time.settle()
   }
 
-  #check(): void {
+  #throwIfFatal(): void {
     const [fatal] = this.fatals
     if (fatal !== undefined) throw fatal
   }

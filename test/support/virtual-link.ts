@@ -7,7 +7,7 @@ import type { PeerId } from '@leasehold/protocol'
 import { CHANNEL, type Channel } from '@leasehold/server/ports'
 
 /** What a link needs from its network. */
-export interface LinkWorld {
+export interface LinkEnvironment {
   readonly nowMs: number
   after(delayMs: number, task: () => void): () => void
   /** Uniform in [0, 1). */
@@ -31,11 +31,11 @@ export interface EndOwner {
   up(end: LinkEnd): void
   down(end: LinkEnd): void
   message(end: LinkEnd, channel: Channel, bytes: Uint8Array): void
-  room(end: LinkEnd, channel: Channel): void
+  writable(end: LinkEnd, channel: Channel): void
 }
 
-interface Go {
-  readonly kind: 'go'
+interface Open {
+  readonly kind: 'open'
   readonly dueMs: number
 }
 interface End {
@@ -48,12 +48,12 @@ interface Message {
   readonly channel: Channel
   readonly bytes: Uint8Array
 }
-type Item = Go | End | Message
+type Item = Open | End | Message
 
-interface Lane {
+interface ChannelUsage {
   messages: number
   bytes: number
-  refused: boolean
+  rejected: boolean
 }
 
 /** One side of a link, and the stream from it to the other side. */
@@ -62,50 +62,50 @@ export class LinkEnd {
   readonly peer: PeerId
   other!: LinkEnd
   state: 'waiting' | 'up' | 'down' = 'waiting'
-  readonly #world: LinkWorld
+  readonly #env: LinkEnvironment
   readonly #bounds: (channel: Channel) => LinkBounds
-  readonly #lanes = new Map<Channel, Lane>()
-  #flight: Item[] = []
+  readonly #usage = new Map<Channel, ChannelUsage>()
+  #inFlight: Item[] = []
   #lastDueMs = 0
   #stopTimer: (() => void) | null = null
   #stopSilence: (() => void) | null = null
   /** Outgoing messages are dropped: the connection is broken, though this end may not know yet. */
   #severed = false
   /** The other machine died silently and will never send again. */
-  #deserted = false
+  #peerDead = false
 
-  constructor(owner: EndOwner, peer: PeerId, world: LinkWorld, bounds: (channel: Channel) => LinkBounds) {
+  constructor(owner: EndOwner, peer: PeerId, env: LinkEnvironment, bounds: (channel: Channel) => LinkBounds) {
     this.owner = owner
     this.peer = peer
-    this.#world = world
+    this.#env = env
     this.#bounds = bounds
-    for (const channel of Object.values(CHANNEL)) this.#lanes.set(channel, { messages: 0, bytes: 0, refused: false })
+    for (const channel of Object.values(CHANNEL)) this.#usage.set(channel, { messages: 0, bytes: 0, rejected: false })
   }
 
   /** Brings the dialing end up. The other end comes up when the `open` item arrives. */
-  dialled(): void {
+  markDialed(): void {
     this.state = 'up'
     // Queue this first, ahead of anything the owner sends and of the close if the owner crashes in the callback.
-    this.#push({ kind: 'go', dueMs: this.#due(1) })
+    this.#push({ kind: 'open', dueMs: this.#due(1) })
     this.owner.up(this)
   }
 
   /** Returns false if the channel is full. */
   send(channel: Channel, bytes: Uint8Array): boolean {
-    const lane = this.#lanes.get(channel)!
+    const usage = this.#usage.get(channel)!
     const { messagesMax, bytesMax } = this.#bounds(channel)
-    if (lane.messages + 1 > messagesMax || lane.bytes + bytes.length > bytesMax) {
-      lane.refused = true
+    if (usage.messages + 1 > messagesMax || usage.bytes + bytes.length > bytesMax) {
+      usage.rejected = true
       return false
     }
-    lane.messages++
-    lane.bytes += bytes.length
+    usage.messages++
+    usage.bytes += bytes.length
     if (!this.#severed) this.#push({ kind: 'message', dueMs: this.#due(bytes.length), channel, bytes })
     return true
   }
 
   /** Closes this end. `notify` calls the owner back. `silent` sends no close message, as if the machine died. */
-  end({ told, silent = false }: { told: boolean; silent?: boolean }): void {
+  end({ notify, silent = false }: { notify: boolean; silent?: boolean }): void {
     if (this.state === 'down') return
     const before = this.state
     this.state = 'down'
@@ -113,10 +113,10 @@ export class LinkEnd {
     this.other.#drop()
     if (silent) {
       this.#drop()
-      this.other.#deserted = true
-      this.other.#listen(true)
+      this.other.#peerDead = true
+      this.other.#watchSilence(true)
     } else this.cut()
-    if (told && before === 'up') this.owner.down(this)
+    if (notify && before === 'up') this.owner.down(this)
   }
 
   /** Closes this end gracefully, without notifying the owner. Sent messages still arrive, followed by the close. */
@@ -134,65 +134,65 @@ export class LinkEnd {
   cut(): void {
     if (this.#severed) return
     this.#severed = true
-    this.#flight.length = Math.floor(this.#world.random() * (this.#flight.length + 1))
+    this.#inFlight.length = Math.floor(this.#env.random() * (this.#inFlight.length + 1))
     this.#push({ kind: 'end', dueMs: this.#due(1) })
   }
 
   /** Call when the route is blocked or unblocked, to start the silence timeout or resume delivery. */
-  wayChanged(): void {
-    for (const channel of this.#lanes.keys()) this.#offerRoom(channel)
-    const held = this.#held
+  routeChanged(): void {
+    for (const channel of this.#usage.keys()) this.#notifyWritable(channel)
+    const blocked = this.#isBlocked
     this.#stopTimer?.()
     this.#stopTimer = null
-    this.other.#listen(held)
-    if (held) return
+    this.other.#watchSilence(blocked)
+    if (blocked) return
     // Held messages are retransmitted with fresh latencies.
-    this.#lastDueMs = this.#world.nowMs
-    this.#flight = this.#flight.map((item) => ({
+    this.#lastDueMs = this.#env.nowMs
+    this.#inFlight = this.#inFlight.map((item) => ({
       ...item,
       dueMs: this.#due(item.kind === 'message' ? item.bytes.length : 1),
     }))
     this.#arm()
   }
 
-  get #held(): boolean {
+  get #isBlocked(): boolean {
     const [from, to] = [this.owner.self, this.peer]
-    return this.#world.blocked(from, to) || this.#world.frozen(to)
+    return this.#env.blocked(from, to) || this.#env.frozen(to)
   }
 
   /** Starts or cancels the silence timeout of the incoming stream. A frozen process does not time out. */
-  #listen(held: boolean): void {
+  #watchSilence(blocked: boolean): void {
     this.#stopSilence?.()
     this.#stopSilence = null
     const { self } = this.owner
-    const silent = held || this.#deserted || this.#world.frozen(this.peer)
-    if (!silent || this.state === 'down' || this.#world.frozen(self)) return
-    const noticedMs = this.#world.silenceMsMax * (1 + this.#world.random() / 5)
-    this.#stopSilence = this.#world.after(noticedMs, () => this.end({ told: true }))
+    const silent = blocked || this.#peerDead || this.#env.frozen(this.peer)
+    if (!silent || this.state === 'down' || this.#env.frozen(self)) return
+    const noticedMs = this.#env.silenceMsMax * (1 + this.#env.random() / 5)
+    this.#stopSilence = this.#env.after(noticedMs, () => this.end({ notify: true }))
   }
 
   #due(bytes: number): number {
-    this.#lastDueMs = Math.max(this.#lastDueMs, this.#world.nowMs + this.#world.delayMs(bytes))
+    this.#lastDueMs = Math.max(this.#lastDueMs, this.#env.nowMs + this.#env.delayMs(bytes))
     return this.#lastDueMs
   }
 
   #push(item: Item): void {
-    this.#flight.push(item)
+    this.#inFlight.push(item)
     this.#arm()
   }
 
   #drop(): void {
     this.#severed = true
-    this.#flight = []
+    this.#inFlight = []
     this.#stopTimer?.()
     this.#stopTimer = null
   }
 
   #arm(): void {
-    if (this.#stopTimer !== null || this.#held || this.#flight.length === 0) return
-    this.#stopTimer = this.#world.after(this.#flight[0]!.dueMs - this.#world.nowMs, () => {
+    if (this.#stopTimer !== null || this.#isBlocked || this.#inFlight.length === 0) return
+    this.#stopTimer = this.#env.after(this.#inFlight[0]!.dueMs - this.#env.nowMs, () => {
       this.#stopTimer = null
-      if (!this.#held) this.#arrive(this.#flight.shift()!)
+      if (!this.#isBlocked) this.#arrive(this.#inFlight.shift()!)
       this.#arm()
     })
   }
@@ -201,8 +201,8 @@ export class LinkEnd {
     const { other } = this
     if (item.kind === 'message') this.#free(item.channel, item.bytes.length)
     if (other.state === 'down') return
-    if (item.kind === 'end') other.end({ told: true })
-    else if (item.kind === 'go') {
+    if (item.kind === 'end') other.end({ notify: true })
+    else if (item.kind === 'open') {
       other.state = 'up'
       other.owner.up(other)
     }
@@ -211,23 +211,23 @@ export class LinkEnd {
   }
 
   #free(channel: Channel, bytes: number): void {
-    const lane = this.#lanes.get(channel)!
-    lane.messages--
-    lane.bytes -= bytes
-    this.#offerRoom(channel)
+    const usage = this.#usage.get(channel)!
+    usage.messages--
+    usage.bytes -= bytes
+    this.#notifyWritable(channel)
   }
 
   /** Notifies a rejected sender, in a separate step, that the channel is writable. Waits while the sender is frozen. */
-  #offerRoom(channel: Channel): void {
-    const lane = this.#lanes.get(channel)!
+  #notifyWritable(channel: Channel): void {
+    const usage = this.#usage.get(channel)!
     const { messagesMax, bytesMax } = this.#bounds(channel)
-    const roomy = 2 * lane.messages <= messagesMax && 2 * lane.bytes <= bytesMax
-    if (!lane.refused || !roomy || this.state !== 'up' || this.#world.frozen(this.owner.self)) return
-    lane.refused = false
-    this.#world.after(0, () => {
+    const hasSpace = 2 * usage.messages <= messagesMax && 2 * usage.bytes <= bytesMax
+    if (!usage.rejected || !hasSpace || this.state !== 'up' || this.#env.frozen(this.owner.self)) return
+    usage.rejected = false
+    this.#env.after(0, () => {
       if (this.state !== 'up') return
-      if (this.#world.frozen(this.owner.self)) lane.refused = true
-      else this.owner.room(this, channel)
+      if (this.#env.frozen(this.owner.self)) usage.rejected = true
+      else this.owner.writable(this, channel)
     })
   }
 }

@@ -8,7 +8,7 @@
 import type { PeerId } from '@leasehold/protocol'
 import { PEER_LIMITS } from '@leasehold/server/peers'
 import { CHANNEL, type Channel, type Clock, type Transport, type TransportListener } from '@leasehold/server/ports'
-import { type EndOwner, type LinkBounds, LinkEnd, type LinkWorld } from './virtual-link.js'
+import { type EndOwner, type LinkBounds, LinkEnd, type LinkEnvironment } from './virtual-link.js'
 
 export interface NetworkSettings {
   /** Latency of a small message: near `usual` 95% of the time, otherwise up to `most`. */
@@ -66,8 +66,8 @@ export class VirtualNetwork {
   readonly settings: NetworkSettings
   readonly counts: NetworkCounts = { messages: 0, linksUp: 0, linksDown: 0, severed: 0, refused: 0 }
   /** Called with the sender whenever a message breaks its link. */
-  broken: (from: string) => void = () => {}
-  readonly world: LinkWorld
+  onLinkBroken: (from: string) => void = () => {}
+  readonly world: LinkEnvironment
   readonly #transports = new Map<string, VirtualTransport>()
   /** `from>to`, by member. */
   readonly #blocked = new Set<string>()
@@ -122,10 +122,10 @@ export class VirtualNetwork {
   /** Blocks traffic in one direction. */
   block(from: string, to: string): void {
     this.#blocked.add(`${memberIn(from)}>${memberIn(to)}`)
-    this.#wayChanged(from, to)
+    this.#routeChanged(from, to)
   }
   unblock(from: string, to: string): void {
-    if (this.#blocked.delete(`${memberIn(from)}>${memberIn(to)}`)) this.#wayChanged(from, to)
+    if (this.#blocked.delete(`${memberIn(from)}>${memberIn(to)}`)) this.#routeChanged(from, to)
   }
   /** Blocks traffic in both directions. */
   part(a: string, b: string): void {
@@ -138,8 +138,8 @@ export class VirtualNetwork {
   }
   /** Unblocks all routes. Frozen members stay frozen. */
   heal(): void {
-    for (const way of [...this.#blocked]) {
-      const [from, to] = way.split('>') as [string, string]
+    for (const route of [...this.#blocked]) {
+      const [from, to] = route.split('>') as [string, string]
       this.unblock(from, to)
     }
   }
@@ -147,10 +147,10 @@ export class VirtualNetwork {
   /** Simulates a paused process: incoming messages wait and peers see silence. The caller must pause its timers. */
   freeze(member: string): void {
     this.#frozen.add(memberIn(member))
-    this.#allWaysChanged(member)
+    this.#allRoutesChanged(member)
   }
   thaw(member: string): void {
-    if (this.#frozen.delete(memberIn(member))) this.#allWaysChanged(member)
+    if (this.#frozen.delete(memberIn(member))) this.#allRoutesChanged(member)
   }
 
   /** Breaks the link between two members. A random prefix of the messages in flight still arrives. */
@@ -172,7 +172,7 @@ export class VirtualNetwork {
     return null
   }
 
-  #wayChanged(from: string, to: string): void {
+  #routeChanged(from: string, to: string): void {
     const streams = new Set<LinkEnd>()
     for (const end of this.#transports.get(memberIn(from))?.all ?? []) {
       if (memberIn(end.peer) === memberIn(to)) streams.add(end)
@@ -181,16 +181,16 @@ export class VirtualNetwork {
     for (const end of this.#transports.get(memberIn(to))?.all ?? []) {
       if (memberIn(end.peer) === memberIn(from)) streams.add(end.other)
     }
-    for (const stream of streams) stream.wayChanged()
+    for (const stream of streams) stream.routeChanged()
   }
 
-  #allWaysChanged(member: string): void {
+  #allRoutesChanged(member: string): void {
     const others = new Set(this.#transports.keys())
     for (const end of this.#transports.get(memberIn(member))?.all ?? []) others.add(memberIn(end.peer))
     others.delete(memberIn(member))
     for (const other of others) {
-      this.#wayChanged(member, other)
-      this.#wayChanged(other, member)
+      this.#routeChanged(member, other)
+      this.#routeChanged(other, member)
     }
   }
 }
@@ -198,7 +198,7 @@ export class VirtualNetwork {
 export class VirtualTransport implements Transport, EndOwner {
   readonly self: PeerId
   readonly #network: VirtualNetwork
-  readonly #gone: () => void
+  readonly #onClosed: () => void
   readonly #peers = new Set<PeerId>()
   readonly #ends = new Map<PeerId, LinkEnd>()
   /** Incoming links whose `open` item has not arrived yet. */
@@ -207,10 +207,10 @@ export class VirtualTransport implements Transport, EndOwner {
   #listener: TransportListener | null = null
   #closed = false
 
-  constructor(self: PeerId, network: VirtualNetwork, gone: () => void) {
+  constructor(self: PeerId, network: VirtualNetwork, onClosed: () => void) {
     this.self = self
     this.#network = network
-    this.#gone = gone
+    this.#onClosed = onClosed
   }
 
   get ends(): IterableIterator<LinkEnd> {
@@ -226,7 +226,7 @@ export class VirtualTransport implements Transport, EndOwner {
     if (this.#listener !== null) throw new Error('the transport is already started')
     if (this.#closed) return
     this.#listener = listener
-    for (const peer of this.#peers) this.#tryLater(peer, 0)
+    for (const peer of this.#peers) this.#scheduleDial(peer, 0)
   }
 
   peers(all: readonly { readonly peer: PeerId; readonly address: string }[]): void {
@@ -237,18 +237,18 @@ export class VirtualTransport implements Transport, EndOwner {
       this.#peers.delete(peer)
       this.#retries.get(peer)?.()
       this.#retries.delete(peer)
-      this.#accepting.get(peer)?.end({ told: false })
+      this.#accepting.get(peer)?.end({ notify: false })
       const end = this.#ends.get(peer)
       if (end === undefined) continue
-      const stood = end.state === 'up'
+      const wasUp = end.state === 'up'
       this.#ends.delete(peer)
       end.finish()
-      if (stood) this.#network.world.after(0, () => this.#tell((listener) => listener.linkDown(peer)))
+      if (wasUp) this.#network.world.after(0, () => this.#emit((listener) => listener.linkDown(peer)))
     }
     for (const peer of named) {
       if (this.#peers.has(peer)) continue
       this.#peers.add(peer)
-      if (this.#listener !== null) this.#tryLater(peer, 0)
+      if (this.#listener !== null) this.#scheduleDial(peer, 0)
     }
   }
 
@@ -265,7 +265,7 @@ export class VirtualTransport implements Transport, EndOwner {
     else counts.refused++
     if (settings.breakChance > 0 && world.random() < settings.breakChance) {
       this.#network.sever(this.self, to)
-      this.#network.broken(memberIn(this.self))
+      this.#network.onLinkBroken(memberIn(this.self))
     }
     return taken
   }
@@ -286,10 +286,10 @@ export class VirtualTransport implements Transport, EndOwner {
     if (this.#closed) return
     this.#closed = true
     this.#listener = null
-    this.#gone()
+    this.#onClosed()
     for (const stop of this.#retries.values()) stop()
     this.#retries.clear()
-    for (const end of this.all) end.end({ told: false, silent })
+    for (const end of this.all) end.end({ notify: false, silent })
     this.#ends.clear()
     this.#accepting.clear()
   }
@@ -299,29 +299,29 @@ export class VirtualTransport implements Transport, EndOwner {
   up(end: LinkEnd): void {
     const former = this.#ends.get(end.peer)
     // The dialer has replaced a link that this side had not yet noticed was broken.
-    if (former !== undefined && former !== end) former.end({ told: true })
+    if (former !== undefined && former !== end) former.end({ notify: true })
     this.#ends.set(end.peer, end)
     this.#accepting.delete(end.peer)
     this.#network.counts.linksUp++
-    this.#tell((listener) => listener.linkUp(end.peer))
+    this.#emit((listener) => listener.linkUp(end.peer))
   }
 
   down(end: LinkEnd): void {
     if (this.#ends.get(end.peer) === end) this.#ends.delete(end.peer)
     this.#network.counts.linksDown++
-    this.#tell((listener) => listener.linkDown(end.peer))
-    this.#tryLater(end.peer, this.#retryMs())
+    this.#emit((listener) => listener.linkDown(end.peer))
+    this.#scheduleDial(end.peer, this.#retryMs())
   }
 
   message(end: LinkEnd, channel: Channel, bytes: Uint8Array): void {
-    this.#tell((listener) => listener.message(end.peer, channel, bytes))
+    this.#emit((listener) => listener.message(end.peer, channel, bytes))
   }
 
-  room(end: LinkEnd, channel: Channel): void {
-    this.#tell((listener) => listener.writable(end.peer, channel))
+  writable(end: LinkEnd, channel: Channel): void {
+    this.#emit((listener) => listener.writable(end.peer, channel))
   }
 
-  #tell(what: (listener: TransportListener) => void): void {
+  #emit(what: (listener: TransportListener) => void): void {
     if (this.#listener !== null) what(this.#listener)
   }
 
@@ -331,37 +331,37 @@ export class VirtualTransport implements Transport, EndOwner {
     return min + (max - min) * this.#network.world.random() ** 3
   }
 
-  #tryLater(peer: PeerId, delayMs: number): void {
+  #scheduleDial(peer: PeerId, delayMs: number): void {
     if (this.#closed || !this.#peers.has(peer) || this.#retries.has(peer)) return
     const { world } = this.#network
     const stop = world.after(delayMs + world.delayMs(1), () => {
       this.#retries.delete(peer)
-      if (!this.#ends.has(peer) && !this.#dial(peer)) this.#tryLater(peer, this.#retryMs())
+      if (!this.#ends.has(peer) && !this.#dial(peer)) this.#scheduleDial(peer, this.#retryMs())
     })
     this.#retries.set(peer, stop)
   }
 
   #dial(peer: PeerId): boolean {
     const { world, settings } = this.#network
-    const there = this.#network.find(peer)
-    if (there === null || !there.#names(this.self) || world.frozen(this.self) || world.frozen(peer)) return false
+    const remote = this.#network.find(peer)
+    if (remote === null || !remote.#knows(this.self) || world.frozen(this.self) || world.frozen(peer)) return false
     if (world.blocked(this.self, peer) || world.blocked(peer, this.self)) return false
     // If both sides dial at once, the first attempt wins.
-    if (this.#accepts(peer) || there.#accepts(this.self)) return false
+    if (this.#isAccepting(peer) || remote.#isAccepting(this.self)) return false
     const bounds = (channel: Channel): LinkBounds => settings.bounds[channel]
-    const here = new LinkEnd(this, peer, world, bounds)
-    here.other = new LinkEnd(there, this.self, world, bounds)
-    here.other.other = here
-    there.#accepting.set(this.self, here.other)
-    here.dialled()
+    const local = new LinkEnd(this, peer, world, bounds)
+    local.other = new LinkEnd(remote, this.self, world, bounds)
+    local.other.other = local
+    remote.#accepting.set(this.self, local.other)
+    local.markDialed()
     return true
   }
 
-  #accepts(peer: PeerId): boolean {
+  #isAccepting(peer: PeerId): boolean {
     return this.#accepting.get(peer)?.state === 'waiting'
   }
 
-  #names(peer: PeerId): boolean {
+  #knows(peer: PeerId): boolean {
     return this.#listener !== null && this.#peers.has(peer)
   }
 }

@@ -11,7 +11,7 @@
  */
 
 import { RATE_ERROR } from '../env/clocks.js'
-import type { Claims } from './invariant.js'
+import type { Invariants } from './invariant.js'
 import type { Times } from './liveness.js'
 
 /**
@@ -20,45 +20,45 @@ import type { Times } from './liveness.js'
  */
 export const LOST_PER_LEADER_MS = 250 + 42 + 100
 /** Timestamps are whole milliseconds. */
-const UP_SLACK_MS = 1.001
+const AHEAD_SLACK_MS = 1.001
 /** Liveness is only sampled periodically. */
-const DOWN_SLACK_MS = 100
+const BEHIND_SLACK_MS = 100
 
 /** The simulator's counters at the moment a timestamp was assigned. */
-export interface Mark extends Readonly<Times> {
+export interface TimeSample extends Readonly<Times> {
   readonly atMs: number
   readonly leaders: number
 }
 
-export class Pace {
-  readonly #claims: Claims
+export class ClockRateChecker {
+  readonly #invariants: Invariants
   /** Minimum so far of (timestamp - true time at the fastest rate). */
-  #ahead = Number.POSITIVE_INFINITY
+  #minAhead = Number.POSITIVE_INFINITY
   /** Minimum so far of (healthy time at the slowest rate - timestamp). */
-  #behind = Number.POSITIVE_INFINITY
+  #minBehind = Number.POSITIVE_INFINITY
 
-  constructor(claims: Claims) {
-    this.#claims = claims
+  constructor(invariants: Invariants) {
+    this.#invariants = invariants
   }
 
   /** Checks the timestamp of a committed entry against the counters sampled when it was assigned. */
-  committed(index: number, timeMs: number, { atMs, wellMs, stillMs, leaders }: Mark): void {
-    const ahead = timeMs - (atMs - stillMs) * (1 + RATE_ERROR)
-    this.#claims.hold(
-      ahead <= this.#ahead + UP_SLACK_MS,
-      () => `cluster time outruns true time: entry ${index} has timestamp ${timeMs}, ${ahead - this.#ahead} ms ahead`,
+  check(index: number, timeMs: number, { atMs, healthyMs, stalledMs, leaders }: TimeSample): void {
+    const ahead = timeMs - (atMs - stalledMs) * (1 + RATE_ERROR)
+    this.#invariants.check(
+      ahead <= this.#minAhead + AHEAD_SLACK_MS,
+      () => `cluster time outruns true time: entry ${index} has timestamp ${timeMs}, ${ahead - this.#minAhead} ms ahead`,
     )
-    this.#ahead = Math.min(this.#ahead, ahead)
-    const behind = slowest(wellMs, leaders) - timeMs
-    this.#claims.hold(
-      behind <= this.#behind + DOWN_SLACK_MS,
+    this.#minAhead = Math.min(this.#minAhead, ahead)
+    const behind = minClusterTimeMs(healthyMs, leaders) - timeMs
+    this.#invariants.check(
+      behind <= this.#minBehind + BEHIND_SLACK_MS,
       () =>
-        `cluster time lags under a healthy leader: entry ${index} has timestamp ${timeMs}, ${behind - this.#behind} ms behind`,
+        `cluster time lags under a healthy leader: entry ${index} has timestamp ${timeMs}, ${behind - this.#minBehind} ms behind`,
     )
-    this.#behind = Math.min(this.#behind, behind)
+    this.#minBehind = Math.min(this.#minBehind, behind)
   }
 }
 
 /** Lower bound on cluster time after `healthyMs` with a healthy leader, across `leaders` leaders. */
-export const slowest = (wellMs: number, leaders: number): number =>
-  wellMs * (1 - RATE_ERROR) - leaders * LOST_PER_LEADER_MS
+export const minClusterTimeMs = (healthyMs: number, leaders: number): number =>
+  healthyMs * (1 - RATE_ERROR) - leaders * LOST_PER_LEADER_MS

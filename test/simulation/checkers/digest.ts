@@ -7,7 +7,7 @@ import type { StoredTable } from '@leasehold/server/machine'
 const RENEWAL_FIELDS = 3
 
 /** Yields the strings to hash: one per row, or one per renewal. */
-function* textsOf(table: StoredTable): Generator<string> {
+function* serializeRows(table: StoredTable): Generator<string> {
   const renewals = new Set<string>()
   for (const [key, row] of table.rows()) {
     const fields = table.encode(row)
@@ -20,12 +20,12 @@ function* textsOf(table: StoredTable): Generator<string> {
   yield* renewals
 }
 
-export function digestOf(tables: readonly StoredTable[]): string {
+export function digestTables(tables: readonly StoredTable[]): string {
   let rows = 0
   let low = 0
   let high = 0
   for (const table of tables) {
-    for (const text of textsOf(table)) {
+    for (const text of serializeRows(table)) {
       let a = 0x811c9dc5 | 0
       let b = 0x9e3779b9 | 0
       for (let at = 0; at < text.length; at++) {

@@ -12,68 +12,68 @@
  */
 
 import { NAMES } from '../workload/lease-workload.js'
-import { slowest } from './clock-rate.js'
-import type { Ledger } from './committed-log.js'
-import type { Reigns } from './election-safety.js'
-import type { Claims } from './invariant.js'
+import { minClusterTimeMs } from './clock-rate.js'
+import type { CommittedLog } from './committed-log.js'
+import type { ElectionSafetyChecker } from './election-safety.js'
+import type { Invariants } from './invariant.js'
 import type { Times } from './liveness.js'
 
 const HOLD_MS = 1_000
-const BEAT_MS = 250
+const TIME_ENTRY_MS = 250
 /** Tick interval plus the maximum timer lateness. */
 const TICK_MS = 30 + 12
 /** Commit latency with a healthy leader. */
 const COMMIT_MS = 50
 
-interface Due {
+interface Deadline {
   readonly endMs: number
   /** The lease must be gone when the lower bound on cluster time reaches this value. */
   readonly dueMs: number
   /** Start of the latest hold when this deadline was set. NaN if that hold was in progress, so it is allowed for. */
   readonly holdAtMs: number
-  look: number
+  round: number
 }
 
-export class Dues {
-  readonly #claims: Claims
-  readonly #ledger: Ledger
-  readonly #reigns: Reigns
+export class ExpiryChecker {
+  readonly #invariants: Invariants
+  readonly #committedLog: CommittedLog
+  readonly #elections: ElectionSafetyChecker
   readonly #times: Times
   readonly #entriesMs: number
-  readonly #byToken = new Map<number, Due>()
-  #look = 0
+  readonly #byToken = new Map<number, Deadline>()
+  #round = 0
 
-  constructor(parts: { claims: Claims; ledger: Ledger; reigns: Reigns; times: Times; sweepPerEntryMax: number }) {
-    this.#claims = parts.claims
-    this.#ledger = parts.ledger
-    this.#reigns = parts.reigns
-    this.#times = parts.times
-    this.#entriesMs = COMMIT_MS * Math.ceil(NAMES.length / parts.sweepPerEntryMax)
+  constructor(deps: { invariants: Invariants; committedLog: CommittedLog; elections: ElectionSafetyChecker; times: Times; sweepPerEntryMax: number }) {
+    this.#invariants = deps.invariants
+    this.#committedLog = deps.committedLog
+    this.#elections = deps.elections
+    this.#times = deps.times
+    this.#entriesMs = COMMIT_MS * Math.ceil(NAMES.length / deps.sweepPerEntryMax)
   }
 
-  look(): void {
-    const { model } = this.#ledger
-    this.#look++
-    for (const { token, endMs, name } of model.grants) this.#seen(token, endMs, name)
-    for (const { grant, untilMs } of model.delays) this.#seen(grant.token, untilMs, grant.name)
-    for (const [token, { look }] of this.#byToken) if (look !== this.#look) this.#byToken.delete(token)
+  check(): void {
+    const { model } = this.#committedLog
+    this.#round++
+    for (const { token, endMs, name } of model.grants) this.#checkDeadline(token, endMs, name)
+    for (const { grant, untilMs } of model.delays) this.#checkDeadline(grant.token, untilMs, grant.name)
+    for (const [token, { round }] of this.#byToken) if (round !== this.#round) this.#byToken.delete(token)
   }
 
-  #seen(token: number, endMs: number, name: string): void {
-    const { model } = this.#ledger
-    const nowMs = slowest(this.#times.wellMs, this.#reigns.changes)
-    let due = this.#byToken.get(token)
-    if (due?.endMs !== endMs) {
+  #checkDeadline(token: number, endMs: number, name: string): void {
+    const { model } = this.#committedLog
+    const nowMs = minClusterTimeMs(this.#times.healthyMs, this.#elections.leaderCount)
+    let deadline = this.#byToken.get(token)
+    if (deadline?.endMs !== endMs) {
       const leftMs = Math.max(0, endMs - model.timeMs)
       // Use the hold's start time: in its first millisecond the watermark still equals cluster time.
       const held = model.timeMs - model.holdAtMs < HOLD_MS
-      const dueMs = nowMs + leftMs + BEAT_MS + TICK_MS + this.#entriesMs
-      due = { endMs, dueMs, holdAtMs: held ? Number.NaN : model.holdAtMs, look: 0 }
-      this.#byToken.set(token, due)
+      const dueMs = nowMs + leftMs + TIME_ENTRY_MS + TICK_MS + this.#entriesMs
+      deadline = { endMs, dueMs, holdAtMs: held ? Number.NaN : model.holdAtMs, round: 0 }
+      this.#byToken.set(token, deadline)
     }
-    due.look = this.#look
-    const lateMs = nowMs - due.dueMs - (due.holdAtMs === model.holdAtMs ? 0 : HOLD_MS)
-    this.#claims.hold(
+    deadline.round = this.#round
+    const lateMs = nowMs - deadline.dueMs - (deadline.holdAtMs === model.holdAtMs ? 0 : HOLD_MS)
+    this.#invariants.check(
       lateMs <= 0,
       () =>
         `late expiry: ${name} with token ${token} was due at ${endMs}; cluster time ${model.timeMs}, watermark ${model.watermarkMs}, ${lateMs} ms late`,

@@ -37,7 +37,7 @@ interface Call {
 export class ClientHistory {
   readonly #scheduler: Scheduler
   readonly #calls: Call[] = []
-  readonly #looks: Told[] = []
+  readonly #reads: Told[] = []
   /** Acquires by request token, so that a later cancellation can find them. */
   readonly #byRequest = new Map<string, Call>()
 
@@ -45,121 +45,121 @@ export class ClientHistory {
     this.#scheduler = scheduler
   }
 
-  called(command: ClientCommand): Call {
+  recordCall(command: ClientCommand): Call {
     const calledMs = this.#scheduler.nowMs
     const call: Call = { command, calledMs, attempts: 0, queuedMs: null, cancelledMs: null, answer: null }
-    if (command.op === OP.acquire) this.#byRequest.set(requestOf(command.request!), call)
-    if (command.op === OP.cancelWait) this.#byRequest.get(requestOf(command))!.cancelledMs ??= calledMs
+    if (command.op === OP.acquire) this.#byRequest.set(requestKey(command.request!), call)
+    if (command.op === OP.cancelWait) this.#byRequest.get(requestKey(command))!.cancelledMs ??= calledMs
     else this.#calls.push(call)
     return call
   }
 
-  queued(call: Call): void {
+  recordQueued(call: Call): void {
     call.queuedMs ??= this.#scheduler.nowMs
   }
 
-  answered(call: Call, code: number, fields: readonly unknown[]): void {
+  recordReply(call: Call, code: number, fields: readonly unknown[]): void {
     call.answer = { atMs: this.#scheduler.nowMs, code, fields }
   }
 
-  looked(key: string, calledMs: number, view: LeaseView | null): void {
+  recordRead(key: string, calledMs: number, view: LeaseView | null): void {
     // A lease in its lock-delay has no holder.
     const value = view === null || view[5] === 'delayed' ? null : view[2]
     const end = { atMs: this.#scheduler.nowMs, type: 'ok', value } as const
-    this.#looks.push({ f: 'get', key, input: null, calledMs, end })
+    this.#reads.push({ f: 'get', key, input: null, calledMs, end })
   }
 
   /** Returns the history in the checker's input format. */
   lines(): string {
-    return writeLines([...this.#calls.flatMap(toldOf), ...this.#looks])
+    return writeLines([...this.#calls.flatMap(toOperations), ...this.#reads])
   }
 }
 
-const requestOf = ({ scope, key }: { scope: string; key: unknown }): string => `${scope} ${key}`
+const requestKey = ({ scope, key }: { scope: string; key: unknown }): string => `${scope} ${key}`
 
-export interface Judged {
+export interface HistoryVerdict {
   /** Why the history is not linearizable. Null if it is, or if the step limit was reached first. */
-  readonly unorderable: string | null
+  readonly nonLinearizable: string | null
   /** Number of lease names in the history. */
   readonly names: number
   /** Number of lease names that got no verdict. */
-  readonly untold: number
+  readonly undecided: number
 }
 
 /** Checks a history for linearizability, with at most `stepsMax` steps per lease name. */
-export function judged(lines: string, stepsMax: number): Judged {
+export function checkHistory(lines: string, stepsMax: number): HistoryVerdict {
   const { lines: read, faults } = readLines(new TextEncoder().encode(lines))
   const paired = pairUp(read, MODELS.lease!)
   const bad = [...faults, ...paired.faults].map(({ line, says }) => `line ${line}: ${says}`)
   const names = paired.history.byKey.size
-  if (bad.length > 0) return { unorderable: bad.join('\n  '), names, untold: 0 }
+  if (bad.length > 0) return { nonLinearizable: bad.join('\n  '), names, undecided: 0 }
   const { verdict, reasons, unknown } = judge(MODELS.lease!, paired.history, { stepsMax, over: () => false })
-  return { unorderable: verdict === 'not linearizable' ? reasons.join('\n  ') : null, names, untold: unknown.length }
+  return { nonLinearizable: verdict === 'not linearizable' ? reasons.join('\n  ') : null, names, undecided: unknown.length }
 }
 
-function isOfGrant(command: ClientCommand): command is Renew | Release | Transfer | Revoke {
+function targetsGrant(command: ClientCommand): command is Renew | Release | Transfer | Revoke {
   const ops: readonly number[] = [OP.renew, OP.release, OP.transfer, OP.revoke]
   return ops.includes(command.op)
 }
 
-function toldOf(call: Call): Told[] {
+function toOperations(call: Call): Told[] {
   const { command, calledMs, answer } = call
-  if (command.op === OP.acquire) return acquireOf(call, command)
-  if (!isOfGrant(command)) return []
+  if (command.op === OP.acquire) return acquireToOperations(call, command)
+  if (!targetsGrant(command)) return []
   const base = { key: command.name, calledMs }
   const ended = (value: unknown): Told['end'] => (answer === null ? null : { atMs: answer.atMs, type: 'ok', value })
   const known = answer !== null && (answer.code === OK || answer.code === ERRORS.LEASE_LOST.wire)
-  const good = answer?.code === OK
+  const succeeded = answer?.code === OK
   if (command.op === OP.revoke) {
     const none = answer?.code === ERRORS.LEASE_NOT_FOUND.wire
-    const refused = answer?.code === ERRORS.LIMIT_REACHED.wire
-    if (refused) return [{ ...base, f: 'revoke', input: null, end: { atMs: answer.atMs, type: 'fail' } }]
-    const end = good || none ? ended(good ? answer.fields[0] : null) : null
+    const rejected = answer?.code === ERRORS.LIMIT_REACHED.wire
+    if (rejected) return [{ ...base, f: 'revoke', input: null, end: { atMs: answer.atMs, type: 'fail' } }]
+    const end = succeeded || none ? ended(succeeded ? answer.fields[0] : null) : null
     return [{ ...base, f: 'revoke', input: null, end }]
   }
   const { token } = command
-  const end = known ? ended(good) : null
+  const end = known ? ended(succeeded) : null
   if (command.op === OP.release) return [{ ...base, f: 'release', input: { token }, end }]
   if (command.op === OP.transfer) {
-    const refused = answer?.code === ERRORS.NO_SUCH_WAITER.wire && call.attempts === 1
-    const failed = refused ? { atMs: answer.atMs, type: 'fail' as const } : end
+    const rejected = answer?.code === ERRORS.NO_SUCH_WAITER.wire && call.attempts === 1
+    const failed = rejected ? { atMs: answer.atMs, type: 'fail' as const } : end
     return [{ ...base, f: 'transfer', input: { token, to: command.to }, end: failed }]
   }
   // The reply carries the TTL. Without a successful reply the value does not matter.
-  const ttlMs = good ? (answer.fields as GrantedFields)[1] : 1
+  const ttlMs = succeeded ? (answer.fields as GrantedFields)[1] : 1
   return [{ ...base, f: 'renew', input: { token, ttlMs }, end }]
 }
 
-function acquireOf(call: Call, command: Acquire): Told[] {
+function acquireToOperations(call: Call, command: Acquire): Told[] {
   const { calledMs, queuedMs, cancelledMs, answer, attempts } = call
   const { name: key, holder, ttlMs, waitMs, priority, lockDelayMs } = command
-  const value = gotOf(answer)
+  const value = acquireResult(answer)
   // The idempotency table was full, so the request was not executed.
   const full = answer?.code === ERRORS.LIMIT_REACHED.wire
   const type = full ? 'fail' : 'ok'
   const end: Told['end'] = value === undefined && !full ? null : { atMs: answer!.atMs, type, value }
   const delay = lockDelayMs > 0 ? { lockDelayMs } : {}
   // A cancelled acquire may have been granted and released at once, like an offer, so model it as one that may wait.
-  const mayLapse = end === null && cancelledMs !== null
-  const input = { ttlMs, holder, ...delay, ...(waitMs > 0 || mayLapse ? { waitMs: Math.max(waitMs, 1) } : {}) }
+  const mayExpire = end === null && cancelledMs !== null
+  const input = { ttlMs, holder, ...delay, ...(waitMs > 0 || mayExpire ? { waitMs: Math.max(waitMs, 1) } : {}) }
   const token = typeof value === 'object' && value !== null ? value.token : value
-  const back: Told[] =
+  const releases: Told[] =
     cancelledMs !== null && token != null
       ? [{ f: 'release', key, input: { token }, calledMs: cancelledMs, end: null }]
       : []
   // The queue position is certain only if the request was sent once.
-  if (queuedMs === null || attempts > 1) return [{ f: 'acquire', key, input, calledMs, end }, ...back]
-  const ticket = requestOf(command.request!)
+  if (queuedMs === null || attempts > 1) return [{ f: 'acquire', key, input, calledMs, end }, ...releases]
+  const ticket = requestKey(command.request!)
   const queued = { atMs: queuedMs, type: 'ok', value: 'queued' } as const
   return [
     { f: 'acquire', key, input: { ...input, waitMs, priority, ticket }, calledMs, end: queued },
     { f: 'await', key, input: { ticket }, calledMs, end },
-    ...back,
+    ...releases,
   ]
 }
 
 /** Returns the fencing token, the offer, null if the lease was held, or undefined if the outcome is unknown. */
-function gotOf(answer: Call['answer']): number | { token: number; claimWithinMs: number } | null | undefined {
+function acquireResult(answer: Call['answer']): number | { token: number; claimWithinMs: number } | null | undefined {
   if (answer?.code === ERRORS.LEASE_HELD.wire) return null
   if (answer?.code !== OK && answer?.code !== OFFERED) return undefined
   const token = Number(answer.fields[0])

@@ -2,14 +2,14 @@
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 
-export interface Breach {
+export interface Violation {
   readonly step: number
   readonly atMs: number
   readonly what: string
 }
 
-export class Claims {
-  breach: Breach | null = null
+export class Invariants {
+  violation: Violation | null = null
   readonly #scheduler: Scheduler
   readonly #trace: Trace
 
@@ -19,13 +19,13 @@ export class Claims {
   }
 
   /** Never throws, because it is called from inside production code that would handle the error as its own. */
-  hold(holds: boolean, what: string | (() => string)): void {
-    if (!holds) this.broken(typeof what === 'string' ? what : what())
+  check(condition: boolean, what: string | (() => string)): void {
+    if (!condition) this.fail(typeof what === 'string' ? what : what())
   }
 
-  broken(what: string): void {
-    if (this.breach !== null) return
-    this.breach = { step: this.#scheduler.steps, atMs: this.#scheduler.nowMs, what }
+  fail(what: string): void {
+    if (this.violation !== null) return
+    this.violation = { step: this.#scheduler.steps, atMs: this.#scheduler.nowMs, what }
     this.#trace.note(this.#scheduler.nowMs, 'BROKEN', what)
   }
 }

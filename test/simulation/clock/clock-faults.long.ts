@@ -4,24 +4,24 @@ import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import t from 'tap'
 import { SEED } from '../../support/seed.js'
-import { type Plant, play } from './clock-faults.js'
-import { springTraps } from './run-clock-faults.js'
+import { type ClockMutant, runScenario } from './clock-faults.js'
+import { checkClockFaults } from './run-clock-faults.js'
 
 const SEEDS = 2_000
 /** A mutant survives if this many seeds do not catch it. */
-const PLANT_SEEDS = 400
+const MUTANT_SEEDS = 400
 
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
 t.test('a lease expires locally before another client can acquire it', LONG, (t) =>
-  springTraps(t, SEED, SEEDS),
+  checkClockFaults(t, SEED, SEEDS),
 )
 
 /** Returns the first seed that catches the mutant, or 0 if it survives. */
-async function noticedAfter(plant: Plant): Promise<number> {
-  for (let seed = 1; seed <= PLANT_SEEDS; seed++) {
-    const { violation } = await play(seed, plant)
+async function firstCatchingSeed(mutant: ClockMutant): Promise<number> {
+  for (let seed = 1; seed <= MUTANT_SEEDS; seed++) {
+    const { violation } = await runScenario(seed, mutant)
     if (violation !== null) return seed
   }
   return 0
@@ -33,11 +33,11 @@ const withRemaining = (
 ): GrantedFields => [token, ttlMs, remainingMs, replayed, holder, stampMs]
 
 /** Mutant: timestamps each batch with the time it was opened, which is when the previous batch was sealed. */
-function stampedAtOpening(log: ReplicatedLog): ReplicatedLog {
-  let closedMs: ClusterMs | null = null
+function timestampAtOpen(log: ReplicatedLog): ReplicatedLog {
+  let sealedMs: ClusterMs | null = null
   const append: ReplicatedLog['append'] = (drafts) => {
-    const openedMs = closedMs ?? drafts[0]!.timeMs
-    closedMs = drafts[0]!.timeMs
+    const openedMs = sealedMs ?? drafts[0]!.timeMs
+    sealedMs = drafts[0]!.timeMs
     return log.append(drafts.map((draft) => ({ ...draft, timeMs: openedMs })))
   }
   return new Proxy(log, {
@@ -85,20 +85,20 @@ function replaysFirstRemaining(replica: Replica): Replica {
   })
 }
 
-const PLANTS: Readonly<Record<string, Plant>> = {
+const MUTANTS: Readonly<Record<string, ClockMutant>> = {
   'validity counted from the arrival of the reply': {
     renewed: (holder, _, fields) => [{ monotonicMs: holder.monotonicMs(), steadyMs: holder.wallMs() }, fields],
   },
   'drift ignored': {
     renewed: (_, mark, fields) => [mark, withRemaining(fields, Math.ceil((fields[2] + 2) / (1 - LIMITS.driftMin)))],
   },
-  'a batch timestamped when it opens': { tampering: { log: (log) => stampedAtOpening(log) } },
+  'a batch timestamped when it opens': { tampering: { log: (log) => timestampAtOpen(log) } },
   'a replay that returns the original remaining time': { tampering: { replica: replaysFirstRemaining } },
 }
 
 t.test('the scenarios catch every mutant', LONG, async (t) => {
-  for (const [name, plant] of Object.entries(PLANTS)) {
-    const seed = await noticedAfter(plant)
+  for (const [name, mutant] of Object.entries(MUTANTS)) {
+    const seed = await firstCatchingSeed(mutant)
     t.ok(seed > 0, `${name}: caught by seed ${seed}`)
   }
 })

@@ -1,11 +1,11 @@
 import t from 'tap'
-import { play } from './clock-faults.js'
-import { springTraps } from './run-clock-faults.js'
+import { runScenario } from './clock-faults.js'
+import { checkClockFaults } from './run-clock-faults.js'
 
 t.test('a lease expires locally before another client can acquire it', (t) =>
-  springTraps(t, 1, 60),
+  checkClockFaults(t, 1, 60),
 )
 
 t.test('the same seed gives the same outcome', async (t) => {
-  for (const seed of [5, 6, 7, 8]) t.same(await play(seed), await play(seed))
+  for (const seed of [5, 6, 7, 8]) t.same(await runScenario(seed), await runScenario(seed))
 })

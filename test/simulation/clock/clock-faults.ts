@@ -15,14 +15,14 @@ import {
 import { FRAME_KIND, type GrantedFields, OK, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 
-export const TRAPS = ['lost-reply', 'late-joiner', 'late-claim', 'late-reply', 'stall'] as const
-export type Trap = (typeof TRAPS)[number]
+export const SCENARIOS = ['lost-reply', 'late-joiner', 'late-claim', 'late-reply', 'stall'] as const
+export type Scenario = (typeof SCENARIOS)[number]
 
 export interface Outcome {
-  readonly trap: Trap
+  readonly scenario: Scenario
   readonly ttlMs: number
   /** Whether the holder and then the rival got the lease, so that the run checked something. */
-  readonly judged: boolean
+  readonly checked: boolean
   /** What went wrong, or null. */
   readonly violation: string | null
 }
@@ -31,7 +31,7 @@ export interface Outcome {
 const RATE_ERROR = 0.005
 const NAME = 'trap/lease'
 
-class World {
+class Fixture {
   readonly random: SeededRandom
   readonly ttlMs: number
   readonly cluster: TestCluster
@@ -39,7 +39,7 @@ class World {
   readonly client: Client
   /** Maximum one-way latency, unless a scenario overrides it. */
   readonly latencyMsMax: number
-  #judged = false
+  #checked = false
   #violation: string | null = null
 
   constructor(random: SeededRandom, ttlMs: number, latencyMsMax: number, cluster: TestCluster) {
@@ -59,12 +59,12 @@ class World {
     return this.random.next() * this.latencyMsMax
   }
   /** Returns a random fraction of the TTL. */
-  share(min: number, max: number): number {
+  ttlFraction(min: number, max: number): number {
     return this.ttlMs * this.random.between(min, max)
   }
   newMachine(): TestMachine {
     const monotonicMs = this.random.between(0, 1e6)
-    return this.cluster.machine({ rate: rateOf(this.random), monotonicMs })
+    return this.cluster.machine({ rate: randomRate(this.random), monotonicMs })
   }
   /** Makes each synced write take up to `msMax` from now on. */
   slowDisk(msMax: number): void {
@@ -74,51 +74,51 @@ class World {
     }
   }
 
-  outcome(trap: Trap): Outcome {
-    return { trap, ttlMs: this.ttlMs, judged: this.#judged, violation: this.#violation }
+  outcome(scenario: Scenario): Outcome {
+    return { scenario, ttlMs: this.ttlMs, checked: this.#checked, violation: this.#violation }
   }
 
   /** Has a rival compete for the lease, and checks the holder's view until shortly after the rival wins. */
-  async judge(lease: Lease): Promise<void> {
-    let had = false
+  async checkAgainstRival(lease: Lease): Promise<void> {
+    let rivalWon = false
     let failedAtMs: number | null = null
-    const look = (when: string) => {
+    const checkHolder = (when: string) => {
       const remainingMs = lease.remainingMs()
       if (remainingMs === 0) failedAtMs ??= this.nowMs
-      else if (failedAtMs !== null) this.#fault(`became valid again with ${remainingMs} ms ${when}`)
-      else if (had) this.#fault(`still reports ${remainingMs} ms ${when}`)
+      else if (failedAtMs !== null) this.#recordViolation(`became valid again with ${remainingMs} ms ${when}`)
+      else if (rivalWon) this.#recordViolation(`still reports ${remainingMs} ms ${when}`)
     }
     const rival: Recipient = {
       reply: (_id, _attempt, code) => {
-        if (code !== OK || had) return
-        had = true
-        look(`when the rival has it at ${this.nowMs}`)
+        if (code !== OK || rivalWon) return
+        rivalWon = true
+        checkHolder(`when the rival has it at ${this.nowMs}`)
       },
       flush: () => {},
     }
     const endMs = this.nowMs + 3 * this.ttlMs + 5_000
-    for (let id = 1; !had && this.nowMs < endMs; id++) {
-      look('before the rival has it')
+    for (let id = 1; !rivalWon && this.nowMs < endMs; id++) {
+      checkHolder('before the rival has it')
       const leftMs = lease.remainingMs()
       const nearMs = 0.03 * this.ttlMs
       await this.cluster.advance(leftMs > nearMs ? (leftMs - nearMs) / 2 + 0.5 : Math.max(0.2, this.ttlMs / 400))
       this.cluster.member!.replica.submit(acquireBy('rival', this.ttlMs), rival, id, 1, Number.POSITIVE_INFINITY)
     }
     await this.cluster.advance(this.ttlMs / 2 + 3 * this.latencyMsMax)
-    look('long after the rival had it')
-    this.#judged = had
+    checkHolder('long after the rival had it')
+    this.#checked = rivalWon
   }
 
-  #fault(what: string): void {
+  #recordViolation(what: string): void {
     this.#violation ??= what
   }
 }
 
-function rateOf(random: SeededRandom): number {
+function randomRate(random: SeededRandom): number {
   // Favor the extremes, which have the smallest safety margin.
-  const drawn = random.next()
-  if (drawn < 0.3) return 1 - RATE_ERROR
-  return drawn < 0.6 ? 1 + RATE_ERROR : random.between(1 - RATE_ERROR, 1 + RATE_ERROR)
+  const roll = random.next()
+  if (roll < 0.3) return 1 - RATE_ERROR
+  return roll < 0.6 ? 1 + RATE_ERROR : random.between(1 - RATE_ERROR, 1 + RATE_ERROR)
 }
 
 function acquireBy(holder: string, ttlMs: number) {
@@ -137,21 +137,21 @@ const isReplies = (bytes: Uint8Array | null) => bytes !== null && bytes[1] === F
 const isRequests = (bytes: Uint8Array | null) => bytes !== null && bytes[1] === FRAME_KIND.requests
 
 /** Renews the lease up to twice, at random times. */
-async function held(world: World, lease: Lease): Promise<Lease> {
-  const renewals = Math.floor(world.random.next() * 3)
+async function renewAtRandom(fixture: Fixture, lease: Lease): Promise<Lease> {
+  const renewals = Math.floor(fixture.random.next() * 3)
   for (let i = 0; i < renewals; i++) {
-    await world.cluster.advance(world.share(0, 0.5))
-    await world.cluster.until(lease.renew().catch(() => {}))
+    await fixture.cluster.advance(fixture.ttlFraction(0, 0.5))
+    await fixture.cluster.until(lease.renew().catch(() => {}))
   }
   return lease
 }
 
-const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
+const SCENARIO_STEPS: Readonly<Record<Scenario, (fixture: Fixture) => Promise<Lease>>> = {
   /** The first reply is lost with its connection. The retry is late and is answered from the idempotency record. */
-  'lost-reply': async (world) => {
-    const { cluster } = world
-    await cluster.until(world.client.ready())
-    const retryLateMs = world.share(0, 0.7)
+  'lost-reply': async (fixture) => {
+    const { cluster } = fixture
+    await cluster.until(fixture.client.ready())
+    const retryLateMs = fixture.ttlFraction(0, 0.7)
     let cut = false
     cluster.network.latencyMs = (direction, bytes) => {
       if (direction === 'down' && isReplies(bytes) && !cut) {
@@ -159,58 +159,58 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
         cluster.time.soon(() => cluster.network.cut('the reply is lost'))
         return 1
       }
-      return direction === 'up' && cut && isRequests(bytes) ? retryLateMs : world.latency()
+      return direction === 'up' && cut && isRequests(bytes) ? retryLateMs : fixture.latency()
     }
-    const lease = await cluster.until(world.client.acquire(NAME, { ttl: world.ttlMs }))
-    cluster.network.latencyMs = () => world.latency()
-    return held(world, lease)
+    const lease = await cluster.until(fixture.client.acquire(NAME, { ttl: fixture.ttlMs }))
+    cluster.network.latencyMs = () => fixture.latency()
+    return renewAtRandom(fixture, lease)
   },
 
   /** A renewal arrives while the previous batch is being synced. */
-  'late-joiner': async (world) => {
-    const { cluster } = world
-    const lease = await cluster.until(world.client.acquire(NAME, { ttl: world.ttlMs }))
-    await cluster.advance(world.share(0, 0.3))
-    const syncMs = world.share(0.05, 0.5)
+  'late-joiner': async (fixture) => {
+    const { cluster } = fixture
+    const lease = await cluster.until(fixture.client.acquire(NAME, { ttl: fixture.ttlMs }))
+    await cluster.advance(fixture.ttlFraction(0, 0.3))
+    const syncMs = fixture.ttlFraction(0.05, 0.5)
     cluster.disk.before = (step) =>
       step.kind === 'commit' ? new Promise((resolve) => cluster.time.after(syncMs, resolve)) : undefined
-    const other = cluster.client({ name: 'other', machine: world.newMachine() })
+    const other = cluster.client({ name: 'other', machine: fixture.newMachine() })
     const others = Promise.allSettled([other.tryAcquire('trap/other'), lease.renew()])
-    await cluster.advance(syncMs * world.random.next())
+    await cluster.advance(syncMs * fixture.random.next())
     const late = lease.renew().catch(() => {})
     await cluster.until(Promise.all([others, late]))
-    world.slowDisk(0)
-    return held(world, lease)
+    fixture.slowDisk(0)
+    return renewAtRandom(fixture, lease)
   },
 
   /** The lease is offered to a waiter, and both the offer and the claim are delayed. */
-  'late-claim': async (world) => {
-    const { cluster } = world
-    const first = cluster.client({ name: 'first', machine: world.newMachine() })
+  'late-claim': async (fixture) => {
+    const { cluster } = fixture
+    const first = cluster.client({ name: 'first', machine: fixture.newMachine() })
     const before = await cluster.until(first.acquire(NAME, { ttl: 10_000 }))
-    const waiting = world.client.acquire(NAME, { ttl: world.ttlMs, wait: 60_000 })
-    await cluster.advance(world.share(0, 0.5) + 4 * world.latencyMsMax)
-    const windowMs = Math.min(world.ttlMs, 3_000)
-    const offerLateMs = windowMs * world.random.between(0, 0.6)
-    const claimLateMs = windowMs * world.random.between(0, 0.6)
+    const waiting = fixture.client.acquire(NAME, { ttl: fixture.ttlMs, wait: 60_000 })
+    await cluster.advance(fixture.ttlFraction(0, 0.5) + 4 * fixture.latencyMsMax)
+    const windowMs = Math.min(fixture.ttlMs, 3_000)
+    const offerLateMs = windowMs * fixture.random.between(0, 0.6)
+    const claimLateMs = windowMs * fixture.random.between(0, 0.6)
     cluster.network.latencyMs = (direction, bytes) => {
       if (direction === 'down' && isReplies(bytes)) return offerLateMs
-      return direction === 'up' && isRequests(bytes) ? claimLateMs : world.latency()
+      return direction === 'up' && isRequests(bytes) ? claimLateMs : fixture.latency()
     }
     // This scenario does not care whether the release's reply arrives in time.
     const released = before.release().catch(() => {})
     const lease = await cluster.until(waiting)
     await cluster.until(released)
-    cluster.network.latencyMs = () => world.latency()
+    cluster.network.latencyMs = () => fixture.latency()
     return lease
   },
 
   /** The member stalls repeatedly, each time for less than an election timeout, while renewals arrive. */
-  stall: async (world) => {
-    const { cluster, random, ttlMs } = world
-    const lease = await cluster.until(world.client.acquire(NAME, { ttl: ttlMs }))
+  stall: async (fixture) => {
+    const { cluster, random, ttlMs } = fixture
+    const lease = await cluster.until(fixture.client.acquire(NAME, { ttl: ttlMs }))
     for (let i = 0; i < 4; i++) {
-      await cluster.advance(world.share(0, 0.2))
+      await cluster.advance(fixture.ttlFraction(0, 0.2))
       const stallMs = Math.min(random.between(20, 299), 0.4 * ttlMs)
       cluster.member!.machine.stall(stallMs)
       await cluster.advance(stallMs * random.next())
@@ -220,53 +220,53 @@ const PLAYS: Readonly<Record<Trap, (world: World) => Promise<Lease>>> = {
   },
 
   /** A renewal's reply arrives after the holder has already seen the lease expire locally. */
-  'late-reply': async (world) => {
-    const { cluster } = world
-    const lease = await held(world, await cluster.until(world.client.acquire(NAME, { ttl: world.ttlMs })))
-    await cluster.advance(Math.max(0, lease.remainingMs() * world.random.between(0.3, 0.98)))
-    cluster.network.latencyMs = (direction) => (direction === 'down' ? world.share(0.4, 1.2) : world.latency())
+  'late-reply': async (fixture) => {
+    const { cluster } = fixture
+    const lease = await renewAtRandom(fixture, await cluster.until(fixture.client.acquire(NAME, { ttl: fixture.ttlMs })))
+    await cluster.advance(Math.max(0, lease.remainingMs() * fixture.random.between(0.3, 0.98)))
+    cluster.network.latencyMs = (direction) => (direction === 'down' ? fixture.ttlFraction(0.4, 1.2) : fixture.latency())
     lease.renew().catch(() => {})
     return lease
   },
 }
 
 /** A deliberate bug in the member, or in how the client handles a renewal's reply. */
-export interface Plant {
+export interface ClockMutant {
   readonly tampering?: Tampering
   readonly renewed?: (holder: TestMachine, mark: Mark, fields: GrantedFields) => [Mark, GrantedFields]
 }
 
 /** Patches `Grant.renewed`. Returns a function that restores it. */
-function plantRenewed(holder: TestMachine, renewed: NonNullable<Plant['renewed']>): () => void {
-  const honest = Grant.prototype.renewed
+function patchRenewed(holder: TestMachine, renewed: NonNullable<ClockMutant['renewed']>): () => void {
+  const original = Grant.prototype.renewed
   Grant.prototype.renewed = function (this: Grant, mark, fields) {
-    honest.apply(this, renewed(holder, mark, fields))
+    original.apply(this, renewed(holder, mark, fields))
   }
   return () => {
-    Grant.prototype.renewed = honest
+    Grant.prototype.renewed = original
   }
 }
 
 /** Runs the scenario for one seed. A thrown error is also a failure. */
-export async function play(seed: number, plant: Plant = {}): Promise<Outcome> {
+export async function runScenario(seed: number, mutant: ClockMutant = {}): Promise<Outcome> {
   const random = new SeededRandom(seed)
-  const trap = TRAPS[seed % TRAPS.length]!
+  const scenario = SCENARIOS[seed % SCENARIOS.length]!
   // Log-uniform TTL from 100 ms to 10 s, which also covers every phase of the tick.
   const ttlMs = Math.round(100 * 100 ** random.next())
-  const memberRate = rateOf(random)
+  const memberRate = randomRate(random)
   const cluster = await createTestCluster({
     seed,
-    tampering: plant.tampering ?? {},
+    tampering: mutant.tampering ?? {},
     member: { rate: memberRate, monotonicMs: random.between(0, 1e6) },
   })
   const latencyMsMax = ttlMs * [0, 0.01, 0.15][Math.floor(random.next() * 3)]!
-  const world = new World(random, ttlMs, latencyMsMax, cluster)
+  const fixture = new Fixture(random, ttlMs, latencyMsMax, cluster)
   await cluster.advance(random.between(0, 2_000))
-  world.slowDisk(ttlMs * [0, 0, 0.05][Math.floor(random.next() * 3)]!)
-  const restore = plant.renewed === undefined ? () => {} : plantRenewed(world.machine, plant.renewed)
+  fixture.slowDisk(ttlMs * [0, 0, 0.05][Math.floor(random.next() * 3)]!)
+  const restore = mutant.renewed === undefined ? () => {} : patchRenewed(fixture.machine, mutant.renewed)
   try {
-    const lease = await PLAYS[trap](world)
-    await world.judge(lease)
+    const lease = await SCENARIO_STEPS[scenario](fixture)
+    await fixture.checkAgainstRival(lease)
   } catch (error) {
     // The retry arrived after the grant expired, or no reply arrived. Either way the client never held the lease.
     if (!(error instanceof LeaseholdError && ['LEASE_LOST', 'UNREACHABLE'].includes(error.code))) throw error
@@ -274,5 +274,5 @@ export async function play(seed: number, plant: Plant = {}): Promise<Outcome> {
     restore()
     await cluster.close()
   }
-  return world.outcome(trap)
+  return fixture.outcome(scenario)
 }

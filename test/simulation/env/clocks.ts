@@ -3,13 +3,13 @@
  * and often fire slightly late.
  */
 import type { Clock } from '@leasehold/server/ports'
-import type { Dice } from './prng.js'
+import type { Prng } from './prng.js'
 import type { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
 
 /** Maximum clock rate error that Leasehold assumes. */
 export const RATE_ERROR = 0.005
-const BIRTH_MS = Date.UTC(2026, 0, 1)
+const START_WALL_MS = Date.UTC(2026, 0, 1)
 const LATE_MS = 1
 const LATE_MS_MAX = 12
 
@@ -21,11 +21,11 @@ export class Oscillator {
   #baseTrueMs: number
   #wallShiftMs: number
 
-  constructor(scheduler: Scheduler, dice: Dice) {
+  constructor(scheduler: Scheduler, rng: Prng) {
     this.#scheduler = scheduler
-    this.rate = dice.between(1 - RATE_ERROR, 1 + RATE_ERROR)
+    this.rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
     this.#baseTrueMs = scheduler.nowMs
-    this.#wallShiftMs = BIRTH_MS + dice.between(-5_000, 5_000)
+    this.#wallShiftMs = START_WALL_MS + rng.between(-5_000, 5_000)
   }
 
   monotonicMs(): number {
@@ -50,16 +50,16 @@ export class ProcessClock implements Clock {
   readonly #process: Process
   readonly #oscillator: Oscillator
   readonly #scheduler: Scheduler
-  readonly #dice: Dice
+  readonly #rng: Prng
   /** Origin of this process's monotonic clock. */
   readonly #startMs: number
 
-  constructor(process: Process, oscillator: Oscillator, scheduler: Scheduler, dice: Dice) {
+  constructor(process: Process, oscillator: Oscillator, scheduler: Scheduler, rng: Prng) {
     this.#process = process
     this.#oscillator = oscillator
     this.#scheduler = scheduler
-    this.#dice = dice
-    this.#startMs = oscillator.monotonicMs() - dice.between(20, 60)
+    this.#rng = rng
+    this.#startMs = oscillator.monotonicMs() - rng.between(20, 60)
   }
 
   monotonicMs(): number {
@@ -92,20 +92,20 @@ export class ProcessClock implements Clock {
     const fire = (): void => {
       const earlyMs = dueMs - this.monotonicMs()
       // The clock rate changed after the timer was set.
-      if (earlyMs > 1e-6) armed = this.#process.after(earlyMs / this.#oscillator.rate, fire)
+      if (earlyMs > 1e-6) cancel = this.#process.after(earlyMs / this.#oscillator.rate, fire)
       else {
         if (periodMs > 0) {
           dueMs = this.monotonicMs() + periodMs
-          armed = this.#process.after(this.#delay(periodMs), fire)
+          cancel = this.#process.after(this.#delay(periodMs), fire)
         }
         task()
       }
     }
-    let armed = this.#process.after(this.#delay(Math.max(0, delayMs)), fire)
-    return () => armed()
+    let cancel = this.#process.after(this.#delay(Math.max(0, delayMs)), fire)
+    return () => cancel()
   }
 
   #delay(ms: number): number {
-    return ms / this.#oscillator.rate + this.#dice.tailed(LATE_MS, LATE_MS_MAX)
+    return ms / this.#oscillator.rate + this.#rng.tailed(LATE_MS, LATE_MS_MAX)
   }
 }

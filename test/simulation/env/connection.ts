@@ -6,9 +6,9 @@ import type { ClientCommand, LeaseView } from '@leasehold/protocol'
 import { ERRORS } from '@leasehold/protocol'
 import type { QuotaService } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
-import type { Ledger } from '../checkers/committed-log.js'
-import type { Claims } from '../checkers/invariant.js'
-import type { Dice } from './prng.js'
+import type { CommittedLog } from '../checkers/committed-log.js'
+import type { Invariants } from '../checkers/invariant.js'
+import type { Prng } from './prng.js'
 import type { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
 import type { Trace } from './trace.js'
@@ -23,37 +23,37 @@ export interface Host {
   readonly name: string
   readonly process: Process
   readonly replica: Replica
-  readonly desk: QuotaService
+  readonly quotaService: QuotaService
   monotonicMs(): number
 }
 
-export interface ConnectionParts {
+export interface ConnectionDeps {
   readonly scheduler: Scheduler
-  readonly dice: Dice
-  readonly ledger: Ledger
-  readonly claims: Claims
+  readonly rng: Prng
+  readonly committedLog: CommittedLog
+  readonly invariants: Invariants
   readonly trace: Trace
   /** Whether traffic currently gets through in this direction. */
-  passes(direction: 'there' | 'back'): boolean
+  canSend(direction: 'toMember' | 'toClient'): boolean
 }
 
 /** One attempt of a request. */
-export interface Sent {
+export interface SentAttempt {
   readonly command: ClientCommand
   readonly sentMs: number
   readonly ackedIndex: number
 }
 
-type Told = (code: number, fields: readonly unknown[]) => void
+type OnReply = (code: number, fields: readonly unknown[]) => void
 
-export interface Answers {
-  answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void
-  view(id: number, view: LeaseView | null | undefined): void
-  broken(): void
+export interface ConnectionListener {
+  onReply(id: number, attempt: number, code: number, fields: readonly unknown[]): void
+  onView(id: number, view: LeaseView | null | undefined): void
+  onDisconnect(): void
 }
 
 /** Error codes that a member may return without a log entry. */
-const REFUSALS = new Set<number>(
+const UNLOGGED_ERRORS = new Set<number>(
   (['OVERLOADED', 'SHUTTING_DOWN', 'NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const).map(
     (code) => ERRORS[code].wire,
   ),
@@ -64,61 +64,61 @@ export function read(
   { replica, process, name: member }: Host,
   name: string,
   ackedIndex: number,
-  { ledger, claims }: Pick<ConnectionParts, 'ledger' | 'claims'>,
-  told: (view: LeaseView | null | undefined) => void,
+  { committedLog, invariants }: Pick<ConnectionDeps, 'committedLog' | 'invariants'>,
+  respond: (view: LeaseView | null | undefined) => void,
 ): void {
-  const seen = (): void => {
+  const afterBarrier = (): void => {
     if (!process.effect()) return
     const { appliedIndex } = replica.status
-    claims.hold(
+    invariants.check(
       appliedIndex >= ackedIndex,
       () => `stale read: ${member} reads at ${appliedIndex} after entry ${ackedIndex} was acknowledged`,
     )
     const view = replica.state.lease(name)
-    if (appliedIndex === ledger.last) {
-      const [found, wanted] = [JSON.stringify(view), JSON.stringify(ledger.model.view(name))]
-      claims.hold(found === wanted, () => `${member} shows ${name} as ${found}, the model as ${wanted}`)
+    if (appliedIndex === committedLog.lastIndex) {
+      const [actual, expected] = [JSON.stringify(view), JSON.stringify(committedLog.model.view(name))]
+      invariants.check(actual === expected, () => `${member} shows ${name} as ${actual}, the model as ${expected}`)
     }
-    told(view)
+    respond(view)
   }
-  replica.readBarrier().then(seen, () => told(undefined))
+  replica.readBarrier().then(afterBarrier, () => respond(undefined))
 }
 
 export class Connection implements Recipient {
   open = true
   readonly host: Host
-  readonly #parts: ConnectionParts
-  readonly #client: Answers
-  readonly #sent = new Map<string, Sent>()
+  readonly #deps: ConnectionDeps
+  readonly #client: ConnectionListener
+  readonly #sent = new Map<string, SentAttempt>()
   /** Quota requests that await a reply. */
-  readonly #asked = new Map<number, { readonly given: Told; readonly arrived: Told }>()
-  readonly #asker: Recipient = {
+  readonly #quotaRequests = new Map<number, { readonly onSent: OnReply; readonly onReceived: OnReply }>()
+  readonly #quotaRecipient: Recipient = {
     reply: (id, _attempt, code, fields) => {
-      const asked = this.#asked.get(id)
+      const pending = this.#quotaRequests.get(id)
       if (!this.host.process.effect()) return
-      if (asked === undefined) return this.#parts.claims.broken(`${this.host.name} replies to ${id} twice`)
-      this.#asked.delete(id)
-      asked.given(code, fields)
-      this.#back(() => asked.arrived(code, fields))
+      if (pending === undefined) return this.#deps.invariants.fail(`${this.host.name} replies to ${id} twice`)
+      this.#quotaRequests.delete(id)
+      pending.onSent(code, fields)
+      this.#toClient(() => pending.onReceived(code, fields))
     },
     flush() {},
   }
-  #thereMs = 0
-  #backMs = 0
+  #toMemberMs = 0
+  #toClientMs = 0
   #buffered: [id: number, attempt: number, code: number, fields: readonly unknown[]][] = []
 
-  constructor(host: Host, client: Answers, parts: ConnectionParts) {
+  constructor(host: Host, client: ConnectionListener, deps: ConnectionDeps) {
     this.host = host
     this.#client = client
-    this.#parts = parts
+    this.#deps = deps
   }
 
-  send(command: ClientCommand, id: number, attempt: number, remainingMs: number): Sent {
-    const { ledger, scheduler } = this.#parts
-    const sent: Sent = { command, sentMs: scheduler.nowMs, ackedIndex: ledger.ackedIndex }
+  send(command: ClientCommand, id: number, attempt: number, remainingMs: number): SentAttempt {
+    const { committedLog, scheduler } = this.#deps
+    const sent: SentAttempt = { command, sentMs: scheduler.nowMs, ackedIndex: committedLog.ackedIndex }
     this.#sent.set(`${id}:${attempt}`, sent)
-    ledger.sent(command)
-    this.#there(() => {
+    committedLog.recordSent(command)
+    this.#toMember(() => {
       const { host } = this
       host.replica.submit(command, this, id, attempt, host.monotonicMs() + remainingMs)
     })
@@ -126,34 +126,34 @@ export class Connection implements Recipient {
   }
 
   /** Reads a lease. The client receives undefined if the read fails. */
-  look(id: number, name: string): void {
-    const { ackedIndex } = this.#parts.ledger
-    const told = (view: LeaseView | null | undefined) => this.#back(() => this.#client.view(id, view))
-    this.#there(() => read(this.host, name, ackedIndex, this.#parts, told))
+  get(id: number, name: string): void {
+    const { ackedIndex } = this.#deps.committedLog
+    const respond = (view: LeaseView | null | undefined) => this.#toClient(() => this.#client.onView(id, view))
+    this.#toMember(() => read(this.host, name, ackedIndex, this.#deps, respond))
   }
 
   /** Sends a quota request. `onSent` runs when the member replies, `onReceived` if the reply reaches the client. */
-  quotas(
+  sendQuotaRequest(
     id: number,
-    ask: (desk: QuotaService, to: Recipient, nowMs: number) => void,
-    given: Told,
-    arrived: Told = () => {},
+    call: (quotaService: QuotaService, to: Recipient, nowMs: number) => void,
+    onSent: OnReply,
+    onReceived: OnReply = () => {},
   ): void {
-    this.#asked.set(id, { given, arrived })
-    this.#there(() => ask(this.host.desk, this.#asker, this.host.monotonicMs()))
+    this.#quotaRequests.set(id, { onSent, onReceived })
+    this.#toMember(() => call(this.host.quotaService, this.#quotaRecipient, this.host.monotonicMs()))
   }
 
   reply(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     const { process, name } = this.host
-    const { ledger, claims } = this.#parts
+    const { committedLog, invariants } = this.#deps
     if (!process.effect()) return
     const sent = this.#sent.get(`${id}:${attempt}`)
     if (sent === undefined) {
-      claims.broken(`${name} replies to ${id}, attempt ${attempt}, which was never sent to it`)
+      invariants.fail(`${name} replies to ${id}, attempt ${attempt}, which was never sent to it`)
       return
     }
-    const place = ledger.answered(name, fields, sent)
-    if (place === null) claims.hold(REFUSALS.has(code), () => `${name} replies with code ${code} without a log entry`)
+    const origin = committedLog.checkReply(name, fields, sent)
+    if (origin === null) invariants.check(UNLOGGED_ERRORS.has(code), () => `${name} replies with code ${code} without a log entry`)
     this.#buffered.push([id, attempt, code, fields])
   }
 
@@ -161,8 +161,8 @@ export class Connection implements Recipient {
     if (!this.host.process.effect()) return
     const replies = this.#buffered
     this.#buffered = []
-    this.#back(() => {
-      for (const [id, attempt, code, fields] of replies) this.#client.answer(id, attempt, code, fields)
+    this.#toClient(() => {
+      for (const [id, attempt, code, fields] of replies) this.#client.onReply(id, attempt, code, fields)
     })
   }
 
@@ -170,33 +170,33 @@ export class Connection implements Recipient {
   close(): void {
     if (!this.open) return
     this.open = false
-    const { scheduler, dice } = this.#parts
-    scheduler.after(0, () => this.#client.broken())
+    const { scheduler, rng } = this.#deps
+    scheduler.after(0, () => this.#client.onDisconnect())
     const noticedMs =
-      scheduler.nowMs + (dice.chance(0.7) ? dice.tailed(LATENCY_MS, LATENCY_MS_MAX) : dice.between(0, NOTICE_MS_MAX))
+      scheduler.nowMs + (rng.chance(0.7) ? rng.tailed(LATENCY_MS, LATENCY_MS_MAX) : rng.between(0, NOTICE_MS_MAX))
     this.host.process.at(noticedMs, () => {
       this.host.replica.detach(this)
-      this.host.desk.detach(this.#asker)
+      this.host.quotaService.detach(this.#quotaRecipient)
     })
   }
 
   #latencyMs(): number {
-    return this.#parts.dice.tailed(LATENCY_MS, LATENCY_MS_MAX)
+    return this.#deps.rng.tailed(LATENCY_MS, LATENCY_MS_MAX)
   }
 
-  #there(arrives: () => void): void {
-    const { scheduler } = this.#parts
-    this.#thereMs = Math.max(this.#thereMs, scheduler.nowMs + this.#latencyMs())
-    this.host.process.at(this.#thereMs, () => {
-      if (this.open && this.#parts.passes('there')) arrives()
+  #toMember(deliver: () => void): void {
+    const { scheduler } = this.#deps
+    this.#toMemberMs = Math.max(this.#toMemberMs, scheduler.nowMs + this.#latencyMs())
+    this.host.process.at(this.#toMemberMs, () => {
+      if (this.open && this.#deps.canSend('toMember')) deliver()
     })
   }
 
-  #back(arrives: () => void): void {
-    const { scheduler } = this.#parts
-    this.#backMs = Math.max(this.#backMs, scheduler.nowMs + this.#latencyMs())
-    scheduler.at(this.#backMs, () => {
-      if (this.open && this.#parts.passes('back')) arrives()
+  #toClient(deliver: () => void): void {
+    const { scheduler } = this.#deps
+    this.#toClientMs = Math.max(this.#toClientMs, scheduler.nowMs + this.#latencyMs())
+    scheduler.at(this.#toClientMs, () => {
+      if (this.open && this.#deps.canSend('toClient')) deliver()
     })
   }
 }

@@ -1,8 +1,8 @@
 /** Describes a member's state for failure reports. */
 import type { Member } from './member.js'
 
-export function stateOf({ name, host, process, refusal, log, disk }: Member): string {
-  if (process === null) return `${name} is down: ${refusal ?? 'killed'}`
+export function describeMember({ name, host, process, startError, log, disk }: Member): string {
+  if (process === null) return `${name} is down: ${startError ?? 'killed'}`
   if (host === null || log === null) return `${name} is starting`
   const { term, role, leader, commitIndex, lastIndex, peers } = log.status
   const { ready, inFlight, status } = host.replica

@@ -3,9 +3,9 @@
  * `DurableState` at the moment it happens.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
-import type { Durable } from '../checkers/durable.js'
+import type { DurableState } from '../checkers/durable.js'
 import type { FaultKind } from '../nemesis/fault-kinds.js'
-import type { Dice } from './prng.js'
+import type { Prng } from './prng.js'
 import type { Process } from './process.js'
 
 const WRITE_MS = 0.3
@@ -25,12 +25,12 @@ export class SimulatedDisk {
   #hanging: (() => void)[] | null = null
   /** Called once, at the start of the next commit, to inject a fault during a flush. */
   onCommit: (() => void) | null = null
-  #durable: Durable
-  readonly #dice: Dice
+  #durable: DurableState
+  readonly #rng: Prng
 
-  constructor(durable: Durable, dice: Dice) {
+  constructor(durable: DurableState, rng: Prng) {
     this.#durable = durable
-    this.#dice = dice
+    this.#rng = rng
   }
 
   get hanging(): boolean {
@@ -56,33 +56,33 @@ export class SimulatedDisk {
     this.#hanging = null
     this.failing = false
     this.onCommit = null
-    const cameAbout = (step: DiskStep): boolean => {
-      if (this.#dice.chance(0.5)) return false
-      if (step.kind === 'commit') this.#durable.synced()
+    const completes = (step: DiskStep): boolean => {
+      if (this.#rng.chance(0.5)) return false
+      if (step.kind === 'commit') this.#durable.markSynced()
       count('write came about in a crash')
       return true
     }
     const kept = (): boolean => {
-      const keep = allKept || this.#dice.chance(0.5)
+      const keep = allKept || this.#rng.chance(0.5)
       if (!keep) count('unsynced write lost')
       return keep
     }
-    this.memory.crash({ applied: cameAbout, kept })
-    this.#durable.crashed()
+    this.memory.crash({ applied: completes, kept })
+    this.#durable.discardUnsynced()
   }
 
   /** Replaces the disk with an empty one. */
-  wipe(durable: Durable): void {
+  wipe(durable: DurableState): void {
     this.memory = new MemoryDisk()
     this.#durable = durable
   }
 
   /** After a crash, drops the last few synced batches, at least one of them acknowledged. Returns an undo function. */
   loseTail(): () => void {
-    const whole = this.memory.copy({ unsynced: 'kept' })
-    this.memory.crash({ kept: () => true, lostBatches: 2 + this.#dice.int(3) })
+    const intact = this.memory.copy({ unsynced: 'kept' })
+    this.memory.crash({ kept: () => true, lostBatches: 2 + this.#rng.int(3) })
     return () => {
-      this.memory = whole
+      this.memory = intact
     }
   }
 
@@ -101,11 +101,11 @@ export class SimulatedDisk {
           reject(diskError(this.full ? 'ENOSPC' : 'EIO'))
           return
         }
-        if (step.kind === 'commit') this.#durable.synced()
+        if (step.kind === 'commit') this.#durable.markSynced()
         resolve()
       }
       const go = (): void => {
-        const ms = this.slow ? this.#dice.tailed(SLOW_MS, SLOW_MS_MAX) : this.#dice.tailed(WRITE_MS, WRITE_MS_MAX)
+        const ms = this.slow ? this.#rng.tailed(SLOW_MS, SLOW_MS_MAX) : this.#rng.tailed(WRITE_MS, WRITE_MS_MAX)
         process.after(ms, () =>
           this.#hanging === null ? finish() : this.#hanging.push(() => process.after(0, finish)),
         )
@@ -119,9 +119,9 @@ export class SimulatedDisk {
   flip(): (() => void) | null {
     const rows = this.memory.rows()
     if (rows.length === 0) return null
-    const [key, value] = this.#dice.pick(rows)
+    const [key, value] = this.#rng.pick(rows)
     const bad = Uint8Array.from(value)
-    bad[this.#dice.int(bad.length)]! ^= 1 << this.#dice.int(8)
+    bad[this.#rng.int(bad.length)]! ^= 1 << this.#rng.int(8)
     this.memory.damageRow(key, bad)
     return () => {
       // If the row has been overwritten since, it is already repaired.

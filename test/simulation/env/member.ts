@@ -10,16 +10,16 @@ import { createQuotas } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, openStore, StorageError, type Store } from '@leasehold/server/storage'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
-import { type Ledger, WatchedMachine } from '../checkers/committed-log.js'
-import { Durable, tampered } from '../checkers/durable.js'
-import type { Reigns } from '../checkers/election-safety.js'
-import type { Claims } from '../checkers/invariant.js'
+import { type CommittedLog, WatchedMachine } from '../checkers/committed-log.js'
+import { DurableState, withOverrides } from '../checkers/durable.js'
+import type { ElectionSafetyChecker } from '../checkers/election-safety.js'
+import type { Invariants } from '../checkers/invariant.js'
 import type { FaultKind } from '../nemesis/fault-kinds.js'
 import type { Plan } from '../plan.js'
 import { Oscillator, ProcessClock } from './clocks.js'
 import type { Host } from './connection.js'
 import { SimulatedDisk } from './disk.js'
-import { Dice } from './prng.js'
+import { Prng } from './prng.js'
 import { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
 import type { Trace } from './trace.js'
@@ -28,28 +28,28 @@ export const addressOf = (peer: PeerId): string => `${memberOf(peer)}:1`
 
 const addressesOf = (peers: readonly PeerId[]) => Object.fromEntries(peers.map((peer) => [peer, addressOf(peer)]))
 
-const founding = (peers: readonly PeerId[]) =>
+const initialEntry = (peers: readonly PeerId[]) =>
   bootstrapEntry({ voters: peers, outgoing: [], learners: [], addresses: addressesOf(peers) })
 
 /** The event that a member logs when it cannot read data that its peers need. */
-const OWN_DAMAGE = 'own data damaged'
+const CORRUPTION_EVENT = 'own data damaged'
 
-export interface MemberParts {
+export interface MemberDeps {
   readonly scheduler: Scheduler
   readonly trace: Trace
-  readonly claims: Claims
-  readonly ledger: Ledger
-  readonly reigns: Reigns
+  readonly invariants: Invariants
+  readonly committedLog: CommittedLog
+  readonly elections: ElectionSafetyChecker
   readonly plan: Plan
   readonly limits: MachineLimits
   readonly network: VirtualNetwork
   readonly count: (kind: FaultKind) => void
   /** Called when the member is elected, before it acts as leader. */
-  readonly leads: (member: Member) => void
+  readonly onElected: (member: Member) => void
   /** Called when the member finds its own data corrupt and starts trying to transfer leadership. */
-  readonly resigns: (member: Member) => void
+  readonly onCorruption: (member: Member) => void
   /** Durable state of every data directory, including wiped ones. */
-  readonly durables: Map<PeerId, Durable>
+  readonly durables: Map<PeerId, DurableState>
 }
 
 export class Member {
@@ -57,7 +57,7 @@ export class Member {
   /** Changes when the data directory is replaced. */
   peer: PeerId
   readonly disk: SimulatedDisk
-  durable = new Durable()
+  durable = new DurableState()
   readonly oscillator: Oscillator
   process: Process | null = null
   store: Store | null = null
@@ -66,32 +66,32 @@ export class Member {
   /** The client-facing interface. Null while the member is not serving. */
   host: Host | null = null
   /** Undoes injected disk damage. Null if the disk is undamaged. */
-  repair: (() => void) | null = null
+  undoDamage: (() => void) | null = null
   /** The disk lost acknowledged writes, so the member must refuse to start. */
   mustRefuse = false
   /** The store's flush count when it was opened. */
   #flushesBefore = 0
   /** The storage error that prevented the last start. */
-  refusal: string | null = null
+  startError: string | null = null
   #directories = 1
   #seedPeers: Readonly<Record<PeerId, string>> = {}
-  readonly #parts: MemberParts
-  readonly #dice: Dice
+  readonly #deps: MemberDeps
+  readonly #rng: Prng
   /** A separate generator for quotas, so that they do not affect the other random choices of a seed. */
-  readonly #chances: Dice
-  readonly #ended: (member: Member) => void
+  readonly #quotaRng: Prng
+  readonly #onExit: (member: Member) => void
 
   /** `onExit` is called whenever a process exits or refuses to start. */
-  constructor(name: string, parts: MemberParts, dice: Dice, ended: (member: Member) => void) {
+  constructor(name: string, deps: MemberDeps, rng: Prng, onExit: (member: Member) => void) {
     this.name = name
     this.peer = peerIdOf(name, this.#directoryId)
-    this.#parts = parts
-    this.#dice = dice
-    this.#chances = new Dice(name.charCodeAt(1))
-    this.#ended = ended
-    parts.durables.set(this.peer, this.durable)
-    this.disk = new SimulatedDisk(this.durable, dice.fork())
-    this.oscillator = new Oscillator(parts.scheduler, dice.fork())
+    this.#deps = deps
+    this.#rng = rng
+    this.#quotaRng = new Prng(name.charCodeAt(1))
+    this.#onExit = onExit
+    deps.durables.set(this.peer, this.durable)
+    this.disk = new SimulatedDisk(this.durable, rng.fork())
+    this.oscillator = new Oscillator(deps.scheduler, rng.fork())
   }
 
   get #directoryId(): string {
@@ -99,21 +99,21 @@ export class Member {
   }
 
   /** Initializes the data directory with the bootstrap entry, which is the same on all members. */
-  async form(peers: readonly PeerId[]): Promise<void> {
+  async bootstrap(peers: readonly PeerId[]): Promise<void> {
     this.#seedPeers = addressesOf(peers)
-    await bootstrapDirectory(this.disk.memory, this.#identity, founding(peers))
-    this.durable.formed()
+    await bootstrapDirectory(this.disk.memory, this.#identity, initialEntry(peers))
+    this.durable.recordBootstrap()
   }
 
   /** Replaces the disk. The new directory has a new identity, which a configuration change must add to the cluster. */
   async wipe(others: readonly PeerId[]): Promise<void> {
     this.crash('its disk is lost')
-    this.mend()
+    this.repairDisk()
     this.#directories++
     this.peer = peerIdOf(this.name, this.#directoryId)
     this.#seedPeers = addressesOf(others)
-    this.durable = new Durable()
-    this.#parts.durables.set(this.peer, this.durable)
+    this.durable = new DurableState()
+    this.#deps.durables.set(this.peer, this.durable)
     this.disk.wipe(this.durable)
     await bootstrapDirectory(this.disk.memory, this.#identity)
   }
@@ -123,15 +123,15 @@ export class Member {
   }
 
   /** Whether this directory is not a voter in the committed configuration. */
-  get outsider(): boolean {
-    return !this.#parts.reigns.votes(this.peer)
+  get isNonVoter(): boolean {
+    return !this.#deps.elections.isVoter(this.peer)
   }
 
   /**
  * Whether the sidecar file is up to date with the volume. After a crash it may lag until the new process first flushes,
  * and a lost log tail is undetectable in that window.
    */
-  get witnessed(): boolean {
+  get sidecarIsCurrent(): boolean {
     return this.store !== null && this.store.flushes > this.#flushesBefore
   }
 
@@ -142,91 +142,91 @@ export class Member {
   start(): void {
     if (this.process !== null) return
     this.#note('start')
-    const process = new Process(this.#parts.scheduler, () => this.crash('within'))
+    const process = new Process(this.#deps.scheduler, () => this.crash('within'))
     this.process = process
-    this.refusal = null
+    this.startError = null
     this.disk.attach(process)
-    this.#run(process).catch((error: unknown) => this.#failed(process, error))
+    this.#run(process).catch((error: unknown) => this.#onStartFailed(process, error))
   }
 
   /** Undoes injected disk damage. */
-  mend(): void {
-    this.repair?.()
-    this.repair = null
+  repairDisk(): void {
+    this.undoDamage?.()
+    this.undoDamage = null
     this.mustRefuse = false
   }
 
   /** Suspends the process, like SIGSTOP. */
   pause(): void {
     this.process?.pause()
-    this.#parts.network.freeze(this.name)
+    this.#deps.network.freeze(this.name)
   }
   resume(): void {
-    this.#parts.network.thaw(this.name)
+    this.#deps.network.thaw(this.name)
     this.process?.resume()
   }
 
   /** Kills the process. With `allKept`, all unsynced writes survive. */
-  crash(how: string, allKept = false): void {
+  crash(cause: string, allKept = false): void {
     const { process } = this
     if (process === null) return
-    this.#note('crash', how)
+    this.#note('crash', cause)
     process.end()
-    this.#parts.network.thaw(this.name)
+    this.#deps.network.thaw(this.name)
     this.process = null
     this.host = null
     this.store = null
     this.machine = null
     this.log = null
-    this.#parts.network.crash(this.name)
-    this.disk.crash(this.#parts.count, allKept)
-    this.#ended(this)
+    this.#deps.network.crash(this.name)
+    this.disk.crash(this.#deps.count, allKept)
+    this.#onExit(this)
   }
 
   async #run(process: Process): Promise<void> {
-    const { scheduler, plan, limits, ledger } = this.#parts
-    const clock = new ProcessClock(process, this.oscillator, scheduler, this.#dice.fork())
+    const { scheduler, plan, limits, committedLog } = this.#deps
+    const clock = new ProcessClock(process, this.oscillator, scheduler, this.#rng.fork())
     const fatal = (error: Error): void => {
       if (process.alive) this.crash(`fatal: ${error.message}`)
     }
     const freshMachine = () =>
-      new WatchedMachine(this.name, ledger, limits, (applying) => {
+      new WatchedMachine(this.name, committedLog, limits, (applying) => {
         if (process.alive) this.machine = applying
         return process.alive
       })
     const machine = freshMachine()
     const opened = await openStore(this.disk.memory.mount(), { tables: machine.tables, fatal, memberId: this.name })
     if (!process.alive) return
-    this.#parts.claims.hold(!this.mustRefuse, `${this.name} starts on a disk that lost acknowledged writes`)
+    this.#deps.invariants.check(!this.mustRefuse, `${this.name} starts on a disk that lost acknowledged writes`)
     const store = this.durable.watch(opened, {
-      staged: (entries) => this.#parts.reigns.staged(this.name, entries),
-      installed: (last) => {
+      onStaged: (entries) => this.#deps.elections.checkStaged(this.name, entries),
+      onInstalled: (last) => {
         this.#note('installed', String(last))
-        this.#parts.count('snapshot installed')
-        this.durable.installed(last, (index) => ledger.line(index)!.entry.term)
+        this.#deps.count('snapshot installed')
+        this.durable.recordSnapshot(last, (index) => committedLog.at(index)!.entry.term)
       },
     })
     this.store = store
     this.#flushesBefore = store.flushes
     this.machine = machine
-    const own = { store, clock, random: this.#dice.fork(), telemetry: this.#telemetry, fatal }
+    const shared = { store, clock, random: this.#rng.fork(), telemetry: this.#telemetry, fatal }
     const seedPeers = this.#seedPeers
-    const log = this.#watch(new RaftLog({ ...own, seedPeers, limits: plan.raft, transport: this.#transport(process) }))
+    const log = this.#watch(new RaftLog({ ...shared, seedPeers, limits: plan.raft, transport: this.#transport(process) }))
     this.log = log
-    const parts = { ...own, log, machine, freshMachine, memberId: this.name }
-    const replica: Replica = await createReplica({ ...plan.replica, ...parts })
+    const deps = { ...shared, log, machine, freshMachine, memberId: this.name }
+    const replica: Replica = await createReplica({ ...plan.replica, ...deps })
     if (!process.alive) return
     this.#note('serves')
-    const desk = createQuotas({ replica, clock, random: this.#chances.fork(), telemetry: silent })
-    this.host = { name: this.name, process, replica, desk, monotonicMs: () => clock.monotonicMs() }
+    const quotaService = createQuotas({ replica, clock, random: this.#quotaRng.fork(), telemetry: silent })
+    this.host = { name: this.name, process, replica, quotaService, monotonicMs: () => clock.monotonicMs() }
   }
 
   /** Returns a transport on which each send is a possible crash point, or null in a cluster of one. */
   #transport(process: Process): Transport | null {
-    const { network, plan } = this.#parts
+    const { network, plan } = this.#deps
     if (plan.members === 1) return null
     const transport = network.transport(this.peer)
-    return tampered<Transport>(transport, {
+    return withOverrides<Transport>(transport, {
       send: (to, channel, bytes) => process.effect() && transport.send(to, channel, bytes),
     })
   }
@@ -236,49 +236,49 @@ export class Member {
     ...silent,
     log: (_level, event) => {
       // Believe the report only if damage was injected.
-      if (event !== OWN_DAMAGE || this.repair === null) return
+      if (event !== CORRUPTION_EVENT || this.undoDamage === null) return
       this.#note('resigns')
-      this.#parts.resigns(this)
+      this.#deps.onCorruption(this)
     },
   }
 
   /** Reports elections and timestamps to the election safety checker. */
   #watch(log: ReplicatedLog): ReplicatedLog {
-    const { reigns } = this.#parts
-    return tampered<ReplicatedLog>(log, {
-      start: (follower) => log.start(this.#watchFollower(follower)),
+    const { elections } = this.#deps
+    return withOverrides<ReplicatedLog>(log, {
+      start: (listener) => log.start(this.#watchListener(listener)),
       append: (drafts) => {
-        const reign = log.status.term
+        const term = log.status.term
         const first = log.append(drafts)
-        for (const [at, { timeMs }] of drafts.entries()) reigns.stamped(this.peer, reign, first + at, timeMs)
+        for (const [at, { timeMs }] of drafts.entries()) elections.recordTimestamp(this.peer, term, first + at, timeMs)
         return first
       },
     })
   }
 
-  #watchFollower(follower: LogListener): LogListener {
-    const { reigns } = this.#parts
-    return tampered<LogListener>(follower, {
-      onLeading: (reign, baseMs) => {
-        this.#note('leads', String(reign))
-        reigns.leads(this.peer, reign)
-        this.#parts.leads(this)
-        follower.onLeading(reign, baseMs)
+  #watchListener(listener: LogListener): LogListener {
+    const { elections } = this.#deps
+    return withOverrides<LogListener>(listener, {
+      onLeading: (term, baseMs) => {
+        this.#note('leads', String(term))
+        elections.recordElection(this.peer, term)
+        this.#deps.onElected(this)
+        listener.onLeading(term, baseMs)
       },
     })
   }
 
-  #failed(process: Process, error: unknown): void {
+  #onStartFailed(process: Process, error: unknown): void {
     if (!process.alive) return
-    const why = error instanceof Error ? error.message : String(error)
-    const refused = error instanceof StorageError
-    const sound = this.repair === null && !this.disk.full
-    this.#parts.claims.hold(!(refused && sound), `${this.name} rejects an undamaged disk: ${why}`)
-    if (refused) this.refusal = why
-    this.crash(`does not start: ${why}`)
+    const reason = error instanceof Error ? error.message : String(error)
+    const rejected = error instanceof StorageError
+    const undamaged = this.undoDamage === null && !this.disk.full
+    this.#deps.invariants.check(!(rejected && undamaged), `${this.name} rejects an undamaged disk: ${reason}`)
+    if (rejected) this.startError = reason
+    this.crash(`does not start: ${reason}`)
   }
 
   #note(what: string, ...words: string[]): void {
-    this.#parts.trace.note(this.#parts.scheduler.nowMs, what, this.name, ...words)
+    this.#deps.trace.note(this.#deps.scheduler.nowMs, what, this.name, ...words)
   }
 }

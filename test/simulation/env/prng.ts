@@ -9,7 +9,7 @@ function spread(seed: number): number {
   return h ^ (h >>> 16)
 }
 
-export class Dice extends SeededRandom {
+export class Prng extends SeededRandom {
   constructor(seed: number) {
     super(spread(seed))
   }
@@ -34,7 +34,7 @@ export class Dice extends SeededRandom {
   }
 
   /** Returns an independent generator, so that components do not affect each other's random choices. */
-  fork(): Dice {
-    return new Dice(this.int(0x1_0000_0000))
+  fork(): Prng {
+    return new Prng(this.int(0x1_0000_0000))
   }
 }

@@ -8,10 +8,10 @@ export class Process {
   readonly #scheduler: Scheduler
   readonly #crash: () => void
   /** Number of times it resumed from a pause. */
-  wakes = 0
+  resumeCount = 0
   #alive = true
   /** Steps deferred by a pause, in order. Null while running. */
-  #held: (() => void)[] | null = null
+  #deferred: (() => void)[] | null = null
   /** Side effects left until a scheduled crash. */
   #effectsLeft = Number.POSITIVE_INFINITY
 
@@ -25,21 +25,21 @@ export class Process {
     return this.#alive
   }
   get paused(): boolean {
-    return this.#held !== null
+    return this.#deferred !== null
   }
 
   /** Schedules a task at a true time, or on resume if paused then. Returns a cancel function. */
   at(timeMs: number, task: () => void): () => void {
-    let wanted = true
+    let active = true
     const step = (): void => {
-      if (!this.#alive || !wanted) return
-      if (this.#held === null) task()
-      else this.#held.push(step)
+      if (!this.#alive || !active) return
+      if (this.#deferred === null) task()
+      else this.#deferred.push(step)
     }
-    const one = this.#scheduler.at(timeMs, step)
+    const scheduled = this.#scheduler.at(timeMs, step)
     return () => {
-      wanted = false
-      one.task = null
+      active = false
+      scheduled.task = null
     }
   }
 
@@ -48,16 +48,16 @@ export class Process {
   }
 
   pause(): void {
-    if (this.#alive) this.#held ??= []
+    if (this.#alive) this.#deferred ??= []
   }
 
   /** Runs the deferred tasks, each in its own step. */
   resume(): void {
-    const held = this.#held
-    if (held === null) return
-    this.#held = null
-    this.wakes++
-    for (const step of held) this.#scheduler.at(this.#scheduler.nowMs, step)
+    const deferred = this.#deferred
+    if (deferred === null) return
+    this.#deferred = null
+    this.resumeCount++
+    for (const step of deferred) this.#scheduler.at(this.#scheduler.nowMs, step)
   }
 
   /** Schedules a crash at the nth side effect from now (a write, a message or setting a timer). */
@@ -76,6 +76,6 @@ export class Process {
 
   end(): void {
     this.#alive = false
-    this.#held = null
+    this.#deferred = null
   }
 }

@@ -22,9 +22,9 @@ export class Scheduler {
   readonly #heap: Scheduled[] = []
 
   at(timeMs: number, task: () => void): Scheduled {
-    const one: Scheduled = { timeMs: Math.max(timeMs, this.nowMs), order: this.#order++, task }
-    this.#push(one)
-    return one
+    const item: Scheduled = { timeMs: Math.max(timeMs, this.nowMs), order: this.#order++, task }
+    this.#push(item)
+    return item
   }
 
   after(delayMs: number, task: () => void): Scheduled {
@@ -40,13 +40,13 @@ export class Scheduler {
  * Runs until `done` returns true or the queue is empty. `settled` runs after each step, once all promises have settled.
  * Steps are separated by process.nextTick, which waits for microtasks and is far cheaper than an event-loop iteration.
    */
-  run(over: () => boolean, settled: (orderOfStep: number) => void): Promise<void> {
+  run(done: () => boolean, settled: (orderOfStep: number) => void): Promise<void> {
     return new Promise((resolve, reject) => {
       let order = 0
-      const go = (): void => {
+      const step = (): void => {
         try {
           settled(order)
-          const next = over() ? null : this.#pop()
+          const next = done() ? null : this.#pop()
           if (next === null) {
             resolve()
             return
@@ -60,21 +60,21 @@ export class Scheduler {
           reject(error)
         }
       }
-      const tick = (): void => process.nextTick(go)
+      const tick = (): void => process.nextTick(step)
       queueMicrotask(tick)
     })
   }
 
-  #push(one: Scheduled): void {
+  #push(item: Scheduled): void {
     const heap = this.#heap
     let at = heap.length
     while (at > 0) {
       const parent = (at - 1) >> 1
-      if (!before(one, heap[parent]!)) break
+      if (!before(item, heap[parent]!)) break
       heap[at] = heap[parent]!
       at = parent
     }
-    heap[at] = one
+    heap[at] = item
   }
 
   /** Removes and returns the next step that was not cancelled. */
@@ -88,17 +88,17 @@ export class Scheduler {
     return null
   }
 
-  #sink(one: Scheduled): void {
+  #sink(item: Scheduled): void {
     const heap = this.#heap
     const half = heap.length >> 1
     let at = 0
     while (at < half) {
       let child = 2 * at + 1
       if (child + 1 < heap.length && before(heap[child + 1]!, heap[child]!)) child++
-      if (!before(heap[child]!, one)) break
+      if (!before(heap[child]!, item)) break
       heap[at] = heap[child]!
       at = child
     }
-    heap[at] = one
+    heap[at] = item
   }
 }

@@ -1,15 +1,15 @@
 /** The trace of a simulation: a hash of all events for comparing runs, and the latest events for failure reports. */
 
-const KEPT = 48
+const EVENTS_KEPT = 48
 
-type Word = string | number | null
+type Field = string | number | null
 
 export class Trace {
   /** Two halves of a running hash. */
   #a = 0x811c9dc5 | 0
   #b = 0x1b873593 | 0
   #count = 0
-  readonly #last: (readonly [timeMs: number, what: string, words: readonly Word[]])[] = []
+  readonly #last: (readonly [timeMs: number, what: string, fields: readonly Field[]])[] = []
 
   get hash(): string {
     return [this.#a, this.#b].map((half) => (half >>> 0).toString(16).padStart(8, '0')).join('')
@@ -28,23 +28,23 @@ export class Trace {
     this.mix(value.length)
   }
 
-  note(timeMs: number, what: string, ...words: readonly Word[]): void {
+  note(timeMs: number, what: string, ...fields: readonly Field[]): void {
     this.mix(timeMs)
     this.text(what)
-    for (const word of words) {
-      if (typeof word === 'number') this.mix(word)
-      else this.text(word ?? '')
+    for (const field of fields) {
+      if (typeof field === 'number') this.mix(field)
+      else this.text(field ?? '')
     }
-    this.#last[this.#count++ % KEPT] = [timeMs, what, words]
+    this.#last[this.#count++ % EVENTS_KEPT] = [timeMs, what, fields]
   }
 
   /** Returns the latest events, oldest first, one per line. */
-  last(count: number = KEPT): string[] {
-    const from = Math.max(0, this.#count - Math.min(count, KEPT))
+  last(count: number = EVENTS_KEPT): string[] {
+    const from = Math.max(0, this.#count - Math.min(count, EVENTS_KEPT))
     const lines: string[] = []
     for (let at = from; at < this.#count; at++) {
-      const [timeMs, what, words] = this.#last[at % KEPT]!
-      lines.push(`${timeMs.toFixed(3).padStart(12)} ms  ${[what, ...words].join(' ')}`)
+      const [timeMs, what, fields] = this.#last[at % EVENTS_KEPT]!
+      lines.push(`${timeMs.toFixed(3).padStart(12)} ms  ${[what, ...fields].join(' ')}`)
     }
     return lines
   }

@@ -35,10 +35,10 @@ export const FAULTS = [
 export type FaultKind = (typeof FAULTS)[number]
 
 /** Number of occurrences of each fault kind. */
-export type Injected = Map<FaultKind, number>
+export type FaultCounts = Map<FaultKind, number>
 
 /** Faults that need more than one member. */
-export const BETWEEN_MEMBERS: ReadonlySet<FaultKind> = new Set([
+export const MULTI_MEMBER_FAULTS: ReadonlySet<FaultKind> = new Set([
   'link break',
   'link broken by a message',
   'link cut',
@@ -54,10 +54,10 @@ export const BETWEEN_MEMBERS: ReadonlySet<FaultKind> = new Set([
 ])
 
 /** Faults that trigger any number of times once enabled. Each trigger is counted; enabling them is not. */
-export const BY_STRIKES: ReadonlySet<FaultKind> = new Set(['link broken by a message', 'leader lost young'])
+export const COUNTED_PER_TRIGGER: ReadonlySet<FaultKind> = new Set(['link broken by a message', 'leader lost young'])
 
 /** Consequences of other faults: a crash completes or loses a write, or a member lags enough to need a snapshot. */
-export const BY_THEMSELVES: ReadonlySet<FaultKind> = new Set([
+export const INDIRECT_FAULTS: ReadonlySet<FaultKind> = new Set([
   'write came about in a crash',
   'unsynced write lost',
   'snapshot installed',

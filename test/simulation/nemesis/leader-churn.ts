@@ -7,7 +7,7 @@
  */
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import type { Member } from '../env/member.js'
-import type { Dice } from '../env/prng.js'
+import type { Prng } from '../env/prng.js'
 
 /** Minimum number of leaders partitioned in a row, including the initial one. */
 const LOST_MIN = 2
@@ -17,72 +17,72 @@ const EFFECTS_MAX = 30
 /** Long enough for most peers to notice a broken link, and too short for them to reconnect. */
 const NOTICED_MS = 20
 
-export class YoungLeaders {
+export class LeaderChurn {
   readonly #members: readonly Member[]
   readonly #network: VirtualNetwork
-  readonly #lost: (member: Member) => void
-  readonly #dice: Dice
+  readonly #onLost: (member: Member) => void
+  readonly #rng: Prng
   /** Leaders still to be partitioned. */
-  #left = 0
-  #back: (() => void) | null = null
+  #remaining = 0
+  #undo: (() => void) | null = null
 
   /** `onLost` is called for each partitioned leader. */
-  constructor(members: readonly Member[], network: VirtualNetwork, lost: (member: Member) => void, dice: Dice) {
+  constructor(members: readonly Member[], network: VirtualNetwork, onLost: (member: Member) => void, rng: Prng) {
     this.#members = members
     this.#network = network
-    this.#lost = lost
-    this.#dice = dice
+    this.#onLost = onLost
+    this.#rng = rng
   }
 
   /** Partitions the current leader. Returns an undo function, or null if there is no leader or churn is under way. */
   begin(): (() => void) | null {
     const leader = this.#members.find(({ log }) => log?.leading)
-    if (leader === undefined || this.#left > 0) return null
-    this.#left = LOST_MIN + this.#dice.int(LOST_MAX - LOST_MIN + 1)
+    if (leader === undefined || this.#remaining > 0) return null
+    this.#remaining = LOST_MIN + this.#rng.int(LOST_MAX - LOST_MIN + 1)
     this.#lose(leader)
     return () => this.#end()
   }
 
   /** Called for each new leader, before it sends or writes anything. */
-  leads(member: Member): void {
-    if (this.#left > 0) this.#lose(member)
-    else if (this.#back !== null && this.#dice.chance(0.5)) {
-      member.process?.crashAfter(1 + this.#dice.int(EFFECTS_MAX))
+  onElected(member: Member): void {
+    if (this.#remaining > 0) this.#lose(member)
+    else if (this.#undo !== null && this.#rng.chance(0.5)) {
+      member.process?.crashAfter(1 + this.#rng.int(EFFECTS_MAX))
     }
   }
 
   #lose(member: Member): void {
-    this.#left--
-    this.#back?.()
-    this.#back = this.#part(member)
+    this.#remaining--
+    this.#undo?.()
+    this.#undo = this.#partition(member)
     const { process, disk } = member
-    if (this.#dice.chance(0.5)) disk.onCommit = () => process?.crashAfter(1 + this.#dice.int(6))
-    this.#lost(member)
+    if (this.#rng.chance(0.5)) disk.onCommit = () => process?.crashAfter(1 + this.#rng.int(6))
+    this.#onLost(member)
   }
 
   #end(): void {
-    this.#left = 0
-    this.#back?.()
-    this.#back = null
+    this.#remaining = 0
+    this.#undo?.()
+    this.#undo = null
   }
 
   /** Partitions the member from all others, or from all but one if two are still a minority. */
-  #part(member: Member): () => void {
+  #partition(member: Member): () => void {
     const network = this.#network
     const others = this.#members.filter((other) => other !== member)
-    const reached = others.length > 2 && this.#dice.chance(0.5) ? this.#dice.pick(others) : null
-    const parted = others.filter((other) => other !== reached)
+    const reached = others.length > 2 && this.#rng.chance(0.5) ? this.#rng.pick(others) : null
+    const partitioned = others.filter((other) => other !== reached)
     const part = (): void => {
-      for (const other of parted) network.part(member.name, other.name)
+      for (const other of partitioned) network.part(member.name, other.name)
     }
     // Breaking the links first lets the others notice at once and elect a leader before the old one steps down.
-    const broken = this.#dice.chance(0.5)
-    if (broken) for (const other of parted) network.sever(member.name, other.name)
+    const broken = this.#rng.chance(0.5)
+    if (broken) for (const other of partitioned) network.sever(member.name, other.name)
     else part()
     const stop = broken ? network.world.after(NOTICED_MS, part) : null
     return () => {
       stop?.()
-      for (const other of parted) {
+      for (const other of partitioned) {
         network.unblock(member.name, other.name)
         network.unblock(other.name, member.name)
       }

@@ -4,19 +4,19 @@ import type { Replica } from '@leasehold/server/replica'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import { RATE_ERROR } from '../env/clocks.js'
 import { addressOf, type Member } from '../env/member.js'
-import type { Dice } from '../env/prng.js'
+import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 import type { Plan } from '../plan.js'
-import { BadLinks } from './degraded-links.js'
-import { BY_STRIKES, type FaultKind, type Injected } from './fault-kinds.js'
-import { YoungLeaders } from './leader-churn.js'
+import { DegradedLinks } from './degraded-links.js'
+import { COUNTED_PER_TRIGGER, type FaultKind, type FaultCounts } from './fault-kinds.js'
+import { LeaderChurn } from './leader-churn.js'
 
 /** Faults on the network between clients and members. */
-export interface Paths {
+export interface ClientNetwork {
   /** Breaks a random connection. Returns false if there is none. */
   breakOne(): boolean
-  cut(client: number, member: string, direction: 'both' | 'there' | 'back'): () => void
+  cut(client: number, member: string, direction: 'both' | 'toMember' | 'toClient'): () => void
 }
 
 const OUTAGE_MS = 700
@@ -35,102 +35,102 @@ const ADMIT_TRIES = 12
 const ADMIT_MS = 500
 
 export class Nemesis {
-  readonly injected: Injected = new Map()
+  readonly injected: FaultCounts = new Map()
   readonly #members: readonly Member[]
   readonly #scheduler: Scheduler
   readonly #trace: Trace
   readonly #plan: Plan
-  readonly #paths: Paths
+  readonly #clientNetwork: ClientNetwork
   readonly #network: VirtualNetwork
-  readonly #disturbed: () => void
-  readonly #dice: Dice
+  readonly #onDisruption: () => void
+  readonly #rng: Prng
   /** Undo functions of the active faults. */
-  readonly #ongoing = new Set<() => void>()
+  readonly #active = new Set<() => void>()
   /** Members whose removal may still take effect. */
   readonly #leaving = new Set<Member>()
   /** Non-voters that the operator is currently adding. */
-  readonly #admitted = new Set<Member>()
+  readonly #admitting = new Set<Member>()
   /** New directories that have been promoted to voter. */
   readonly #joined = new Set<PeerId>()
-  readonly #badLinks: BadLinks
-  readonly #youngLeaders: YoungLeaders
-  #over = false
+  readonly #degradedLinks: DegradedLinks
+  readonly #leaderChurn: LeaderChurn
+  #healed = false
 
   constructor(
-    parts: {
+    deps: {
       members: readonly Member[]
       scheduler: Scheduler
       trace: Trace
       plan: Plan
-      paths: Paths
+      clientNetwork: ClientNetwork
       network: VirtualNetwork
       /** Called when the leader is given a task that disrupts its normal work. */
-      disturbed: () => void
+      onDisruption: () => void
     },
-    dice: Dice,
+    rng: Prng,
   ) {
-    this.#members = parts.members
-    this.#scheduler = parts.scheduler
-    this.#trace = parts.trace
-    this.#plan = parts.plan
-    this.#paths = parts.paths
-    this.#network = parts.network
-    this.#disturbed = parts.disturbed
-    this.#dice = dice
-    parts.network.broken = (from) => this.#broken(from)
-    this.#badLinks = new BadLinks(parts.network.settings, dice)
+    this.#members = deps.members
+    this.#scheduler = deps.scheduler
+    this.#trace = deps.trace
+    this.#plan = deps.plan
+    this.#clientNetwork = deps.clientNetwork
+    this.#network = deps.network
+    this.#onDisruption = deps.onDisruption
+    this.#rng = rng
+    deps.network.onLinkBroken = (from) => this.#onLinkBroken(from)
+    this.#degradedLinks = new DegradedLinks(deps.network.settings, rng)
     const lost = (leader: Member) => this.#note('leader lost young', leader.name)
-    this.#youngLeaders = new YoungLeaders(parts.members, parts.network, lost, dice.fork())
+    this.#leaderChurn = new LeaderChurn(deps.members, deps.network, lost, rng.fork())
   }
 
   /** Injects faults until `enough` returns true. */
-  async rage(enough: () => boolean): Promise<void> {
+  async injectUntil(enough: () => boolean): Promise<void> {
     while (!enough()) {
-      await this.#scheduler.sleep(this.#dice.between(0, 2 * this.#plan.pauseMs))
-      if (!enough()) this.#inject(this.#dice.pick(this.#plan.faults))
+      await this.#scheduler.sleep(this.#rng.between(0, 2 * this.#plan.faultIntervalMs))
+      if (!enough()) this.#inject(this.#rng.pick(this.#plan.faults))
     }
   }
 
   /** Undoes all faults and starts all members. */
   heal(): void {
-    this.#over = true
-    for (const back of this.#ongoing) back()
-    this.#ongoing.clear()
+    this.#healed = true
+    for (const undo of this.#active) undo()
+    this.#active.clear()
     this.#network.heal()
     for (const member of this.#members) {
       member.resume()
-      member.mend()
+      member.repairDisk()
       member.start()
     }
   }
 
   /** Restarts a member some time after its process exits. */
-  ended(member: Member): void {
-    const downMs = this.#over ? 50 : this.#dice.tailed(800, DOWN_MS_MAX)
+  onExit(member: Member): void {
+    const downMs = this.#healed ? 50 : this.#rng.tailed(800, DOWN_MS_MAX)
     this.#scheduler.after(downMs, () => {
       // A member that refused to start is usually repaired before the next attempt.
-      if (member.refusal !== null && this.#dice.chance(0.7)) {
-        member.mend()
+      if (member.startError !== null && this.#rng.chance(0.7)) {
+        member.repairDisk()
       }
       member.start()
     })
   }
 
   /** Called for each new leader. */
-  leads(member: Member): void {
-    this.#youngLeaders.leads(member)
+  onElected(member: Member): void {
+    this.#leaderChurn.onElected(member)
   }
 
   #inject(kind: FaultKind): void {
-    const member = this.#dice.pick(this.#members)
-    const back = this.#begin(kind, member)
-    if (back === null) return
-    if (!BY_STRIKES.has(kind)) this.#note(kind, member.name)
-    if (back === undefined) return
-    this.#ongoing.add(back)
+    const member = this.#rng.pick(this.#members)
+    const undo = this.#begin(kind, member)
+    if (undo === null) return
+    if (!COUNTED_PER_TRIGGER.has(kind)) this.#note(kind, member.name)
+    if (undo === undefined) return
+    this.#active.add(undo)
     const usualMs = kind === 'leader lost young' ? LEADERS_LOST_MS : OUTAGE_MS
-    this.#scheduler.after(this.#dice.tailed(usualMs, OUTAGE_MS_MAX), () => {
-      if (this.#ongoing.delete(back)) back()
+    this.#scheduler.after(this.#rng.tailed(usualMs, OUTAGE_MS_MAX), () => {
+      if (this.#active.delete(undo)) undo()
     })
   }
 
@@ -147,10 +147,10 @@ export class Nemesis {
   #begin(kind: FaultKind, member: Member): (() => void) | null | undefined {
     switch (kind) {
       case 'client link break':
-        return this.#paths.breakOne() ? undefined : null
+        return this.#clientNetwork.breakOne() ? undefined : null
       case 'client cut off':
       case 'client cut off one way':
-        return this.#cutOff(kind, member)
+        return this.#cutOffClient(kind, member)
       case 'crash':
       case 'crash within':
       case 'crash within a flush':
@@ -160,16 +160,16 @@ export class Nemesis {
       case 'link break':
       case 'link cut':
       case 'link cut one way':
-        return this.#part(kind, member, this.#dice.pick(this.#members))
+        return this.#partition(kind, member, this.#rng.pick(this.#members))
       case 'member cut off':
       case 'member cut off one way':
         return this.#isolate(kind, member)
       case 'link delay':
-        return this.#badLinks.delay()
+        return this.#degradedLinks.delay()
       case 'link broken by a message':
-        return this.#badLinks.fray()
+        return this.#degradedLinks.makeFlaky()
       case 'leader lost young':
-        return this.#youngLeaders.begin()
+        return this.#leaderChurn.begin()
       case 'leader transfer':
         return this.#transfer()
       case 'member joins':
@@ -177,20 +177,20 @@ export class Nemesis {
       case 'member removed':
         return this.#remove(member)
       case 'clock rate':
-        return void member.oscillator.setRate(this.#dice.between(1 - RATE_ERROR, 1 + RATE_ERROR))
+        return void member.oscillator.setRate(this.#rng.between(1 - RATE_ERROR, 1 + RATE_ERROR))
       case 'wall clock jump':
-        return void member.oscillator.jump(this.#dice.between(-1, 1) * this.#dice.pick([50, 5_000, 3_600_000]))
+        return void member.oscillator.jump(this.#rng.between(-1, 1) * this.#rng.pick([50, 5_000, 3_600_000]))
       default:
-        return this.#spoil(kind, member)
+        return this.#injectDiskFault(kind, member)
     }
   }
 
-  #cutOff(kind: FaultKind, member: Member): () => void {
-    const direction = kind === 'client cut off' ? 'both' : this.#dice.pick(['there', 'back'] as const)
-    return this.#paths.cut(this.#dice.int(this.#plan.clients), member.name, direction)
+  #cutOffClient(kind: FaultKind, member: Member): () => void {
+    const direction = kind === 'client cut off' ? 'both' : this.#rng.pick(['toMember', 'toClient'] as const)
+    return this.#clientNetwork.cut(this.#rng.int(this.#plan.clients), member.name, direction)
   }
 
-  #part(kind: FaultKind, a: Member, b: Member): (() => void) | null | undefined {
+  #partition(kind: FaultKind, a: Member, b: Member): (() => void) | null | undefined {
     if (a === b) return null
     const network = this.#network
     if (kind === 'link break') return void network.sever(a.name, b.name)
@@ -205,11 +205,11 @@ export class Nemesis {
   /** Partitions a member from all others, in both directions or in one. */
   #isolate(kind: FaultKind, member: Member): () => void {
     const network = this.#network
-    const ways = kind === 'member cut off' ? 'both' : this.#dice.pick(['deaf', 'dumb'] as const)
+    const blocked = kind === 'member cut off' ? 'both' : this.#rng.pick(['inbound', 'outbound'] as const)
     const others = this.#members.filter((other) => other !== member)
     for (const other of others) {
-      if (ways !== 'deaf') network.block(member.name, other.name)
-      if (ways !== 'dumb') network.block(other.name, member.name)
+      if (blocked !== 'inbound') network.block(member.name, other.name)
+      if (blocked !== 'outbound') network.block(other.name, member.name)
     }
     return () => {
       for (const other of others) {
@@ -219,25 +219,25 @@ export class Nemesis {
     }
   }
 
-  #broken(from: string): void {
+  #onLinkBroken(from: string): void {
     this.#note('link broken by a message', from)
-    this.#disturbed()
+    this.#onDisruption()
   }
 
   #transfer(): null | undefined {
     const leader = this.#members.find(({ log }) => log?.leading)
-    this.#disturbed()
+    this.#onDisruption()
     return leader?.log?.transferLeadership(null) ? undefined : null
   }
 
   #crash(kind: FaultKind, member: Member): undefined | null {
     if (member.process === null) return null
     if (kind === 'crash') member.crash('killed')
-    else if (kind === 'crash within') member.process.crashAfter(1 + this.#dice.int(EFFECTS_MAX))
+    else if (kind === 'crash within') member.process.crashAfter(1 + this.#rng.int(EFFECTS_MAX))
     else {
       const { process } = member
       // Crash at the commit or shortly after: before the sidecar write, the next batch or a reply.
-      member.disk.onCommit = () => process.crashAfter(1 + this.#dice.int(6))
+      member.disk.onCommit = () => process.crashAfter(1 + this.#rng.int(6))
     }
     return undefined
   }
@@ -246,13 +246,13 @@ export class Nemesis {
     const { process } = member
     if (process === null || process.paused) return null
     member.pause()
-    this.#scheduler.after(this.#dice.tailed(400, PAUSE_MS_MAX), () => {
+    this.#scheduler.after(this.#rng.tailed(400, PAUSE_MS_MAX), () => {
       if (member.process === process) member.resume()
     })
     return undefined
   }
 
-  #spoil(kind: FaultKind, member: Member): (() => void) | null | undefined {
+  #injectDiskFault(kind: FaultKind, member: Member): (() => void) | null | undefined {
     const { disk } = member
     switch (kind) {
       case 'disk slow':
@@ -284,79 +284,79 @@ export class Nemesis {
 
   /** Flips a bit while the process is down. The next start must either detect it or be unaffected. */
   #flip(member: Member): null | undefined {
-    if (member.repair !== null) return null
+    if (member.undoDamage !== null) return null
     if (member.process !== null) member.crash('killed')
-    member.repair = member.disk.flip()
-    return member.repair === null ? null : undefined
+    member.undoDamage = member.disk.flip()
+    return member.undoDamage === null ? null : undefined
   }
 
   /** Wipes a disk, as long as only a minority is affected. */
   #wipe(member: Member): null | undefined {
-    if (!this.#expendable(member)) return null
-    this.#anew(member)
+    if (!this.#canLose(member)) return null
+    this.#replaceDirectory(member)
     return undefined
   }
 
-  #expendable(member: Member): boolean {
-    const lost = this.#members.filter((one) => one.outsider || this.#leaving.has(one)).length
-    return !member.outsider && !this.#leaving.has(member) && lost + 1 <= (this.#members.length - 1) / 2
+  #canLose(member: Member): boolean {
+    const lost = this.#members.filter((one) => one.isNonVoter || this.#leaving.has(one)).length
+    return !member.isNonVoter && !this.#leaving.has(member) && lost + 1 <= (this.#members.length - 1) / 2
   }
 
   /** Gives the member an empty directory. If joins are enabled, the operator adds it back after a while. */
-  #anew(member: Member): void {
+  #replaceDirectory(member: Member): void {
     const noticed = (): void => {
       if (this.#plan.faults.includes('member joins')) this.#join()
     }
-    this.#scheduler.after(this.#dice.tailed(NOTICED_MS, OUTAGE_MS_MAX), noticed)
+    this.#scheduler.after(this.#rng.tailed(NOTICED_MS, OUTAGE_MS_MAX), noticed)
     void member.wipe(this.#members.flatMap((other) => (other === member ? [] : [other.peer])))
   }
 
   /** Has the operator add a non-voter back in place of its old directory. */
   #join(): null {
-    const member = this.#members.find((one) => one.outsider && !this.#admitted.has(one))
+    const member = this.#members.find((one) => one.isNonVoter && !this.#admitting.has(one))
     if (member === undefined) return null
-    this.#admitted.add(member)
-    void this.#admit(member).then(() => this.#admitted.delete(member))
+    this.#admitting.add(member)
+    void this.#admit(member).then(() => this.#admitting.delete(member))
     return null
   }
 
   async #admit(member: Member): Promise<void> {
-    for (let tries = 0; tries < ADMIT_TRIES && member.outsider && !this.#over; tries++) {
-      this.#admitFurther(member)
-      await this.#scheduler.sleep(this.#dice.between(0, 2 * ADMIT_MS))
+    for (let tries = 0; tries < ADMIT_TRIES && member.isNonVoter && !this.#healed; tries++) {
+      this.#admitStep(member)
+      await this.#scheduler.sleep(this.#rng.between(0, 2 * ADMIT_MS))
     }
   }
 
   /** Adds the member as a learner, or promotes it. The outcome may stay unknown if the leader fails. */
-  #admitFurther(member: Member): void {
+  #admitStep(member: Member): void {
     const leader = this.#leader
     const configuration = leader?.state.configuration
     if (!leader || !configuration) return
     const { peer, name } = member
-    const learns = configuration.learners.includes(peer)
+    const isLearner = configuration.learners.includes(peer)
     const address = addressOf(peer)
-    const change = learns ? ({ kind: 'promote', member: name } as const) : ({ kind: 'add', peer, address } as const)
+    const change = isLearner ? ({ kind: 'promote', member: name } as const) : ({ kind: 'add', peer, address } as const)
     const done = (): void => {
-      if (!learns || this.#joined.has(peer)) return
+      if (!isLearner || this.#joined.has(peer)) return
       this.#joined.add(peer)
       this.#note('member joins', member.name)
     }
-    this.#disturbed()
+    this.#onDisruption()
     leader.changeMembers(change).then(done, () => {})
   }
 
   /** Removes a member, which may rejoin with a new directory. */
   #remove(member: Member): null {
     const leader = this.#leader
-    if (leader === undefined || leader.status.memberId === member.name || !this.#expendable(member)) return null
+    if (leader === undefined || leader.status.memberId === member.name || !this.#canLose(member)) return null
     const { peer } = member
     const done = (): void => {
       this.#leaving.delete(member)
       this.#note('member removed', member.name)
-      if (member.peer === peer) this.#anew(member)
+      if (member.peer === peer) this.#replaceDirectory(member)
     }
     this.#leaving.add(member)
-    this.#disturbed()
+    this.#onDisruption()
     leader.changeMembers({ kind: 'remove', member: member.name }).then(done, (error: unknown) => {
       // If the outcome is unknown, the removal may still take effect at any time.
       if (error instanceof ProtocolError && error.code !== 'OUTCOME_UNKNOWN') this.#leaving.delete(member)
@@ -370,10 +370,10 @@ export class Nemesis {
 
   /** Crashes the member and drops synced batches, like a disk that ignores fsync. The next start must detect it. */
   #loseTail(member: Member): null | undefined {
-    if (member.repair !== null || !member.witnessed) return null
+    if (member.undoDamage !== null || !member.sidecarIsCurrent) return null
     // Keep unsynced writes: the sidecar file is what reveals the loss.
     member.crash('killed', true)
-    member.repair = member.disk.loseTail()
+    member.undoDamage = member.disk.loseTail()
     member.mustRefuse = true
     return undefined
   }

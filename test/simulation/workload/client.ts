@@ -15,17 +15,17 @@ import {
   type RequestToken,
 } from '@leasehold/protocol'
 import type { ClientHistory } from '../checkers/history.js'
-import type { Holders } from '../checkers/mutual-exclusion.js'
+import type { MutualExclusionChecker } from '../checkers/mutual-exclusion.js'
 import { RATE_ERROR } from '../env/clocks.js'
-import type { Answers, Connection, Sent } from '../env/connection.js'
-import type { Dice } from '../env/prng.js'
+import type { ConnectionListener, Connection, SentAttempt } from '../env/connection.js'
+import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 
 /** What a client needs from the simulation. */
-export interface ClientWorld {
+export interface ClientEnvironment {
   readonly scheduler: Scheduler
-  readonly holders: Holders
+  readonly mutualExclusion: MutualExclusionChecker
   readonly history: ClientHistory
   readonly trace: Trace
   /** When true, clients start no new work but finish what is in progress. */
@@ -33,23 +33,23 @@ export interface ClientWorld {
   /** Connects to a serving member, avoiding `except` if possible. Returns null if no member is serving. */
   connect(client: Client, except: string | null): Connection | null
   /** Counts the start or end of an operation. */
-  operation(what: 'asked' | 'answered' | 'abandoned'): void
+  countOperation(what: 'started' | 'completed' | 'abandoned'): void
 }
 
-export interface Answer {
+export interface FinalReply {
   readonly code: number
   readonly fields: readonly unknown[]
 }
 
 interface Pending {
-  readonly call: ReturnType<ClientHistory['called']>
-  readonly sent: Sent[]
+  readonly call: ReturnType<ClientHistory['recordCall']>
+  readonly sent: SentAttempt[]
   /** Called for each grant, even one that arrives after its attempt timed out. Returns false once cancelled. */
-  readonly counts: (token: number) => boolean
-  wake: ((what: Answer | 'again' | 'late' | 'broken' | 'queued') => void) | null
+  readonly onGrant: (token: number) => boolean
+  wake: ((what: FinalReply | 'retry' | 'timeout' | 'disconnected' | 'queued') => void) | null
 }
 
-const AGAIN = new Set<number>([
+const RETRYABLE = new Set<number>([
   ERRORS.OVERLOADED.wire,
   ERRORS.SHUTTING_DOWN.wire,
   ERRORS.NO_QUORUM.wire,
@@ -59,13 +59,13 @@ const AGAIN = new Set<number>([
 const ATTEMPT_MS = 1_200
 const ATTEMPT_MS_MAX = 4_000
 const QUEUED_MS_MAX = 12_000
-const PATIENCE_MS_MAX = 15_000
+const TIMEOUT_MS_MAX = 15_000
 
-export class Client implements Answers {
+export class Client implements ConnectionListener {
   readonly name: string
   readonly number: number
-  readonly dice: Dice
-  readonly world: ClientWorld
+  readonly rng: Prng
+  readonly sim: ClientEnvironment
   readonly #rate: number
   #scope: string
   #seq = 0
@@ -74,16 +74,16 @@ export class Client implements Answers {
   #knownMs = 0
   #ids = 0
   readonly #pending = new Map<number, Pending>()
-  readonly #looks = new Map<number, (view: LeaseView | null | undefined) => void>()
+  readonly #reads = new Map<number, (view: LeaseView | null | undefined) => void>()
   #connection: Connection | null = null
-  #last: string | null = null
+  #lastMember: string | null = null
 
-  constructor(number: number, world: ClientWorld, dice: Dice) {
+  constructor(number: number, sim: ClientEnvironment, rng: Prng) {
     this.number = number
     this.name = `c${number}`
-    this.dice = dice
-    this.world = world
-    this.#rate = dice.between(1 - RATE_ERROR, 1 + RATE_ERROR)
+    this.rng = rng
+    this.sim = sim
+    this.#rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
     this.#scope = this.#newScope()
   }
 
@@ -99,65 +99,65 @@ export class Client implements Answers {
   }
 
   /** Retries until a final reply arrives. Returns null if the client times out, with the outcome unknown. */
-  async ask(make: () => ClientCommand, waitMs = 0, counts: Pending['counts'] = () => true): Promise<Answer | null> {
-    const { scheduler, history } = this.world
+  async call(make: () => ClientCommand, waitMs = 0, onGrant: Pending['onGrant'] = () => true): Promise<FinalReply | null> {
+    const { scheduler, history } = this.sim
     const id = ++this.#ids
     let command = make()
-    const call = history.called(command)
-    const pending: Pending = { call, sent: [], counts, wake: null }
+    const call = history.recordCall(command)
+    const pending: Pending = { call, sent: [], onGrant, wake: null }
     this.#pending.set(id, pending)
-    this.world.operation('asked')
-    const untilMs = scheduler.nowMs + waitMs + this.dice.between(PATIENCE_MS_MAX / 4, PATIENCE_MS_MAX)
+    this.sim.countOperation('started')
+    const untilMs = scheduler.nowMs + waitMs + this.rng.between(TIMEOUT_MS_MAX / 4, TIMEOUT_MS_MAX)
     for (let attempt = 1; ; attempt++) {
       const what = await this.#attempt(id, pending, command, attempt)
       if (typeof what === 'object') {
-        history.answered(call, what.code, what.fields)
+        history.recordReply(call, what.code, what.fields)
         this.#pending.delete(id)
-        this.world.operation('answered')
+        this.sim.countOperation('completed')
         return what
       }
-      if (!this.world.finishing && scheduler.nowMs > untilMs) {
+      if (!this.sim.finishing && scheduler.nowMs > untilMs) {
         this.#pending.delete(id)
-        this.world.operation('abandoned')
+        this.sim.countOperation('abandoned')
         return null
       }
-      if (what !== 'broken') await scheduler.sleep(this.dice.between(5, 80) * Math.min(attempt, 10))
-      if (what === 'late' ? this.dice.chance(0.5) : what === 'again' && this.dice.chance(0.3)) this.leave()
+      if (what !== 'disconnected') await scheduler.sleep(this.rng.between(5, 80) * Math.min(attempt, 10))
+      if (what === 'timeout' ? this.rng.chance(0.5) : what === 'retry' && this.rng.chance(0.3)) this.disconnect()
       command = make()
     }
   }
 
   async #attempt(id: number, pending: Pending, command: ClientCommand, attempt: number) {
-    const { scheduler } = this.world
-    const connection = await this.#connected()
-    const answered = new Promise<Answer | 'again' | 'late' | 'broken' | 'queued'>((resolve) => (pending.wake = resolve))
+    const { scheduler } = this.sim
+    const connection = await this.#ensureConnected()
+    const answered = new Promise<FinalReply | 'retry' | 'timeout' | 'disconnected' | 'queued'>((resolve) => (pending.wake = resolve))
     pending.call.attempts = attempt
-    pending.sent[attempt] = connection.send(command, id, attempt, this.dice.between(500, 5_000))
-    const late = scheduler.after(this.dice.tailed(ATTEMPT_MS, ATTEMPT_MS_MAX), () => pending.wake?.('late'))
+    pending.sent[attempt] = connection.send(command, id, attempt, this.rng.between(500, 5_000))
+    const timer = scheduler.after(this.rng.tailed(ATTEMPT_MS, ATTEMPT_MS_MAX), () => pending.wake?.('timeout'))
     let what = await answered
-    late.task = null
+    timer.task = null
     if (what !== 'queued') return what
-    const tooLate = scheduler.after(QUEUED_MS_MAX, () => pending.wake?.('late'))
+    const queueTimer = scheduler.after(QUEUED_MS_MAX, () => pending.wake?.('timeout'))
     do {
       what = await new Promise((resolve) => (pending.wake = resolve))
     } while (what === 'queued')
-    tooLate.task = null
+    queueTimer.task = null
     return what
   }
 
   /** Reads a lease, without retries. Returns undefined if the read fails. */
-  async look(name: string): Promise<LeaseView | null | undefined> {
-    const connection = await this.#connected()
+  async get(name: string): Promise<LeaseView | null | undefined> {
+    const connection = await this.#ensureConnected()
     const id = ++this.#ids
-    const askedMs = this.world.scheduler.nowMs
-    this.world.operation('asked')
-    const seen = new Promise<LeaseView | null | undefined>((resolve) => this.#looks.set(id, resolve))
-    connection.look(id, name)
-    const late = this.world.scheduler.after(ATTEMPT_MS, () => this.view(id, undefined))
+    const sentMs = this.sim.scheduler.nowMs
+    this.sim.countOperation('started')
+    const seen = new Promise<LeaseView | null | undefined>((resolve) => this.#reads.set(id, resolve))
+    connection.get(id, name)
+    const timer = this.sim.scheduler.after(ATTEMPT_MS, () => this.onView(id, undefined))
     const view = await seen
-    late.task = null
-    if (view !== undefined) this.world.history.looked(name, askedMs, view)
-    this.world.operation(view === undefined ? 'abandoned' : 'answered')
+    timer.task = null
+    if (view !== undefined) this.sim.history.recordRead(name, sentMs, view)
+    this.sim.countOperation(view === undefined ? 'abandoned' : 'completed')
     return view
   }
 
@@ -166,59 +166,59 @@ export class Client implements Answers {
     this.#scope = this.#newScope()
     this.#seq = 0
     this.#unanswered = new Set()
-    this.leave()
+    this.disconnect()
   }
 
-  leave(): void {
+  disconnect(): void {
     this.#connection?.close()
     this.#connection = null
   }
 
-  async #connected(): Promise<Connection> {
+  async #ensureConnected(): Promise<Connection> {
     for (;;) {
       if (this.#connection?.open) return this.#connection
-      this.#connection = this.world.connect(this, this.#last)
+      this.#connection = this.sim.connect(this, this.#lastMember)
       if (this.#connection !== null) {
         const { host } = this.#connection
-        this.#last = host.name
+        this.#lastMember = host.name
         this.#knownMs = Math.max(this.#knownMs, host.replica.status.clusterMs)
-      } else await this.world.scheduler.sleep(this.dice.between(10, 150))
+      } else await this.sim.scheduler.sleep(this.rng.between(10, 150))
     }
   }
 
   // ConnectionListener
 
-  answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+  onReply(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     const pending = this.#pending.get(id)
-    const { scheduler, trace } = this.world
+    const { scheduler, trace } = this.sim
     trace.note(scheduler.nowMs, 'told', this.name, id, attempt, code, Number(fields[0]) || 0)
     if (pending === undefined) return
     if (code === QUEUED) {
-      this.world.history.queued(pending.call)
+      this.sim.history.recordQueued(pending.call)
       pending.wake?.('queued')
-    } else if (AGAIN.has(code)) pending.wake?.('again')
+    } else if (RETRYABLE.has(code)) pending.wake?.('retry')
     else {
       const sent = pending.sent[attempt]!
-      if (code === OK && isGrant(fields) && pending.counts(Number(fields[0]))) this.#granted(sent, fields)
+      if (code === OK && isGrant(fields) && pending.onGrant(Number(fields[0]))) this.#recordGrant(sent, fields)
       pending.wake?.({ code, fields })
     }
   }
 
-  view(id: number, view: LeaseView | null | undefined): void {
-    this.#looks.get(id)?.(view)
-    this.#looks.delete(id)
+  onView(id: number, view: LeaseView | null | undefined): void {
+    this.#reads.get(id)?.(view)
+    this.#reads.delete(id)
   }
 
-  broken(): void {
-    for (const pending of this.#pending.values()) pending.wake?.('broken')
-    for (const id of [...this.#looks.keys()]) this.view(id, undefined)
+  onDisconnect(): void {
+    for (const pending of this.#pending.values()) pending.wake?.('disconnected')
+    for (const id of [...this.#reads.keys()]) this.onView(id, undefined)
   }
 
-  #granted({ command, sentMs }: Sent, [token, , remainingMs]: GrantedFields): void {
+  #recordGrant({ command, sentMs }: SentAttempt, [token, , remainingMs]: GrantedFields): void {
     if (!('name' in command)) return
     const untilMs = sentMs + validityMs(remainingMs, LIMITS.driftMin) / this.#rate
     const name = 'worker' in command ? `${command.name} ${command.worker}` : command.name
-    this.world.holders.granted(this.name, name, token, untilMs)
+    this.sim.mutualExclusion.recordGrant(this.name, name, token, untilMs)
   }
 
   #newScope(): string {

@@ -3,15 +3,15 @@
  * members. A worker's ID is a lease, so checkers/mutual-exclusion.ts covers it too.
  */
 import { checkPoolSpec, deckOf, OK, OP, type PoolMap, WORKER, type WorkerFields } from '@leasehold/protocol'
-import type { Claims } from '../checkers/invariant.js'
+import type { Invariants } from '../checkers/invariant.js'
 import type { Member } from '../env/member.js'
-import type { Dice } from '../env/prng.js'
+import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Client } from './client.js'
 
-export interface FleetWorld {
+export interface PoolWorkloadDeps {
   readonly scheduler: Scheduler
-  readonly claims: Claims
+  readonly invariants: Invariants
   readonly members: readonly Member[]
   readonly finishing: boolean
 }
@@ -23,88 +23,88 @@ const TENANTS = 20
 const TTLS_MS = [1_500, 3_000, 6_000]
 const READ_EVERY_MS = 1_000
 
-export class Fleet {
-  readonly #world: FleetWorld
-  readonly #dice: Dice
+export class PoolWorkload {
+  readonly #sim: PoolWorkloadDeps
+  readonly #rng: Prng
   /** The first content seen for each map version. */
   readonly #tables = new Map<number, string>()
   /** Number of maps that readers accepted. */
   taken = 0
 
-  constructor(world: FleetWorld, dice: Dice) {
-    this.#world = world
-    this.#dice = dice
+  constructor(sim: PoolWorkloadDeps, rng: Prng) {
+    this.#sim = sim
+    this.#rng = rng
   }
 
   /** Starts the workload, which runs until the simulation finishes. */
   begin(clients: readonly Client[]): void {
-    void this.#govern(clients[0]!)
-    for (let i = 0; i < WORKERS; i++) void this.#work(clients[i % clients.length]!, `w${i}`, this.#dice.fork())
-    for (let i = 0; i < READERS; i++) void this.#read(this.#dice.fork())
+    void this.#manage(clients[0]!)
+    for (let i = 0; i < WORKERS; i++) void this.#runWorker(clients[i % clients.length]!, `w${i}`, this.#rng.fork())
+    for (let i = 0; i < READERS; i++) void this.#read(this.#rng.fork())
   }
 
-  async #govern(client: Client): Promise<void> {
-    const { scheduler } = this.#world
-    while (!this.#world.finishing) {
+  async #manage(client: Client): Promise<void> {
+    const { scheduler } = this.#sim
+    while (!this.#sim.finishing) {
       const spec = checkPoolSpec({
-        shardSize: 1 + this.#dice.int(3),
-        forgetMs: this.#dice.pick([0, 2_000, 60_000]),
-        settleMs: this.#dice.pick([0, 500, 3_000]),
-        lookbackMs: this.#dice.pick([0, 10_000]),
+        shardSize: 1 + this.#rng.int(3),
+        forgetMs: this.#rng.pick([0, 2_000, 60_000]),
+        settleMs: this.#rng.pick([0, 500, 3_000]),
+        lookbackMs: this.#rng.pick([0, 10_000]),
       })
-      await client.ask(() => ({ op: OP.poolSet, principal: client.name, name: POOL, spec, request: null }))
-      await scheduler.sleep(this.#dice.between(5_000, 40_000))
+      await client.call(() => ({ op: OP.poolSet, principal: client.name, name: POOL, spec, request: null }))
+      await scheduler.sleep(this.#rng.between(5_000, 40_000))
     }
   }
 
   /** Runs successive processes under one worker ID. Each checks in for a while, then crashes or leaves. */
-  async #work(client: Client, worker: string, dice: Dice): Promise<void> {
-    const { scheduler } = this.#world
-    const ttlMs = dice.pick(TTLS_MS)
-    const asked = { principal: client.name, name: POOL, worker }
-    const zone = `z${dice.int(3)}`
-    while (!this.#world.finishing) {
-      await scheduler.sleep(dice.between(100, 4_000))
-      if (this.#world.finishing) return
-      const join = { op: OP.workerJoin, ...asked, zone, weight: 1 + dice.int(2), ttlMs, request: null }
-      const joined = await client.ask(() => join)
+  async #runWorker(client: Client, worker: string, rng: Prng): Promise<void> {
+    const { scheduler } = this.#sim
+    const ttlMs = rng.pick(TTLS_MS)
+    const identity = { principal: client.name, name: POOL, worker }
+    const zone = `z${rng.int(3)}`
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(rng.between(100, 4_000))
+      if (this.#sim.finishing) return
+      const join = { op: OP.workerJoin, ...identity, zone, weight: 1 + rng.int(2), ttlMs, request: null }
+      const joined = await client.call(() => join)
       if (joined?.code !== OK) continue
       const [token] = joined.fields as WorkerFields
-      for (let turns = dice.int(20); turns > 0 && !this.#world.finishing; turns--) {
-        await scheduler.sleep(ttlMs * dice.between(0.1, 0.5))
-        if ((await client.ask(() => ({ op: OP.workerCheckIn, ...asked, token })))?.code !== OK) break
+      for (let turns = rng.int(20); turns > 0 && !this.#sim.finishing; turns--) {
+        await scheduler.sleep(ttlMs * rng.between(0.1, 0.5))
+        if ((await client.call(() => ({ op: OP.workerCheckIn, ...identity, token })))?.code !== OK) break
       }
-      if (dice.chance(0.5)) continue
-      client.world.holders.quit(token)
-      const disposed = dice.chance(0.5) && ({ disposed: true } as const)
-      await client.ask(() => ({ op: OP.workerLeave, ...asked, token, ...disposed }))
+      if (rng.chance(0.5)) continue
+      client.sim.mutualExclusion.recordRelease(token)
+      const disposed = rng.chance(0.5) && ({ disposed: true } as const)
+      await client.call(() => ({ op: OP.workerLeave, ...identity, token, ...disposed }))
     }
   }
 
   /** Tracks the map as a client does, ignoring older versions. An empty map must never replace a non-empty one. */
-  async #read(dice: Dice): Promise<void> {
-    const { scheduler, claims, members } = this.#world
-    let held: PoolMap | null = null
-    while (!this.#world.finishing) {
-      await scheduler.sleep(READ_EVERY_MS * dice.between(0.5, 1.5))
-      const { host } = dice.pick(members)
+  async #read(rng: Prng): Promise<void> {
+    const { scheduler, invariants, members } = this.#sim
+    let current: PoolMap | null = null
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(READ_EVERY_MS * rng.between(0.5, 1.5))
+      const { host } = rng.pick(members)
       if (host === null || !host.process.effect()) continue
       const map = host.replica.state.poolMap(POOL)
       if (map === null) continue
       this.#compare(map, host.name)
-      if (held !== null && map.version < held.version) continue
+      if (current !== null && map.version < current.version) continue
       const serving = map.workers.filter(({ state }) => state !== WORKER.forgotten).length
-      const before = held?.workers.length ?? 0
-      claims.hold(serving > 0 || before === 0, () => `${host.name} shows an empty map ${map.version}`)
-      held = map
+      const before = current?.workers.length ?? 0
+      invariants.check(serving > 0 || before === 0, () => `${host.name} shows an empty map ${map.version}`)
+      current = map
       this.taken++
       const deck = deckOf(map)
       for (let i = 0; i < TENANTS; i++) {
         const { members: shard } = deck.shardOf(`tenant-${i}`)
-        const wanted = Math.min(map.spec.shardSize, serving)
+        const expected = Math.min(map.spec.shardSize, serving)
         const reach = map.spec.shardSize + map.spec.replacementsMax
-        claims.hold(
-          shard.length === wanted || map.workers.length > reach,
+        invariants.check(
+          shard.length === expected || map.workers.length > reach,
           () => `tenant-${i} has ${shard.length} of ${serving} workers in map ${map.version}`,
         )
       }
@@ -120,7 +120,7 @@ export class Fleet {
     ])
     const known = this.#tables.get(version)
     this.#tables.set(version, known ?? table)
-    this.#world.claims.hold(
+    this.#sim.invariants.check(
       known === undefined || known === table,
       () => `${member} has different content for map ${version}:\n  ${table}\n  ${known}`,
     )

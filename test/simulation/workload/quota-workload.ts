@@ -18,105 +18,105 @@ import {
   type TakenFields,
 } from '@leasehold/protocol'
 import { Admissions } from '#bench/measure/admissions.js'
-import type { Claims } from '../checkers/invariant.js'
+import type { Invariants } from '../checkers/invariant.js'
 import { RATE_ERROR } from '../env/clocks.js'
 import type { Connection } from '../env/connection.js'
-import type { Dice } from '../env/prng.js'
+import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Client } from './client.js'
 
-export interface TakersWorld {
+export interface QuotaWorkloadDeps {
   readonly scheduler: Scheduler
-  readonly claims: Claims
+  readonly invariants: Invariants
   readonly finishing: boolean
   /** Opens a new connection to a serving member. Returns null if there is none. */
-  reach(number: number): Connection | null
+  openConnection(number: number): Connection | null
 }
 
 interface QuotaPlan {
   readonly name: string
   readonly parent: string | null
   /** The initial bandwidth and the one it alternates with. Both have the same perMs. */
-  readonly ways: readonly [Bandwidth, Bandwidth]
+  readonly variants: readonly [Bandwidth, Bandwidth]
 }
 
 const SECOND_MS = 1_000
 const DRAWERS = 2
-const ASKERS = 2
+const TAKERS = 2
 const SPENT_AT_ONCE_MAX = 4
 /** Maximum time that other clients pause while one hoards drawn tokens. */
-const LULL_MS_MAX = 8_000
-const LULL_REACHES = 3
+const HOARD_MS_MAX = 8_000
+const TAKES_AFTER_HOARD = 3
 const KEYED_NAME = 'quota/keys'
 const KEYED: Bandwidth = { tokens: 20, perMs: SECOND_MS, burst: 20 }
 
 /** Returns small quotas, so that every token matters, under a parent that is tighter than its children combined. */
-function plansOf(dice: Dice): readonly QuotaPlan[] {
-  const way = (tokens: number, burst: number): Bandwidth => ({ tokens, perMs: SECOND_MS, burst })
-  const burst = 4 + dice.int(30)
+function createPlans(rng: Prng): readonly QuotaPlan[] {
+  const bandwidth = (tokens: number, burst: number): Bandwidth => ({ tokens, perMs: SECOND_MS, burst })
+  const burst = 4 + rng.int(30)
   return [
-    { name: 'quota/all', parent: null, ways: [way(12, 24), way(12, 24)] },
-    { name: 'quota/a', parent: 'quota/all', ways: [way(10, burst), way(3, Math.ceil(burst / 3))] },
-    { name: 'quota/b', parent: 'quota/all', ways: [way(8, 16), way(8, 2)] },
+    { name: 'quota/all', parent: null, variants: [bandwidth(12, 24), bandwidth(12, 24)] },
+    { name: 'quota/a', parent: 'quota/all', variants: [bandwidth(10, burst), bandwidth(3, Math.ceil(burst / 3))] },
+    { name: 'quota/b', parent: 'quota/all', variants: [bandwidth(8, 16), bandwidth(8, 2)] },
   ]
 }
 
 /** Returns a bound that covers both bandwidths, whenever the quota switches between them. */
-function boundOf([one, other]: QuotaPlan['ways']): Bandwidth {
+function boundOf([one, other]: QuotaPlan['variants']): Bandwidth {
   return { ...one, tokens: Math.max(one.tokens, other.tokens), burst: Math.max(one.burst, other.burst) }
 }
 
-export class Takers {
-  readonly #world: TakersWorld
-  readonly #dice: Dice
+export class QuotaWorkload {
+  readonly #sim: QuotaWorkloadDeps
+  readonly #rng: Prng
   readonly #plans: readonly QuotaPlan[]
-  readonly #books = new Map<string, Admissions>()
+  readonly #admissions = new Map<string, Admissions>()
   #ids = 0
-  #lull = false
+  #hoarding = false
   admitted = 0
   admittedByKey = 0
 
-  constructor(world: TakersWorld, dice: Dice) {
-    this.#world = world
-    this.#dice = dice
-    this.#plans = plansOf(dice)
-    for (const { name, ways } of this.#plans) this.#books.set(name, new Admissions([boundOf(ways)], 0, 1 + RATE_ERROR))
+  constructor(sim: QuotaWorkloadDeps, rng: Prng) {
+    this.#sim = sim
+    this.#rng = rng
+    this.#plans = createPlans(rng)
+    for (const { name, variants } of this.#plans) this.#admissions.set(name, new Admissions([boundOf(variants)], 0, 1 + RATE_ERROR))
   }
 
   /** Starts the workload, which runs until the simulation finishes. The first client manages the quotas. */
   begin(clients: readonly Client[]): void {
-    void this.#govern(clients[0]!)
-    for (let i = 0; i < ASKERS; i++) void this.#ask(clients.length + i, this.#dice.fork())
-    for (let i = 0; i < DRAWERS; i++) void this.#draw(clients.length + ASKERS + i, this.#dice.fork())
-    void this.#hoard(clients.length + ASKERS + DRAWERS, this.#dice.fork())
-    void this.#askByKey(clients.length + ASKERS + DRAWERS + 1, this.#dice.fork())
+    void this.#manage(clients[0]!)
+    for (let i = 0; i < TAKERS; i++) void this.#takeLoop(clients.length + i, this.#rng.fork())
+    for (let i = 0; i < DRAWERS; i++) void this.#drawLoop(clients.length + TAKERS + i, this.#rng.fork())
+    void this.#hoard(clients.length + TAKERS + DRAWERS, this.#rng.fork())
+    void this.#takeByKeyLoop(clients.length + TAKERS + DRAWERS + 1, this.#rng.fork())
   }
 
   /** Creates the quotas and changes them periodically. */
-  async #govern(client: Client): Promise<void> {
-    const { scheduler } = this.#world
-    const set = async ({ name, parent, ways }: QuotaPlan, way: 0 | 1) => {
-      const spec = { ...QUOTA_DEFAULTS, bandwidths: [ways[way]], parent }
+  async #manage(client: Client): Promise<void> {
+    const { scheduler } = this.#sim
+    const set = async ({ name, parent, variants }: QuotaPlan, variant: 0 | 1) => {
+      const spec = { ...QUOTA_DEFAULTS, bandwidths: [variants[variant]], parent }
       const make = () => ({ op: OP.quotaSet, principal: client.name, name, spec, request: null })
-      await client.ask(make)
+      await client.call(make)
     }
     for (const plan of this.#plans) await set(plan, 0)
     const spec = { ...QUOTA_DEFAULTS, bandwidths: [KEYED], perKey: true }
-    await client.ask(() => ({ op: OP.quotaSet, principal: client.name, name: KEYED_NAME, spec, request: null }))
-    while (!this.#world.finishing) {
-      await scheduler.sleep(this.#dice.between(500, 12_000))
+    await client.call(() => ({ op: OP.quotaSet, principal: client.name, name: KEYED_NAME, spec, request: null }))
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(this.#rng.between(500, 12_000))
       // The final comparison may have started during the sleep.
-      if (this.#world.finishing) return
-      await set(this.#dice.pick(this.#plans), this.#dice.chance(0.5) ? 0 : 1)
+      if (this.#sim.finishing) return
+      await set(this.#rng.pick(this.#plans), this.#rng.chance(0.5) ? 0 : 1)
     }
   }
 
   #admit(quota: string, tokens: number): void {
-    const { scheduler, claims } = this.#world
+    const { scheduler, invariants } = this.#sim
     this.admitted += tokens
     for (let name: string | null = quota; name !== null; name = this.#parentOf(name)) {
-      const over = this.#books.get(name)!.admit(tokens, scheduler.nowMs)
-      claims.hold(over === null, () => `${name} has admitted ${over!.tokens} tokens too many in a window that ends now`)
+      const over = this.#admissions.get(name)!.admit(tokens, scheduler.nowMs)
+      invariants.check(over === null, () => `${name} has admitted ${over!.tokens} tokens too many in a window that ends now`)
     }
   }
 
@@ -125,25 +125,25 @@ export class Takers {
   }
 
   /** Sends takes to a random member at random intervals. */
-  async #ask(number: number, dice: Dice): Promise<void> {
-    const { scheduler } = this.#world
+  async #takeLoop(number: number, rng: Prng): Promise<void> {
+    const { scheduler } = this.#sim
     let connection: Connection | null = null
-    while (!this.#world.finishing) {
-      await scheduler.sleep(dice.between(2, 300))
-      if (connection === null || !connection.open || dice.chance(0.02)) {
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(rng.between(2, 300))
+      if (connection === null || !connection.open || rng.chance(0.02)) {
         connection?.close()
-        connection = this.#world.reach(number)
+        connection = this.#sim.openConnection(number)
       }
-      if (!this.#lull) this.#take(connection, dice.pick(this.#plans).name, 1 + dice.int(3), TAKE.all)
+      if (!this.#hoarding) this.#take(connection, rng.pick(this.#plans).name, 1 + rng.int(3), TAKE.all)
     }
   }
 
   #take(connection: Connection | null, quota: string, cost: number, mode: TakeMode): void {
     const request = { mode, items: [{ quota, cost, key: null }] }
     const id = ++this.#ids
-    connection?.quotas(
+    connection?.sendQuotaRequest(
       id,
-      (desk, to, nowMs) => desk.take(request, to, id, 1, nowMs + 1_000),
+      (quotaService, to, nowMs) => quotaService.take(request, to, id, 1, nowMs + 1_000),
       // The tokens count as admitted even if the reply is lost.
       (code, fields) => {
         if (code === OK) this.#admit(quota, (fields as TakenFields)[0])
@@ -155,41 +155,41 @@ export class Takers {
  * Provokes the largest possible burst. One client draws all it can and holds it to the last moment, while the others
  * pause and the bucket refills. Then the drawn tokens and the bucket are spent at once.
    */
-  async #hoard(number: number, dice: Dice): Promise<void> {
-    const { scheduler } = this.#world
-    while (!this.#world.finishing) {
-      await scheduler.sleep(dice.between(2_000, 10_000))
-      if (this.#world.finishing) return
-      const { name: quota, ways } = dice.pick(this.#plans)
-      const rate = dice.between(1 - RATE_ERROR, 1 + RATE_ERROR)
-      this.#lull = true
-      await scheduler.sleep(dice.between(100, 1_500))
-      const kept = new Tab(0)
-      const [connection, sentMs, asked] = [this.#world.reach(number), scheduler.nowMs, ++this.#ids]
-      const request = { quota, wanted: ways[0].burst, least: 1, tab: 0, spent: 0, returned: 0 }
-      connection?.quotas(
-        asked,
-        (desk, to, nowMs) => desk.draw(request, to, to, asked, 1, nowMs + 1_000),
+  async #hoard(number: number, rng: Prng): Promise<void> {
+    const { scheduler } = this.#sim
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(rng.between(2_000, 10_000))
+      if (this.#sim.finishing) return
+      const { name: quota, variants } = rng.pick(this.#plans)
+      const rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
+      this.#hoarding = true
+      await scheduler.sleep(rng.between(100, 1_500))
+      const hoarded = new Allotment(0)
+      const [connection, sentMs, requestId] = [this.#sim.openConnection(number), scheduler.nowMs, ++this.#ids]
+      const request = { quota, wanted: variants[0].burst, least: 1, tab: 0, spent: 0, returned: 0 }
+      connection?.sendQuotaRequest(
+        requestId,
+        (quotaService, to, nowMs) => quotaService.draw(request, to, to, requestId, 1, nowMs + 1_000),
         () => {},
         (code, fields) => {
           const [, granted, validForMs] = fields as DrawnFields
-          if (code === OK) kept.has(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
+          if (code === OK) hoarded.extend(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
         },
       )
-      const endMs = scheduler.nowMs + dice.between(LULL_MS_MAX / 4, LULL_MS_MAX)
-      while (scheduler.nowMs < endMs && !this.#world.finishing) {
+      const endMs = scheduler.nowMs + rng.between(HOARD_MS_MAX / 4, HOARD_MS_MAX)
+      while (scheduler.nowMs < endMs && !this.#sim.finishing) {
         await scheduler.sleep(20)
         // Spend as late as possible, but before closing the connection drops the allotment.
-        if (kept.granted > 0 && kept.endMs - scheduler.nowMs < 21) break
+        if (hoarded.granted > 0 && hoarded.endMs - scheduler.nowMs < 21) break
       }
-      if (kept.granted > 0) await scheduler.sleep(Math.max(0, Math.min(20, kept.endMs - scheduler.nowMs - 0.01)))
-      const tokens = kept.take(Number.POSITIVE_INFINITY, scheduler.nowMs)
+      if (hoarded.granted > 0) await scheduler.sleep(Math.max(0, Math.min(20, hoarded.endMs - scheduler.nowMs - 0.01)))
+      const tokens = hoarded.take(Number.POSITIVE_INFINITY, scheduler.nowMs)
       if (tokens > 0) this.#admit(quota, tokens)
-      this.#lull = false
-      for (let i = 0; i < LULL_REACHES; i++) {
-        const other = this.#world.reach(number)
-        this.#take(other, quota, ways[0].burst, TAKE.upTo)
-        await scheduler.sleep(dice.between(1, 40))
+      this.#hoarding = false
+      for (let i = 0; i < TAKES_AFTER_HOARD; i++) {
+        const other = this.#sim.openConnection(number)
+        this.#take(other, quota, variants[0].burst, TAKE.upTo)
+        await scheduler.sleep(rng.between(1, 40))
         other?.close()
       }
       connection?.close()
@@ -197,83 +197,83 @@ export class Takers {
   }
 
   /** Takes constantly for one key, and so rarely for other keys that those must never be denied. */
-  async #askByKey(number: number, dice: Dice): Promise<void> {
-    const { scheduler, claims } = this.#world
+  async #takeByKeyLoop(number: number, rng: Prng): Promise<void> {
+    const { scheduler, invariants } = this.#sim
     let connection: Connection | null = null
-    for (let turn = 0; !this.#world.finishing; turn++) {
-      await scheduler.sleep(dice.between(5, 200))
-      if (connection === null || !connection.open || dice.chance(0.05)) {
+    for (let turn = 0; !this.#sim.finishing; turn++) {
+      await scheduler.sleep(rng.between(5, 200))
+      if (connection === null || !connection.open || rng.chance(0.05)) {
         connection?.close()
-        connection = this.#world.reach(number)
+        connection = this.#sim.openConnection(number)
       }
       // Each light key takes at most half a burst in the whole run.
-      const light = dice.chance(0.3)
+      const light = rng.chance(0.3)
       const key = light ? `light-${Math.floor(turn / (KEYED.burst / 2))}` : 'heavy'
       const request = { mode: TAKE.all, items: [{ quota: KEYED_NAME, cost: 1, key }] }
       const id = ++this.#ids
-      connection?.quotas(
+      connection?.sendQuotaRequest(
         id,
-        (desk, to, nowMs) => desk.take(request, to, id, 1, nowMs + 1_000),
+        (quotaService, to, nowMs) => quotaService.take(request, to, id, 1, nowMs + 1_000),
         (code) => {
           if (code === OK) this.admittedByKey++
           const denied = code === ERRORS.QUOTA_EXCEEDED.wire
-          claims.hold(!light || !denied, () => `${key} was denied although it requested at most half a burst`)
+          invariants.check(!light || !denied, () => `${key} was denied although it requested at most half a burst`)
         },
       )
     }
   }
 
   /** Draws tokens from one quota and spends them locally. */
-  async #draw(number: number, dice: Dice): Promise<void> {
-    const { scheduler } = this.#world
-    const rate = dice.between(1 - RATE_ERROR, 1 + RATE_ERROR)
-    const { name: quota } = dice.pick(this.#plans)
+  async #drawLoop(number: number, rng: Prng): Promise<void> {
+    const { scheduler } = this.#sim
+    const rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
+    const { name: quota } = rng.pick(this.#plans)
     let connection: Connection | null = null
-    let tab = new Tab(0)
-    while (!this.#world.finishing) {
-      await scheduler.sleep(dice.between(5, 250))
-      if (connection === null || !connection.open || dice.chance(0.01)) {
+    let allotment = new Allotment(0)
+    while (!this.#sim.finishing) {
+      await scheduler.sleep(rng.between(5, 250))
+      if (connection === null || !connection.open || rng.chance(0.01)) {
         connection?.close()
-        connection = this.#world.reach(number)
-        tab = new Tab(0)
+        connection = this.#sim.openConnection(number)
+        allotment = new Allotment(0)
       }
       if (connection === null) continue
-      const { number: id, spent, returned } = tab.reports(dice)
-      const wanted = this.#lull ? 0 : dice.int(12)
-      const kind = dice.pick([{}, {}, { waitMs: 2_000 }, { waitMs: 0 }, { waitMs: DRAW_STOCK }])
-      const request = { quota, wanted, least: dice.chance(0.3) ? wanted : 0, tab: id, spent, returned, ...kind }
+      const { number: id, spent, returned } = allotment.maybeReturn(rng)
+      const wanted = this.#hoarding ? 0 : rng.int(12)
+      const kind = rng.pick([{}, {}, { waitMs: 2_000 }, { waitMs: 0 }, { waitMs: DRAW_STOCK }])
+      const request = { quota, wanted, least: rng.chance(0.3) ? wanted : 0, tab: id, spent, returned, ...kind }
       const sentMs = scheduler.nowMs
-      const asked = ++this.#ids
-      connection.quotas(
-        asked,
-        (desk, to, nowMs) => desk.draw(request, to, to, asked, 1, nowMs + 1_000),
+      const requestId = ++this.#ids
+      connection.sendQuotaRequest(
+        requestId,
+        (quotaService, to, nowMs) => quotaService.draw(request, to, to, requestId, 1, nowMs + 1_000),
         () => {},
         (code, fields) => {
           if (code !== OK) return
-          const [of, granted, validForMs] = fields as DrawnFields
-          if (of !== tab.number) tab = new Tab(of)
-          tab.has(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
-          this.#spend(quota, tab, dice)
+          const [allotmentId, granted, validForMs] = fields as DrawnFields
+          if (allotmentId !== allotment.number) allotment = new Allotment(allotmentId)
+          allotment.extend(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
+          this.#spend(quota, allotment, rng)
         },
       )
     }
   }
 
   /** Spends some tokens now, some later, and the rest just before they expire. */
-  #spend(quota: string, tab: Tab, dice: Dice): void {
-    const { scheduler } = this.#world
+  #spend(quota: string, allotment: Allotment, rng: Prng): void {
+    const { scheduler } = this.#sim
     const spend = (most: number): void => {
-      const tokens = tab.take(most, scheduler.nowMs)
+      const tokens = allotment.take(most, scheduler.nowMs)
       if (tokens > 0) this.#admit(quota, tokens)
     }
-    if (dice.chance(0.5)) spend(dice.int(SPENT_AT_ONCE_MAX))
-    scheduler.after(dice.between(0, 1_000), () => spend(dice.int(SPENT_AT_ONCE_MAX)))
-    if (dice.chance(0.4)) scheduler.at(tab.endMs - 0.01, () => spend(Number.POSITIVE_INFINITY))
+    if (rng.chance(0.5)) spend(rng.int(SPENT_AT_ONCE_MAX))
+    scheduler.after(rng.between(0, 1_000), () => spend(rng.int(SPENT_AT_ONCE_MAX)))
+    if (rng.chance(0.4)) scheduler.at(allotment.endMs - 0.01, () => spend(Number.POSITIVE_INFINITY))
   }
 }
 
 /** A client's record of the tokens it drew. Each token is spent or returned at most once. */
-class Tab {
+class Allotment {
   readonly number: number
   granted = 0
   spent = 0
@@ -285,7 +285,7 @@ class Tab {
     this.number = number
   }
 
-  has(granted: number, endMs: number): void {
+  extend(granted: number, endMs: number): void {
     this.granted = Math.max(this.granted, granted)
     this.endMs = Math.max(this.endMs, endMs)
   }
@@ -298,9 +298,9 @@ class Tab {
   }
 
   /** Sometimes marks unused tokens as returned, ahead of the next usage report. */
-  reports(dice: Dice): Tab {
+  maybeReturn(rng: Prng): Allotment {
     const left = this.granted - this.spent - this.returned
-    if (left > 0 && dice.chance(0.2)) this.returned += 1 + dice.int(left)
+    if (left > 0 && rng.chance(0.2)) this.returned += 1 + rng.int(left)
     return this
   }
 }
