@@ -13,7 +13,7 @@ import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
 import { type RunOptions, report, SIZES, Summary } from './seeds.js'
 import type { Outcome } from './simulation.js'
-import { SimulationWorker } from './worker-pool.js'
+import { SimulationWorker } from './simulation-worker.js'
 
 const SHOWN_MAX = 10
 const LANES_MAX = 64

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import t from 'tap'
 import { regressionSeeds, report, SIZES } from './seeds.js'
-import { SimulationWorker } from './worker-pool.js'
+import { SimulationWorker } from './simulation-worker.js'
 
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)

@@ -5,7 +5,7 @@
 import t from 'tap'
 import { SEED } from '../support/seed.js'
 import { report, SIZES, Summary } from './seeds.js'
-import { SimulationWorker } from './worker-pool.js'
+import { SimulationWorker } from './simulation-worker.js'
 
 /** Must be at least EVERY_KIND_SEEDS, so that each slice checks fault coverage. */
 const SLICE_SEEDS = 50

@@ -1,7 +1,7 @@
 /** Entry point of a `SimulationWorker` thread: receives a seed and returns its outcome. */
 import { parentPort } from 'node:worker_threads'
 import { runSeed } from './seeds.js'
-import type { SeedRequest } from './worker-pool.js'
+import type { SeedRequest } from './simulation-worker.js'
 
 const port = parentPort
 port?.on('message', ({ seed, options }: SeedRequest) => {
