@@ -23,7 +23,11 @@ testWithTrio('every member serves writes and reads', async (t, trio) => {
     await trio.until(lease.renew())
     for (const other of trio.members) {
       const reader = await trio.clientAt(other)
-      t.equal((await trio.until(reader.get(lease.name)))?.token, lease.token, 'the grant is immediately visible at every member')
+      t.equal(
+        (await trio.until(reader.get(lease.name)))?.token,
+        lease.token,
+        'the grant is immediately visible at every member',
+      )
       t.ok((await trio.until(reader.list({ prefix: 'at/' }))).leases.some(({ name }) => name === lease.name))
     }
   }
@@ -114,17 +118,14 @@ testWithTrio('clients continue while the leader is paused for five seconds', asy
   await checkWorkers(t, trio, all, 2_000)
 })
 
-testWithTrio(
-  'clients leave a leader that is partitioned from its peers',
-  async (t, trio) => {
-    const all = await startWorkers(trio)
-    const { leader } = trio
-    leader.isolate()
-    await trio.advance(3_000)
-    t.equal(leader.network.connections, 0)
-    await checkWorkers(t, trio, all, 2_000)
-  },
-)
+testWithTrio('clients leave a leader that is partitioned from its peers', async (t, trio) => {
+  const all = await startWorkers(trio)
+  const { leader } = trio
+  leader.isolate()
+  await trio.advance(3_000)
+  t.equal(leader.network.connections, 0)
+  await checkWorkers(t, trio, all, 2_000)
+})
 
 testWithTrio('a rolling restart under load causes no client errors', async (t, trio) => {
   const all = await startWorkers(trio)
@@ -138,31 +139,28 @@ testWithTrio('a rolling restart under load causes no client errors', async (t, t
   await checkWorkers(t, trio, all, 1_500)
 })
 
-testWithTrio(
-  'leases survive killing and restarting each member in turn under load',
-  async (t, trio) => {
-    const holder = trio.client({ name: 'holder' })
-    const leases = await trio.until(
-      Promise.all(Array.from({ length: 50 }, (_, i) => holder.acquire(`held/${i}`, { ttl: '30s' }))),
-    )
-    const all = await startWorkers(trio)
-    for (const member of trio.members) {
-      await member.kill()
-      await trio.advance(1_500)
-      await trio.until(Promise.all(leases.map((lease) => lease.renew())))
-      await trio.until(member.start())
-      while (!member.replica.ready) await trio.advance(10)
-      await trio.advance(500)
-    }
-    for (const lease of leases) t.ok(lease.remainingMs() > 20_000)
-    t.same(
-      (await trio.until(holder.list({ prefix: 'held/' }))).leases.map(({ token }) => token).sort((a, b) => a - b),
-      leases.map(({ token }) => token).sort((a, b) => a - b),
-      'the fencing tokens are unchanged',
-    )
-    await checkWorkers(t, trio, all, 1_500)
-  },
-)
+testWithTrio('leases survive killing and restarting each member in turn under load', async (t, trio) => {
+  const holder = trio.client({ name: 'holder' })
+  const leases = await trio.until(
+    Promise.all(Array.from({ length: 50 }, (_, i) => holder.acquire(`held/${i}`, { ttl: '30s' }))),
+  )
+  const all = await startWorkers(trio)
+  for (const member of trio.members) {
+    await member.kill()
+    await trio.advance(1_500)
+    await trio.until(Promise.all(leases.map((lease) => lease.renew())))
+    await trio.until(member.start())
+    while (!member.replica.ready) await trio.advance(10)
+    await trio.advance(500)
+  }
+  for (const lease of leases) t.ok(lease.remainingMs() > 20_000)
+  t.same(
+    (await trio.until(holder.list({ prefix: 'held/' }))).leases.map(({ token }) => token).sort((a, b) => a - b),
+    leases.map(({ token }) => token).sort((a, b) => a - b),
+    'the fencing tokens are unchanged',
+  )
+  await checkWorkers(t, trio, all, 1_500)
+})
 
 testWithTrio('waiters keep their queue positions when their members are killed', async (t, trio) => {
   const owner = await trio.clientAt(trio.followers[0]!, { name: 'owner' })

@@ -122,7 +122,11 @@ const GRANTS: Record<string, ContractCheck> = {
 
 const WAITING: Record<string, ContractCheck> = {
   'a released lease is offered to a waiter, and its TTL starts at the claim': async (t, target) => {
-    const [a, b, c] = [await Client.connect(target, 'a'), await Client.connect(target, 'b'), await Client.connect(target, 'c')]
+    const [a, b, c] = [
+      await Client.connect(target, 'a'),
+      await Client.connect(target, 'b'),
+      await Client.connect(target, 'c'),
+    ]
     const name = uniqueName('wait')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     const waiting = await b.queue(name, { ttlMs: 20_000 })
@@ -142,7 +146,11 @@ const WAITING: Record<string, ContractCheck> = {
   },
 
   'an unclaimed offer goes to the next waiter': async (t, target) => {
-    const [a, b, c] = [await Client.connect(target, 'a'), await Client.connect(target, 'b'), await Client.connect(target, 'c')]
+    const [a, b, c] = [
+      await Client.connect(target, 'a'),
+      await Client.connect(target, 'b'),
+      await Client.connect(target, 'c'),
+    ]
     const name = uniqueName('lapse')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     const first = await b.queue(name, { ttlMs: TTL_MS })
@@ -199,7 +207,11 @@ const WAITING: Record<string, ContractCheck> = {
   },
 
   'cancelling a wait leaves the queue and releases an offer that raced with it': async (t, target) => {
-    const [a, b, c] = [await Client.connect(target, 'a'), await Client.connect(target, 'b'), await Client.connect(target, 'c')]
+    const [a, b, c] = [
+      await Client.connect(target, 'a'),
+      await Client.connect(target, 'b'),
+      await Client.connect(target, 'c'),
+    ]
     const name = uniqueName('cancel')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await b.queue(name)
@@ -216,7 +228,11 @@ const WAITING: Record<string, ContractCheck> = {
   },
 
   'a transfer offers the lease to the named waiter, and the previous holder loses it': async (t, target) => {
-    const [a, b, c] = [await Client.connect(target, 'a'), await Client.connect(target, 'b'), await Client.connect(target, 'c')]
+    const [a, b, c] = [
+      await Client.connect(target, 'a'),
+      await Client.connect(target, 'b'),
+      await Client.connect(target, 'c'),
+    ]
     const name = uniqueName('transfer')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     expectError(t, await a.transfer(name, token, 'c'), 'NO_SUCH_WAITER', 'no waiter yet')
@@ -246,7 +262,11 @@ const WAITING: Record<string, ContractCheck> = {
   },
 
   'a waiter that does not reconnect is removed': async (t, target) => {
-    const [a, b, c] = [await Client.connect(target, 'a'), await Client.connect(target, 'b'), await Client.connect(target, 'c')]
+    const [a, b, c] = [
+      await Client.connect(target, 'a'),
+      await Client.connect(target, 'b'),
+      await Client.connect(target, 'c'),
+    ]
     const name = uniqueName('lost')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await b.queue(name)

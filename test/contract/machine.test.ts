@@ -17,7 +17,7 @@ import {
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { leaseContract } from './leases.js'
-import type { PendingReply, Connection, ContractTarget } from './target.js'
+import type { Connection, ContractTarget, PendingReply } from './target.js'
 
 class MachineTarget implements ContractTarget {
   readonly #machine = new Machine()

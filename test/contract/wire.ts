@@ -25,7 +25,12 @@ export class WireTarget implements ContractTarget {
   readonly #reader: RawSession
   readonly #sessions: RawSession[] = []
 
-  private constructor(urls: readonly string[], stop: () => Promise<unknown>, reader: RawSession, credentials: CredentialsFor) {
+  private constructor(
+    urls: readonly string[],
+    stop: () => Promise<unknown>,
+    reader: RawSession,
+    credentials: CredentialsFor,
+  ) {
     this.#credentials = credentials
     this.#urls = urls
     this.#stop = stop

@@ -2,7 +2,7 @@
 import { MACHINE_LIMITS, type MachineLimits } from '@leasehold/server/machine'
 import type { RaftLimits } from '@leasehold/server/raft'
 import type { Prng } from './env/prng.js'
-import { MULTI_MEMBER_FAULTS, INDIRECT_FAULTS, FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
+import { FAULTS, type FaultKind, INDIRECT_FAULTS, MULTI_MEMBER_FAULTS } from './nemesis/fault-kinds.js'
 
 export interface Plan {
   readonly members: number
@@ -27,7 +27,9 @@ const SIMULATED_MS = 120_000
 
 export function createPlan(rng: Prng, sizes: readonly number[]): Plan {
   const members = rng.pick(sizes)
-  const possible = FAULTS.filter((kind) => (members > 1 || !MULTI_MEMBER_FAULTS.has(kind)) && !INDIRECT_FAULTS.has(kind))
+  const possible = FAULTS.filter(
+    (kind) => (members > 1 || !MULTI_MEMBER_FAULTS.has(kind)) && !INDIRECT_FAULTS.has(kind),
+  )
   // Swarm testing: enable each kind in about two thirds of the runs, because one fault can mask another's bugs.
   const enabled = possible.filter(() => rng.chance(0.65))
   const plan: Plan = {

@@ -36,7 +36,8 @@ export async function runSeed(seed: number, { sizes, twice, history = false }: R
   if (outcome.violation !== null) return outcome
   if (twice) {
     const second = await simulate(seed, { sizes })
-    if (second.hash !== outcome.hash) return failure(`not deterministic: trace hashes ${outcome.hash} and ${second.hash}`)
+    if (second.hash !== outcome.hash)
+      return failure(`not deterministic: trace hashes ${outcome.hash} and ${second.hash}`)
   }
   if (outcome.simulatedMs < SIMULATED_MS_MIN) return failure('the simulation was too short')
   if (outcome.operations < OPERATIONS_MIN) return failure(`only ${outcome.operations} operations were started`)
@@ -113,7 +114,7 @@ export class Summary {
       `${this.admittedByKey} tokens admitted by per-key quotas, with no light key denied`,
       `${this.maps} pool maps read, with identical content for each version`,
       `${this.names} lease histories checked for linearizability, ${this.undecided} of them without a verdict`,
-      ...[...this.injected].map(([kind, count]) => `  ${kind.padEnd(26)}${String(count).padStart(8)}`),
+      ...[...this.injected].map(([kind, count]) => `  ${kind.padEnd(28)}${String(count).padStart(8)}`),
     ]
   }
 }

@@ -3,7 +3,7 @@ import t from 'tap'
 import { ExpiryChecker } from './checkers/expiry.js'
 import { checkHistory } from './checkers/history.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
-import { EVERY_KIND_SEEDS, runSeed, replayCommand, report, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
+import { EVERY_KIND_SEEDS, replayCommand, report, runSeed, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
 /** A seed whose history is short and quick to check. */
 const SHORT_HISTORY_SEED = 2
@@ -32,42 +32,41 @@ t.test('the history check rejects a successful renewal after a release', LONG, a
   t.match(checkHistory(wrong, STEPS_MAX).nonLinearizable ?? '', /fits? (in no order|nowhere)/)
 })
 
-t.test(
-  'a run fails if a fault kind never occurred, or too many histories got no verdict',
-  async (t) => {
-    const { history, ...one } = await simulated
-    const summarize = (seeds: number, kinds: readonly FaultKind[], undecided: number, admitted = 1): readonly string[] => {
-      const summary = new Summary()
-      const injected = new Map(kinds.map((kind) => [kind, 1]))
-      const given = { injected, names: 100, undecided, admitted, admittedByKey: admitted, maps: admitted }
-      for (let i = 0; i < seeds; i++) summary.add({ ...one, history, ...given })
-      return summary.coverageGaps
-    }
-    t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 1), [])
-    t.match(summarize(EVERY_KIND_SEEDS, FAULTS.slice(1), 1), [`never injected: ${FAULTS[0]}`])
-    t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 3), [])
-    t.match(summarize(EVERY_KIND_SEEDS, FAULTS, 4), [/^no verdict on 160 of 4000 histories, more than 3%/])
-    t.same(summarize(WHOLE_RUN_SEEDS, FAULTS, 1), [])
-    t.match(summarize(WHOLE_RUN_SEEDS, FAULTS, 2), [/^no verdict on 400 of 20000 histories, more than 1%/])
-    t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 1, 0), [
-      'no per-key quota admitted anything',
-      'no pool map was read',
-      'no quota admitted anything',
-    ])
-    t.same(summarize(EVERY_KIND_SEEDS - 1, [], 100), [], 'short runs are exempt')
-  },
-)
+t.test('a run fails if a fault kind never occurred, or too many histories got no verdict', async (t) => {
+  const { history, ...one } = await simulated
+  const summarize = (
+    seeds: number,
+    kinds: readonly FaultKind[],
+    undecided: number,
+    admitted = 1,
+  ): readonly string[] => {
+    const summary = new Summary()
+    const injected = new Map(kinds.map((kind) => [kind, 1]))
+    const given = { injected, names: 100, undecided, admitted, admittedByKey: admitted, maps: admitted }
+    for (let i = 0; i < seeds; i++) summary.add({ ...one, history, ...given })
+    return summary.coverageGaps
+  }
+  t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 1), [])
+  t.match(summarize(EVERY_KIND_SEEDS, FAULTS.slice(1), 1), [`never injected: ${FAULTS[0]}`])
+  t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 3), [])
+  t.match(summarize(EVERY_KIND_SEEDS, FAULTS, 4), [/^no verdict on 160 of 4000 histories, more than 3%/])
+  t.same(summarize(WHOLE_RUN_SEEDS, FAULTS, 1), [])
+  t.match(summarize(WHOLE_RUN_SEEDS, FAULTS, 2), [/^no verdict on 400 of 20000 histories, more than 1%/])
+  t.same(summarize(EVERY_KIND_SEEDS, FAULTS, 1, 0), [
+    'no per-key quota admitted anything',
+    'no pool map was read',
+    'no quota admitted anything',
+  ])
+  t.same(summarize(EVERY_KIND_SEEDS - 1, [], 100), [], 'short runs are exempt')
+})
 
-t.test(
-  'the replay command includes non-default cluster sizes',
-  async (t) => {
-    t.equal(replayCommand(7, SIZES), 'npm run sim -- --seeds 1 --from 7')
-    t.equal(replayCommand(7, [5]), 'npm run sim -- --seeds 1 --from 7 --sizes 5')
-    t.equal(replayCommand(7, [1, 3]), 'npm run sim -- --seeds 1 --from 7 --sizes 1,3')
-    const failed = { seed: 7, violation: { step: 1, atMs: 2, what: 'x' }, lastEvents: [] } as never
-    t.match(report(failed, [1, 3]), /replay: npm run sim -- --seeds 1 --from 7 --sizes 1,3$/)
-  },
-)
+t.test('the replay command includes non-default cluster sizes', async (t) => {
+  t.equal(replayCommand(7, SIZES), 'npm run sim -- --seeds 1 --from 7')
+  t.equal(replayCommand(7, [5]), 'npm run sim -- --seeds 1 --from 7 --sizes 5')
+  t.equal(replayCommand(7, [1, 3]), 'npm run sim -- --seeds 1 --from 7 --sizes 1,3')
+  const failed = { seed: 7, violation: { step: 1, atMs: 2, what: 'x' }, lastEvents: [] } as never
+  t.match(report(failed, [1, 3]), /replay: npm run sim -- --seeds 1 --from 7 --sizes 1,3$/)
+})
 
 t.test('the expiry check allows for a watermark hold that began in the millisecond of the grant', async (t) => {
   const violations: string[] = []
@@ -75,7 +74,13 @@ t.test('the expiry check allows for a watermark hold that began in the milliseco
   const grants = [{ token: 1, endMs: 10_300, name: 'a' }]
   const model = { timeMs: 10_000, watermarkMs: 10_000, holdAtMs: 10_000, grants, delays: [] }
   const [elections, times] = [{ leaderCount: 0 }, { healthyMs: 20_000, stalledMs: 0 }]
-  const expiry = new ExpiryChecker({ invariants, committedLog: { model }, elections, times, sweepPerEntryMax: 256 } as never)
+  const expiry = new ExpiryChecker({
+    invariants,
+    committedLog: { model },
+    elections,
+    times,
+    sweepPerEntryMax: 256,
+  } as never)
   expiry.check()
   times.healthyMs += 1_500
   expiry.check()

@@ -12,20 +12,20 @@ import type { DurableState } from './checkers/durable.js'
 import { ElectionSafetyChecker } from './checkers/election-safety.js'
 import { ExpiryChecker } from './checkers/expiry.js'
 import { ClientHistory, checkHistory } from './checkers/history.js'
-import { type Violation, Invariants } from './checkers/invariant.js'
+import { Invariants, type Violation } from './checkers/invariant.js'
 import { LivenessTracker, SAMPLE_EVERY_MS, type Times } from './checkers/liveness.js'
 import { MutualExclusionChecker } from './checkers/mutual-exclusion.js'
-import { type ConnectionListener, Connection, type ConnectionDeps, read } from './env/connection.js'
+import { Connection, type ConnectionDeps, type ConnectionListener, read } from './env/connection.js'
 import { describeMember } from './env/describe-member.js'
 import { Member } from './env/member.js'
 import { Prng } from './env/prng.js'
 import { Scheduler } from './env/scheduler.js'
 import { Trace } from './env/trace.js'
-import type { FaultKind, FaultCounts } from './nemesis/fault-kinds.js'
+import type { FaultCounts, FaultKind } from './nemesis/fault-kinds.js'
 import { Nemesis } from './nemesis/nemesis.js'
-import { type Plan, createPlan } from './plan.js'
+import { createPlan, type Plan } from './plan.js'
 import { Client, type ClientEnvironment } from './workload/client.js'
-import { runLeaseWorkload, NAMES } from './workload/lease-workload.js'
+import { NAMES, runLeaseWorkload } from './workload/lease-workload.js'
 import { PoolWorkload } from './workload/pool-workload.js'
 import { QuotaWorkload } from './workload/quota-workload.js'
 
@@ -114,10 +114,14 @@ class Simulation implements ClientEnvironment {
     const initialVoters = Array.from({ length: this.plan.members }, (_, i) => peerIdOf(`n${i + 1}`, `d1-n${i + 1}`))
     const times = { healthyMs: 0, stalledMs: 0 }
     this.times = times
-    this.elections = new ElectionSafetyChecker(this.scheduler, this.invariants, durables, initialVoters, () => this.#sampleTimes())
+    this.elections = new ElectionSafetyChecker(this.scheduler, this.invariants, durables, initialVoters, () =>
+      this.#sampleTimes(),
+    )
     const { scheduler, trace, invariants, mutualExclusion, plan, elections } = this
     const { limits } = plan
-    this.committedLog = new CommittedLog({ invariants, scheduler, trace, mutualExclusion, limits }, (entry, by) => elections.checkCommitted(entry, by))
+    this.committedLog = new CommittedLog({ invariants, scheduler, trace, mutualExclusion, limits }, (entry, by) =>
+      elections.checkCommitted(entry, by),
+    )
     const { committedLog } = this
     const network = this.#newNetwork()
     for (let i = 1; i <= plan.members; i++) {
@@ -133,7 +137,13 @@ class Simulation implements ClientEnvironment {
     const { members } = this
     const hasTimers = () => committedLog.model.hasTimers
     this.#liveness = new LivenessTracker({ times, scheduler, members, network, elections, hasTimers })
-    this.#expiry = new ExpiryChecker({ invariants, committedLog, elections, times, sweepPerEntryMax: limits.sweepPerEntryMax })
+    this.#expiry = new ExpiryChecker({
+      invariants,
+      committedLog,
+      elections,
+      times,
+      sweepPerEntryMax: limits.sweepPerEntryMax,
+    })
     const onDisruption = () => this.#liveness.recordDisruption()
     // A separate generator, so that these workloads do not affect the seed's other random choices.
     const workloadRng = new Prng(~seed)
@@ -145,7 +155,10 @@ class Simulation implements ClientEnvironment {
       cut: (client: number, member: string, direction: 'both' | 'toMember' | 'toClient') =>
         this.#cut(client, member, direction),
     }
-    this.nemesis = new Nemesis({ members, scheduler, trace, plan, clientNetwork, network, onDisruption }, this.#rng.fork())
+    this.nemesis = new Nemesis(
+      { members, scheduler, trace, plan, clientNetwork, network, onDisruption },
+      this.#rng.fork(),
+    )
   }
 
   /** Creates the network between members. */
@@ -273,7 +286,8 @@ class Simulation implements ClientEnvironment {
       'abandoned leases expire',
       () => !this.members.some((one) => !one.isNonVoter && one.machine?.hasTimers),
     )
-    const isBehind = ({ isNonVoter, host }: Member) => !isNonVoter && host?.replica.status.appliedIndex !== this.committedLog.lastIndex
+    const isBehind = ({ isNonVoter, host }: Member) =>
+      !isNonVoter && host?.replica.status.appliedIndex !== this.committedLog.lastIndex
     while (this.scheduler.nowMs < this.#snapshotRetryMs && this.members.some(isBehind)) await this.scheduler.sleep(20)
     await this.scheduler.sleep(QUIET_MS)
     await this.#checkConvergence()
@@ -341,7 +355,10 @@ class Simulation implements ClientEnvironment {
         events.push(...page.events)
         after = page.next
       }
-      invariants.check(events.length === committedLog.model.historyRange.last, () => `${name} has ${events.length} events`)
+      invariants.check(
+        events.length === committedLog.model.historyRange.last,
+        () => `${name} has ${events.length} events`,
+      )
       histories.add(JSON.stringify(events))
     }
     invariants.check(digests.size === 1, 'the members have different final states')
@@ -356,7 +373,8 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
   let done = false
   sim.run().then(
     () => (done = true),
-    (error: unknown) => invariants.fail(`the simulation threw: ${error instanceof Error ? error.stack : String(error)}`),
+    (error: unknown) =>
+      invariants.fail(`the simulation threw: ${error instanceof Error ? error.stack : String(error)}`),
   )
   await scheduler.run(
     () => done || invariants.violation !== null,
@@ -369,7 +387,9 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
   const history = sim.history.lines()
   // Skip the linearizability check if the run has already failed.
   const { nonLinearizable, names, undecided } =
-    invariants.violation === null ? checkHistory(history, HISTORY_STEPS_MAX) : { nonLinearizable: null, names: 0, undecided: 0 }
+    invariants.violation === null
+      ? checkHistory(history, HISTORY_STEPS_MAX)
+      : { nonLinearizable: null, names: 0, undecided: 0 }
   invariants.check(nonLinearizable === null, () => `the client history is not linearizable:\n  ${nonLinearizable}`)
   return {
     seed,

@@ -46,7 +46,8 @@ export class ClockRateChecker {
     const ahead = timeMs - (atMs - stalledMs) * (1 + RATE_ERROR)
     this.#invariants.check(
       ahead <= this.#minAhead + AHEAD_SLACK_MS,
-      () => `cluster time outruns true time: entry ${index} has timestamp ${timeMs}, ${ahead - this.#minAhead} ms ahead`,
+      () =>
+        `cluster time outruns true time: entry ${index} has timestamp ${timeMs}, ${ahead - this.#minAhead} ms ahead`,
     )
     this.#minAhead = Math.min(this.#minAhead, ahead)
     const behind = minClusterTimeMs(healthyMs, leaders) - timeMs

@@ -51,7 +51,13 @@ export class CommittedLog {
   readonly #unexecuted = new Map<string, number>()
 
   constructor(
-    deps: { invariants: Invariants; scheduler: Scheduler; trace: Trace; mutualExclusion: MutualExclusionChecker; limits: MachineLimits },
+    deps: {
+      invariants: Invariants
+      scheduler: Scheduler
+      trace: Trace
+      mutualExclusion: MutualExclusionChecker
+      limits: MachineLimits
+    },
     onCommitted: OnCommitted,
   ) {
     this.#invariants = deps.invariants
@@ -89,7 +95,10 @@ export class CommittedLog {
         committed.fingerprint === fingerprint,
         () => `${by} applies a different entry ${index}:\n  ${fingerprint}\n  ${committed.fingerprint}`,
       )
-      this.#invariants.check(committed.outcome === outcome, () => `${by} has a different result for ${index}:\n  ${outcome}\n  ${committed.outcome}`)
+      this.#invariants.check(
+        committed.outcome === outcome,
+        () => `${by} has a different result for ${index}:\n  ${outcome}\n  ${committed.outcome}`,
+      )
       if (index % DIGEST_EVERY === 0) this.#compareState(by, committed, machine)
     }
     return this.#tagReplies(entry, applied)
@@ -110,7 +119,10 @@ export class CommittedLog {
       this.executed++
       const key = canonical(command)
       const unexecuted = this.#unexecuted.get(key) ?? 0
-      this.#invariants.check(unexecuted > 0, () => `executed more often than it was sent: ${key} in entry ${entry.index}`)
+      this.#invariants.check(
+        unexecuted > 0,
+        () => `executed more often than it was sent: ${key} in entry ${entry.index}`,
+      )
       this.#unexecuted.set(key, unexecuted - 1)
     }
   }
@@ -118,7 +130,10 @@ export class CommittedLog {
   #compareState(by: string, committed: CommittedEntry, machine: Machine): void {
     const digest = digestTables(machine.tables)
     committed.digest ??= digest
-    this.#invariants.check(committed.digest === digest, () => `${by} has a different state after entry ${committed.entry.index}`)
+    this.#invariants.check(
+      committed.digest === digest,
+      () => `${by} has a different state after entry ${committed.entry.index}`,
+    )
   }
 
   #tagReplies(entry: Entry, applied: ApplyResult): ApplyResult {
@@ -155,7 +170,10 @@ export class CommittedLog {
     )
     if (command !== null) {
       const [actual, expected] = [canonical(command), canonical(sent.command)]
-      this.#invariants.check(actual === expected, () => `${by} sends the reply for ${actual} to the sender of ${expected}`)
+      this.#invariants.check(
+        actual === expected,
+        () => `${by} sends the reply for ${actual} to the sender of ${expected}`,
+      )
     }
     if (index > this.ackedIndex) this.ackedIndex = index
     return origin
@@ -187,7 +205,12 @@ export class WatchedMachine extends Machine {
   readonly #alive: (machine: WatchedMachine) => boolean
 
   /** `alive` is called with this machine for every entry, and returns whether its process is still running. */
-  constructor(by: string, committedLog: CommittedLog, limits: Partial<MachineLimits>, alive: (machine: WatchedMachine) => boolean) {
+  constructor(
+    by: string,
+    committedLog: CommittedLog,
+    limits: Partial<MachineLimits>,
+    alive: (machine: WatchedMachine) => boolean,
+  ) {
     super(limits)
     this.#by = by
     this.#committedLog = committedLog

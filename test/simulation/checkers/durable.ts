@@ -114,7 +114,8 @@ export function withOverrides<T extends object>(target: T, overrides: Partial<T>
       if (typeof value === 'function') own[key] = value.bind(target)
       else if (getter !== undefined)
         Object.defineProperty(own, key, { get: getter.bind(target), configurable: true, enumerable: true })
-      else Object.defineProperty(own, key, { get: () => Reflect.get(target, key), configurable: true, enumerable: true })
+      else
+        Object.defineProperty(own, key, { get: () => Reflect.get(target, key), configurable: true, enumerable: true })
     }
   for (const key of Reflect.ownKeys(overrides))
     Object.defineProperty(own, key, { ...Reflect.getOwnPropertyDescriptor(overrides, key), configurable: true })

@@ -5,7 +5,7 @@
 import { type Configuration, INTERNAL_OP, type PeerId } from '@leasehold/protocol'
 import type { Entry } from '@leasehold/server/machine'
 import type { Scheduler } from '../env/scheduler.js'
-import { type TimeSample, ClockRateChecker } from './clock-rate.js'
+import { ClockRateChecker, type TimeSample } from './clock-rate.js'
 import type { DurableState } from './durable.js'
 import type { Invariants } from './invariant.js'
 import type { Times } from './liveness.js'
@@ -119,7 +119,10 @@ export class ElectionSafetyChecker {
       const known = this.#staged.get(key)
       if (known === undefined) this.#staged.set(key, fingerprint)
       else
-        this.#invariants.check(known === fingerprint, () => `log matching: ${member} has a different entry ${index} of term ${term}`)
+        this.#invariants.check(
+          known === fingerprint,
+          () => `log matching: ${member} has a different entry ${index} of term ${term}`,
+        )
     }
   }
 
@@ -143,7 +146,10 @@ export class ElectionSafetyChecker {
       this.#invariants.fail(`entry ${index} of term ${term} was not timestamped by any leader`)
       return
     }
-    this.#invariants.check(timestamp.timeMs === timeMs, () => `entry ${index} was timestamped ${timestamp.timeMs} but carries ${timeMs}`)
+    this.#invariants.check(
+      timestamp.timeMs === timeMs,
+      () => `entry ${index} was timestamped ${timestamp.timeMs} but carries ${timeMs}`,
+    )
     this.#clockRate.check(index, timeMs, timestamp)
   }
 }

@@ -43,7 +43,13 @@ export class ExpiryChecker {
   readonly #byToken = new Map<number, Deadline>()
   #round = 0
 
-  constructor(deps: { invariants: Invariants; committedLog: CommittedLog; elections: ElectionSafetyChecker; times: Times; sweepPerEntryMax: number }) {
+  constructor(deps: {
+    invariants: Invariants
+    committedLog: CommittedLog
+    elections: ElectionSafetyChecker
+    times: Times
+    sweepPerEntryMax: number
+  }) {
     this.#invariants = deps.invariants
     this.#committedLog = deps.committedLog
     this.#elections = deps.elections

@@ -94,7 +94,11 @@ export function checkHistory(lines: string, stepsMax: number): HistoryVerdict {
   const names = paired.history.byKey.size
   if (bad.length > 0) return { nonLinearizable: bad.join('\n  '), names, undecided: 0 }
   const { verdict, reasons, unknown } = judge(MODELS.lease!, paired.history, { stepsMax, over: () => false })
-  return { nonLinearizable: verdict === 'not linearizable' ? reasons.join('\n  ') : null, names, undecided: unknown.length }
+  return {
+    nonLinearizable: verdict === 'not linearizable' ? reasons.join('\n  ') : null,
+    names,
+    undecided: unknown.length,
+  }
 }
 
 function targetsGrant(command: ClientCommand): command is Renew | Release | Transfer | Revoke {

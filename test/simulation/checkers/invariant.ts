@@ -26,6 +26,6 @@ export class Invariants {
   fail(what: string): void {
     if (this.violation !== null) return
     this.violation = { step: this.#scheduler.steps, atMs: this.#scheduler.nowMs, what }
-    this.#trace.note(this.#scheduler.nowMs, 'BROKEN', what)
+    this.#trace.note(this.#scheduler.nowMs, 'VIOLATION', what)
   }
 }

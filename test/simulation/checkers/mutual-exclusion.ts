@@ -51,7 +51,8 @@ export class MutualExclusionChecker {
     const expiredMs = this.#expiredMs.get(token) ?? Number.POSITIVE_INFINITY
     this.#invariants.check(
       expiredMs >= grant.untilMs,
-      () => `early expiry: ${name} with token ${token} expired at ${expiredMs}, its holder may rely on it until ${untilMs}`,
+      () =>
+        `early expiry: ${name} with token ${token} expired at ${expiredMs}, its holder may rely on it until ${untilMs}`,
     )
     const other = this.#byName.get(name)
     if (other !== undefined && other !== grant && !other.released && other.untilMs > nowMs)

@@ -14,9 +14,7 @@ const MUTANT_SEEDS = 400
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
-t.test('a lease expires locally before another client can acquire it', LONG, (t) =>
-  checkClockFaults(t, SEED, SEEDS),
-)
+t.test('a lease expires locally before another client can acquire it', LONG, (t) => checkClockFaults(t, SEED, SEEDS))
 
 /** Returns the first seed that catches the mutant, or 0 if it survives. */
 async function firstCatchingSeed(mutant: ClockMutant): Promise<number> {

@@ -222,9 +222,13 @@ const SCENARIO_STEPS: Readonly<Record<Scenario, (fixture: Fixture) => Promise<Le
   /** A renewal's reply arrives after the holder has already seen the lease expire locally. */
   'late-reply': async (fixture) => {
     const { cluster } = fixture
-    const lease = await renewAtRandom(fixture, await cluster.until(fixture.client.acquire(NAME, { ttl: fixture.ttlMs })))
+    const lease = await renewAtRandom(
+      fixture,
+      await cluster.until(fixture.client.acquire(NAME, { ttl: fixture.ttlMs })),
+    )
     await cluster.advance(Math.max(0, lease.remainingMs() * fixture.random.between(0.3, 0.98)))
-    cluster.network.latencyMs = (direction) => (direction === 'down' ? fixture.ttlFraction(0.4, 1.2) : fixture.latency())
+    cluster.network.latencyMs = (direction) =>
+      direction === 'down' ? fixture.ttlFraction(0.4, 1.2) : fixture.latency()
     lease.renew().catch(() => {})
     return lease
   },

@@ -27,5 +27,6 @@ export async function checkClockFaults(t: Test, first: number, seedCount: number
     if (wasChecked) checked.set(scenario, (checked.get(scenario) ?? 0) + 1)
   }
   t.comment(`checked: ${[...checked].map(([scenario, count]) => `${scenario} ${count}`).join(', ')}`)
-  if (one === undefined) for (const scenario of SCENARIOS) t.ok((checked.get(scenario) ?? 0) > 0, `${scenario} was exercised`)
+  if (one === undefined)
+    for (const scenario of SCENARIOS) t.ok((checked.get(scenario) ?? 0) > 0, `${scenario} was exercised`)
 }

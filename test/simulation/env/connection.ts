@@ -153,7 +153,8 @@ export class Connection implements Recipient {
       return
     }
     const origin = committedLog.checkReply(name, fields, sent)
-    if (origin === null) invariants.check(UNLOGGED_ERRORS.has(code), () => `${name} replies with code ${code} without a log entry`)
+    if (origin === null)
+      invariants.check(UNLOGGED_ERRORS.has(code), () => `${name} replies with code ${code} without a log entry`)
     this.#buffered.push([id, attempt, code, fields])
   }
 

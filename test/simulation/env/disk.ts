@@ -59,7 +59,7 @@ export class SimulatedDisk {
     const completes = (step: DiskStep): boolean => {
       if (this.#rng.chance(0.5)) return false
       if (step.kind === 'commit') this.#durable.markSynced()
-      count('write came about in a crash')
+      count('write completed in a crash')
       return true
     }
     const kept = (): boolean => {

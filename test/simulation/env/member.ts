@@ -107,7 +107,7 @@ export class Member {
 
   /** Replaces the disk. The new directory has a new identity, which a configuration change must add to the cluster. */
   async wipe(others: readonly PeerId[]): Promise<void> {
-    this.crash('its disk is lost')
+    this.crash('disk wiped')
     this.repairDisk()
     this.#directories++
     this.peer = peerIdOf(this.name, this.#directoryId)
@@ -128,8 +128,8 @@ export class Member {
   }
 
   /**
- * Whether the sidecar file is up to date with the volume. After a crash it may lag until the new process first flushes,
- * and a lost log tail is undetectable in that window.
+   * Whether the sidecar file is up to date with the volume. After a crash it may lag until the new process first flushes,
+   * and a lost log tail is undetectable in that window.
    */
   get sidecarIsCurrent(): boolean {
     return this.store !== null && this.store.flushes > this.#flushesBefore
@@ -142,7 +142,7 @@ export class Member {
   start(): void {
     if (this.process !== null) return
     this.#note('start')
-    const process = new Process(this.#deps.scheduler, () => this.crash('within'))
+    const process = new Process(this.#deps.scheduler, () => this.crash('at side effect'))
     this.process = process
     this.startError = null
     this.disk.attach(process)
@@ -201,7 +201,7 @@ export class Member {
     const store = this.durable.watch(opened, {
       onStaged: (entries) => this.#deps.elections.checkStaged(this.name, entries),
       onInstalled: (last) => {
-        this.#note('installed', String(last))
+        this.#note('snapshot installed', String(last))
         this.#deps.count('snapshot installed')
         this.durable.recordSnapshot(last, (index) => committedLog.at(index)!.entry.term)
       },
@@ -211,12 +211,14 @@ export class Member {
     this.machine = machine
     const shared = { store, clock, random: this.#rng.fork(), telemetry: this.#telemetry, fatal }
     const seedPeers = this.#seedPeers
-    const log = this.#watch(new RaftLog({ ...shared, seedPeers, limits: plan.raft, transport: this.#transport(process) }))
+    const log = this.#watch(
+      new RaftLog({ ...shared, seedPeers, limits: plan.raft, transport: this.#transport(process) }),
+    )
     this.log = log
     const deps = { ...shared, log, machine, freshMachine, memberId: this.name }
     const replica: Replica = await createReplica({ ...plan.replica, ...deps })
     if (!process.alive) return
-    this.#note('serves')
+    this.#note('serving')
     const quotaService = createQuotas({ replica, clock, random: this.#quotaRng.fork(), telemetry: silent })
     this.host = { name: this.name, process, replica, quotaService, monotonicMs: () => clock.monotonicMs() }
   }
@@ -237,7 +239,7 @@ export class Member {
     log: (_level, event) => {
       // Believe the report only if damage was injected.
       if (event !== CORRUPTION_EVENT || this.undoDamage === null) return
-      this.#note('resigns')
+      this.#note('corruption')
       this.#deps.onCorruption(this)
     },
   }
@@ -260,7 +262,7 @@ export class Member {
     const { elections } = this.#deps
     return withOverrides<LogListener>(listener, {
       onLeading: (term, baseMs) => {
-        this.#note('leads', String(term))
+        this.#note('elected', String(term))
         elections.recordElection(this.peer, term)
         this.#deps.onElected(this)
         listener.onLeading(term, baseMs)
@@ -275,7 +277,7 @@ export class Member {
     const undamaged = this.undoDamage === null && !this.disk.full
     this.#deps.invariants.check(!(rejected && undamaged), `${this.name} rejects an undamaged disk: ${reason}`)
     if (rejected) this.startError = reason
-    this.crash(`does not start: ${reason}`)
+    this.crash(`failed to start: ${reason}`)
   }
 
   #note(what: string, ...words: string[]): void {

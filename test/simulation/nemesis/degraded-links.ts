@@ -32,8 +32,8 @@ export class DegradedLinks {
   }
 
   /**
- * Lets any message break its link. A prefix of the messages in flight arrives and the rest is lost, so senders must
- * resend on a new link, including messages that arrived but were not answered. Returns an undo function.
+   * Lets any message break its link. A prefix of the messages in flight arrives and the rest is lost, so senders must
+   * resend on a new link, including messages that arrived but were not answered. Returns an undo function.
    */
   makeFlaky(): () => void {
     this.#settings.breakChance = this.#rng.pick(BREAK_CHANCES)

@@ -11,10 +11,10 @@ export const FAULTS = [
   'member cut off',
   'member cut off one way',
   'leader transfer',
-  'leader lost young',
+  'leader churn',
   'crash',
-  'crash within',
-  'crash within a flush',
+  'crash at side effect',
+  'crash during flush',
   'pause',
   'clock rate',
   'wall clock jump',
@@ -28,7 +28,7 @@ export const FAULTS = [
   'member joins',
   'member removed',
   // The rest are not injected directly: see INDIRECT_FAULTS.
-  'write came about in a crash',
+  'write completed in a crash',
   'unsynced write lost',
   'snapshot installed',
 ] as const
@@ -47,18 +47,18 @@ export const MULTI_MEMBER_FAULTS: ReadonlySet<FaultKind> = new Set([
   'member cut off',
   'member cut off one way',
   'leader transfer',
-  'leader lost young',
+  'leader churn',
   'disk wiped',
   'member joins',
   'member removed',
 ])
 
 /** Faults that trigger any number of times once enabled. Each trigger is counted; enabling them is not. */
-export const COUNTED_PER_TRIGGER: ReadonlySet<FaultKind> = new Set(['link broken by a message', 'leader lost young'])
+export const COUNTED_PER_TRIGGER: ReadonlySet<FaultKind> = new Set(['link broken by a message', 'leader churn'])
 
 /** Consequences of other faults: a crash completes or loses a write, or a member lags enough to need a snapshot. */
 export const INDIRECT_FAULTS: ReadonlySet<FaultKind> = new Set([
-  'write came about in a crash',
+  'write completed in a crash',
   'unsynced write lost',
   'snapshot installed',
 ])

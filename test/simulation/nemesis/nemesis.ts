@@ -9,7 +9,7 @@ import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 import type { Plan } from '../plan.js'
 import { DegradedLinks } from './degraded-links.js'
-import { COUNTED_PER_TRIGGER, type FaultKind, type FaultCounts } from './fault-kinds.js'
+import { COUNTED_PER_TRIGGER, type FaultCounts, type FaultKind } from './fault-kinds.js'
 import { LeaderChurn } from './leader-churn.js'
 
 /** Faults on the network between clients and members. */
@@ -79,7 +79,7 @@ export class Nemesis {
     this.#rng = rng
     deps.network.onLinkBroken = (from) => this.#onLinkBroken(from)
     this.#degradedLinks = new DegradedLinks(deps.network.settings, rng)
-    const lost = (leader: Member) => this.#note('leader lost young', leader.name)
+    const lost = (leader: Member) => this.#note('leader churn', leader.name)
     this.#leaderChurn = new LeaderChurn(deps.members, deps.network, lost, rng.fork())
   }
 
@@ -128,7 +128,7 @@ export class Nemesis {
     if (!COUNTED_PER_TRIGGER.has(kind)) this.#note(kind, member.name)
     if (undo === undefined) return
     this.#active.add(undo)
-    const usualMs = kind === 'leader lost young' ? LEADERS_LOST_MS : OUTAGE_MS
+    const usualMs = kind === 'leader churn' ? LEADERS_LOST_MS : OUTAGE_MS
     this.#scheduler.after(this.#rng.tailed(usualMs, OUTAGE_MS_MAX), () => {
       if (this.#active.delete(undo)) undo()
     })
@@ -152,8 +152,8 @@ export class Nemesis {
       case 'client cut off one way':
         return this.#cutOffClient(kind, member)
       case 'crash':
-      case 'crash within':
-      case 'crash within a flush':
+      case 'crash at side effect':
+      case 'crash during flush':
         return this.#crash(kind, member)
       case 'pause':
         return this.#pause(member)
@@ -168,7 +168,7 @@ export class Nemesis {
         return this.#degradedLinks.delay()
       case 'link broken by a message':
         return this.#degradedLinks.makeFlaky()
-      case 'leader lost young':
+      case 'leader churn':
         return this.#leaderChurn.begin()
       case 'leader transfer':
         return this.#transfer()
@@ -233,7 +233,7 @@ export class Nemesis {
   #crash(kind: FaultKind, member: Member): undefined | null {
     if (member.process === null) return null
     if (kind === 'crash') member.crash('killed')
-    else if (kind === 'crash within') member.process.crashAfter(1 + this.#rng.int(EFFECTS_MAX))
+    else if (kind === 'crash at side effect') member.process.crashAfter(1 + this.#rng.int(EFFECTS_MAX))
     else {
       const { process } = member
       // Crash at the commit or shortly after: before the sidecar write, the next batch or a reply.

@@ -17,7 +17,7 @@ import {
 import type { ClientHistory } from '../checkers/history.js'
 import type { MutualExclusionChecker } from '../checkers/mutual-exclusion.js'
 import { RATE_ERROR } from '../env/clocks.js'
-import type { ConnectionListener, Connection, SentAttempt } from '../env/connection.js'
+import type { Connection, ConnectionListener, SentAttempt } from '../env/connection.js'
 import type { Prng } from '../env/prng.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
@@ -99,7 +99,11 @@ export class Client implements ConnectionListener {
   }
 
   /** Retries until a final reply arrives. Returns null if the client times out, with the outcome unknown. */
-  async call(make: () => ClientCommand, waitMs = 0, onGrant: Pending['onGrant'] = () => true): Promise<FinalReply | null> {
+  async call(
+    make: () => ClientCommand,
+    waitMs = 0,
+    onGrant: Pending['onGrant'] = () => true,
+  ): Promise<FinalReply | null> {
     const { scheduler, history } = this.sim
     const id = ++this.#ids
     let command = make()
@@ -130,7 +134,9 @@ export class Client implements ConnectionListener {
   async #attempt(id: number, pending: Pending, command: ClientCommand, attempt: number) {
     const { scheduler } = this.sim
     const connection = await this.#ensureConnected()
-    const answered = new Promise<FinalReply | 'retry' | 'timeout' | 'disconnected' | 'queued'>((resolve) => (pending.wake = resolve))
+    const answered = new Promise<FinalReply | 'retry' | 'timeout' | 'disconnected' | 'queued'>(
+      (resolve) => (pending.wake = resolve),
+    )
     pending.call.attempts = attempt
     pending.sent[attempt] = connection.send(command, id, attempt, this.rng.between(500, 5_000))
     const timer = scheduler.after(this.rng.tailed(ATTEMPT_MS, ATTEMPT_MS_MAX), () => pending.wake?.('timeout'))
@@ -191,7 +197,7 @@ export class Client implements ConnectionListener {
   onReply(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     const pending = this.#pending.get(id)
     const { scheduler, trace } = this.sim
-    trace.note(scheduler.nowMs, 'told', this.name, id, attempt, code, Number(fields[0]) || 0)
+    trace.note(scheduler.nowMs, 'reply', this.name, id, attempt, code, Number(fields[0]) || 0)
     if (pending === undefined) return
     if (code === QUEUED) {
       this.sim.history.recordQueued(pending.call)

@@ -80,7 +80,8 @@ export class QuotaWorkload {
     this.#sim = sim
     this.#rng = rng
     this.#plans = createPlans(rng)
-    for (const { name, variants } of this.#plans) this.#admissions.set(name, new Admissions([boundOf(variants)], 0, 1 + RATE_ERROR))
+    for (const { name, variants } of this.#plans)
+      this.#admissions.set(name, new Admissions([boundOf(variants)], 0, 1 + RATE_ERROR))
   }
 
   /** Starts the workload, which runs until the simulation finishes. The first client manages the quotas. */
@@ -116,7 +117,10 @@ export class QuotaWorkload {
     this.admitted += tokens
     for (let name: string | null = quota; name !== null; name = this.#parentOf(name)) {
       const over = this.#admissions.get(name)!.admit(tokens, scheduler.nowMs)
-      invariants.check(over === null, () => `${name} has admitted ${over!.tokens} tokens too many in a window that ends now`)
+      invariants.check(
+        over === null,
+        () => `${name} has admitted ${over!.tokens} tokens too many in a window that ends now`,
+      )
     }
   }
 
@@ -152,8 +156,8 @@ export class QuotaWorkload {
   }
 
   /**
- * Provokes the largest possible burst. One client draws all it can and holds it to the last moment, while the others
- * pause and the bucket refills. Then the drawn tokens and the bucket are spent at once.
+   * Provokes the largest possible burst. One client draws all it can and holds it to the last moment, while the others
+   * pause and the bucket refills. Then the drawn tokens and the bucket are spent at once.
    */
   async #hoard(number: number, rng: Prng): Promise<void> {
     const { scheduler } = this.#sim
