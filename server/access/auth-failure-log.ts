@@ -1,13 +1,16 @@
-/** Counts wrong credentials by address. The first from each is logged at once, the others as a count: a flood must not fill the log. */
+/**
+ * Rate-limited log of bad credentials. The first failure from an address is logged at once and the rest as a periodic
+ * count, so that a flood cannot fill the log.
+ */
 import type { Clock, Telemetry } from '../ports/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
 export class AuthFailureLog {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
-  /** Those that were not logged yet, and why the last one was wrong. */
-  readonly #untold = new Map<string, { count: number; reason: string }>()
-  #disarm: (() => void) | null = null
+  /** By address: the number of failures not yet logged, and the reason for the last one. */
+  readonly #pending = new Map<string, { count: number; reason: string }>()
+  #cancelFlush: (() => void) | null = null
 
   constructor(clock: Clock, telemetry: Telemetry) {
     this.#clock = clock
@@ -16,21 +19,21 @@ export class AuthFailureLog {
 
   count(from: string, reason: string): void {
     this.#telemetry.connectionRejected('credential')
-    const address = this.#untold.has(from) || this.#untold.size < ACCESS_LIMITS.wrongAddressesMax ? from : 'others'
-    const before = this.#untold.get(address)
-    if (before === undefined) this.#say(address, 1, reason)
-    this.#untold.set(address, { count: before === undefined ? 0 : before.count + 1, reason })
-    this.#disarm ??= this.#clock.after(ACCESS_LIMITS.wrongSayMs, () => this.flush())
+    const address = this.#pending.has(from) || this.#pending.size < ACCESS_LIMITS.wrongAddressesMax ? from : 'others'
+    const before = this.#pending.get(address)
+    if (before === undefined) this.#log(address, 1, reason)
+    this.#pending.set(address, { count: before === undefined ? 0 : before.count + 1, reason })
+    this.#cancelFlush ??= this.#clock.after(ACCESS_LIMITS.wrongSayMs, () => this.flush())
   }
 
   flush(): void {
-    this.#disarm?.()
-    this.#disarm = null
-    for (const [address, { count, reason }] of this.#untold) if (count > 0) this.#say(address, count, reason)
-    this.#untold.clear()
+    this.#cancelFlush?.()
+    this.#cancelFlush = null
+    for (const [address, { count, reason }] of this.#pending) if (count > 0) this.#log(address, count, reason)
+    this.#pending.clear()
   }
 
-  #say(address: string, count: number, reason: string): void {
+  #log(address: string, count: number, reason: string): void {
     this.#telemetry.log('warn', 'credential refused', { address, count, reason })
   }
 }

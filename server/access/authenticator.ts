@@ -1,11 +1,13 @@
 /**
- * Finds out who asks: by a key or a token where one is shown, else by the connection's certificate. A member is in one of three states:
+ * Resolves a credential to a principal: the API key or JWT if one is presented, otherwise the connection's client
+ * certificate. A member is in one of three states:
  *
- *   open     access is off: everybody is who he says, once he has a good certificate where the port asks for one
- *   shut     access is off, but this member must not serve without it: nobody comes in
- *   guarded  access is on, for good
+ *   open     authentication is disabled: callers name themselves, but need a valid certificate if the port has a CA
+ *   locked   authentication is disabled, and this member must not serve without it: every caller is rejected
+ *   enabled  authentication is enabled, permanently
  *
- * Must never fall back on the certificate for a wrong credential, nor call a key wrong only because this member has not heard of it yet.
+ * A bad credential never falls back to the certificate. A key is rejected as unknown only after a read barrier, because
+ * this member may lag.
  */
 import { isToken, ProtocolError } from '@leasehold/protocol'
 import { AuthContext, NO_CREDENTIAL } from '../intake/index.js'
@@ -22,39 +24,42 @@ export interface GuardOptions {
   readonly replica: Pick<Replica, 'state' | 'readBarrier'>
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** Left out: no token is taken. */
+  /** If omitted, JWTs are rejected. */
   readonly issuer?: Issuer | undefined
-  /** Who is to switch access on before anybody is served: an operator on this machine, or the member itself by a file. Left out: nobody. */
+  /**
+   * Locks the member until authentication is enabled, by an operator on this machine or by the member itself from a key
+   * file. If omitted, the member serves without authentication.
+   */
   readonly awaits?: 'operator' | 'file' | undefined
 }
 
-/** The other end of a connection. */
+/** The remote end of a client connection. */
 export interface Caller {
   readonly address: string
-  /** Null where the port asks for no certificates. */
+  /** Null if the port does not request client certificates. */
   readonly visitor: Visitor | null
 }
 
 const SHUT = {
   operator:
-    'this member serves nobody until access is on: run "leasehold access init" on its machine, or start it with --access-init-file',
-  file: 'this member serves once it has switched access on',
+    'this member serves no requests until authentication is enabled: run "leasehold access init" on its machine, or start it with --access-init-file',
+  file: 'this member is still enabling authentication from its key file',
 } as const
 
 const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Authenticator {
   readonly #options: GuardOptions
-  readonly #wrong: AuthFailureLog
-  readonly #certified = new WeakMap<Visitor, AuthContext>()
-  #checks = 0
+  readonly #failures: AuthFailureLog
+  readonly #certificateContexts = new WeakMap<Visitor, AuthContext>()
+  #pendingChecks = 0
 
   constructor(options: GuardOptions) {
     this.#options = options
-    this.#wrong = new AuthFailureLog(options.clock, options.telemetry)
+    this.#failures = new AuthFailureLog(options.clock, options.telemetry)
   }
 
-  /** Why nobody comes in; null where somebody may. */
+  /** Why every caller is rejected, or null if the member is not locked. */
   get shut(): string | null {
     const { awaits, replica } = this.#options
     return awaits === undefined || replica.state.access.enabled ? null : SHUT[awaits]
@@ -64,33 +69,36 @@ export class Authenticator {
     return this.shut === SHUT.operator
   }
 
-  /** `name`: what he calls himself. Throws, or rejects with, ProtocolError UNAUTHENTICATED, NO_QUORUM, OVERLOADED. */
+  /**
+   * `name` is the caller's self-declared name, used only while authentication is disabled.
+   * Throws or rejects with ProtocolError UNAUTHENTICATED, NO_QUORUM or OVERLOADED.
+   */
   identify(caller: Caller, credential: string | null, name: string): AuthContext | Promise<AuthContext> {
-    const pass = this.#atOnce(caller, credential, name)
+    const pass = this.#identifyLocally(caller, credential, name)
     if (pass !== null) return pass
-    if (this.#checks >= ACCESS_LIMITS.checksMax)
+    if (this.#pendingChecks >= ACCESS_LIMITS.checksMax)
       throw new ProtocolError('OVERLOADED', 'too many credentials are being checked; nothing was executed')
-    this.#checks++
-    return this.#thoroughly(caller, credential)
+    this.#pendingChecks++
+    return this.#verify(caller, credential)
       .catch((error) => {
         const shown = credential !== null || (caller.visitor?.certificate ?? null) !== null
-        if (shown && error.code === 'UNAUTHENTICATED') this.#wrong.count(caller.address, error.message)
+        if (shown && error.code === 'UNAUTHENTICATED') this.#failures.count(caller.address, error.message)
         throw error
       })
-      .finally(() => this.#checks--)
+      .finally(() => this.#pendingChecks--)
   }
 
   close(): void {
-    this.#wrong.flush()
+    this.#failures.flush()
   }
 
-  /** For whoever is known here, and comes in. Null says nothing yet. */
-  #atOnce({ visitor }: Caller, credential: string | null, name: string): AuthContext | null {
+  /** Accepts a caller from local state and caches alone. Null means undecided, not rejected. */
+  #identifyLocally({ visitor }: Caller, credential: string | null, name: string): AuthContext | null {
     const { replica, issuer, awaits } = this.#options
     if (!replica.state.access.enabled)
       return awaits === undefined && !visitor?.fault ? new AuthContext(replica, name) : null
     let pass: AuthContext | null | undefined
-    if (credential === null) pass = visitor && this.#certified.get(visitor)
+    if (credential === null) pass = visitor && this.#certificateContexts.get(visitor)
     else if (!isToken(credential)) pass = this.#byKey(credential)
     else {
       const bearer = issuer?.known(credential)
@@ -99,13 +107,13 @@ export class Authenticator {
     return pass && !pass.isInvalid() ? pass : null
   }
 
-  async #thoroughly({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
+  async #verify({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
     const { replica, awaits } = this.#options
-    // This member may be catching up.
+    // This member may not have applied the entry that enabled authentication yet.
     if (!replica.state.access.enabled && (awaits !== undefined || credential !== null)) await replica.readBarrier()
     if (!replica.state.access.enabled) {
       if (awaits === 'file') throw new ProtocolError('NO_QUORUM', SHUT.file)
-      throw refuse(this.shut ?? `this server asks for a client certificate: ${visitor?.fault}`)
+      throw refuse(this.shut ?? `this server requires a client certificate: ${visitor?.fault}`)
     }
     const pass = credential === null ? this.#byCertificate(visitor) : await this.#byCredential(credential)
     pass.assertValid()
@@ -115,13 +123,13 @@ export class Authenticator {
   async #byCredential(credential: string): Promise<AuthContext> {
     const { replica, issuer } = this.#options
     if (isToken(credential)) {
-      if (issuer === undefined) throw refuse('this member takes no tokens: it was started without --jwt-keys')
+      if (issuer === undefined) throw refuse('this member does not accept JWTs: it was started without --jwt-keys')
       return this.#byToken(await issuer.verify(credential))
     }
-    // It may have been made at another member a moment ago.
+    // The key may just have been created through another member.
     await replica.readBarrier()
     const pass = this.#byKey(credential)
-    if (pass === null) throw refuse('the key is not known here: it is wrong, or was revoked')
+    if (pass === null) throw refuse('unknown key: it is wrong or was revoked')
     return pass
   }
 
@@ -145,7 +153,7 @@ export class Authenticator {
       by: 'certificate',
       invalidReason: lapsed,
     })
-    this.#certified.set(visitor, pass)
+    this.#certificateContexts.set(visitor, pass)
     return pass
   }
 }

@@ -1,6 +1,7 @@
 /**
- * The key of `admin` out of a file: the first one of a cluster that a program sets up, or a new one where all others are lost. A member puts it in as
- * soon as somebody leads. A file of the first kind must never bring back a key that was revoked since.
+ * Installs a key for `admin` from a file, as soon as the cluster has a leader. An init file enables authentication in
+ * an automated setup, and must never bring back a key that has since been revoked. A rescue file adds a key after all
+ * others were lost.
  */
 import { ADMIN, credentialIn, ERRORS, errorOfWire, isToken, keyIdOf, OK, OP } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -15,27 +16,27 @@ export interface KeyFile {
 }
 
 export interface FirstKey extends KeyFile {
-  /** Null if the init file is gone. */
+  /** Null if the init file is missing or empty. */
   readonly hash: string | null
 }
 
-/** If `mayBeUsed`, access may already be on, so an init file that is unreadable or empty is tolerated. Throws TlsFault. */
+/** Throws TlsFault. If `mayBeEnabled`, an unreadable or empty init file is tolerated: it may no longer be needed. */
 export async function readFirstKey(file: KeyFile, mayBeUsed: boolean): Promise<FirstKey> {
   let text = ''
   try {
     text = (await readPem(file.path)).text
     const key = credentialIn(text, file.path)
-    if (isToken(key)) throw new Error(`${file.path}: holds a token`)
+    if (isToken(key)) throw new Error(`${file.path}: contains a JWT`)
     return { ...file, hash: hashOf(key) }
   } catch (error) {
     if (mayBeUsed && file.kind === 'init' && text === '') return { ...file, hash: null }
     throw new TlsFault(
-      `${(error as Error).message}. It is to hold the key of ${ADMIN}: "openssl rand -hex 32" makes one`,
+      `${(error as Error).message}. The file must contain the key for ${ADMIN}; create one with "openssl rand -hex 32"`,
     )
   }
 }
 
-/** Tries until the cluster has decided. Returns how to stop. */
+/** Retries until the cluster accepts or permanently rejects the key. Returns a function that stops the retries. */
 export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
   const { kind, hash, path: file } = first
   if (hash === null) return awaitFirstKey(first, replica, clock, telemetry)
@@ -52,7 +53,7 @@ export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, tel
       else if (!stopped) {
         if (code === ERRORS.UPGRADE_PENDING.wire && replica.ready && !toldOfUpgrade) {
           toldOfUpgrade = true
-          telemetry.log('info', 'access waits until every member has said that it knows of it', { file })
+          telemetry.log('info', 'enabling authentication waits until all members support it', { file })
         }
         disarm = clock.after(ACCESS_LIMITS.firstKeyAgainMs, put)
       }
@@ -71,7 +72,7 @@ export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, tel
   }
 }
 
-/** The init file is gone. If access turns out to be off, logs that once and waits for the file. Returns how to stop. */
+/** If authentication turns out to be disabled, logs the missing init file once and polls for it until stopped. */
 function awaitFirstKey(file: KeyFile, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
   let stop = (): void => {}
   let stopped = false

@@ -1,4 +1,4 @@
-/** Of the issuer its types alone: only a member that takes tokens loads their library. */
+/** Authentication. `Issuer` is exported as a type only, so that `jose` is loaded only by members that accept JWTs. */
 
 export { Authenticator, type Caller, type GuardOptions } from './authenticator.js'
 export { type FirstKey, type KeyFile, putFirstKey, readFirstKey } from './bootstrap-key.js'

@@ -1,4 +1,4 @@
-/** The public keys of an issuer of tokens, out of a JWK set or PEM. Must never take a secret for a key, nor repeat what the file holds. */
+/** Parses a JWT issuer's public keys from a JWK set or PEM. Rejects secret keys; errors never quote the file. */
 import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { pemBlocks, pemText } from '@leasehold/protocol'
 import { type PemFile, TlsFault } from '../tls/index.js'
@@ -6,9 +6,9 @@ import { ACCESS_LIMITS } from './limits.js'
 
 export interface IssuerKey {
   readonly key: KeyObject
-  /** Undefined: any token may be of it. */
+  /** The key id. If undefined, the key is tried for every JWT. */
   readonly kid: unknown
-  /** The same for the same key, in whatever file. */
+  /** The key in base64 SPKI form, which identifies it across files and formats. */
   readonly print: string
 }
 
@@ -18,15 +18,15 @@ export function issuerKeysOf(file: PemFile): readonly IssuerKey[] {
   const fault = (what: string) => new TlsFault(`${file.path}: ${what}`)
   if (text === '') throw fault('is empty')
   if (/PRIVATE KEY-----|"[dk]"\s*:/.test(text))
-    throw fault("holds a private or shared key: give the issuer's public keys")
+    throw fault("contains a private or shared key: use the issuer's public keys")
   let keys: IssuerKey[]
   try {
     keys = text.startsWith('{') ? ofJson(text) : ofPem(file)
   } catch {
-    throw fault('is cut off, or damaged: a key cannot be read')
+    throw fault('is truncated or corrupt: cannot parse a key')
   }
-  if (keys.length === 0) throw fault('holds no key for signatures: a JWK set ({"keys":[...]}) or PEM is expected')
-  if (keys.length > ACCESS_LIMITS.issuerKeysMax) throw fault(`holds more than ${ACCESS_LIMITS.issuerKeysMax} keys`)
+  if (keys.length === 0) throw fault('contains no signature key: expected a JWK set ({"keys":[...]}) or PEM')
+  if (keys.length > ACCESS_LIMITS.issuerKeysMax) throw fault(`contains more than ${ACCESS_LIMITS.issuerKeysMax} keys`)
   return keys
 }
 

@@ -1,6 +1,7 @@
 /**
- * Signed tokens (JWT) of one issuer. Its keys stand in a file, which is read again when it changes; what was good stays in use until something good
- * takes its place. Must never fetch anything, take a token that is meant for another service, or repeat a part of one.
+ * Verifies JWTs from one issuer. Its public keys come from a file that is reloaded periodically; the last valid keys
+ * stay in use while the file is invalid. It never fetches anything, never accepts a JWT meant for another audience, and
+ * never quotes a JWT in an error.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose'
@@ -16,17 +17,17 @@ export interface IssuerOptions {
   readonly keysPath: string
   readonly issuer: string
   readonly audience: string
-  /** The one that names the principal. */
+  /** The claim that names the principal. */
   readonly claim: string
 }
 
 export interface Bearer {
   readonly principal: string
-  /** Why the token is good no more; null while it is. */
+  /** Why the JWT is no longer valid, or null while it is. */
   readonly lapsed: () => string | null
 }
 
-/** With public keys alone. */
+/** Asymmetric algorithms only. */
 const ALGORITHMS = ['RS', 'PS', 'ES']
   .flatMap((kind) => [256, 384, 512].map((bits) => kind + bits))
   .concat('EdDSA', 'Ed25519')
@@ -35,16 +36,16 @@ const EXPIRED = 'the token has expired'
 const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Issuer {
-  readonly #wish: IssuerOptions
+  readonly #options: IssuerOptions
   readonly #clock: Clock
   readonly #telemetry: Telemetry
-  /** By the hash of their token. */
+  /** Keyed by the hash of the JWT. */
   readonly #verified = new LRUCache<string, Bearer>({ max: ACCESS_LIMITS.tokensKeptMax })
-  readonly #faults = new ErrorDebounce()
+  readonly #errors = new ErrorDebounce()
   #text: string
   #keys: readonly IssuerKey[]
-  #looking = false
-  /** The file is not looked at any more. */
+  #reloading = false
+  /** Stops reloading the key file. */
   readonly close: () => void
 
   /** Throws TlsFault. */
@@ -53,7 +54,7 @@ export class Issuer {
   }
 
   private constructor(wish: IssuerOptions, file: PemFile, clock: Clock, telemetry: Telemetry) {
-    this.#wish = wish
+    this.#options = wish
     this.#clock = clock
     this.#telemetry = telemetry
     this.#text = file.text
@@ -61,13 +62,13 @@ export class Issuer {
     this.close = clock.every(ACCESS_LIMITS.issuerLookMs, () => void this.look())
   }
 
-  /** Reads the file, and takes what is new and good. Never rejects. */
+  /** Rereads the key file, and switches to its keys if it has changed and is valid. Never rejects. */
   async look(): Promise<void> {
-    if (this.#looking) return
-    this.#looking = true
+    if (this.#reloading) return
+    this.#reloading = true
     let reason = ''
     try {
-      const file = await readPem(this.#wish.keysPath)
+      const file = await readPem(this.#options.keysPath)
       if (file.text !== this.#text) {
         this.#keys = issuerKeysOf(file)
         this.#text = file.text
@@ -76,50 +77,50 @@ export class Issuer {
     } catch (error) {
       reason = (error as Error).message
     }
-    if (this.#faults.isNews(reason)) this.#telemetry.log('warn', 'issuer keys refused', { reason, goesOn: true })
-    this.#looking = false
+    if (this.#errors.isNews(reason)) this.#telemetry.log('warn', 'issuer keys refused', { reason, goesOn: true })
+    this.#reloading = false
   }
 
-  /** Of a token that was verified before; null for any other. */
+  /** The result of an earlier `verify`, if it is still cached. */
   known(token: string): Bearer | null {
     return this.#verified.get(hashOf(token)) ?? null
   }
 
   /** Rejects with ProtocolError UNAUTHENTICATED. */
   async verify(token: string): Promise<Bearer> {
-    const { issuer, audience, claim } = this.#wish
+    const { issuer, audience, claim } = this.#options
     const times = { currentDate: new Date(this.#clock.wallMs()), clockTolerance: ACCESS_LIMITS.issuerAheadS }
     const options = { issuer, audience, algorithms: ALGORITHMS, requiredClaims: ['exp', claim], ...times }
     const kid = kidOf(token)
     for (const one of this.#keys) {
       if (kid !== undefined && one.kid !== undefined && one.kid !== kid) continue
-      const result = await jwtVerify(token, one.key, options).catch((error) => this.#unlessClaims(error))
+      const result = await jwtVerify(token, one.key, options).catch((error) => this.#rethrowClaimError(error))
       if (result === null) continue
-      const bearer = this.#bearer(result.payload, one.print)
+      const bearer = this.#toVerifiedToken(result.payload, one.print)
       this.#verified.set(hashOf(token), bearer)
       return bearer
     }
-    throw refuse('the token is cut off, or signed by no key of the issuer that this member has')
+    throw refuse("the token is truncated, or its signature matches none of this member's issuer keys")
   }
 
-  /** Claims are judged only behind a good signature. Whatever else is wrong, another key may fit. */
-  #unlessClaims(error: unknown): null {
+  /** Claims are checked after the signature, so a claim error is final. After any other, another key may match. */
+  #rethrowClaimError(error: unknown): null {
     if (error instanceof errors.JWTExpired) throw refuse(EXPIRED)
     if (!(error instanceof errors.JWTClaimValidationFailed)) return null
-    if (error.claim === 'iss') throw refuse(`the token is not of the issuer ${this.#wish.issuer}`)
-    if (error.claim === 'aud') throw refuse(`the token is not meant for the audience ${this.#wish.audience}`)
-    throw refuse(error.claim === 'nbf' ? 'the token is not valid yet' : `the token has no good claim ${error.claim}`)
+    if (error.claim === 'iss') throw refuse(`the token was not issued by ${this.#options.issuer}`)
+    if (error.claim === 'aud') throw refuse(`the token is not meant for the audience ${this.#options.audience}`)
+    throw refuse(error.claim === 'nbf' ? 'the token is not valid yet' : `the token has no valid ${error.claim} claim`)
   }
 
-  #bearer(payload: JWTPayload, print: string): Bearer {
-    const { claim } = this.#wish
-    // At many issuers people type in whatever address they like.
+  #toVerifiedToken(payload: JWTPayload, print: string): Bearer {
+    const { claim } = this.#options
+    // Many issuers let users enter any address.
     if (claim === 'email' && String(payload.email_verified) === 'false')
       throw refuse("the token's email is not verified")
     const endMs = payload.exp! * 1_000
     const lapsed = () => {
       if (this.#clock.wallMs() >= endMs) return EXPIRED
-      return this.#keys.some((one) => one.print === print) ? null : 'the key that signed the token was taken away'
+      return this.#keys.some((one) => one.print === print) ? null : 'the key that signed the token was removed'
     }
     return { principal: principalIn('token', payload[claim]), lapsed }
   }
@@ -129,6 +130,6 @@ function kidOf(token: string): unknown {
   try {
     return decodeProtectedHeader(token).kid
   } catch {
-    throw refuse('the token cannot be read')
+    throw refuse('the token is malformed')
   }
 }

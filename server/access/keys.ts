@@ -1,4 +1,7 @@
-/** Bearer keys: 256 random bits behind a prefix that scanners for secrets can look for. They are no passwords, so nothing is stretched. */
+/**
+ * API keys: 256 random bits after a prefix that secret scanners can match. They are not passwords, so a plain SHA-256
+ * needs no key stretching.
+ */
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { type AccessKey, KEY_LENGTH_MIN, keyIdOf } from '@leasehold/protocol'
 import type { AccessView } from '../machine/index.js'
@@ -7,7 +10,7 @@ export const newKey = (): string => `lh_${randomBytes(32).toString('base64url')}
 
 export const hashOf = (key: string): string => createHash('sha256').update(key).digest('hex')
 
-/** The time of the look-up depends on the hash alone, from which nobody gets nearer to a key; the comparison takes constant time. */
+/** The lookup time depends only on the hash, which reveals nothing about a key. The comparison is constant-time. */
 export function findKey(access: AccessView, key: string): AccessKey | null {
   const hash = hashOf(key)
   const kept = access.key(keyIdOf(hash))

@@ -1,21 +1,22 @@
-/** Limits of finding out who asks. Those of keys and roles are the protocol's. */
+/** Limits of authentication. The limits on keys and roles are in the protocol package. */
 export const ACCESS_LIMITS = {
-  /** Credentials that wait for the check of their signature, or for the leader's word. */
+  /** Credentials waiting for a signature check or a read barrier. */
   checksMax: 8_192,
 
-  // tokens
-  /** Whose signature need not be checked again. */
+  /** Size of the cache of verified JWTs. */
   tokensKeptMax: 10_000,
   issuerKeysMax: 64,
   issuerLookMs: 5_000,
-  /** By so much the issuer's clock may be ahead. No token is good beyond its end. */
+  /** How far the issuer's clock may be ahead. It does not extend a JWT's expiry. */
   issuerAheadS: 60,
 
-  // wrong credentials: so often the log says how many came from where, of so many addresses
+  /** How often the counts of bad credentials are logged. */
   wrongSayMs: 10_000,
+  /** Addresses counted separately in one interval. The rest share one count. */
   wrongAddressesMax: 32,
 
-  /** Between two tries to put in the key of a file, and how long one may wait for its turn. */
+  /** Delay between attempts to install the key from a file. */
   firstKeyAgainMs: 250,
+  /** Deadline of one such attempt. */
   firstKeyWithinMs: 2_000,
 } as const

@@ -1,4 +1,4 @@
-/** What a member's flags and address mean for who comes in: its issuer, its key file, and which web pages are kept out. */
+/** Derives a member's authentication settings from its flags: JWT issuer, admin key file, Origin and Host checks. */
 import { readdir } from 'node:fs/promises'
 import { type FirstKey, type GuardOptions, type IssuerOptions, type KeyFile, readFirstKey } from '../access/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
@@ -11,11 +11,11 @@ import type { Peering } from './peering.js'
 
 export interface AuthOptions {
   readonly address: Address
-  /** Where clients reach this member, where that is elsewhere. */
+  /** The URL at which clients reach this member, if it differs from `address`. */
   readonly advertise?: string
-  /** Of the clients' port. Left out: it speaks plain HTTP. */
+  /** TLS files for the client port. If omitted, the port serves plain HTTP. */
   readonly tls?: TlsPaths
-  /** Other machines are served while access is off. */
+  /** Serve other machines even while authentication is disabled. */
   readonly insecure?: boolean
   readonly allowedHosts?: readonly string[]
   readonly issuer?: IssuerOptions
@@ -51,13 +51,19 @@ export async function entranceOf(
   return { auth: { issuer, awaits: awaitsOf(wish) }, originRules: pagesOf(wish), firstKey }
 }
 
-/** Nothing but access would keep other machines out. Without TLS such a member does not start (peering.ts). */
+/**
+ * What must enable authentication before the member serves, if anything. An operator must if only authentication would
+ * keep other machines out. Without TLS, such a member does not start at all (peering.ts).
+ */
 export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): GuardOptions['awaits'] {
   if (keyFile !== undefined) return 'file'
   return tls !== undefined && tls.ca === undefined && insecure !== true && !isLoopback(address) ? 'operator' : undefined
 }
 
-/** Over TLS no page can lend its name to this member. One that is open to a network has names and proxies that it does not know of. */
+/**
+ * TLS rules out DNS rebinding, so it needs no Host check. A member exposed to a network has names and proxies that it
+ * does not know, so it checks the Host only against an explicit list.
+ */
 export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
   const hosts = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]

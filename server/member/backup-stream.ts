@@ -1,8 +1,8 @@
-/** A snapshot as the byte stream of a backup. */
+/** Streams a snapshot in the backup format. */
 import { Readable } from 'node:stream'
 import { backupBytes, type OutgoingSnapshot } from '../storage/index.js'
 
-/** Closes the snapshot with the stream, even if nothing was read: an open snapshot keeps the log from being trimmed. */
+/** Closes the snapshot with the stream, even if nothing was read: an open snapshot blocks log trimming. */
 export function backupStream(snapshot: OutgoingSnapshot): Readable {
   const stream = Readable.from(backupBytes(snapshot), { objectMode: false })
   return stream.once('close', () => snapshot.close().catch(() => {}))

@@ -1,6 +1,6 @@
 /**
- * The first start of a member: its directory is formed, for a cluster of its own or together with the members that were listed.
- * What it once told others of its directory stays true over restarts, so a start that was cut short goes on where it was.
+ * Bootstraps an empty data directory, either as a single-member cluster or together with the members in `--cluster`.
+ * The directory id is durable before any peer learns it, so an interrupted bootstrap resumes under the same identity.
  */
 import {
   type Configuration,
@@ -47,7 +47,7 @@ export async function formAlone(disk: Disk, memberId: string, address: string, r
   await bootstrapDirectory(disk, { clusterId, memberId, directoryId }, bootstrapEntry(configuration))
 }
 
-/** The id of an unformed directory, written down before anybody is told of it. */
+/** The id of a directory that is not bootstrapped yet. It is persisted before it is returned. */
 async function directoryIdOf(disk: Disk, memberId: string, random: Random): Promise<string> {
   const known = await readPendingIdentity(disk)
   if (known !== null && known.memberId === memberId) return known.directoryId
@@ -64,11 +64,11 @@ export interface Together {
   /** False with `--bootstrap never`. */
   readonly mayBootstrap: boolean
   readonly random: Random
-  /** Told again and again while it forms: what is waited for, for people. */
+  /** Called repeatedly during the bootstrap, with a human-readable description of what it is waiting for. */
   readonly waiting: (what: string) => void
 }
 
-/** Forms the directory as one of the listed members', or as a later one's of the cluster that they are. Waits for them as long as it takes. */
+/** Bootstraps a new cluster with the listed members, or joins their existing one. Waits indefinitely for them. */
 export async function formTogether(disk: Disk, together: Together): Promise<void> {
   const { door, memberId, members, mayBootstrap, random, waiting } = together
   const directoryId = await directoryIdOf(disk, memberId, random)
@@ -85,17 +85,17 @@ export async function formTogether(disk: Disk, together: Together): Promise<void
     },
     write: ({ clusterId, founding }) => {
       const first = founding === null ? null : firstConfiguration(founding)
-      // Whoever came later gets everything from the leader, the first entry, too.
+      // A member that was added later receives the whole log from the leader, including the first entry.
       const named = first !== null && peersOf(first).includes(self)
       return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, named ? bootstrapEntry(first) : null)
     },
   })
 }
 
-/** Throws for what is no founding entry. */
+/** Throws if the bytes are not a bootstrap entry. */
 function firstConfiguration(founding: Uint8Array): Configuration {
   const [command] = decodeCommands(founding)
-  if (command?.op !== INTERNAL_OP.configure) throw new Error('the first entry of a cluster names its members')
+  if (command?.op !== INTERNAL_OP.configure) throw new Error("a cluster's first entry must be a configuration")
   return command.configuration
 }
 
@@ -119,8 +119,8 @@ export function askAt(door: PeerListener, self: PeerId, address: string): Promis
 const ASK_AGAIN_MS = 500
 
 /**
- * For a directory that knows of no configuration that names it. Waits until a listed member knows the directory or any member dials it,
- * and resolves with the peer addresses that are known.
+ * For a directory that is in no configuration it knows. Waits until a listed member's configuration includes it, or any
+ * member of the cluster dials it. Resolves with the peer addresses that are known.
  */
 export async function introduction(
   self: PeerId,

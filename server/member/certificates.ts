@@ -1,4 +1,4 @@
-/** How the ports of a member speak TLS: with which files, and what a member's certificate has to say. */
+/** Loads the TLS credentials of the client port and the peer port, and validates the member's own certificate. */
 import { chainsTo, isCurrent } from '@leasehold/protocol'
 import { type Sockets, tlsSockets } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
@@ -15,7 +15,7 @@ import {
 } from '../tls/index.js'
 import { realClock } from './clock.js'
 
-/** Told how the files are let go of. */
+/** Registers a cleanup function to run at shutdown. */
 export type Closing = (close: () => Promise<void>) => void
 
 interface Wish {
@@ -25,7 +25,7 @@ interface Wish {
   readonly telemetry: Telemetry
 }
 
-/** Each dials the other. */
+/** Members both dial and accept, so their certificates need both usages. */
 const OF_MEMBERS = ['server', 'client'] as const
 
 /** Null for a port without TLS. Throws TlsFault. */
@@ -52,24 +52,24 @@ export async function credentialsOf({ memberId, tls, peerTls, telemetry }: Wish,
     uses: OF_MEMBERS,
     check: (own, trusted) => checkMember(memberId, own, trusted),
   })
-  // One file for both ports is taken by both, or by neither.
+  // A certificate file that both ports share gets the same checks, so that both accept a renewal or neither does.
   const alike = { uses: OF_MEMBERS, check: (own: Identity) => checkMember(memberId, own, members!.authorities) }
   return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? alike : { uses: ['server'] }) }
 }
 
-/** Throws TlsFault for what the other members would refuse. */
+/** Throws TlsFault if the other members would reject this certificate. */
 export function checkMember(memberId: string, { cert, chain }: Identity, authorities: Authorities | null): void {
   const [own, ...others] = chain
   const names = dnsNamesOf(own)
   if (!namesMember(names, memberId)) {
-    const wish = `it needs a DNS name (subject alternative name) that is ${memberId}, or begins with "${memberId}."`
-    throw new TlsFault(`${cert.path}: names ${names.join(', ') || 'nobody'}, and not this member, ${memberId}: ${wish}`)
+    const hint = `it needs a DNS name (subject alternative name) that is ${memberId} or begins with "${memberId}."`
+    throw new TlsFault(`${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`)
   }
   if (authorities === null) return
   const valid = authorities.certificates.filter((one) => isCurrent(one, realClock.wallMs()))
   if (!chainsTo(own, valid, others)) {
     throw new TlsFault(
-      `${cert.path}: is of no authority in ${authorities.file.path} that is valid now, so the other members would refuse it`,
+      `${cert.path}: does not chain to a currently valid CA in ${authorities.file.path}, so the other members would reject it`,
     )
   }
 }

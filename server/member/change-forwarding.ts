@@ -1,6 +1,7 @@
 /**
- * Forwards a membership change from a follower to the leader, as one question on the peer port. The follower has authorized the
- * caller. The leader trusts the follower as it does for forwarded writes: it must be a member, and over TLS its certificate proves that.
+ * Forwards a membership change from a follower to the leader, as a query on the peer port. The follower has authorized
+ * the caller. The leader trusts the follower as it does for forwarded writes: it must be a member, which its
+ * certificate proves if TLS is on.
  */
 import { ERRORS, type ErrorCode, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
 import { checkName, checkObject, type Dialled, dial, type PeerListener, parseAddress } from '../peers/index.js'
@@ -10,17 +11,17 @@ export interface ForwardedChange {
   /** The follower. The peer port checks this field against the certificate. */
   readonly peer: PeerId
   readonly clusterId: string
-  /** Who asked, for the leader's log. */
+  /** The caller, for the leader's log. */
   readonly principal: string
   readonly change: ClusterChange
 }
 
-/** The leader gives up on a change before this. */
+/** Longer than the leader's own timeout for a change. */
 const ANSWER_MS_MAX = REPLICA_LIMITS.changeMsMax + 2_000
 
 export const isForwardedChange = (ask: unknown): boolean => typeof ask === 'object' && ask !== null && 'change' in ask
 
-/** Tries the leader's addresses in turn, but only while the change cannot have been executed. Rejects with ProtocolError. */
+/** Tries the leader's addresses in turn while the change cannot have been executed. Rejects with ProtocolError. */
 export async function forwardChange(
   door: PeerListener,
   leader: PeerId,
@@ -49,7 +50,7 @@ export async function forwardChange(
   throw new ProtocolError('NO_QUORUM', `cannot forward the change to the leader, ${member}: ${reason}`)
 }
 
-/** The leader's answer for a change that it has begun to execute. */
+/** Converts the outcome of a change, or its error, to the leader's response. */
 export function answerOfChange(execution: Promise<ChangeOutcome>): Promise<object> {
   return execution.catch((error: Error) => ({
     code: error instanceof ProtocolError ? error.code : 'INTERNAL',

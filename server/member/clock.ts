@@ -1,4 +1,4 @@
-/** The process's real clocks, behind the port. */
+/** The `Clock` port, backed by the process's real clocks and timers. */
 import type { Clock } from '../ports/index.js'
 import { CoalescedTimers } from './coalesced-timers.js'
 
@@ -20,7 +20,7 @@ export const realClock: Clock = {
     }),
   every: (periodMs, task, lateMs) => rounds.every(periodMs, task, lateMs),
   next: (task) => queueMicrotask(task),
-  // Twice: what the same replies have set off on several connections arrives over two polls of the sockets. Taken along, it
-  // shares one flush; left behind, it would wait for that flush and then for its own. A turn costs some microseconds.
+  // Two iterations: requests triggered by one batch of replies arrive over two socket polls. Waiting for both lets them
+  // share one flush instead of queueing for a second one. An iteration costs a few microseconds.
   soon: (task) => void setImmediate(() => setImmediate(task)),
 }

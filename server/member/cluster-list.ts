@@ -1,4 +1,4 @@
-/** Lists of members as people write them: `n1=HOST:PORT,n2=HOST:PORT`. Pure. */
+/** Parses member lists as given on the command line: `n1=HOST:PORT,n2=HOST:PORT`. Pure. */
 import { checkMemberId, LIMITS } from '@leasehold/protocol'
 import { type Address, addressText, parseAddress } from './address.js'
 
@@ -9,17 +9,17 @@ export interface ListedMember {
   readonly address: Address
 }
 
-/** One `NAME=HOST:PORT`. The port is where other members come in, so it cannot be 0. Throws an Error that says what is expected. */
+/** Parses one `NAME=HOST:PORT`. Throws an Error whose message reads on from the name of the flag. */
 export function parseMember(text: string): ListedMember {
   const at = text.indexOf('=')
   if (at < 1) throw new Error(`expects NAME=HOST:PORT, such as n1=127.0.0.1:7421, got "${text}"`)
   const member = checkMemberId(text.slice(0, at), `"${text.slice(0, at)}"`)
   const address = parseAddress(text.slice(at + 1))
-  if (address.port === 0) throw new Error(`needs a port other than 0 for ${member}: others must find it there`)
+  if (address.port === 0) throw new Error(`needs a port other than 0 for ${member}: other members must connect to it`)
   return { member, address }
 }
 
-/** The listed members in the order of their names. Throws an Error that says what is wrong. */
+/** Returns the members sorted by name. Throws an Error whose message reads on from the name of the flag. */
 export function parseCluster(text: string): readonly ListedMember[] {
   const listed = text.split(',').map(parseMember)
   if (listed.length > LIMITS.votersMax)

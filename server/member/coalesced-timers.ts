@@ -1,11 +1,11 @@
 /**
- * What a process does again and again. For one at rest waking up costs more than what it wakes up for: so what may wait a little is done
- * together with whatever comes next, and one timer serves all. Nothing is done early, and nothing much later than it is due.
+ * Runs all periodic tasks of a process from one timer. For an idle process a wakeup costs more than the work, so a task
+ * that is due may wait, within its slack, to share the next wakeup. No task runs early.
  */
 
-/** Of a period, so much may pass beyond it where nothing else is said. */
+/** The default slack, as a fraction of the period. */
 const LATE_SHARE = 0.25
-/** Timers of the system count whole milliseconds: one that fires may be this much early by the clock. */
+/** System timers have millisecond resolution, so they can fire this much early. */
 const ROUNDED_MS = 1
 
 interface Round {
@@ -21,35 +21,35 @@ export interface CoalescedTimersDeps {
 }
 
 export class CoalescedTimers {
-  readonly #parts: CoalescedTimersDeps
-  readonly #rounds = new Set<Round>()
-  #disarm: () => void = () => {}
-  /** The first of them is due. */
+  readonly #deps: CoalescedTimersDeps
+  readonly #tasks = new Set<Round>()
+  #cancelTimer: () => void = () => {}
+  /** When the earliest task is due. */
   #dueMs = Number.POSITIVE_INFINITY
 
   constructor(parts: CoalescedTimersDeps) {
-    this.#parts = parts
+    this.#deps = parts
   }
 
-  /** As the port's. */
+  /** Implements `Clock.every`. */
   every(periodMs: number, task: () => void, lateMs = periodMs * LATE_SHARE): () => void {
-    const round = { periodMs, lateMs, task, dueMs: this.#parts.nowMs() + periodMs }
-    this.#rounds.add(round)
+    const round = { periodMs, lateMs, task, dueMs: this.#deps.nowMs() + periodMs }
+    this.#tasks.add(round)
     this.#arm()
     return () => {
-      if (this.#rounds.delete(round) && this.#rounds.size === 0) this.#arm()
+      if (this.#tasks.delete(round) && this.#tasks.size === 0) this.#arm()
     }
   }
 
-  /** The process is awake, for whatever reason: what is due is done. */
+  /** Runs the tasks that are due. Call it when the process is awake anyway. */
   look(): void {
-    if (this.#parts.nowMs() + ROUNDED_MS >= this.#dueMs) this.#run()
+    if (this.#deps.nowMs() + ROUNDED_MS >= this.#dueMs) this.#run()
   }
 
   readonly #run = (): void => {
-    const nowMs = this.#parts.nowMs()
+    const nowMs = this.#deps.nowMs()
     try {
-      for (const round of this.#rounds) {
+      for (const round of this.#tasks) {
         if (round.dueMs > nowMs + ROUNDED_MS) continue
         round.dueMs = nowMs + round.periodMs
         round.task()
@@ -59,16 +59,16 @@ export class CoalescedTimers {
     }
   }
 
-  /** For when the first of them can wait no longer. */
+  /** Sets the timer to the earliest time at which a task's slack runs out. */
   #arm(): void {
-    this.#disarm()
+    this.#cancelTimer()
     this.#dueMs = Number.POSITIVE_INFINITY
     let wakeMs = Number.POSITIVE_INFINITY
-    for (const { dueMs, lateMs } of this.#rounds) {
+    for (const { dueMs, lateMs } of this.#tasks) {
       this.#dueMs = Math.min(this.#dueMs, dueMs)
       wakeMs = Math.min(wakeMs, dueMs + lateMs)
     }
-    const { nowMs, after } = this.#parts
-    this.#disarm = this.#rounds.size === 0 ? () => {} : after(Math.max(0, wakeMs - nowMs()), this.#run)
+    const { nowMs, after } = this.#deps
+    this.#cancelTimer = this.#tasks.size === 0 ? () => {} : after(Math.max(0, wakeMs - nowMs()), this.#run)
   }
 }

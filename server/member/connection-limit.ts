@@ -1,14 +1,14 @@
 /**
- * How many connections a member takes, by how many files the system lets it have open: each connection is one. Must always leave some for the
- * data, since a member that can open no file there has to end.
+ * Derives the client connection limit from the open-file limit. Descriptors must always remain for storage, because a
+ * member that cannot open a data file has to exit.
  */
 import { readFileSync } from 'node:fs'
 import { HTTP_LIMITS } from '../http/limits.js'
 
-/** For tables of the volume, other members, and what Node opens by itself. */
+/** Descriptors reserved for LevelDB tables, peer connections and Node itself. */
 const OWN_FILES = 2_048
 
-/** What the system says of this process; null where it says nothing. */
+/** The soft open-file limit of this process, or null if the system does not report it. */
 export function openFilesMax(): number | null {
   try {
     const found = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))
@@ -18,7 +18,7 @@ export function openFilesMax(): number | null {
   }
 }
 
-/** Where there are few files, the data keeps half of them. */
+/** With a low file limit, half of the descriptors are reserved. */
 export function connectionLimits(files: number | null) {
   const { connectionsMax, connectionsOverMax } = HTTP_LIMITS
   if (files === null) return { connectionsMax, connectionsOverMax }

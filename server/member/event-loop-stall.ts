@@ -1,9 +1,8 @@
 /**
- * How long the event loop stood still: while it does, nothing is answered and no timer fires. Measured by libuv's own
- * timer (no JavaScript runs for it), because a timer of ours could only say it afterwards and for itself.
+ * Measures the longest event-loop stall, using libuv's own timer, which runs no JavaScript.
  *
- * That timer wakes the process, a hundred times a second where it is to be exact. So it is exact while the process works anyway,
- * and looks seldom while it rests: there is little then that could hold the loop up.
+ * At 10 ms resolution that timer wakes the process 100 times a second. So the fine resolution is used only while the
+ * process is busy, and a coarse one while it is idle and has little that could stall the loop.
  */
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import type { Clock } from '../ports/index.js'
@@ -11,7 +10,7 @@ import type { Clock } from '../ports/index.js'
 const BUSY_RESOLUTION_MS = 10
 const IDLE_RESOLUTION_MS = 100
 const LOOK_MS = 1_000
-/** Who works for a larger share of the time is busy. An idle member of a cluster needs a fifth of it. */
+/** The utilization at which the process counts as busy. An idle cluster member uses about a fifth of this. */
 const BUSY_SHARE = 0.05
 const NS_PER_MS = 1e6
 
@@ -22,10 +21,9 @@ export interface LoopStall {
   close(): void
 }
 
-/** As Node measures it: the longest time from one tick of libuv's timer to the next. */
+/** The part of Node's `IntervalHistogram` that is used. `max` is the longest interval between two ticks, in ns. */
 export interface Monitor {
   readonly max: number
-  /** Begins anew. */
   enable(): void
   disable(): void
   reset(): void
@@ -34,7 +32,7 @@ export interface Monitor {
 export interface EventLoopStallDeps {
   readonly clock: Pick<Clock, 'every'>
   readonly monitor: (resolutionMs: number) => Monitor
-  /** The share of the time since the last call in which the loop worked. */
+  /** Event-loop utilization since the last call, from 0 to 1. */
   readonly load: () => number
 }
 
@@ -49,16 +47,18 @@ export class StallWatch implements LoopStall {
     this.#idle = monitor(IDLE_RESOLUTION_MS)
     this.#busy = monitor(BUSY_RESOLUTION_MS)
     this.#busy.enable()
-    this.#stop = clock.every(LOOK_MS, () => this.#look(load() >= BUSY_SHARE))
+    this.#stop = clock.every(LOOK_MS, () => this.#setBusy(load() >= BUSY_SHARE))
   }
 
+  /** The longest stall since the last call, in seconds. Accurate to 10 ms while busy and 100 ms while idle. */
   take(): number {
-    this.#gather()
+    this.#collect()
     const worstMs = this.#worstMs
     this.#worstMs = 0
     return worstMs / 1_000
   }
 
+  /** Idempotent. */
   close(): void {
     this.#stop()
     this.#monitor.disable()
@@ -68,17 +68,17 @@ export class StallWatch implements LoopStall {
     return this.#isBusy ? this.#busy : this.#idle
   }
 
-  #look(busy: boolean): void {
+  #setBusy(busy: boolean): void {
     if (busy === this.#isBusy) return
-    this.#gather()
+    this.#collect()
     this.#monitor.disable()
     this.#isBusy = busy
     this.#monitor.enable()
   }
 
-  #gather(): void {
+  #collect(): void {
     const monitor = this.#monitor
-    // From one tick to the next there is the resolution, and what came in between.
+    // The interval between two ticks is the resolution plus the stall.
     const resolutionMs = this.#isBusy ? BUSY_RESOLUTION_MS : IDLE_RESOLUTION_MS
     this.#worstMs = Math.max(this.#worstMs, monitor.max / NS_PER_MS - resolutionMs)
     monitor.reset()

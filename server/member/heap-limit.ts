@@ -1,11 +1,11 @@
-/** How large the old generation of this process may grow. The state lives there, but V8 reports only the whole heap. */
+/** Computes the size limit of V8's old generation, where the state lives. V8 reports only the whole heap's limit. */
 import { getHeapStatistics } from 'node:v8'
 
 const MIB = 1_048_576
-/** V8 counts the young generation as three semi-spaces. Their default size varies; this is the one of Node 20. */
+/** V8 counts the young generation as three semi-spaces. Their default size varies; this is Node 20's. */
 const SEMI_SPACE = { count: 3, defaultBytes: 16 * MIB } as const
 
-/** `flags`: Node's own, with later ones overriding earlier ones. */
+/** `flags` are Node's command-line options. Later ones override earlier ones. */
 export function oldGenerationBytes(
   flags: string = [process.env.NODE_OPTIONS, ...process.execArgv].join(' '),
   heapBytes: number = getHeapStatistics().heap_size_limit,

@@ -1,2 +1,2 @@
-/** One member, put together out of real clocks, disks and sockets. */
+/** Assembles one member from real clocks, disks and sockets. */
 export { startServer } from './server.js'

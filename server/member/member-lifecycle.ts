@@ -1,6 +1,6 @@
 /**
- * A member's place in its cluster, from an empty directory to serving: bootstraps or joins, creates the links, answers other members'
- * questions, and runs the guard against a second cluster and `--auto-replace`. It reaches the world only through ports.
+ * Takes a member from an empty directory to serving. It bootstraps or joins a cluster, creates the transport, answers
+ * peer queries, and runs the second-cluster guard and `--auto-replace`. All I/O goes through ports.
  */
 import { type Configuration, memberOf, type PeerId, peerIdOf, peersOf } from '@leasehold/protocol'
 import type { Machine } from '../machine/index.js'
@@ -39,22 +39,22 @@ export interface LifecycleOptions extends LifecycleSettings {
   /** Peer connections use TLS. */
   readonly authenticated: boolean
   readonly random: Random
-  /** Tells clients why this member does not serve yet. */
+  /** Reports to clients why this member is not serving yet. */
   readonly lobby: { say(why: string): void; open(): Promise<void> }
   /** Ends the process. */
   readonly fatal: (error: Error) => void
 }
 
-/** The log's options of the same names. */
+/** The transport-related options of `RaftLog`. */
 export interface Links {
   readonly transport: Transport | null
   readonly seedPeers?: Readonly<Record<PeerId, string>>
 }
 
-/** Call `bootstrapOrJoin` (if the directory is empty), `links` and `start`, in this order. */
+/** Call `bootstrapOrJoin` (if the directory is empty), `createTransport` and `start`, in this order. */
 export class MemberLifecycle {
   readonly #options: LifecycleOptions
-  readonly #together: Together | null
+  readonly #cluster: Together | null
   #replica: Replica | null = null
   #transport: TcpTransport | null = null
   #guard: SecondClusterGuard | null = null
@@ -66,28 +66,28 @@ export class MemberLifecycle {
     const members = new Map(peering.cluster.map(({ member, address }) => [member, addressText(address)]))
     members.set(memberId, peering.advertised)
     const waiting = (what: string): void => lobby.say(`forming: ${what}`)
-    this.#together = door && { door, memberId, members, mayBootstrap, random, waiting }
+    this.#cluster = door && { door, memberId, members, mayBootstrap, random, waiting }
   }
 
-  /** Resolves once the empty directory is formed, however long that takes. Throws PeeringError if it never could be. */
+  /** Resolves once the empty directory is bootstrapped, with no timeout. Throws PeeringError if it never could be. */
   async bootstrapOrJoin(): Promise<void> {
     const { disk, memberId, peering, random, mayBootstrap } = this.#options
-    if (this.#together !== null) return formTogether(disk, this.#together)
+    if (this.#cluster !== null) return formTogether(disk, this.#cluster)
     if (mayBootstrap !== false) return formAlone(disk, memberId, peering.advertised, random)
     throw new PeeringError(
       'the directory is empty and --bootstrap is never, but no cluster can reach this member: give --cluster or --peer-listen',
     )
   }
 
-  /** How the log reaches the other members. Waits until this directory may take part; throws PeeringError if it must not. */
+  /** Waits until this directory may take part in the cluster. Throws PeeringError if it must not. */
   async links(store: Store, machine: Machine): Promise<Links> {
     const { disk, random, lobby, fatal } = this.#options
-    const together = this.#together
+    const together = this.#cluster
     const { clusterId, memberId, directoryId } = store.recovered.identity
     const self = peerIdOf(memberId, directoryId)
     await refuseSecondCluster(disk)
     const founding = await foundingOf(store)
-    // A snapshot replaces the machine, so the replica's is the current one. Before the replay, only the first entry is known.
+    // A snapshot replaces the machine, so prefer the replica's. Before the replay, only the first entry is known.
     const configuration = (): Configuration | null =>
       (this.#replica?.state ?? machine).configuration ?? founding?.configuration ?? null
     const names = (): readonly PeerId[] => peersOf(configuration() ?? { voters: [], outgoing: [], learners: [] })
@@ -113,8 +113,8 @@ export class MemberLifecycle {
     const transport = new TcpTransport({ self, clusterId, door, random, listed: members, hasLeader, mayBeOutdated })
     this.#transport = transport
     if (!names().includes(self)) {
-      // It was stopped while it caught up, or was removed. The members that it knows may all be gone.
-      lobby.say('joining: waiting for a member whose cluster names this directory')
+      // The member was removed, or stopped while catching up. The members that it knows may all be gone.
+      lobby.say('joining: waiting for a member whose configuration includes this directory')
       await lobby.open()
       const seedPeers = await introduction(self, clusterId, together)
       lobby.say('joining: catching up')
@@ -128,9 +128,9 @@ export class MemberLifecycle {
     return { transport }
   }
 
-  /** What membership changes need of the peer port; null without one. */
+  /** The peer operations that membership changes need; null without a peer port. */
   peerPort(replica: Replica): PeerPort | null {
-    const together = this.#together
+    const together = this.#cluster
     if (together === null) return null
     const { door, members } = together
     return {
@@ -148,11 +148,11 @@ export class MemberLifecycle {
     }
   }
 
-  /** Starts the replica, and what watches over it. Throws PeeringError if another cluster has claimed this member meanwhile. */
+  /** Starts the replica and its monitors. Throws PeeringError if another cluster has claimed this member meanwhile. */
   async start(replica: Replica & { start(): Promise<void> }): Promise<void> {
     const { door, autoReplace, authenticated } = this.#options
     this.#replica = replica
-    // A replica that knows no other member's address starts only once it has caught up. Nothing else keeps the process alive meanwhile.
+    // A replica that knows no peer address starts only after catching up. Until then, only the port holds the process.
     door?.keepAlive(true)
     await replica.start().finally(() => door?.keepAlive(false))
     await this.#guard?.start()
@@ -178,7 +178,7 @@ export class MemberLifecycle {
     if (fields.clusterId !== clusterId || !peers.some(({ peer }) => peer === from))
       throw new Error(`${from} is not a member of the cluster ${clusterId}`)
     const change = checkClusterChange(fields.change)
-    const { clock, telemetry } = this.#together!.door
+    const { clock, telemetry } = this.#cluster!.door
     telemetry.log('info', 'cluster change forwarded', { from, principal: String(fields.principal), ...change })
     return answerOfChange(executeChange({ replica, clock, peers: this.peerPort(replica)! }, change))
   }
@@ -190,7 +190,7 @@ function demandAlone(self: PeerId, names: readonly PeerId[]): void {
   const others = names.filter((peer) => peer !== self).map(memberOf)
   throw new PeeringError(
     `this directory belongs to a cluster with ${others.join(' and ') || 'other members'}: ` +
-      'say where they reach this member (--peer-listen, or --cluster)',
+      'give this member a peer address with --peer-listen or --cluster',
   )
 }
 

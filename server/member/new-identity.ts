@@ -1,9 +1,8 @@
-/** A directory that nobody has heard of, of a cluster that nobody has heard of. */
+/** Generates random cluster and directory ids for a restore or recovery. */
 import { randomBytes } from 'node:crypto'
 
 const ID_BYTES = 8
 
-/** A new id of a cluster or a directory. */
 export const newId = (): string => randomBytes(ID_BYTES).toString('hex')
 
 export const newIdentity = (memberId: string) => ({ clusterId: newId(), memberId, directoryId: newId() })

@@ -1,20 +1,17 @@
-/**
- * What `serve` was told about the other members: whether there are any, where they come in, and where they find this one. All
- * that does not go together is named at once. Pure.
- */
+/** Interprets and validates `--cluster` and `--peer-listen`. Pure. */
 import { type Address, isLoopback, parseAddress } from './address.js'
 import { addressText, type ListedMember, parseCluster } from './cluster-list.js'
 
 export interface Peering {
-  /** The members that form a new cluster, this one among them; of a cluster that is formed already, where to find others. */
+  /** The members of a new cluster, including this one. For an existing cluster, where to look for the others. */
   readonly cluster: readonly ListedMember[]
-  /** Where the other members come in; null for a server that is alone. */
+  /** The address of the peer port; null for a standalone server. */
   readonly listen: Address | null
-  /** Where the others find this one. */
+  /** The address that other members dial. */
   readonly advertised: string
 }
 
-/** Thrown if the member cannot take its place in a cluster as it was started. */
+/** The member cannot take part in a cluster with the flags and directory that it was started with. */
 export class PeeringError extends Error {
   override readonly name = 'PeeringError'
 }
@@ -28,13 +25,13 @@ export interface PeeringOptions {
   readonly 'peer-listen': string | undefined
   readonly cluster: string | undefined
   readonly insecure: boolean
-  /** Clients come in over TLS. */
+  /** Set if the client port uses TLS. */
   readonly 'tls-cert'?: string | undefined
-  /** Members show certificates. */
+  /** Set if the peer port uses mutual TLS. */
   readonly 'peer-tls-ca'?: string | undefined
 }
 
-/** The values must have their formats. */
+/** Each value must already be syntactically valid. */
 export function peeringOf(wish: PeeringOptions): Peering {
   const cluster = wish.cluster === undefined ? [] : parseCluster(wish.cluster)
   const own = cluster.find(({ member }) => member === wish.name)
@@ -44,33 +41,29 @@ export function peeringOf(wish: PeeringOptions): Peering {
   return { cluster, listen, advertised: advertised === undefined ? ALONE.advertised : addressText(advertised) }
 }
 
-/** Everything about the addresses that does not go together, one sentence each. The values must have their formats. */
+/** Returns one message for each conflict between the address flags. Each value must already be syntactically valid. */
 export function peeringFaults(wish: PeeringOptions): string[] {
   const { cluster, listen } = peeringOf(wish)
   const faults: string[] = []
   if (cluster.length > 0 && !cluster.some(({ member }) => member === wish.name)) {
     const names = cluster.map(({ member }) => member).join(', ')
-    faults.push(
-      `--cluster lists ${names}, but not this member, ${wish.name}: add it, or say which one this is (--name)`,
-    )
+    faults.push(`--cluster lists ${names}, but not this member, ${wish.name}: add it, or correct --name`)
   }
   if (cluster.length === 0 && listen?.port === 0) {
-    faults.push('--peer-listen with port 0 needs --cluster: nobody else could learn the port')
+    faults.push('--peer-listen with port 0 needs --cluster: other members could not discover the port')
   }
   const client = parseAddress(wish.listen)
   if (listen !== null && listen.port !== 0 && listen.port === client.port && listen.host === client.host) {
-    faults.push(
-      `--listen and --peer-listen are both ${wish.listen}: clients and members come in at addresses of their own`,
-    )
+    faults.push(`--listen and --peer-listen are both ${wish.listen}: use separate addresses for clients and peers`)
   }
   if (wish.insecure) return faults
   if (wish['tls-cert'] === undefined && !isLoopback(client))
-    faults.push(openFault('--listen', client, 'give it a certificate (--tls-cert) and switch access on'))
+    faults.push(openFault('--listen', client, 'set --tls-cert and enable authentication'))
   if (listen !== null && wish['peer-tls-ca'] === undefined && !isLoopback(listen))
-    faults.push(openFault('--peer-listen', listen, 'have members show certificates (--peer-tls-cert)'))
+    faults.push(openFault('--peer-listen', listen, 'set --peer-tls-cert on all members'))
   return faults
 }
 
 const openFault = (flag: string, address: Address, help: string): string =>
-  `${flag} ${addressText(address)} can be reached from other machines, and whoever does may do everything there: ` +
-  `${help}, or say --insecure if the network is guarded by other means`
+  `${flag} ${addressText(address)} can be reached from other machines, which would have full access: ` +
+  `${help}, or pass --insecure if the network is protected by other means`

@@ -1,4 +1,4 @@
-/** The system's randomness, behind the port. */
+/** The `Random` port, backed by the system's generators. */
 import { randomBytes } from 'node:crypto'
 import type { Random } from '../ports/index.js'
 

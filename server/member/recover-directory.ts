@@ -1,7 +1,7 @@
 /**
- * `leasehold recover --accept-loss`, on the file system. Works on copies; the damaged files end up in a folder of their own
- * within the data directory, so that nothing has to be renamed outside of it. The switch survives a crash at any moment:
- * until it is done, the directory is refused, and running the command again finishes it.
+ * The file operations of `leasehold recover --accept-loss`. Recovery works on a copy. The damaged files end up in a
+ * subfolder of the data directory, so nothing outside it is renamed. The final switch is crash-safe: until it is
+ * complete the server rejects the directory, and rerunning the command completes it.
  */
 import { cp, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -21,7 +21,7 @@ import {
   VOLUME_NAME,
 } from '../storage/index.js'
 
-/** Only these are damage; all other refusals stand. */
+/** The errors that indicate damage. Any other error is rethrown. */
 const RECOVERABLE: ReadonlySet<StorageErrorCode> = new Set<StorageErrorCode>([
   'DAMAGED',
   'LOST_TAIL',
@@ -37,13 +37,13 @@ export interface RecoverOptions extends LossOptions {
 }
 
 export interface Recovery {
-  /** Null where only an interrupted switch was finished. */
+  /** Null if the command only completed an interrupted switch. */
   readonly report: LossReport | null
   /** The folder with the damaged files. */
   readonly damagedPath: string
 }
 
-/** Throws StorageRefusal where there is nothing to give up, or nothing to save. */
+/** Throws StorageError if the directory is undamaged, or if nothing in it can be saved. */
 export async function recoverDirectory(path: string, options: RecoverOptions): Promise<Recovery> {
   const interrupted = await readFile(join(path, SWITCHING_FILE), 'utf8').catch(() => null)
   if (interrupted !== null) return { report: null, damagedPath: await finishSwitch(path, interrupted.trim()) }
@@ -75,10 +75,10 @@ async function expectDamage(path: string, options: RecoverOptions): Promise<void
     if (error instanceof StorageError && RECOVERABLE.has(error.code)) return
     throw error
   }
-  throw new StorageError('NOTHING_LOST', 'The data directory is whole.')
+  throw new StorageError('NOTHING_LOST', 'The data directory is not damaged.')
 }
 
-/** A copy to read from, repaired by LevelDB where it cannot be opened as it is. */
+/** Copies the directory, and lets LevelDB repair the copy if it cannot be opened. */
 async function copyOf(path: string, copy: string): Promise<void> {
   await mkdir(copy, { recursive: true })
   for (const name of [IDENTITY_FILE, SIDECAR_FILE, VOLUME_NAME]) {
@@ -88,14 +88,14 @@ async function copyOf(path: string, copy: string): Promise<void> {
   try {
     await (await new LevelDisk(copy).openVolume({ create: false, salvage: true })).close()
   } catch {
-    // The type leaves out what the module has.
+    // `repair` exists at run time but is missing from the type declarations.
     const { repair } = Level as unknown as { repair(location: string): Promise<void> }
-    // What not even that opens, acceptLoss lists as lost.
+    // If the repair fails too, acceptLoss reports the volume as lost.
     await repair(join(copy, VOLUME_NAME)).catch(() => undefined)
   }
 }
 
-/** Moves the damaged files aside and the fresh ones in, the identity last. Every step may have been done before. */
+/** Moves the damaged files aside and the recovered ones in, the identity file last. Every step is idempotent. */
 async function finishSwitch(path: string, keptName: string): Promise<string> {
   const kept = join(path, keptName)
   const fresh = join(path, WORK.fresh)

@@ -1,15 +1,16 @@
 /**
- * Stops a cluster of one that turns out to run beside an existing cluster that lists the same member. Both would grant the same leases.
+ * Stops a single-member cluster that turns out to run beside another cluster that lists the same member. Both would
+ * grant the same leases.
  *
- * Only a sole voter stops. A cluster of several logs a warning instead, or one directory from another cluster, started by mistake,
- * could take it down.
+ * Only a sole voter stops. A larger cluster logs a warning instead, because otherwise one directory from another
+ * cluster, started by mistake, could take it down.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Disk } from '../ports/index.js'
 import { askAt, type Together } from './bootstrap.js'
 import { PeeringError } from './peering.js'
 
-/** Holds the reason. It outlives the process, or each restart by a supervisor would serve until the other cluster dials again. */
+/** Persists the reason. Without it, each restart by a supervisor would serve until the other cluster dials again. */
 const CONFLICT_FILE = 'second-cluster'
 const CHECK_LISTED_MS = 30_000
 
@@ -42,11 +43,11 @@ export class SecondClusterGuard {
     this.#options = options
     const { door } = options.together
     this.#stops = [
-      door.observeHellos(({ clusterId, from, to, hasLeader }) => this.#met(clusterId, from, [to], hasLeader)),
+      door.observeHellos(({ clusterId, from, to, hasLeader }) => this.#checkConflict(clusterId, from, [to], hasLeader)),
     ]
   }
 
-  /** Gives an existing cluster the time to dial this member. Throws PeeringError if one does. */
+  /** Gives an existing cluster time to dial this member. Throws PeeringError if one does. */
   async listen(): Promise<void> {
     const { door } = this.#options.together
     door.keepAlive(true)
@@ -71,7 +72,7 @@ export class SecondClusterGuard {
     for (const stop of this.#stops) stop()
   }
 
-  /** Finds members in `--cluster` that belong to another cluster, for example because one backup was restored for each of them. */
+  /** Finds listed members that belong to another cluster, for example because each restored the same backup. */
   async #checkListed(): Promise<void> {
     const { together, self, clusterId } = this.#options
     const { door, members, memberId } = together
@@ -82,13 +83,13 @@ export class SecondClusterGuard {
       const { facts, peer } = answer
       const reason =
         `--cluster lists ${member}, which belongs to the cluster ${facts.clusterId}, and this member to ${clusterId}: ` +
-        'let no client use both; a member joins with an empty directory (leasehold cluster add)'
+        'do not let clients use both; to join them, empty one directory and run "leasehold cluster add"'
       door.complaints.say('listed member of another cluster', member, { peer, reason })
-      this.#met(facts.clusterId, peer, facts.names, facts.hasLeader)
+      this.#checkConflict(facts.clusterId, peer, facts.names, facts.hasLeader)
     }
   }
 
-  #met(otherId: string, from: PeerId, names: readonly PeerId[], hasLeader: boolean | undefined): void {
+  #checkConflict(otherId: string, from: PeerId, names: readonly PeerId[], hasLeader: boolean | undefined): void {
     const { self, clusterId, restored, isSoleVoter, disk, fatal } = this.#options
     const member = memberOf(self)
     if (this.#conflict !== null || otherId === clusterId || !names.some((peer) => memberOf(peer) === member)) return
@@ -100,7 +101,7 @@ export class SecondClusterGuard {
         `"leasehold cluster replace ${member}". To keep this one, stop the other's members and delete the file "${CONFLICT_FILE}" in the directory`,
     )
     const written = disk.replaceFile(CONFLICT_FILE, new TextEncoder().encode(error.message))
-    // It stops even if the write fails.
+    // Stop even if the write fails.
     this.#conflict = written.catch(() => {}).then(() => error)
     void this.#conflict.then(() => this.#serving && fatal(error))
   }

@@ -1,6 +1,6 @@
 /**
- * One member, wired: the disk, the store, the machine, the log, the replica and the HTTP interface, opened in this order
- * and closed in the other. Must never answer before it has recovered, nor leave anything open behind when it cannot start.
+ * Starts a member: opens the disk, store, log, replica and HTTP API in this order, and closes them in reverse. It
+ * serves no request before recovery has finished, and leaves nothing open if startup fails.
  */
 import type { AddressInfo } from 'node:net'
 import { putFirstKey } from '../access/index.js'
@@ -29,47 +29,48 @@ import { ALONE, type Peering } from './peering.js'
 import { realRandom } from './random.js'
 import { StartupResponder } from './startup-responder.js'
 
-/** A member that stops waits so long at most until what it has not spent is back. */
+/** How long a stopping member waits to return its unspent quota tokens. */
 const GIVE_BACK_MS_MAX = 1_000
 
-/** Connections that the system keeps until they are taken, as far as it allows: whoever finds no room tries again only a second later. */
+/** The listen backlog, capped by the kernel. A client that finds it full retries only after a second. */
 const BACKLOG = 8_192
 
 export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly memberId: string
   readonly dataPath: string
-  /** Of the members' port, authorities included. Left out: members do not prove who they are. */
+  /** TLS files for the peer port, including the CA. If omitted, peers are not authenticated. */
   readonly peerTls?: TlsPaths
-  /** Left out: this member is alone. */
+  /** If omitted, the server is standalone. */
   readonly peering?: Peering
   readonly version: string
   readonly telemetry: ServerTelemetry
-  /** The audit is kept so long, and no larger; defaults are the replica's. */
+  /** Maximum age of the history. Defaults to the replica's. */
   readonly auditAgeMs?: number
+  /** Maximum size of the history. Defaults to the replica's. */
   readonly auditBytes?: number
-  /** With less room on the disk nothing that grows is taken; the default is storage's. */
+  /** Below this much free disk space, space-consuming writes are rejected. Defaults to `HEADROOM.lowBytes`. */
   readonly diskLowBytes?: number
   /** This member's memory budget for the replicated state. Default: a share of its heap. */
   readonly stateBytesMax?: number
-  /** Keys of quotas that have a bucket at a time. */
+  /** Maximum number of buckets across all per-key quotas. */
   readonly quotaKeysMax?: number
-  /** The server cannot go on (a failed write, a hung disk): nothing it said is in doubt, but the process must end. */
+  /** Called on errors such as a failed write or hung disk. Earlier replies remain valid, but the process must exit. */
   readonly fatal: (error: Error) => void
 }
 
 export interface RunningServer {
-  /** Where clients reach it. */
+  /** The URL of the client port. */
   readonly url: string
-  /** No new work; what was accepted is finished and written down. Safe to call twice. */
+  /** Stops accepting work, then finishes and persists what was accepted. Idempotent. */
   close(): Promise<void>
 }
 
-/** Thrown where the address cannot be listened on. */
+/** The server cannot listen on an address. */
 export class ListenError extends Error {
   override readonly name = 'ListenError'
 }
 
-/** Resolves once it serves. Throws StorageRefusal (the directory), ListenError (the address) or TlsFault (a certificate, a key). */
+/** Resolves once the server is serving. Throws StorageError, ListenError, PeeringError or TlsFault. */
 export async function startServer(config: ServerConfig): Promise<RunningServer> {
   const open: (() => Promise<void>)[] = []
   const closeAll = async () => {
@@ -89,7 +90,7 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
   }
 }
 
-/** Opens one thing after the other, telling how each is closed. Resolves with where clients reach it. */
+/** Opens each component and registers its cleanup. Resolves with the URL of the client port. */
 async function opened(config: ServerConfig, closing: (close: () => Promise<void>) => void): Promise<string> {
   const { memberId, telemetry, fatal, peering = ALONE } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
@@ -106,9 +107,9 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   if (door !== null) closing(() => door.close())
   const lifecycle = lifecycleOf(config, disk, door, lobby)
   const empty = await isEmpty(disk)
-  // Whoever is refused goes on to another member at once; who is let in to one that recovers would wait for it.
+  // During recovery, refuse connections: clients then fail over at once instead of waiting.
   if (!empty && config.address.port !== 0) await lobby.close()
-  // The longest part of a start besides recovery, which goes on meanwhile; a member that waits for others has it behind it by then.
+  // Loading the HTTP module is the slowest step besides recovery, so it overlaps with bootstrap and recovery.
   const loading = import('../http/index.js')
   if (empty) {
     await lifecycle.bootstrapOrJoin()
@@ -154,7 +155,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   })
   closing(async () => void (await http.close()))
   watchProcess(telemetry, closing)
-  // With everything loaded and made: links to others go down where the loop stands still for long.
+  // Start only after everything is loaded: a long event-loop stall would drop the peer links.
   await lifecycle.start(replica)
   await quotas.load()
   const stopFirstKey = firstKey && putFirstKey(firstKey, replica, realClock, telemetry)
@@ -165,24 +166,24 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   return urlOf(schemeOf(config), http.server.address() as AddressInfo)
 }
 
-/** Where the buckets of limits by key are kept, and how many. */
+/** The storage and capacity for the buckets of per-key quotas. */
 function keysOf({ quotaKeysMax }: ServerConfig, disk: LevelDisk) {
   const keyFiles = { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) }
   return { keyFiles, ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }) }
 }
 
-/** Of a set-up that is half done. `linked`: there is a port for other members. */
+/** Warns about an incomplete security setup. */
 function warnOfGaps(config: ServerConfig, on: boolean, linked: boolean): void {
   const { telemetry } = config
   const awaits = awaitsOf(config)
   if (!on && awaits === 'operator')
-    telemetry.log('warn', 'nobody is served until access is on', {
+    telemetry.log('warn', 'no requests are served until authentication is enabled', {
       help: 'run "leasehold access init" on this machine',
     })
   if (!on && awaits === undefined && config.issuer !== undefined)
-    telemetry.log('warn', 'tokens are not checked while access is off', { help: 'run "leasehold access init"' })
+    telemetry.log('warn', 'JWTs are ignored until authentication is enabled', { help: 'run "leasehold access init"' })
   if ((on || awaits !== undefined) && linked && config.peerTls === undefined)
-    telemetry.log('warn', 'whoever reaches the port for members gets around access', { help: '--peer-tls-cert' })
+    telemetry.log('warn', 'the peer port has no TLS and bypasses authentication', { help: '--peer-tls-cert' })
 }
 
 function watchProcess(telemetry: ServerTelemetry, closing: (close: () => Promise<void>) => void): void {
@@ -223,7 +224,7 @@ function retentionOf({ auditAgeMs, auditBytes }: ServerConfig): RetentionOptions
   return { ...(auditAgeMs !== undefined && { auditAgeMs }), ...(auditBytes !== undefined && { auditBytes }) }
 }
 
-/** The port for other members, open; null for a server that is alone. Throws ListenError. */
+/** Opens the peer port; null for a standalone server. Throws ListenError. */
 async function openDoor(
   { listen }: Peering,
   sockets: Sockets | null,
@@ -237,7 +238,7 @@ async function openDoor(
 
 const schemeOf = ({ tls }: ServerConfig): string => (tls === undefined ? 'http' : 'https')
 
-/** Where clients reach this member, as far as it can know; '' where it cannot. */
+/** The URL that clients should use, or '' if it is unknown because the member listens on a wildcard address. */
 function advertisedUrl(config: ServerConfig, listening: Address): string {
   if (config.advertise !== undefined) return config.advertise
   const anywhere = listening.host === '0.0.0.0' || listening.host === '::'
@@ -252,9 +253,9 @@ function listenError(address: Address, error: NodeJS.ErrnoException, flag: strin
   const at = addressText(address)
   const what: Record<string, string> = {
     EADDRINUSE: `${at} is in use: end the process that listens there, or choose another address (${flag})`,
-    EACCES: `${at} may not be listened on by this user: choose a port from 1024 on (${flag})`,
-    EADDRNOTAVAIL: `${at} is no address of this machine: choose another one (${flag})`,
-    ENOTFOUND: `${address.host} is no known host: choose another address (${flag})`,
+    EACCES: `no permission to listen on ${at}: choose a port of 1024 or higher (${flag})`,
+    EADDRNOTAVAIL: `${at} is not an address of this machine: choose another one (${flag})`,
+    ENOTFOUND: `cannot resolve ${address.host}: choose another address (${flag})`,
   }
   return new ListenError(what[error.code ?? ''] ?? `cannot listen on ${at}: ${error.message}`, { cause: error })
 }

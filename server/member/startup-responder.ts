@@ -1,6 +1,6 @@
 /**
- * Answers clients while a member cannot serve yet: alive, not ready, and why. Holds the port until the real front takes it over,
- * and must never do more than that: it knows nothing of the cluster, and keeps nothing of what it reads.
+ * A minimal HTTP server that holds the client port until the real API takes over. It answers `/healthz` with 200 and
+ * everything else with 503 and the reason. It has no access to the cluster, and discards request bodies.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Server as HttpsServer } from 'node:https'
@@ -11,30 +11,29 @@ import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/r
 import type { ClientPort } from '../tls/index.js'
 import type { Address } from './address.js'
 
-/** Whoever is told to come back comes back after so long. */
 const RETRY_AFTER_MS = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
 
 export class StartupResponder {
   readonly #host: string
-  /** As asked for until it listened; then the port that the system chose, for good. */
+  /** If 0 was requested, this becomes the port that the system chose, so that reopening uses the same one. */
   #port: number
-  readonly #front: ClientPort | null
+  readonly #tlsPort: ClientPort | null
   #server: Server | HttpsServer | null = null
-  #why = 'starting'
+  #status = 'starting'
 
-  /** `front`: null speaks plain HTTP. */
+  /** With a null `tlsPort`, it serves plain HTTP. */
   constructor({ host, port }: Address, front: ClientPort | null = null) {
     this.#host = host
     this.#port = port
-    this.#front = front
+    this.#tlsPort = front
   }
 
   get address(): Address {
     return { host: this.#host, port: this.#port }
   }
 
-  /** Rejects where it cannot listen. Does nothing while it is open. */
+  /** Rejects if it cannot listen. Does nothing if it is already open. */
   async open(): Promise<void> {
     if (this.#server !== null) return
     const options = {
@@ -44,14 +43,14 @@ export class StartupResponder {
       connectionsCheckingInterval: HTTP_LIMITS.checkConnectionsMs,
     }
     const listener = (request: IncomingMessage, response: ServerResponse): void => {
-      // Read to its end, or else whoever still sends may lose the answer with the connection.
-      request.once('end', () => this.#answer(request, response)).resume()
+      // Drain the body first. Closing on a client that is still sending could make it lose the response.
+      request.once('end', () => this.#respond(request, response)).resume()
     }
-    const server = this.#front?.createServer(options, listener) ?? createServer(options, listener)
+    const server = this.#tlsPort?.createServer(options, listener) ?? createServer(options, listener)
     server.maxConnections = HTTP_LIMITS.connectionsMax
     server.on('checkExpectation', rejectExpectation)
     server.on('clientError', handleClientError)
-    // It keeps no process alive: what is waited for does.
+    // Whatever the startup is waiting for keeps the process alive.
     server.unref()
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)
@@ -65,12 +64,12 @@ export class StartupResponder {
     this.#port = (server.address() as AddressInfo).port
   }
 
-  /** Why nobody is served, for whoever asks from now on. */
+  /** Sets the reason that later responses give. */
   say(why: string): void {
-    this.#why = why
+    this.#status = why
   }
 
-  /** The port is free when it resolves. Safe to call twice; it may be opened again. */
+  /** Resolves once the port is free. Idempotent; the responder can be reopened. */
   async close(): Promise<void> {
     const server = this.#server
     this.#server = null
@@ -80,15 +79,16 @@ export class StartupResponder {
     await closed
   }
 
-  #answer(request: IncomingMessage, response: ServerResponse): void {
+  #respond(request: IncomingMessage, response: ServerResponse): void {
     const path = request.url?.replace(/\?.*$/, '')
     if (path === '/healthz' && (request.method === 'GET' || request.method === 'HEAD')) {
       response.writeHead(200, { ...HEADERS, 'content-type': 'application/json' }).end('{"ok":true}')
       return
     }
-    // No key can be checked yet: over TLS nobody is refused for good, and only who has a good certificate learns of the members.
-    const trusted = this.#front === null || this.#front.visitorOf(request.socket)?.fault === null
-    const refusal = problem('NO_QUORUM', trusted ? this.#why : this.#why.replace(/:.*/s, ''), {}, RETRY_AFTER_MS)
+    // Keys cannot be checked yet, so the error is always retryable. Over TLS, only a caller with a valid certificate
+    // gets the part after the colon, which names other members.
+    const trusted = this.#tlsPort === null || this.#tlsPort.visitorOf(request.socket)?.fault === null
+    const refusal = problem('NO_QUORUM', trusted ? this.#status : this.#status.replace(/:.*/s, ''), {}, RETRY_AFTER_MS)
     if (path === '/v1/watch' && acceptsOnlyEventStream(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
       const text = problemAsEventStream(refusal, typeof resumed === 'string' ? resumed : null)

@@ -1,4 +1,4 @@
-/** Addresses: `HOST:PORT`, with an IPv6 host in brackets. Pure. */
+/** Parses and formats `HOST:PORT` addresses, with IPv6 hosts in brackets. Pure. */
 import { isIPv4, isIPv6 } from 'node:net'
 
 export interface Address {
@@ -11,7 +11,7 @@ export function addressText({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** Throws an Error that says what is expected. */
+/** Throws an Error whose message reads on from the name of the flag. */
 export function parseAddress(text: string): Address {
   const match = /^(?:\[([^\]]+)\]|([A-Za-z0-9.-]+)):([0-9]{1,5})$/.exec(text)
   const [, bracketed, plain = ''] = match ?? []

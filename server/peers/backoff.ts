@@ -1,6 +1,6 @@
 /**
- * When to try again: at once, then after pauses that double up to a bound, each drawn between half and all of it, so that members
- * that lost each other at the same moment do not dial in step. Pure.
+ * Capped exponential backoff for redials. Each delay is jittered between 50% and 100%, so that members that lost their
+ * link at the same moment do not dial in lockstep. Pure.
  */
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 
@@ -15,7 +15,7 @@ export class Retries {
     this.#limits = limits
   }
 
-  /** Milliseconds until the next try. `hopeless`: a word came that trying again soon will not help. */
+  /** The delay before the next attempt. `rejected` means that the peer's response makes a quick retry pointless. */
   pauseMs(hopeless: boolean): number {
     const { retryMsMin, retryMsMax, refusedRetryMs } = this.#limits
     const bound = hopeless ? refusedRetryMs : Math.min(retryMsMin * 2 ** this.#failures, retryMsMax)
@@ -23,7 +23,7 @@ export class Retries {
     return bound * (0.5 + this.#random() / 2)
   }
 
-  /** A link stood for long enough: the next trouble is a new one. */
+  /** Returns to the shortest delay. Called after a link has been stable. */
   settled(): void {
     this.#failures = 0
   }

@@ -1,4 +1,4 @@
-/** One attempt at a link: connect, say who we are, hear who they are. Bounded in time; gives one outcome, or none once it is cancelled. */
+/** One outgoing connection attempt: connects, sends a handshake and reads the response, within a timeout. */
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import type { Address } from './address.js'
@@ -6,7 +6,7 @@ import { encodeGreeting, type Greeting, HandshakeError } from './handshake.js'
 import { type Greeted, readGreeting } from './handshake-reader.js'
 import type { Sockets } from './sockets.js'
 
-/** A system's resolver may ask three nameservers in turn, twice, for five seconds each. */
+/** The system resolver may try three nameservers twice, for five seconds each. */
 const LOOK_UP_MS = 30_000
 
 export interface Dialled {
@@ -18,17 +18,17 @@ export interface Dialled {
 export interface DialOptions {
   readonly address: Address
   readonly greeting: Greeting
-  /** Who has to be there; null: any member. Nobody else is greeted. */
+  /** The member that the certificate must name before the handshake is sent; null accepts any member. */
   readonly member: string | null
   readonly sockets: Sockets
   readonly clock: Clock
-  /** From the moment at which the address is known to the greeting. */
+  /** Time from the end of the DNS lookup to the response. */
   readonly withinMs: number
-  /** The greeting leaves now. */
+  /** Called just before the handshake is written. */
   readonly greets?: () => void
 }
 
-/** Calls `done` once, with the listener's greeting or why there is none. Returns a function that gives up without a call. */
+/** Calls `done` once, with the response or an error. Returns a function that cancels the attempt without calling it. */
 export function dial(options: DialOptions, done: (outcome: Dialled | Error) => void): () => void {
   const { address, greeting, member, sockets, clock, withinMs, greets } = options
   const socket = sockets.dial(address)

@@ -1,15 +1,15 @@
 /**
- * Frames of a link that stands: `u32 bytes, u8 kind`, then so many bytes. Kinds 1 to 3 are the channels, each frame one message.
- * The reader takes what arrives in whatever pieces, and never holds more than one frame; a frame that breaks the contract throws.
+ * Framing on an established link: `u32 length, u8 kind`, then the payload. Kinds 1 to 3 are the channels, with one
+ * message per frame. The reader accepts arbitrary chunks and buffers at most one frame.
  */
 import { CHANNEL, type Channel } from '../ports/index.js'
 
 export const FRAME_HEAD_BYTES = 5
 
 export const CONTROL = {
-  /** The dialler's first frame: it has taken the welcome, the link stands. */
+  /** The dialer's first frame. It has accepted the welcome, so the link is established. */
   go: 16,
-  /** Nothing to say, and still there. */
+  /** Keepalive. */
   ping: 17,
 } as const
 export type Control = (typeof CONTROL)[keyof typeof CONTROL]
@@ -33,66 +33,66 @@ export class FrameError extends Error {
 
 export class FrameReader {
   readonly #frameBytesMax: number
-  readonly #take: (kind: Channel | Control, bytes: Uint8Array) => void
-  /** The frame that is still incomplete: its head alone, then, once its length is known, all of it in one piece of its own. */
+  readonly #onFrame: (kind: Channel | Control, bytes: Uint8Array) => void
+  /** The incomplete frame: first a buffer for the header, then, once the length is known, one for the whole frame. */
   #frame: Uint8Array
-  #held = 0
+  #bufferedBytes = 0
   #stopped = false
 
   constructor(frameBytesMax: number, take: (kind: Channel | Control, bytes: Uint8Array) => void) {
     this.#frameBytesMax = frameBytesMax
-    this.#take = take
+    this.#onFrame = take
     this.#frame = new Uint8Array(FRAME_HEAD_BYTES)
   }
 
-  /** Nothing more is taken, what stands in the same piece included. */
+  /** Delivers no more frames, not even the rest of the current chunk. */
   stop(): void {
     this.#stopped = true
   }
 
-  /** Frames that are whole as they stand are views of `chunk`. Throws FrameError; the reader is of no use afterwards. */
+  /** Frames that lie wholly in `chunk` are delivered as views of it. A FrameError leaves the reader unusable. */
   push(chunk: Uint8Array): void {
     let at = 0
     while (at < chunk.length && !this.#stopped) {
-      if (this.#held === 0) at = this.#whole(chunk, at)
+      if (this.#bufferedBytes === 0) at = this.#readWholeFrames(chunk, at)
       if (at === chunk.length || this.#stopped) return
-      const count = Math.min(this.#frame.length - this.#held, chunk.length - at)
-      this.#frame.set(chunk.subarray(at, at + count), this.#held)
-      this.#held += count
+      const count = Math.min(this.#frame.length - this.#bufferedBytes, chunk.length - at)
+      this.#frame.set(chunk.subarray(at, at + count), this.#bufferedBytes)
+      this.#bufferedBytes += count
       at += count
-      if (this.#held === this.#frame.length) this.#filled()
+      if (this.#bufferedBytes === this.#frame.length) this.#onBufferFull()
     }
   }
 
-  /** Takes the frames that begin at `at` and are whole. Returns where they end. */
-  #whole(bytes: Uint8Array, from: number): number {
+  /** Delivers the complete frames that start at `from`. Returns the offset after them. */
+  #readWholeFrames(bytes: Uint8Array, from: number): number {
     let at = from
     while (!this.#stopped && bytes.length - at >= FRAME_HEAD_BYTES) {
-      const end = at + FRAME_HEAD_BYTES + this.#length(bytes, at)
+      const end = at + FRAME_HEAD_BYTES + this.#readLength(bytes, at)
       if (end > bytes.length) break
-      this.#take(bytes[at + 4] as Channel | Control, bytes.subarray(at + FRAME_HEAD_BYTES, end))
+      this.#onFrame(bytes[at + 4] as Channel | Control, bytes.subarray(at + FRAME_HEAD_BYTES, end))
       at = end
     }
     return at
   }
 
-  #filled(): void {
+  #onBufferFull(): void {
     const frame = this.#frame
-    const total = FRAME_HEAD_BYTES + this.#length(frame, 0)
+    const total = FRAME_HEAD_BYTES + this.#readLength(frame, 0)
     if (frame.length < total) {
       this.#frame = new Uint8Array(total)
       this.#frame.set(frame)
       return
     }
     this.#frame = new Uint8Array(FRAME_HEAD_BYTES)
-    this.#held = 0
-    this.#take(frame[4] as Channel | Control, frame.subarray(FRAME_HEAD_BYTES))
+    this.#bufferedBytes = 0
+    this.#onFrame(frame[4] as Channel | Control, frame.subarray(FRAME_HEAD_BYTES))
   }
 
-  #length(bytes: Uint8Array, at: number): number {
+  #readLength(bytes: Uint8Array, at: number): number {
     const length = ((bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0
-    if (length > this.#frameBytesMax) throw new FrameError(`announces a frame of ${length} bytes`)
-    if (!KINDS.has(bytes[at + 4]!)) throw new FrameError(`sends a frame of the unknown kind ${bytes[at + 4]}`)
+    if (length > this.#frameBytesMax) throw new FrameError(`announced an oversized frame of ${length} bytes`)
+    if (!KINDS.has(bytes[at + 4]!)) throw new FrameError(`sent a frame of unknown kind ${bytes[at + 4]}`)
     return length
   }
 }

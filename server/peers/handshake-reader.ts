@@ -1,20 +1,18 @@
-/**
- * Reads the one greeting that a fresh connection begins with: bounded in bytes and in time, whoever sends it and however slowly.
- */
+/** Reads the handshake at the start of a connection, in bounded memory and time however slowly it arrives. */
 import type { Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import { decodeGreeting, type Greeting, greetingBytes, HandshakeError } from './handshake.js'
 
 export interface Greeted {
   readonly greeting: Greeting
-  /** What came behind it; to be handed on within the call, since the socket flows. */
+  /** Bytes that followed the handshake. Consume them within the callback, because the socket is flowing. */
   readonly rest: Uint8Array
 }
 
 /**
- * Calls `done` once: with the greeting, or with why there is none (the socket is then destroyed). Returns a function that
- * gives up without a call. The socket must not have been read before. `lookUpMs`: it has to look up a name first, which may take so
- * long by itself; the time for greeting counts from then.
+ * Calls `done` once, with the handshake or with an error, in which case the socket is destroyed. Returns a function
+ * that cancels without calling it. The socket must not have been read yet. If `lookupTimeoutMs` is positive, the socket
+ * has that long for its DNS lookup, and `timeoutMs` starts afterwards.
  */
 export function readGreeting(
   socket: Socket,
@@ -25,12 +23,12 @@ export function readGreeting(
 ): () => void {
   let pieces: Buffer[] = []
   let held = 0
-  /** Bytes of the greeting, once they are known. Nothing is put together before it can be whole. */
+  /** The handshake's length, once known. From then on, chunks are not concatenated until all of it has arrived. */
   let wanted: number | null = null
   const stop = (): void => {
     disarm()
     socket.off('data', data).off('end', ended).off('error', fail).off('close', ended).off('lookup', found)
-    // An error may still come, and without a listener it would end the process.
+    // A late error without a listener would crash the process.
     socket.on('error', () => {})
   }
   const fail = (error: Error): void => {
@@ -38,7 +36,7 @@ export function readGreeting(
     socket.destroy()
     done(error)
   }
-  const ended = (): void => fail(new HandshakeError('closed the connection before its greeting'))
+  const ended = (): void => fail(new HandshakeError('closed the connection before the handshake'))
   const data = (chunk: Buffer): void => {
     pieces.push(chunk)
     held += chunk.length
@@ -57,8 +55,8 @@ export function readGreeting(
     stop()
     done(greeted)
   }
-  const late = (): void => fail(new HandshakeError(`did not greet within ${withinMs} ms`))
-  const nameless = (): void => fail(new HandshakeError(`its name was not found within ${lookUpMs} ms`))
+  const late = (): void => fail(new HandshakeError(`sent no handshake within ${withinMs} ms`))
+  const nameless = (): void => fail(new HandshakeError(`DNS lookup timed out after ${lookUpMs} ms`))
   const found = (): void => {
     disarm()
     disarm = clock.after(withinMs, late)

@@ -1,21 +1,21 @@
 /**
- * What two processes say to each other before a link stands: who they are, which cluster they belong to, which formats they speak.
- * Rare, so it is JSON behind a magic word and a length; fields that a version does not know are passed over, so that neighbours
- * understand each other's greetings for good. Pure. Whatever the bytes are, reading throws GreetingError and nothing else.
+ * The peer handshake, which exchanges identities, cluster ids and supported formats. Handshakes are rare, so they are
+ * JSON; field names and values are the wire format. Unknown fields are ignored, so that different versions can always
+ * parse each other's handshakes. Decoding throws only HandshakeError, whatever the input. Pure.
  *
- *   4 bytes "LHG1", u32 bytes, JSON: an object with `kind`
- *   dialler: hello              listener: welcome | refused      then link frames (frames.ts), the first one the dialler's `go`
- *   founder: ask                listener: answer  | refused      (bootstrap/protocol.ts)
+ *   encoding:   4 bytes "LHG1", u32 length, a JSON object with `kind`
+ *   link:       hello -> welcome | refused, then frames (frames.ts), starting with the dialer's `go`
+ *   one query:  ask   -> answer  | refused  (bootstrap/messages.ts, or a forwarded membership change)
  */
 import { FORMATS, type Formats, type PeerId, ProtocolError, scanJson } from '@leasehold/protocol'
 import { PEER_LIMITS } from './limits.js'
 
 const MAGIC = Buffer.from('LHG1', 'latin1')
 export const GREETING_HEAD_BYTES = 8
-/** Greetings have 4 levels; the rest is for fields of later versions. */
+/** Handshakes nest 4 levels deep. The rest is headroom for later versions. */
 const DEPTH_MAX = 16
 
-/** Formats that are spoken on a link. */
+/** The range of formats that a member supports on a link. */
 export type Versions = Formats
 export const VERSIONS: Versions = FORMATS
 
@@ -24,9 +24,9 @@ export interface Hello {
   readonly versions: Versions
   readonly clusterId: string
   readonly from: PeerId
-  /** Whom the dialler expects here. */
+  /** The peer that the dialer expects at this address. */
   readonly to: PeerId
-  /** Drawn at each start of the process, hex: a link of another run is another process's. */
+  /** Random hex, generated at process start. It shows whether the peer has restarted. */
   readonly nonce: string
   /** Whether the dialer's cluster has a leader. Older versions omit it. */
   readonly hasLeader?: boolean
@@ -34,14 +34,14 @@ export interface Hello {
 
 export interface Welcome {
   readonly kind: 'welcome'
-  /** The one that both will speak. */
+  /** The negotiated format. */
   readonly version: number
   readonly clusterId: string
   readonly from: PeerId
   readonly nonce: string
 }
 
-/** Why a connection is turned away. The first ones pass by themselves. */
+/** Codes for rejecting a connection. The first three are transient. */
 export const REFUSED = {
   simultaneous: 'SIMULTANEOUS',
   forming: 'FORMING',
@@ -50,7 +50,7 @@ export const REFUSED = {
   wrongCluster: 'WRONG_CLUSTER',
   wrongPeer: 'WRONG_PEER',
   unknownPeer: 'UNKNOWN_PEER',
-  /** Its certificate does not say that it is who it says. */
+  /** The certificate does not prove the claimed identity. */
   untrusted: 'UNTRUSTED',
   malformed: 'MALFORMED',
 } as const
@@ -59,11 +59,11 @@ export type RefusedCode = (typeof REFUSED)[keyof typeof REFUSED]
 export interface Refused {
   readonly kind: 'refused'
   readonly code: RefusedCode
-  /** For people. */
+  /** Human-readable. */
   readonly detail: string
 }
 
-/** A question of somebody who has no cluster yet; `ask` is bootstrap/protocol.ts's, unread here. */
+/** A one-off query. Its handler validates the payload. */
 export interface AskFrame {
   readonly kind: 'ask'
   readonly ask: unknown
@@ -76,12 +76,12 @@ export interface AnswerFrame {
 export type Greeting = Hello | Welcome | Refused | AskFrame | AnswerFrame
 
 export class HandshakeError extends Error {
-  override readonly name = 'GreetingError'
+  override readonly name = 'HandshakeError'
 }
 
 export function encodeGreeting(greeting: Greeting): Uint8Array {
   const body = Buffer.from(JSON.stringify(greeting), 'utf8')
-  if (body.length > PEER_LIMITS.greetingBytesMax) throw new RangeError(`a greeting of ${body.length} bytes`)
+  if (body.length > PEER_LIMITS.greetingBytesMax) throw new RangeError(`handshake too large: ${body.length} bytes`)
   const bytes = Buffer.allocUnsafe(GREETING_HEAD_BYTES + body.length)
   MAGIC.copy(bytes)
   bytes.writeUInt32BE(body.length, MAGIC.length)
@@ -89,28 +89,28 @@ export function encodeGreeting(greeting: Greeting): Uint8Array {
   return bytes
 }
 
-/** How TLS begins: a handshake, or an alert. */
+/** The first byte of a TLS alert or handshake record. */
 const TLS_BYTES: ReadonlySet<number | undefined> = new Set([0x15, 0x16])
 
-/** The usual mistake is the other port of the right machine. */
+/** Describes bytes of another protocol. The usual mistake is the wrong port on the right machine. */
 function foreign(bytes: Uint8Array): string {
   if (TLS_BYTES.has(bytes[0]))
-    return 'speaks TLS, and this member does not: give --peer-tls-cert to all members, or to none'
+    return 'uses TLS, but this member does not: set --peer-tls-cert on all members or on none'
   const http = Buffer.from(bytes.subarray(0, 5)).toString('latin1') === 'HTTP/'
-  return `does not speak this protocol${http ? ', but HTTP: members come in at --peer-listen, clients at --listen' : ''}`
+  return http ? 'sent HTTP: peers use the --peer-listen address, not --listen' : 'does not use the peer protocol'
 }
 
-/** Length of the greeting that begins the bytes, head included; null where too little is there to tell. Throws as soon as it can be none. */
+/** The handshake's length including its header, or null if more bytes are needed. Throws as soon as it is invalid. */
 export function greetingBytes(bytes: Uint8Array): number | null {
   const seen = Math.min(bytes.length, MAGIC.length)
   if (MAGIC.compare(bytes, 0, seen, 0, seen) !== 0) throw new HandshakeError(foreign(bytes))
   if (bytes.length < GREETING_HEAD_BYTES) return null
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readUInt32BE(MAGIC.length)
-  if (body > PEER_LIMITS.greetingBytesMax) throw new HandshakeError(`announces a greeting of ${body} bytes`)
+  if (body > PEER_LIMITS.greetingBytesMax) throw new HandshakeError(`announced an oversized handshake of ${body} bytes`)
   return GREETING_HEAD_BYTES + body
 }
 
-/** A whole greeting, head included. */
+/** Decodes a complete handshake, including its header. */
 export function decodeGreeting(bytes: Uint8Array): Greeting {
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8', GREETING_HEAD_BYTES)
   let value: unknown
@@ -118,10 +118,10 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
     scanJson(body, DEPTH_MAX)
     value = JSON.parse(body)
   } catch (error) {
-    if (error instanceof ProtocolError) throw new HandshakeError(`sends an invalid greeting (${error.message})`)
-    throw new HandshakeError('greets with what is no JSON')
+    const reason = error instanceof ProtocolError ? error.message : 'not JSON'
+    throw new HandshakeError(`sent an invalid handshake (${reason})`)
   }
-  const fields = checkObject(value, 'greeting')
+  const fields = checkObject(value, 'handshake')
   switch (fields.kind) {
     case 'hello':
       return {
@@ -152,11 +152,11 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
     case 'answer':
       return { kind: 'answer', answer: fields.answer }
     default:
-      throw new HandshakeError('greets with a kind that is not known here')
+      throw new HandshakeError('sent a handshake of an unknown kind')
   }
 }
 
-/** The newest format that both speak, or null. */
+/** The newest format that both support, or null. */
 export function commonVersion(a: Versions, b: Versions): number | null {
   const version = Math.min(a.max, b.max)
   return version >= Math.max(a.min, b.min) ? version : null
@@ -167,15 +167,15 @@ export function checkObject(value: unknown, what: string): Readonly<Record<strin
   throw new HandshakeError(`${what} must be an object`)
 }
 
-/** Text of 1 to 512 characters: a name, an id, a sentence. */
+/** Accepts a string of 1 to 512 characters, such as a name, an id or a reason. */
 export function checkName(value: unknown, what: string): string {
   if (typeof value === 'string' && value.length > 0 && value.length <= PEER_LIMITS.nameBytesMax) return value
-  throw new HandshakeError(`${what} must be a short text`)
+  throw new HandshakeError(`${what} must be a short string`)
 }
 
 function checkVersion(value: unknown): number {
   if (typeof value === 'number' && Number.isSafeInteger(value) && value > 0) return value
-  throw new HandshakeError('a version must be a whole number from 1')
+  throw new HandshakeError('a version must be a positive integer')
 }
 
 export function checkVersions(value: unknown): Versions {

@@ -1,91 +1,89 @@
-/** Limits and paces of the links between members, and the relations between them, asserted at import. */
+/** Limits and timeouts of peer connections. The relations between them are asserted at import. */
 
 const KIB = 1_024
 const MIB = 1_048_576
 
 export const PEER_LIMITS = {
-  /** Of one message. Sending a longer one is the caller's error; receiving one ends the link. */
+  /** Maximum size of a message. Sending a larger one throws; receiving one closes the link. */
   frameBytesMax: 8 * MIB,
-  /** Of one greeting, a question or an answer while a cluster is formed included. */
+  /** Maximum size of a handshake, including bootstrap queries and answers. */
   greetingBytesMax: 64 * KIB,
   nameBytesMax: 512,
 
-  // What waits for the way out, per link: messages and bytes of each channel, those handed to the system and not yet taken included.
+  // Send buffer limits per link and channel. They include data in a socket write that has not completed.
   raftMessagesMax: 4_096,
   raftBytesMax: 16 * MIB,
   forwardMessagesMax: 4_096,
   forwardBytesMax: 16 * MIB,
   bulkMessagesMax: 64,
   bulkBytesMax: 16 * MIB,
-  /** Handed to the system in one go, a last frame aside: what a late vote may stand behind. */
+  /** Bytes per socket write, plus at most one frame. It bounds how much can be ahead of a vote. */
   flushBytesMax: MIB,
-  /** Shorter messages are copied together, longer ones go out as they are. */
+  /** Messages up to this size are copied into a shared buffer. Larger ones are written without a copy. */
   copyBytesMax: 2 * KIB,
 
-  // connections
+  // Connections.
   peersMax: 32,
-  /** Connections that have not shown who they are, or are being turned away. */
+  /** Accepted connections that are not links: awaiting a handshake, being answered or being rejected. */
   strangersMax: 64,
   greetingMsMax: 1_000,
   dialMsMax: 600,
 
-  // a link's life
-  /** Links are looked at so often. */
+  // Liveness.
+  /** Interval between checks of a link. */
   pingMs: 50,
-  /** One on which nothing was sent from one look to the next so many times says that it is there. */
+  /** A link sends a ping after this many checks without a write. */
   pingLooks: 2,
-  /** One on which nothing came for so long is dead. Below the longest election timeout. */
+  /** A link that receives nothing for this long is closed. Below the longest election timeout. */
   silenceMsMax: 500,
 
-  // another try: from the first pause, doubled up to the last, each drawn between half and all of it
+  // Redial backoff: doubles from the minimum to the maximum, with jitter.
   retryMsMin: 20,
   retryMsMax: 400,
-  /** After a word that trying again soon will not help. */
+  /** The backoff after a rejection that is not transient. */
   refusedRetryMs: 1_000,
-  /** A link that lived for so long is followed by a first try, else by the next one. */
+  /** A link that was up for this long resets the backoff. */
   stableMs: 1_000,
 
-  // complaints about others
-  /** A peer that was not reached for so long is spoken of. */
+  // Warnings.
+  /** A peer is logged as unreachable after this long. */
   missedMs: 3_000,
   complaintEveryMs: 30_000,
   complaintsMax: 64,
 
-  // forming a cluster
+  // Bootstrap.
   formingRoundMs: 100,
+  /** Interval between rounds while a cluster exists without this directory. */
   strangerRoundMs: 1_000,
   /** How long a member listens for an existing cluster before it starts a cluster of one. */
   bootstrapListenMs: 3_000,
-  /** The same for a member that lists others. They must all report empty directories too, so one ordinary redial is enough. */
+  /** The listening time if other members are listed. They must all be empty too, so one redial interval is enough. */
   listedListenMs: 500,
 } as const
 
 export type PeerLimits = { readonly [K in keyof typeof PEER_LIMITS]: number }
 
-/** Throws RangeError where limits disagree. */
+/** Throws RangeError if the limits are inconsistent. */
 export function assertPeerLimits(l: PeerLimits): void {
   const channelBytesMin = Math.min(l.raftBytesMax, l.forwardBytesMax, l.bulkBytesMax)
   const relations: [boolean, string][] = [
-    [channelBytesMin >= 2 * l.frameBytesMax, 'the next frame gathers while the longest one goes out'],
-    [l.flushBytesMax <= channelBytesMin, 'one flush does not empty every channel at once'],
-    [l.copyBytesMax < l.flushBytesMax, 'what is copied together is short'],
-    [
-      3 * l.nameBytesMax * l.peersMax <= l.greetingBytesMax,
-      'a greeting has room for the names of all peers, and the first entry',
-    ],
-    [l.pingMs * l.pingLooks * 4 <= l.silenceMsMax, 'a lost ping or two is no death'],
-    [l.silenceMsMax <= l.greetingMsMax, 'who answers greetings is not too slow for a link'],
-    [l.peersMax < l.strangersMax, 'all peers may greet at once'],
-    [l.retryMsMin <= 50, 'a restarted member is found again within a tenth of a second'],
-    [l.retryMsMin <= l.retryMsMax && l.retryMsMax <= l.refusedRetryMs, 'pauses grow'],
-    [l.formingRoundMs <= l.strangerRoundMs, 'a stranger asks less often than a founder'],
+    [channelBytesMin >= 2 * l.frameBytesMax, 'a channel must hold two frames of maximum size'],
+    [l.flushBytesMax <= channelBytesMin, 'one flush must not exceed a channel buffer'],
+    [l.copyBytesMax < l.flushBytesMax, 'copied messages must be smaller than a flush'],
+    [3 * l.nameBytesMax * l.peersMax <= l.greetingBytesMax, 'a handshake must fit all peers and the first entry'],
+    [l.pingMs * l.pingLooks * 4 <= l.silenceMsMax, 'a link must survive two late pings'],
+    [l.silenceMsMax <= l.greetingMsMax, 'the handshake timeout must cover the silence timeout'],
+    [l.peersMax < l.strangersMax, 'all peers must be able to connect at once'],
+    [l.retryMsMin <= 50, 'a restarted member must be redialed within 100 ms'],
+    [l.retryMsMin <= l.retryMsMax && l.retryMsMax <= l.refusedRetryMs, 'backoff delays must grow'],
+    [l.formingRoundMs <= l.strangerRoundMs, 'a member waiting to be added must not query faster than a founder'],
     [
       l.bootstrapListenMs > 2 * l.dialMsMax + l.retryMsMax + l.refusedRetryMs,
-      'a member listens for longer than a peer takes to dial both of its addresses',
+      'a member must listen for longer than a peer takes to dial both of its addresses',
     ],
-    [l.listedListenMs > l.retryMsMax, 'a founder listens for longer than a peer waits between two dials'],
+    [l.listedListenMs > l.retryMsMax, 'a founder must listen for longer than the redial backoff'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`peer limits disagree: ${claim}`)
+  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent peer limits: ${claim}`)
 }
 
 assertPeerLimits(PEER_LIMITS)

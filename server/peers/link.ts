@@ -1,6 +1,6 @@
 /**
- * One connection after its greeting. It stands once the dialler's `go` has been sent, or has come. Messages arrive whole, in order and
- * once; whatever breaks that ends the link, and nothing of it is told afterwards.
+ * One peer connection after its handshake. It is established once the dialer's `go` has been sent or received. Messages
+ * arrive whole, in order and once; any violation closes the link, and a closed link emits no more events.
  */
 
 import type { Socket } from 'node:net'
@@ -11,13 +11,13 @@ import type { PeerLimits } from './limits.js'
 import { Outbox } from './outbox.js'
 
 export interface LinkOwner {
-  /** Of a link that was accepted: the dialler stands by it. */
+  /** An accepted link has received the dialer's `go`. */
   stands(link: Link): void
   message(link: Link, channel: Channel, bytes: Uint8Array): void
-  /** Once, unless the owner closed it. */
+  /** Called once, and not if the owner closed the link. */
   down(link: Link, reason: string): void
   room(link: Link, channel: Channel): void
-  /** Something waits for a flush in this turn of the loop. Told once until that flush. */
+  /** The link needs a flush in this event-loop iteration. Called once until that flush. */
   dirty(link: Link): void
 }
 
@@ -30,7 +30,7 @@ export interface LinkPeer {
 export class Link {
   readonly peer: PeerId
   readonly nonce: string
-  /** The format that both speak. */
+  /** The negotiated format. */
   readonly version: number
   standing: boolean
   readonly #socket: Socket
@@ -39,12 +39,11 @@ export class Link {
   readonly #outbox: Outbox
   readonly #reader: FrameReader
   #closed = false
-  /** A writev is under way. */
+  /** A socket write is in flight. */
   #writing = false
   #dirty = false
-  /** Looks since something was sent. */
-  #mute = 0
-  #heardSince = true
+  #ticksSinceWrite = 0
+  #receivedSinceTick = true
   #silentMs = 0
 
   constructor(socket: Socket, who: LinkPeer, dialled: boolean, owner: LinkOwner, limits: PeerLimits) {
@@ -56,25 +55,25 @@ export class Link {
     this.#owner = owner
     this.#limits = limits
     this.#outbox = new Outbox(limits)
-    this.#reader = new FrameReader(limits.frameBytesMax, this.#frame)
+    this.#reader = new FrameReader(limits.frameBytesMax, this.#onFrame)
     socket.setNoDelay(true)
     socket.on('data', (chunk: Buffer) => this.receive(chunk))
-    socket.on('error', (error) => this.#end(error.message))
-    socket.on('end', () => this.#end('the peer closed the connection'))
-    socket.on('close', () => this.#end('the connection closed'))
-    if (dialled) this.#control(CONTROL.go)
+    socket.on('error', (error) => this.#fail(error.message))
+    socket.on('end', () => this.#fail('the peer closed the connection'))
+    socket.on('close', () => this.#fail('the connection closed'))
+    if (dialled) this.#sendControl(CONTROL.go)
   }
 
   get closed(): boolean {
     return this.#closed
   }
 
-  /** Bytes that wait for the way out. */
+  /** Bytes in the send buffers. */
   get waitingBytes(): number {
     return this.#outbox.bytes
   }
 
-  /** False where the channel is full. */
+  /** Returns false if the channel is full or the link is closed. */
   send(channel: Channel, bytes: Uint8Array): boolean {
     if (this.#closed) return false
     if (!this.#outbox.add(channel, bytes)) return false
@@ -82,59 +81,59 @@ export class Link {
     return true
   }
 
-  /** Bytes from the connection: the socket's own, and what came behind the greeting. */
+  /** Consumes bytes from the socket, or those that followed the handshake. */
   receive(chunk: Uint8Array): void {
-    this.#heardSince = true
+    this.#receivedSinceTick = true
     try {
       this.#reader.push(chunk)
     } catch (error) {
       if (!(error instanceof Error && error.name === 'FrameError')) throw error
-      this.#end(`the peer ${error.message}`)
+      this.#fail(`the peer ${error.message}`)
     }
   }
 
-  /** Hands what waits to the system, in one call; what comes while that is under way follows it. */
+  /** Writes queued frames in one call. Frames queued during that write are flushed when it completes. */
   flush(): void {
     this.#dirty = false
     if (this.#closed || this.#writing || this.#outbox.empty) return
     const pieces = this.#outbox.take()
     const last = pieces.length - 1
     this.#writing = true
-    this.#mute = 0
-    // A single piece, as mostly, is written directly: the way of gathered ones is longer.
+    this.#ticksSinceWrite = 0
+    // Usually there is a single piece, for which corking would only add overhead.
     if (last > 0) this.#socket.cork()
     for (let i = 0; i < last; i++) this.#socket.write(pieces[i]!)
-    this.#socket.write(pieces[last]!, this.#written)
+    this.#socket.write(pieces[last]!, this.#onWritten)
     if (last > 0) this.#socket.uncork()
   }
 
-  /** Now and then; `gainMs` were lived through since the last look. */
+  /** The periodic liveness check. `elapsedMs` is the time since the last one, excluding stalls of this process. */
   tick(gainMs: number): void {
     if (this.#closed) return
-    if (this.#heardSince) this.#silentMs = 0
+    if (this.#receivedSinceTick) this.#silentMs = 0
     else this.#silentMs += gainMs
-    this.#heardSince = false
+    this.#receivedSinceTick = false
     if (this.#silentMs >= this.#limits.silenceMsMax) {
-      this.#end(`nothing came for ${this.#limits.silenceMsMax} ms`)
+      this.#fail(`nothing received for ${this.#limits.silenceMsMax} ms`)
       return
     }
-    this.#mute++
-    if (this.#mute >= this.#limits.pingLooks) this.#control(CONTROL.ping)
+    this.#ticksSinceWrite++
+    if (this.#ticksSinceWrite >= this.#limits.pingLooks) this.#sendControl(CONTROL.ping)
   }
 
-  /** As close; but what was sent before still goes out, for as long as a greeting may take. */
+  /** Like `close`, but first sends what is queued, for up to the handshake timeout. */
   finish(clock: Pick<Clock, 'after'>): void {
     if (this.#closed) return
     this.#closed = true
     this.#reader.stop()
     while (!this.#outbox.empty) for (const piece of this.#outbox.take()) this.#socket.write(piece)
-    // Who does not hang up in turn is hung up on.
+    // Do not wait forever for the peer to close its side.
     const disarm = clock.after(this.#limits.greetingMsMax, () => this.#socket.destroy())
     this.#socket.once('close', disarm)
     this.#socket.end()
   }
 
-  /** Nothing is told any more. Safe to call twice. */
+  /** Closes the link without notifying the owner. Idempotent. */
   close(): void {
     if (this.#closed) return
     this.#closed = true
@@ -142,7 +141,7 @@ export class Link {
     this.#socket.destroy()
   }
 
-  readonly #written = (error?: Error | null): void => {
+  readonly #onWritten = (error?: Error | null): void => {
     this.#writing = false
     if (this.#closed || error) return
     const roomy = this.#outbox.settle()
@@ -150,15 +149,15 @@ export class Link {
     for (const channel of roomy) if (!this.#closed) this.#owner.room(this, channel)
   }
 
-  readonly #frame = (kind: Channel | Control, bytes: Uint8Array): void => {
+  readonly #onFrame = (kind: Channel | Control, bytes: Uint8Array): void => {
     if (kind === CONTROL.go && !this.standing) {
       this.standing = true
       this.#owner.stands(this)
-    } else if (!this.standing) this.#end('the peer speaks before its go')
+    } else if (!this.standing) this.#fail('the peer sent a frame before "go"')
     else if (isChannel(kind)) this.#owner.message(this, kind, bytes)
   }
 
-  #control(kind: Control): void {
+  #sendControl(kind: Control): void {
     this.#outbox.control(kind)
     this.#markDirty()
   }
@@ -169,7 +168,7 @@ export class Link {
     this.#owner.dirty(this)
   }
 
-  #end(reason: string): void {
+  #fail(reason: string): void {
     if (this.#closed) return
     this.close()
     this.#owner.down(this, reason)

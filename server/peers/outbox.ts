@@ -1,28 +1,28 @@
 /**
- * What waits for the way out on one link, by channel. Each channel has its own bound in messages and bytes, and what was
- * handed to the system and not yet taken by it still counts: a peer that does not read costs a bounded amount of memory. Pure.
+ * The send buffers of one link, with a limit in messages and bytes for each channel. Data counts against the limit
+ * until its socket write completes, so a peer that stops reading costs bounded memory. Pure.
  */
 import { CHANNEL, type Channel } from '../ports/index.js'
 import { type Control, FRAME_HEAD_BYTES, putHead } from './frames.js'
 import type { PeerLimits } from './limits.js'
 
-/** In the order in which they leave: consensus first. */
+/** Send order: consensus first. */
 const PRIORITY: readonly Channel[] = [CHANNEL.raft, CHANNEL.forward, CHANNEL.bulk]
 
 class Lane {
   readonly channel: Channel
   readonly messagesMax: number
   readonly bytesMax: number
-  /** Those in front of `next` have been taken. */
+  /** Messages before index `next` have been taken. */
   queue: Uint8Array[] = []
   next = 0
-  /** Queued, and taken but not settled. */
+  /** Messages that are queued, or taken but not yet settled. */
   messages = 0
   bytes = 0
-  /** Of those, what the flush under way holds. */
+  /** The messages in the write that is in flight. */
   takenMessages = 0
   takenBytes = 0
-  /** A message was refused: its sender is told when there is room. */
+  /** A message was rejected, so the sender must be notified when there is space. */
   refused = false
 
   constructor(channel: Channel, messagesMax: number, bytesMax: number) {
@@ -34,7 +34,7 @@ class Lane {
 
 export class Outbox {
   readonly #limits: PeerLimits
-  readonly #lanes: readonly Lane[]
+  readonly #channels: readonly Lane[]
   readonly #control: Control[] = []
 
   constructor(limits: PeerLimits) {
@@ -45,15 +45,15 @@ export class Outbox {
       [CHANNEL.forward, [forwardMessagesMax, forwardBytesMax]],
       [CHANNEL.bulk, [bulkMessagesMax, bulkBytesMax]],
     ])
-    this.#lanes = PRIORITY.map((channel) => new Lane(channel, ...bounds.get(channel)!))
+    this.#channels = PRIORITY.map((channel) => new Lane(channel, ...bounds.get(channel)!))
   }
 
-  /** False where the channel is full. Throws RangeError for a message longer than a frame may be. */
+  /** Returns false if the channel is full. Throws RangeError if the message exceeds the frame limit. */
   add(channel: Channel, bytes: Uint8Array): boolean {
     if (bytes.length > this.#limits.frameBytesMax) {
       throw new RangeError(`a message has at most ${this.#limits.frameBytesMax} bytes, not ${bytes.length}`)
     }
-    const lane = this.#lane(channel)
+    const lane = this.#queueFor(channel)
     if (lane.messages + 1 > lane.messagesMax || lane.bytes + bytes.length > lane.bytesMax) {
       lane.refused = true
       return false
@@ -64,26 +64,26 @@ export class Outbox {
     return true
   }
 
-  /** Goes out in front of everything. */
+  /** Queues a control frame ahead of all messages. */
   control(kind: Control): void {
     this.#control.push(kind)
   }
 
   get bytes(): number {
-    return this.#lanes.reduce((sum, lane) => sum + lane.bytes, 0)
+    return this.#channels.reduce((sum, lane) => sum + lane.bytes, 0)
   }
 
-  /** Nothing waits that was not taken. */
+  /** Whether there is nothing left to take. */
   get empty(): boolean {
-    return this.#control.length === 0 && this.#lanes.every((lane) => lane.next === lane.queue.length)
+    return this.#control.length === 0 && this.#channels.every((lane) => lane.next === lane.queue.length)
   }
 
-  /** What goes out next, as few pieces, to be settled before more is taken. Up to a flush's bytes and at least one message. */
+  /** Returns the next write's buffers: at most `flushBytesMax` plus one message. Call `settle` after the write. */
   take(): Uint8Array[] {
     const out: { kind: Channel | Control; body: Uint8Array }[] = []
     for (const kind of this.#control.splice(0)) out.push({ kind, body: EMPTY })
     let total = 0
-    for (const lane of this.#lanes) {
+    for (const lane of this.#channels) {
       while (lane.next < lane.queue.length && total < this.#limits.flushBytesMax) {
         const body = lane.queue[lane.next++]!
         lane.takenMessages++
@@ -91,24 +91,24 @@ export class Outbox {
         total += body.length + FRAME_HEAD_BYTES
         out.push({ kind: lane.channel, body })
       }
-      // What has gone is let go of, at a cost that is a constant for each message.
+      // Release taken messages, in amortized constant time.
       if (lane.next === lane.queue.length || lane.next > 1_024) {
         lane.queue = lane.queue.slice(lane.next)
         lane.next = 0
       }
     }
-    return this.#pieces(out)
+    return this.#encode(out)
   }
 
-  /** What was taken last is with the system. Returns the channels whose senders were refused before and may send again. */
+  /** Records that the last write has completed. Returns the channels that rejected a message and are writable again. */
   settle(): readonly Channel[] {
     const roomy: Channel[] = []
-    for (const lane of this.#lanes) {
+    for (const lane of this.#channels) {
       lane.messages -= lane.takenMessages
       lane.bytes -= lane.takenBytes
       lane.takenMessages = 0
       lane.takenBytes = 0
-      // Half of it, or else each message that leaves would wake a sender for one more.
+      // Wait until the channel is half empty, or each message that leaves would wake the sender for just one more.
       if (!lane.refused || lane.messages * 2 > lane.messagesMax || lane.bytes * 2 > lane.bytesMax) continue
       lane.refused = false
       roomy.push(lane.channel)
@@ -116,8 +116,8 @@ export class Outbox {
     return roomy
   }
 
-  /** Heads and short bodies share one buffer; long bodies stand between its parts as they are. */
-  #pieces(out: readonly { kind: Channel | Control; body: Uint8Array }[]): Uint8Array[] {
+  /** Copies headers and small bodies into one buffer. Large bodies go between slices of it, without a copy. */
+  #encode(out: readonly { kind: Channel | Control; body: Uint8Array }[]): Uint8Array[] {
     const { copyBytesMax } = this.#limits
     let shared = 0
     for (const { body } of out) shared += FRAME_HEAD_BYTES + (body.length > copyBytesMax ? 0 : body.length)
@@ -140,8 +140,8 @@ export class Outbox {
     return pieces
   }
 
-  #lane(channel: Channel): Lane {
-    return this.#lanes[PRIORITY.indexOf(channel)]!
+  #queueFor(channel: Channel): Lane {
+    return this.#channels[PRIORITY.indexOf(channel)]!
   }
 }
 

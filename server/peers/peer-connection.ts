@@ -1,12 +1,12 @@
 /**
- * Everything about one peer that a link is kept with: the link that stands, the one that is being accepted, the attempt under way, the
- * pause until the next one. Both sides dial, so that a restarted member is back at once whichever it is.
+ * The connection state for one peer: the established link, a link being accepted, the dial in flight and the backoff.
+ * Both sides dial, so that either reconnects at once after a restart.
  *
- * Invariants, by which two attempts that cross end as one link on both sides:
- * - An attempt is begun only while there is no link, none being accepted, and no other attempt.
- * - Of two attempts that cross, the one of the lesser name wins: the lesser refuses the other's while its own greeting is under way,
- *   the greater gives up its own. So neither side ever accepts one while its own may still be taken.
- * - An accepted link stands with the dialler's `go`; it then replaces one that stood before, which the dialler no longer has.
+ * These invariants make two crossing dials end as the same single link on both sides:
+ * - A dial starts only if there is no link, none being accepted and no other dial.
+ * - The dial from the lower peer id wins. The lower peer rejects the other's hello while its own is in flight, and the
+ *   higher peer cancels its own dial. So neither side accepts a link while its own dial may still succeed.
+ * - An accepted link is established by the dialer's `go`. It then replaces any earlier link, which the dialer has lost.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import { type Address, addressText } from './address.js'
@@ -21,7 +21,7 @@ export interface ContactOwner {
   readonly door: PeerListener
   random(): number
   hello(to: PeerId): Hello
-  /** The link, or null where this listener does not belong to us (and that was said). */
+  /** Returns the new link, or logs and returns null if the welcome has the wrong cluster, peer or format. */
   welcomed(welcome: Welcome, dialled: Dialled, contact: PeerConnection): Link | null
   up(contact: PeerConnection, link: Link): void
   down(contact: PeerConnection, reason: string): void
@@ -31,46 +31,46 @@ const PASSING: ReadonlySet<string> = new Set([REFUSED.simultaneous, REFUSED.form
 
 export class PeerConnection {
   readonly peer: PeerId
-  /** Where it may be; each failed attempt moves on to the next one. With none, the peer is never dialed, only accepted. */
+  /** Candidate addresses; each failed dial moves on to the next. With none, the peer is only accepted, never dialed. */
   addresses: readonly Address[]
-  #turn = 0
-  /** Since when attempts come to nothing; null while one has not. */
-  #lostMs: number | null = null
-  /** What the peer said last, where it turns this member away for good. */
+  #addressIndex = 0
+  /** When dials began to fail; null if none has failed since the last link came up. */
+  #failingSinceMs: number | null = null
+  /** The peer's reason, if it answered the last dial with a rejection that is not transient. */
   refusal: string | null = null
   link: Link | null = null
   /** For how long there has been no link, counting only time in which this process ran. */
   silentMs = 0
   #accepting: Link | null = null
-  #stopDial: (() => void) | null = null
-  /** The attempt's greeting is on its way. */
-  #greeting = false
-  #stopPause: (() => void) | null = null
+  #cancelDial: (() => void) | null = null
+  /** Whether the current dial has sent its hello. */
+  #helloSent = false
+  #cancelRedial: (() => void) | null = null
   #closed = false
-  #upMs = 0
-  readonly #retries: Retries
+  #upSinceMs = 0
+  readonly #backoff: Retries
   readonly #owner: ContactOwner
 
   constructor(peer: PeerId, addresses: readonly Address[], owner: ContactOwner) {
     this.peer = peer
     this.addresses = addresses
     this.#owner = owner
-    this.#retries = new Retries(() => owner.random(), owner.door.limits)
+    this.#backoff = new Retries(() => owner.random(), owner.door.limits)
   }
 
-  /** Dials now, unless there is a link or an attempt. */
+  /** Dials now, unless there is a link or a dial in flight. */
   dial(): void {
-    this.#stopPause?.()
-    this.#stopPause = null
-    if (this.#closed || this.connected || this.#stopDial !== null || this.addresses.length === 0) return
+    this.#cancelRedial?.()
+    this.#cancelRedial = null
+    if (this.#closed || this.connected || this.#cancelDial !== null || this.addresses.length === 0) return
     const { clock, sockets, limits } = this.#owner.door
-    const address = this.addresses[this.#turn % this.addresses.length]!
+    const address = this.addresses[this.#addressIndex % this.addresses.length]!
     const member = memberOf(this.peer)
     const options = { address, member, greeting: this.#owner.hello(this.peer), sockets, clock }
-    this.#greeting = false
-    this.#stopDial = dial(
-      { ...options, withinMs: limits.dialMsMax, greets: () => (this.#greeting = true) },
-      (outcome) => this.#dialled(outcome),
+    this.#helloSent = false
+    this.#cancelDial = dial(
+      { ...options, withinMs: limits.dialMsMax, greets: () => (this.#helloSent = true) },
+      (outcome) => this.#onDialResult(outcome),
     )
   }
 
@@ -79,34 +79,34 @@ export class PeerConnection {
     return this.link !== null || this.#accepting !== null
   }
 
-  /** True where the peer's attempt is to be refused, since our own is under way and wins. */
+  /** Whether the peer's dial must be rejected, because ours is in flight and wins the tie. */
   get winning(): boolean {
-    return this.#stopDial !== null && this.#greeting && this.#owner.self < this.peer
+    return this.#cancelDial !== null && this.#helloSent && this.#owner.self < this.peer
   }
 
-  /** A link that was welcomed and waits for its `go`. */
+  /** Takes an incoming link that waits for the dialer's `go`. */
   accept(link: Link): void {
-    this.#giveUp()
+    this.#stopDialing()
     this.#accepting?.close()
     this.#accepting = link
   }
 
-  /** The accepted link stands. */
+  /** The accepted link has received its `go`. */
   stands(link: Link): void {
     if (link !== this.#accepting) return
     this.#accepting = null
     const former = this.link
     if (former !== null)
-      this.#lost(former, former.nonce === link.nonce ? 'the peer dialled anew' : 'the peer restarted')
-    this.#up(link)
+      this.#onLost(former, former.nonce === link.nonce ? 'the peer reconnected' : 'the peer restarted')
+    this.#onUp(link)
   }
 
-  /** A link of this peer has ended by itself. */
+  /** A link to this peer has failed, or the peer has closed it. */
   ended(link: Link, reason: string): void {
     if (link === this.#accepting) this.#accepting = null
-    else if (link === this.link) this.#lost(link, reason)
+    else if (link === this.link) this.#onLost(link, reason)
     else return
-    this.#pause(false)
+    this.#scheduleRedial(false)
   }
 
   tick(gainMs: number): void {
@@ -115,17 +115,17 @@ export class PeerConnection {
     this.#accepting?.tick(gainMs)
   }
 
-  /** As close; but what was sent on a link that stood still reaches the peer. */
+  /** Like `close`, but first sends what is queued on the established link. */
   finish(): boolean {
     this.link?.finish(this.#owner.door.clock)
     return this.close()
   }
 
-  /** No more links with this peer. True where one stood; nobody is told. */
+  /** Closes all links and stops dialing, without notifying the owner. Returns whether a link was established. */
   close(): boolean {
     const { link } = this
     this.#closed = true
-    this.#giveUp()
+    this.#stopDialing()
     this.#accepting?.close()
     this.#accepting = null
     this.link = null
@@ -133,69 +133,69 @@ export class PeerConnection {
     return link !== null
   }
 
-  #up(link: Link): void {
+  #onUp(link: Link): void {
     this.link = link
     this.silentMs = 0
     this.refusal = null
-    this.#lostMs = null
-    this.#upMs = this.#owner.door.clock.monotonicMs()
+    this.#failingSinceMs = null
+    this.#upSinceMs = this.#owner.door.clock.monotonicMs()
     this.#owner.up(this, link)
   }
 
-  #lost(link: Link, reason: string): void {
+  #onLost(link: Link, reason: string): void {
     this.link = null
     link.close()
     const { clock, limits } = this.#owner.door
-    if (clock.monotonicMs() - this.#upMs >= limits.stableMs) this.#retries.settled()
+    if (clock.monotonicMs() - this.#upSinceMs >= limits.stableMs) this.#backoff.settled()
     this.#owner.down(this, reason)
   }
 
-  #dialled(outcome: Dialled | Error): void {
-    this.#stopDial = null
+  #onDialResult(outcome: Dialled | Error): void {
+    this.#cancelDial = null
     if (outcome instanceof Error) {
-      this.#missed(outcome)
-      this.#pause(false)
+      this.#onDialError(outcome)
+      this.#scheduleRedial(false)
       return
     }
     const { greeting } = outcome
     const link = greeting.kind === 'welcome' ? this.#owner.welcomed(greeting, outcome, this) : null
     if (link !== null) {
-      this.#up(link)
+      this.#onUp(link)
       link.receive(outcome.rest)
       return
     }
     outcome.socket.destroy()
-    this.#turn++
-    if (greeting.kind !== 'refused') this.#pause(true)
+    this.#addressIndex++
+    if (greeting.kind !== 'refused') this.#scheduleRedial(true)
     else {
       const passing = PASSING.has(greeting.code)
       this.refusal = passing ? null : greeting.detail
       const fields = { peer: this.peer, code: greeting.code, reason: greeting.detail }
       if (!passing) this.#owner.door.complaints.say('refused by peer', `${this.peer} ${greeting.code}`, fields)
-      this.#pause(!passing)
+      this.#scheduleRedial(!passing)
     }
   }
 
-  /** Nobody answers there. Said once it is more than a restart. */
-  #missed({ message: reason }: Error): void {
+  /** Logs the failure only once the peer has been unreachable for longer than a restart takes. */
+  #onDialError({ message: reason }: Error): void {
     const { clock, limits, complaints } = this.#owner.door
-    this.#turn++
+    this.#addressIndex++
     this.refusal = null
-    this.#lostMs ??= clock.monotonicMs()
-    if (clock.monotonicMs() - this.#lostMs < limits.missedMs) return
+    this.#failingSinceMs ??= clock.monotonicMs()
+    if (clock.monotonicMs() - this.#failingSinceMs < limits.missedMs) return
     const at = this.addresses.map(addressText).join(' and ')
     complaints.say('peer not reached', this.peer, { peer: this.peer, at, reason })
   }
 
-  #pause(hopeless: boolean): void {
-    if (this.#closed || this.link !== null || this.#stopPause !== null || this.#stopDial !== null) return
-    this.#stopPause = this.#owner.door.clock.after(this.#retries.pauseMs(hopeless), () => this.dial())
+  #scheduleRedial(hopeless: boolean): void {
+    if (this.#closed || this.link !== null || this.#cancelRedial !== null || this.#cancelDial !== null) return
+    this.#cancelRedial = this.#owner.door.clock.after(this.#backoff.pauseMs(hopeless), () => this.dial())
   }
 
-  #giveUp(): void {
-    this.#stopDial?.()
-    this.#stopDial = null
-    this.#stopPause?.()
-    this.#stopPause = null
+  #stopDialing(): void {
+    this.#cancelDial?.()
+    this.#cancelDial = null
+    this.#cancelRedial?.()
+    this.#cancelRedial = null
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The port on which other members come in: who greets is handed on, to the transport (links) or to whoever answers questions while a
- * cluster forms. It is open before there is a cluster and stays open when there is one. It must survive whatever connects: garbage,
- * silence, floods; each stranger costs a bounded amount for a bounded time.
+ * The listening socket of the peer port. It reads each connection's handshake, and passes a hello to the transport and
+ * a query to the query handler. It opens before the cluster exists and stays open afterwards. It must survive garbage,
+ * silence and floods: each unidentified connection costs bounded memory for a bounded time.
  */
 import type { Server, Socket } from 'node:net'
 import { memberOf } from '@leasehold/protocol'
@@ -17,20 +17,20 @@ export interface DoorOptions {
   readonly listen: Address
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** Plain ones, unless others are given. */
+  /** Default: plain TCP. */
   readonly sockets?: Sockets
   readonly limits?: PeerLimits
 }
 
-/** Takes over a connection that greeted. `rest` came behind the greeting and is to be read within the call. */
+/** Takes ownership of a connection. `rest` followed the hello and must be consumed within the call. */
 export type TakeHello = (hello: Hello, socket: Socket, rest: Uint8Array) => void
-/** Returns the answer's object, or a promise of it. Throws if the question is malformed. */
+/** Returns the answer, or a promise of it. Throws if the query is malformed. */
 export type AnswerAsk = (ask: unknown) => unknown
 
 export class PeerListener {
-  /** Null: no cluster yet. */
+  /** Null until the transport has started; hellos are rejected until then. */
   takeHello: TakeHello | null = null
-  /** Null: questions are refused. */
+  /** While null, queries are rejected. */
   answerAsk: AnswerAsk | null = null
   readonly complaints: RateLimitedLog
   readonly limits: PeerLimits
@@ -39,8 +39,8 @@ export class PeerListener {
   readonly telemetry: Telemetry
   readonly #listen: Address
   readonly #server: Server
-  /** Oldest first. */
-  readonly #strangers = new Set<Socket>()
+  /** Accepted connections that are not links, oldest first. */
+  readonly #pending = new Set<Socket>()
   readonly #observers = new Set<(hello: Hello) => void>()
   #opened: Promise<void> | null = null
   #closed: Promise<void> | null = null
@@ -53,20 +53,20 @@ export class PeerListener {
     this.sockets = options.sockets ?? plainSockets
     this.complaints = new RateLimitedLog(options.clock, options.telemetry, this.limits)
     this.#server = this.sockets.server(
-      (socket) => this.#came(socket),
+      (socket) => this.#onConnection(socket),
       (from, reason) => this.complaints.say('peer refused', `${from} ${reason}`, { from, reason }),
     )
   }
 
-  /** Rejects where it cannot listen. May be called again once it is open. */
+  /** Rejects if it cannot listen. Idempotent. */
   open(): Promise<void> {
     this.#opened ??= new Promise((resolve, reject) => {
-      if (this.#closed !== null) throw new Error('a door that was closed stays closed')
+      if (this.#closed !== null) throw new Error('cannot reopen a closed peer listener')
       const { host, port } = this.#listen
       this.#server.once('error', reject)
       this.#server.listen({ host, port }, () => {
         this.#server.off('error', reject)
-        // Out of descriptors, for instance: it goes on listening.
+        // An accept error, such as running out of descriptors, does not stop the listener.
         this.#server.on('error', (error) => this.complaints.say('peer port', 'listen', { reason: error.message }))
         this.#server.unref()
         resolve()
@@ -78,19 +78,19 @@ export class PeerListener {
   /** The port that it listens on. Throws unless it is open. */
   get port(): number {
     const address = this.#server.address()
-    if (address === null || typeof address === 'string') throw new Error('the door is not open')
+    if (address === null || typeof address === 'string') throw new Error('the peer listener is not open')
     return address.port
   }
 
-  /** Whether the open door alone keeps the process alive: while somebody waits for what comes in, it must. */
+  /** Sets whether the listener keeps the process alive. It must while startup waits for incoming connections. */
   keepAlive(yes: boolean): void {
     if (yes) this.#server.ref()
     else this.#server.unref()
   }
 
-  /** Connections that have not shown who they are, or are being turned away. */
+  /** Accepted connections that are not links: awaiting a handshake, being answered or being rejected. */
   get strangers(): number {
-    return this.#strangers.size
+    return this.#pending.size
   }
 
   /** Calls `observer` with every authenticated hello, accepted or not, until the returned function is called. */
@@ -99,43 +99,43 @@ export class PeerListener {
     return () => this.#observers.delete(observer)
   }
 
-  /** Says why and hangs up; `about` names the one that is complained about in the log. */
+  /** Sends a rejection and closes the connection. `about` identifies the sender in the log. */
   refuse(socket: Socket, code: RefusedCode, detail: string, about: string): void {
-    this.#strangers.add(socket)
-    socket.once('close', () => this.#strangers.delete(socket))
+    this.#pending.add(socket)
+    socket.once('close', () => this.#pending.delete(socket))
     socket.resume()
     socket.end(encodeGreeting({ kind: 'refused', code, detail: detail.slice(0, this.limits.nameBytesMax) }))
-    // Who does not hang up in turn is hung up on.
+    // Do not wait forever for the peer to close its side.
     const disarm = this.clock.after(this.limits.greetingMsMax, () => socket.destroy())
     socket.once('close', disarm)
     if (code === REFUSED.simultaneous || code === REFUSED.forming || code === REFUSED.closing) return
     this.complaints.say('peer refused', `${about} ${code}`, { peer: about, code, reason: detail })
   }
 
-  /** Safe to call twice. Connections that were handed on are their takers' to close. */
+  /** Idempotent. Does not close connections that the transport has taken over. */
   close(): Promise<void> {
     this.#closed ??= new Promise((resolve) => {
       this.takeHello = null
       this.answerAsk = null
-      for (const socket of this.#strangers) socket.destroy()
+      for (const socket of this.#pending) socket.destroy()
       this.#server.close(() => resolve())
     })
     return this.#closed
   }
 
-  #came(socket: Socket): void {
+  #onConnection(socket: Socket): void {
     const from = socket.remoteAddress ?? 'a closed connection'
     socket.unref()
-    // The oldest stranger makes room: members greet at once, so whoever has been here for long is none.
-    if (this.#strangers.size >= this.limits.strangersMax) {
-      this.complaints.say('peer port crowded', 'crowd', { strangers: this.#strangers.size })
-      this.#strangers.values().next().value!.destroy()
+    // Evict the oldest: real members send their handshake at once, so it is unlikely to be one.
+    if (this.#pending.size >= this.limits.strangersMax) {
+      this.complaints.say('peer port crowded', 'crowd', { strangers: this.#pending.size })
+      this.#pending.values().next().value!.destroy()
     }
-    this.#strangers.add(socket)
-    const forget = (): void => void this.#strangers.delete(socket)
+    this.#pending.add(socket)
+    const forget = (): void => void this.#pending.delete(socket)
     socket.once('close', forget)
     readGreeting(socket, this.clock, this.limits.greetingMsMax, (outcome) => {
-      this.#strangers.delete(socket)
+      this.#pending.delete(socket)
       if (outcome instanceof Error) {
         if (this.#closed === null && !hungUp(socket))
           this.complaints.say('peer refused', from, { from, reason: outcome.message })
@@ -143,34 +143,34 @@ export class PeerListener {
       }
       socket.off('close', forget)
       const { greeting, rest } = outcome
-      const fault = this.#faultOf(greeting, socket)
+      const fault = this.#verifySender(greeting, socket)
       if (fault !== null) this.refuse(socket, REFUSED.untrusted, fault, from)
-      else if (greeting.kind === 'hello') this.#hello(greeting, socket, rest)
-      else if (greeting.kind === 'ask') void this.#ask(greeting.ask, socket, from)
-      else this.refuse(socket, REFUSED.malformed, `a ${greeting.kind} comes from a listener alone`, from)
+      else if (greeting.kind === 'hello') this.#handleHello(greeting, socket, rest)
+      else if (greeting.kind === 'ask') void this.#handleQuery(greeting.ask, socket, from)
+      else this.refuse(socket, REFUSED.malformed, `expected a hello or an ask, got a ${greeting.kind}`, from)
     })
   }
 
-  /** Why it is not the member that it says; null also where it says what is refused anyway. */
-  #faultOf(greeting: Greeting, socket: Socket): string | null {
+  /** Why the certificate does not prove the claimed member, or null. With no claim, any trusted certificate passes. */
+  #verifySender(greeting: Greeting, socket: Socket): string | null {
     if (greeting.kind === 'hello') return this.sockets.faultOf(socket, memberOf(greeting.from))
     const { peer } = greeting.kind === 'ask' ? ((greeting.ask ?? {}) as { readonly peer?: unknown }) : {}
     return this.sockets.faultOf(socket, typeof peer === 'string' ? memberOf(peer) : null)
   }
 
-  #hello(hello: Hello, socket: Socket, rest: Uint8Array): void {
+  #handleHello(hello: Hello, socket: Socket, rest: Uint8Array): void {
     for (const observer of this.#observers) observer(hello)
     if (this.takeHello !== null) this.takeHello(hello, socket, rest)
-    else this.refuse(socket, REFUSED.forming, 'no cluster is open here yet', hello.from)
+    else this.refuse(socket, REFUSED.forming, 'this member has not joined a cluster yet', hello.from)
   }
 
-  async #ask(ask: unknown, socket: Socket, from: string): Promise<void> {
+  async #handleQuery(ask: unknown, socket: Socket, from: string): Promise<void> {
     if (this.answerAsk === null) {
-      this.refuse(socket, REFUSED.forming, 'questions are not answered here yet', from)
+      this.refuse(socket, REFUSED.forming, 'this member does not answer queries yet', from)
       return
     }
-    this.#strangers.add(socket)
-    socket.once('close', () => this.#strangers.delete(socket))
+    this.#pending.add(socket)
+    socket.once('close', () => this.#pending.delete(socket))
     socket.resume()
     try {
       const answer = await this.answerAsk(ask)
@@ -185,5 +185,5 @@ export class PeerListener {
   }
 }
 
-/** Without a word: of two members whose attempts cross one gives its own up, and monitoring looks whether the port is open. */
+/** Not worth a warning: the loser of two crossing dials closes without sending anything, and so do port probes. */
 const hungUp = (socket: Socket): boolean => socket.bytesRead === 0 && (socket.readableEnded || socket.errored !== null)

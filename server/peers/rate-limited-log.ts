@@ -1,6 +1,6 @@
 /**
- * Says what is wrong with others, once in a while: who is refused asks again many times a second, and a log full of it
- * hides everything else. Bounded in memory whoever knocks.
+ * Suppresses repeated warnings about peers. A rejected peer can retry many times a second, which would drown out the
+ * rest of the log. Memory is bounded however many senders there are.
  */
 import type { Clock, Telemetry } from '../ports/index.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
@@ -22,7 +22,7 @@ export class RateLimitedLog {
     this.#limits = limits
   }
 
-  /** Warns, unless the same was said of the same (`about`) a short while ago; how often that was comes with the next one. */
+  /** Logs a warning unless the same event and `about` were logged recently. The next one counts the suppressed ones. */
   say(event: string, about: string, fields: Readonly<Record<string, unknown>>): void {
     const nowMs = this.#clock.monotonicMs()
     const key = `${event}\n${about}`
@@ -32,7 +32,7 @@ export class RateLimitedLog {
       return
     }
     this.#known.delete(key)
-    // The oldest makes room: strangers come from many addresses.
+    // Evict the oldest entry: connections can come from any number of addresses.
     if (this.#known.size >= this.#limits.complaintsMax) this.#known.delete(this.#known.keys().next().value!)
     this.#known.set(key, { saidMs: nowMs, unsaid: 0 })
     this.#telemetry.log('warn', event, known === undefined ? fields : { ...fields, unsaid: known.unsaid })

@@ -1,23 +1,20 @@
-/**
- * Where connections come from. Everything else in this room sees sockets alone, so that another factory (tls-sockets.ts) takes this one's place
- * without a change anywhere else.
- */
+/** The socket factory interface and its plain TCP implementation. tls-sockets.ts has the other one. */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import type { Address } from './address.js'
 
 export interface Sockets {
-  /** A connection under way. */
+  /** Starts connecting. */
   dial(address: Address): Socket
-  /** The event of a dialled one at which it may be written to. */
+  /** The event after which a dialed socket is writable. */
   readonly ready: 'connect' | 'secureConnect'
-  /** Not listening yet. Calls `accept` for each connection that may speak, and `failed` for one that never could. */
+  /** Creates a server, not yet listening, that calls `accept` for each connection or `failed` if TLS fails. */
   server(accept: (socket: Socket) => void, failed: (from: string, reason: string) => void): Server
   /**
-   * Why whoever is at the other end of a connection that may speak is not this member; null where he is, or where nobody can tell. `member`: null
-   * asks whether he is a member at all.
+   * Returns why the remote end cannot be `member`, or null if it is verified or there is no TLS to verify it with. A null
+   * `member` accepts any trusted certificate.
    */
   faultOf(socket: Socket, member: string | null): string | null
-  /** Why a dialled connection failed, for people. `ready`: it could be written to. */
+  /** Turns a dial error into one with a helpful message. `ready` is whether the socket had become writable. */
   explain(error: Error, ready: boolean): Error
 }
 

@@ -1,6 +1,6 @@
 /**
- * Connections between members over TLS. Each side shows a certificate that names its member, and nothing is said to anybody who did not. A member
- * with TLS and one without do not understand each other, and both say so.
+ * Peer sockets with mutual TLS. Each side presents a certificate for its member name, and a side without one receives
+ * nothing but a rejection. Members with and without TLS cannot connect to each other, and both log why.
  */
 import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
 import type { Clock } from '../ports/index.js'
@@ -9,7 +9,7 @@ import { encodeGreeting, HandshakeError, REFUSED } from './handshake.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import type { Sockets } from './sockets.js'
 
-const MIXED = 'members with TLS (--peer-tls-cert) and without it do not mix: stop all, and start all alike'
+const MIXED = 'members with and without TLS (--peer-tls-cert) do not mix: stop all, then start all with the same setting'
 const SPOKEN_PLAINLY = new Set([
   'ERR_SSL_WRONG_VERSION_NUMBER',
   'ERR_SSL_PACKET_LENGTH_TOO_LONG',
@@ -25,7 +25,7 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
   return {
     ready: 'secureConnect',
     dial({ host, port }) {
-      // Whom it leads to is judged by faultOf: members have names of their own, wherever they are.
+      // `verifyPeer` checks the certificate against the member name. The host name is irrelevant.
       const options = { host, port, noDelay: true, secureContext, rejectUnauthorized: false }
       const socket = connect({ ...options, checkServerIdentity: () => undefined })
       socket.once('secureConnect', () => visitors.came(socket))
@@ -40,7 +40,7 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
       server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
         const under = handshakes.under(socket)
         const plain = error.code !== undefined && SPOKEN_PLAINLY.has(error.code)
-        // Without a word: monitoring looks whether the port is open.
+        // Port probes reset the connection; do not log them.
         if (error.code !== 'ECONNRESET')
           failed(under?.remoteAddress ?? 'a closed connection', plain ? MIXED : error.message)
         if (plain) under?.end(encodeGreeting({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED }))
@@ -55,7 +55,7 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
     faultOf(socket, member) {
       const { fault, names, title } = visitors.of(socket)
       if (fault !== null || member === null || namesMember(names, member)) return fault
-      return `the certificate of ${title} names ${names.join(', ') || 'nobody'}, not ${member}`
+      return `the certificate of ${title} was issued for ${names.join(', ') || 'no DNS name'}, not ${member}`
     },
     explain(error, ready) {
       const reason = ready ? error.message : handshakeFault(error)
@@ -67,5 +67,5 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
 function handshakeFault(error: NodeJS.ErrnoException): string {
   if (error.code === 'EPROTO') return MIXED
   const ended = error.code === 'ECONNRESET' || (error instanceof HandshakeError && error.message.startsWith('closed'))
-  return ended ? `no TLS came about (${error.message}): does it run without? ${MIXED}` : error.message
+  return ended ? `TLS handshake failed (${error.message}); the peer may run without TLS. ${MIXED}` : error.message
 }

@@ -1,14 +1,14 @@
-/** Makes authorities and certificates, for `dev --secure` and for tests: nothing has to be installed for it. It only writes them; Node signs, reads and judges. */
+/** A minimal CA for `dev --secure` and tests, so that neither needs OpenSSL's CLI. It encodes DER; Node signs. */
 import { createHash, generateKeyPairSync, type KeyObject, sign } from 'node:crypto'
 
 const DAY_MS = 86_400_000
 
 export interface Wish {
-  /** DNS names; addresses of this machine come with them. */
+  /** DNS names. The loopback addresses are always added. */
   readonly names?: readonly string[]
   readonly uris?: readonly string[]
   readonly uses?: readonly ('server' | 'client')[]
-  /** Since 1970. */
+  /** The validity period, in Unix time. Default: from a day ago to a day from now. */
   readonly fromMs?: number
   readonly toMs?: number
 }
@@ -32,19 +32,19 @@ export class Authority implements Made {
     this.cert = this.certify(wish, above)
   }
 
-  /** A certificate for this CA's name and key: a renewal, or a cross-signature by `above`. */
+  /** A certificate for this CA's name and key: a renewal, or a cross-signature by `parent`. */
   certify({ uses = [], ...times }: AuthorityWish, above: Authority = this): string {
     const extensions = [
-      // Critical: it is an authority.
+      // basicConstraints: CA.
       extension('2.5.29.19', sequence(der(0x01, Buffer.of(0xff))), true),
-      // Its key signs certificates: strict clients want that said.
+      // keyUsage: keyCertSign, which strict clients require.
       extension('2.5.29.15', der(0x03, Buffer.of(2, 0x04)), true),
       ...keyUsage(uses),
     ]
     return above.#sign(this.#name, this.#keys.publicKey, extensions, times)
   }
 
-  /** A certificate of this authority, and its key. */
+  /** Issues a leaf certificate with a new key. */
   issue(name: string, { names = [name], uris = [], uses = ['server', 'client'], ...times }: Wish = {}): Made {
     const { publicKey, privateKey } = keyPair()
     const addresses = [Buffer.of(127, 0, 0, 1), Buffer.concat([Buffer.alloc(15), Buffer.of(1)])]
@@ -89,7 +89,7 @@ const keyId = (key: KeyObject): Buffer =>
     .update(key.export({ type: 'spki', format: 'der' }))
     .digest()
 
-/** One value as ASN.1 has it: what it is, how long, and the bytes. */
+/** Encodes one DER value: tag, length, contents. */
 function der(tag: number, bytes: Uint8Array): Buffer {
   const { length } = bytes
   const size = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff]

@@ -1,7 +1,7 @@
 /**
- * A certificate, its key and the authorities that others are judged by, as files that change while they are in use: a folder is swapped, an
- * editor writes them again. What was good stays in use until something good takes its place. The authorities are taken by themselves, so that
- * one that was removed is gone also where the certificate is yet to follow.
+ * A certificate, its key and the trusted CAs, reloaded periodically from files. The last valid contents stay in use
+ * while a file is invalid. The CA file is reloaded independently, so that removing a CA takes effect even if the
+ * certificate has not been renewed yet.
  */
 import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
@@ -14,7 +14,7 @@ import { AuthoritiesInUse } from './trust.js'
 export interface TlsPaths {
   readonly cert: string
   readonly key: string
-  /** Left out: nobody is asked for a certificate. */
+  /** If omitted, no certificate is requested from the other side. */
   readonly ca?: string
 }
 
@@ -23,34 +23,34 @@ export interface CredentialsOptions {
   readonly uses: readonly Use[]
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** Throws TlsFault for what is sound, and yet of no use here. */
+  /** An extra check. Throws TlsFault for files that are valid but unusable on this port. */
   readonly check?: (identity: Identity, authorities: Authorities | null) => void
-  /** Called after each check of the files, whether or not they changed. */
+  /** Called after each reload, whether or not the files changed. */
   readonly checked?: () => void
-  /** Between two looks at the files. */
+  /** Interval between reloads. */
   readonly everyMs?: number
 }
 
 const EVERY_MS = 5_000
-/** A warning comes with so much of its time left, as a share: by then whoever renews certificates has long done so. */
+/** Warn when this fraction of a certificate's lifetime is left. Automatic renewal should have happened long before. */
 const LATE_SHARE = 0.1
 
-/** `removed`: an authority that others may rest on is gone. */
+/** `removed` is whether a CA was removed, which existing connections may depend on. */
 export type Changed = (removed: boolean) => void
 
 export class Credentials {
   readonly #options: CredentialsOptions
   readonly #listeners = new Set<Changed>()
   readonly #stop: () => void
-  readonly #inUse: AuthoritiesInUse
+  readonly #caUsage: AuthoritiesInUse
   /** The `ca` option that listeners were last notified of. */
   #trustStore: string | null
   #identity: Identity
   #authorities: Authorities | null
-  #looking = false
-  readonly #faults = new ErrorDebounce()
+  #reloading = false
+  readonly #errors = new ErrorDebounce()
   /** The fingerprint of the certificate whose expiry was last logged. */
-  #warned = ''
+  #warnedFingerprint = ''
 
   /** Throws TlsFault. */
   static async read(options: CredentialsOptions): Promise<Credentials> {
@@ -65,10 +65,10 @@ export class Credentials {
     this.#options = options
     this.#identity = identity
     this.#authorities = authorities
-    this.#inUse = new AuthoritiesInUse(options.clock)
-    this.#trustStore = this.#trustStoreNow()
+    this.#caUsage = new AuthoritiesInUse(options.clock)
+    this.#trustStore = this.#currentTrustStore()
     this.#stop = options.clock.every(options.everyMs ?? EVERY_MS, () => void this.look())
-    this.#watchEnd()
+    this.#warnIfExpiring()
   }
 
   get identity(): Identity {
@@ -91,33 +91,33 @@ export class Credentials {
     return { ...this.#identity.pem, ca: this.#trustStore, secureOptions: constants.SSL_OP_NO_TICKET }
   }
 
-  /** The earliest expiry in the own chain, its CA included, and among the CAs that peers use. Since 1970. */
+  /** The earliest expiry, in Unix time, in this member's chain including its CA, and among the CAs that peers use. */
   get endMs(): number {
     const own = endMsOf(this.#firstToExpire())
-    return this.#authorities === null ? own : Math.min(own, this.#inUse.endMs(this.#authorities))
+    return this.#authorities === null ? own : Math.min(own, this.#caUsage.endMs(this.#authorities))
   }
 
   /** Records a connection whose chain TLS has verified. Returns the function to call when it closes. */
   opened(chain: readonly X509Certificate[]): () => void {
-    return this.#inUse.opened(chain, this.#authorities!)
+    return this.#caUsage.opened(chain, this.#authorities!)
   }
 
-  /** Calls `changed` after each change. Returns a function that ends it. */
+  /** Calls `listener` after each change, until the returned function is called. */
   listen(changed: Changed): () => void {
     this.#listeners.add(changed)
     return () => void this.#listeners.delete(changed)
   }
 
-  /** The files are not looked at any more. */
+  /** Stops reloading the files. */
   close(): void {
     this.#stop()
     this.#listeners.clear()
   }
 
-  /** Reads the files, and takes what is new and good. Never rejects. */
+  /** Rereads the files, and switches to those that have changed and are valid. Invalid files are logged. */
   async look(): Promise<void> {
-    if (this.#looking) return
-    this.#looking = true
+    if (this.#reloading) return
+    this.#reloading = true
     const faults: string[] = []
     const sound = async <T>(read: () => Promise<T>): Promise<T | null> => {
       try {
@@ -129,24 +129,24 @@ export class Credentials {
       }
     }
     try {
-      const removed = await this.#lookAtAuthorities(sound)
-      const renewed = await sound(() => this.#lookAtIdentity())
-      // The authorities may have changed without it.
+      const removed = await this.#reloadAuthorities(sound)
+      const renewed = await sound(() => this.#reloadIdentity())
+      // The CAs may have changed while the certificate has not.
       await sound(async () => this.#options.check?.(this.#identity, this.#authorities))
       const trustedBefore = this.#trustStore
-      this.#trustStore = this.#trustStoreNow()
+      this.#trustStore = this.#currentTrustStore()
       if (this.#trustStore !== trustedBefore || renewed === true)
         for (const listener of this.#listeners) listener(removed === true)
       this.#complain(faults.join('; '))
-      this.#watchEnd()
+      this.#warnIfExpiring()
       this.#options.checked?.()
     } finally {
-      this.#looking = false
+      this.#reloading = false
     }
   }
 
-  /** Null where nothing has changed. */
-  async #lookAtAuthorities(sound: <T>(read: () => Promise<T>) => Promise<T | null>): Promise<boolean | null> {
+  /** Returns whether a CA was removed, or null if the file is unchanged or invalid. */
+  async #reloadAuthorities(sound: <T>(read: () => Promise<T>) => Promise<T | null>): Promise<boolean | null> {
     const before = this.#authorities
     if (before === null) return null
     const now = await sound(() => readAuthorities(this.#options, before.file.path, before))
@@ -158,7 +158,7 @@ export class Credentials {
     return removed
   }
 
-  async #lookAtIdentity(): Promise<boolean> {
+  async #reloadIdentity(): Promise<boolean> {
     const before = this.#identity
     const now = await readIdentity(this.#options, this.#authorities, before)
     if (now === before) return false
@@ -170,11 +170,11 @@ export class Credentials {
   }
 
   #complain(reason: string): void {
-    if (this.#faults.isNews(reason))
+    if (this.#errors.isNews(reason))
       this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
   }
 
-  #trustStoreNow(): string | null {
+  #currentTrustStore(): string | null {
     return this.#authorities && trustStoreOf(this.#authorities, this.#options.clock.wallMs())
   }
 
@@ -185,12 +185,12 @@ export class Credentials {
   }
 
   /** Warns once per certificate that its renewal is overdue. */
-  #watchEnd(): void {
+  #warnIfExpiring(): void {
     const first = this.#firstToExpire()
     const { validFrom, validTo, fingerprint256 } = first
     const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)]
-    if (this.#warned === fingerprint256 || this.#options.clock.wallMs() < toMs - (toMs - fromMs) * LATE_SHARE) return
-    this.#warned = fingerprint256
+    if (this.#warnedFingerprint === fingerprint256 || this.#options.clock.wallMs() < toMs - (toMs - fromMs) * LATE_SHARE) return
+    this.#warnedFingerprint = fingerprint256
     const file = this.#identity.cert.path
     this.#options.telemetry.log('warn', 'certificate ends soon', { file, subject: titleOf(first), validTo })
   }
@@ -219,9 +219,9 @@ async function readAuthorities(
 }
 
 const UNREADABLE: Readonly<Record<string, string>> = {
-  ENOENT: 'there is no such file',
-  EACCES: "may not be read by this server's user",
-  EISDIR: 'is a folder, not a file',
+  ENOENT: 'no such file',
+  EACCES: 'permission denied',
+  EISDIR: 'is a directory',
 }
 
 /** Throws TlsFault. */

@@ -1,14 +1,17 @@
-/** A file may be half written, and one of two changed already: only a fault that is found a second time is told, once. */
+/**
+ * Reports a file error once, and only when two consecutive reloads find it. A file may be half written, or only one of
+ * a pair may have been replaced so far.
+ */
 export class ErrorDebounce {
-  #found = ''
-  #told = ''
+  #previous = ''
+  #reported = ''
 
-  /** `fault`: what is wrong at this look; empty where nothing is. */
+  /** Call after each reload, with the error message, or '' if there was none. */
   isNews(fault: string): boolean {
-    const lasting = fault === this.#found
-    this.#found = fault
-    if (!lasting || fault === this.#told) return false
-    this.#told = fault
+    const lasting = fault === this.#previous
+    this.#previous = fault
+    if (!lasting || fault === this.#reported) return false
+    this.#reported = fault
     return fault !== ''
   }
 }

@@ -1,23 +1,24 @@
 /**
- * Where connections wait for their handshake when thousands come at once. Taking a connection is cheap, and a handshake is not. Node takes one
- * connection in a turn of its loop, so handshakes stand back while more are coming: in the system's queue nobody could be told from anybody else.
+ * Queues TLS handshakes during a connection storm. Accepting is cheap and a handshake is not. Node accepts one
+ * connection per event-loop iteration, so handshakes yield while connections keep arriving: those still in the kernel's
+ * backlog cannot be prioritized.
  *
- * Those who want a session say so in their first bytes, and have a line of their own: a supervisor's question does not wait for them. The newest go
- * first, since nobody can be told to wait before his handshake, and the oldest are about to give up.
- * Must never begin a handshake with one who is known to have left.
+ * Session clients identify themselves by ALPN in their first bytes and get a queue of their own, so that health probes
+ * do not wait behind them. Both queues are LIFO, because a client cannot be asked to wait before its handshake and the
+ * oldest are about to time out. No handshake is started for a connection that is known to be closed.
  */
 import type { Socket } from 'node:net'
 import { LINE_FIRST_WORD_MS, LINE_PROTOCOL } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 
 export const HANDSHAKE_LINE = {
-  /** Of each line so many begin in a turn: a millisecond each. */
+  /** Handshakes started per queue and event-loop iteration. Each takes about 1 ms. */
   perTurn: 8,
-  /** For so long at a time they stand back for connections that are coming. */
+  /** The longest that session handshakes yield to arriving connections. */
   standBackMs: 100,
-  /** From the connection to the beginning of its handshake. */
+  /** Maximum time from accepting a connection to starting its handshake. */
   waitMsMax: LINE_FIRST_WORD_MS,
-  /** So much is read of one who waits: only by reading is it seen that he leaves. */
+  /** Bytes read from a queued connection. Reading is the only way to notice that the client has closed it. */
   firstBytesMax: 8_192,
   firstPiecesMax: 8,
 } as const
@@ -31,18 +32,18 @@ export class HandshakeLine {
   readonly #clock: Clock
   readonly #sessions: Waiting[] = []
   readonly #others: Waiting[] = []
-  /** A connection came since the last turn. */
-  #coming = false
-  #turning = false
-  #servedMs = 0
+  /** Whether a connection has arrived since the last iteration. */
+  #hasArrivals = false
+  #scheduled = false
+  #sessionsServedMs = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  /** `begin` is called when its turn has come. What it has sent until then is still there to be read. */
+  /** Calls `begin` when the handshake may start. The bytes received until then are put back on the socket. */
   enter(socket: Socket, begin: () => void): void {
-    this.#coming = true
+    this.#hasArrivals = true
     let line: Waiting[] = []
     let first: Buffer[] = []
     const end = () => void socket.destroy()
@@ -53,13 +54,13 @@ export class HandshakeLine {
       if (at !== -1) line.splice(at, 1)
     }
     const heard = (bytes: Buffer) => {
-      // More than a greeting: the rest stays with the system.
+      // This is more than a ClientHello, so leave the rest in the kernel.
       if (socket.bytesRead > HANDSHAKE_LINE.firstBytesMax || first.length >= HANDSHAKE_LINE.firstPiecesMax)
         socket.pause()
       if (first.push(bytes) > 1) return
       line = bytes.includes(LINE_PROTOCOL) ? this.#sessions : this.#others
       line.push(one)
-      this.#wake()
+      this.#schedule()
     }
     const one: Waiting = {
       socket,
@@ -74,23 +75,23 @@ export class HandshakeLine {
     socket.on('data', heard).on('end', end).on('error', end).on('close', left)
   }
 
-  #wake(): void {
-    if (this.#turning) return
-    this.#turning = true
-    this.#servedMs = this.#clock.monotonicMs()
-    this.#clock.soon(this.#turn)
+  #schedule(): void {
+    if (this.#scheduled) return
+    this.#scheduled = true
+    this.#sessionsServedMs = this.#clock.monotonicMs()
+    this.#clock.soon(this.#drain)
   }
 
-  readonly #turn = (): void => {
+  readonly #drain = (): void => {
     const nowMs = this.#clock.monotonicMs()
     serve(this.#others)
-    if (!this.#coming || nowMs - this.#servedMs >= HANDSHAKE_LINE.standBackMs) {
-      this.#servedMs = nowMs
+    if (!this.#hasArrivals || nowMs - this.#sessionsServedMs >= HANDSHAKE_LINE.standBackMs) {
+      this.#sessionsServedMs = nowMs
       serve(this.#sessions)
     }
-    this.#coming = false
-    this.#turning = this.#sessions.length + this.#others.length > 0
-    if (this.#turning) this.#clock.soon(this.#turn)
+    this.#hasArrivals = false
+    this.#scheduled = this.#sessions.length + this.#others.length > 0
+    if (this.#scheduled) this.#clock.soon(this.#drain)
   }
 }
 

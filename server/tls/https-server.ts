@@ -1,6 +1,6 @@
 /**
- * HTTPS servers of the clients' port. They follow the certificate's files, and know of each connection who shows himself. The handshake is bounded
- * in time and number.
+ * Creates the HTTPS servers for the client port. They pick up renewed certificates, record each connection's client
+ * certificate, and limit the duration and number of TLS handshakes.
  */
 import type { RequestListener, ServerOptions } from 'node:http'
 import { createServer, type Server } from 'node:https'
@@ -14,13 +14,13 @@ import { Handshakes } from './handshakes.js'
 import { PeerCertificates, type Visitor } from './peer-certificates.js'
 
 const HANDSHAKE_MS = 10_000
-/** Many clients that lost a member come at once. */
+/** High, because all clients of a failed member reconnect at once. */
 const HANDSHAKES_MAX = 8_192
 
 const PLAIN = JSON.stringify({
   title: ERRORS.INVALID_ARGUMENT.title,
   status: 400,
-  detail: 'this port speaks TLS: say https:// instead of http://',
+  detail: 'this port uses TLS: use https:// instead of http://',
   code: 'INVALID_ARGUMENT',
   retryable: false,
 })
@@ -33,7 +33,7 @@ const ANSWER = [
   PLAIN,
 ].join('\r\n')
 
-/** Puts the line in front of Node's own listener, which begins the handshake. */
+/** Inserts the queue before Node's own connection listener, which starts the TLS handshake. */
 function lineUp(server: Server, line: HandshakeLine): void {
   const listeners = server.listeners('connection')
   server.removeAllListeners('connection')
@@ -47,43 +47,43 @@ function lineUp(server: Server, line: HandshakeLine): void {
 export class ClientPort {
   readonly #credentials: Credentials
   readonly #clock: Clock
-  /** Null: nobody is asked for a certificate. */
-  readonly #visitors: PeerCertificates | null
+  /** Null if client certificates are not requested. */
+  readonly #peerCertificates: PeerCertificates | null
 
   constructor(credentials: Credentials, clock: Clock) {
     this.#credentials = credentials
     this.#clock = clock
-    this.#visitors = credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
+    this.#peerCertificates = credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
   }
 
-  /** As node's, with TLS. */
+  /** Like `https.createServer`, with this port's TLS settings. */
   createServer(options: ServerOptions, listener: RequestListener): Server {
-    const asks = this.#visitors !== null
-    // Who shows nothing may ask whether the member lives, so that is settled for each request.
+    const asks = this.#peerCertificates !== null
+    // Health checks need no certificate, so the requirement is enforced per request.
     const tls = { requestCert: asks, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
     lineUp(server, new HandshakeLine(this.#clock))
     const handshakes = new Handshakes(server, HANDSHAKES_MAX)
-    // Node's own knows only those behind their handshake, and a silent one would hold up a shutdown.
+    // Node's version ignores connections that are still in the handshake, and a silent one would delay shutdown.
     const closeAll = server.closeAllConnections.bind(server)
     server.closeAllConnections = () => {
       closeAll()
       handshakes.endAll()
     }
-    // Otherwise it is taken for a request that cannot be read, and answered over a connection that never stood.
+    // The default listener would treat the error as a malformed HTTP request and respond on the failed connection.
     server.removeAllListeners('tlsClientError')
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
       if (error.code === 'ERR_SSL_HTTP_REQUEST') handshakes.under(socket)?.end(ANSWER)
       else socket.destroy()
     })
-    if (this.#visitors !== null) server.prependListener('secureConnection', (socket) => this.#visitors?.came(socket))
+    if (this.#peerCertificates !== null) server.prependListener('secureConnection', (socket) => this.#peerCertificates?.came(socket))
     const stop = this.#credentials.listen(() => server.setSecureContext(this.#credentials.context))
     server.once('close', stop)
     return server
   }
 
-  /** Who is at the other end of a request's socket; null where nobody is asked. */
+  /** The TLS identity of a request's socket; null if client certificates are not requested. */
   visitorOf(socket: Socket): Visitor | null {
-    return this.#visitors?.of(socket) ?? null
+    return this.#peerCertificates?.of(socket) ?? null
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Who is at the other end of TLS connections, by the certificate that was shown. A connection whose authority is taken away ends. Here is what access
- * control asks about a request's socket.
- */
+/** Records the certificate identity of each TLS connection, and closes the connections whose CA is removed. */
 import type { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
@@ -11,96 +8,97 @@ import type { Credentials } from './credentials.js'
 import { dnsNamesOf } from './pem.js'
 
 export interface Visitor {
-  /** The names that its certificate proves. */
+  /** The DNS names that the certificate proves. */
   readonly names: readonly string[]
-  /** Whom the certificate is about, for people. */
+  /** The certificate's subject, for messages. */
   readonly title: string
-  /** Why it proves nothing; null where it does. */
+  /** Why the certificate is missing or untrusted; null if it is verified. */
   readonly fault: string | null
   readonly certificate: X509Certificate | null
-  /** After this, its next request should use a new connection, which presents the client's current certificate. Since 1970. */
+  /** After this Unix time, the client should reconnect so that it presents its current certificate. */
   readonly reconnectMs: number
 }
 
-/** What Node calls it, for people. */
+/** Messages for Node's verification error codes. */
 const FAULTS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'has expired',
   CERT_NOT_YET_VALID: 'is not valid yet',
   INVALID_PURPOSE: 'does not allow this use (its extended key usage)',
 }
-const STRANGE = 'is of an authority that is not known here'
+const STRANGE = 'was issued by an unknown CA'
 
 const NOBODY: Visitor = {
   names: [],
-  title: 'nobody',
-  fault: 'no certificate was shown',
+  title: 'anonymous',
+  fault: 'no certificate was presented',
   certificate: null,
   reconnectMs: 0,
 }
 
-const TAKEN_AWAY = 'the authority of its certificate was taken away'
+const TAKEN_AWAY = "the CA of the peer's certificate was removed"
 
 /** A peer's certificates after this many are ignored. */
 const CHAIN_MAX = 10
 
-/** Longer than the keep-alive timeout plus a usual request, so that no request arrives after the certificate has expired. */
+/** Longer than the keep-alive timeout plus a typical request, so that none arrives after the certificate expires. */
 const RECONNECT_BEFORE_END_MS = 120_000
 /** Bounds how long a busy connection keeps a certificate that its client has replaced. */
 const RECONNECT_AFTER_MS = 60_000
 
-/** Of so many connections a turn of the loop checks the authority. */
+/** Connections rechecked per event-loop iteration. */
 const CHECKED_AT_ONCE = 100
 
 export class PeerCertificates {
   readonly #credentials: Credentials
   readonly #clock: Clock
   readonly #handshakeMs: number
-  readonly #known = new Map<Socket, Visitor>()
-  /** Until then a handshake may end that began with the authorities of before. */
-  #doubtUntilMs = Number.NEGATIVE_INFINITY
+  readonly #peers = new Map<Socket, Visitor>()
+  /** Until this time, a finishing handshake may have started before a CA was removed. */
+  #recheckUntilMs = Number.NEGATIVE_INFINITY
 
-  /** `handshakeMs`: no handshake takes longer. */
+  /** `handshakeMs` is the TLS handshake timeout. */
   constructor(credentials: Credentials, clock: Clock, handshakeMs: number) {
     this.#credentials = credentials
     this.#clock = clock
     this.#handshakeMs = handshakeMs
     credentials.listen((removed) => {
-      if (removed) this.#judgeAgain()
+      if (removed) this.#recheckAll()
     })
   }
 
-  /** Whoever has just shown who he is. Null where the connection is ended, since it rests on what was taken away meanwhile. */
+  /** Records a finished handshake. If its CA was removed meanwhile, closes the connection and returns null. */
   came(socket: TLSSocket): Visitor | null {
     const visitor = visitorOf(socket, this.#clock.wallMs())
-    if (this.#clock.monotonicMs() < this.#doubtUntilMs && !this.#rests(visitor)) {
+    if (this.#clock.monotonicMs() < this.#recheckUntilMs && !this.#mayStayConnected(visitor)) {
       socket.destroy(new Error(TAKEN_AWAY))
       return null
     }
-    this.#known.set(socket, visitor)
-    socket.once('close', () => this.#known.delete(socket))
+    this.#peers.set(socket, visitor)
+    socket.once('close', () => this.#peers.delete(socket))
     if (visitor.fault === null) socket.once('close', this.#credentials.opened(chainOf(visitor.certificate!)))
     return visitor
   }
 
-  /** Nobody, where the connection never came. */
+  /** The connection's identity; anonymous if it was never registered. */
   of(socket: Socket): Visitor {
-    return this.#known.get(socket) ?? NOBODY
+    return this.#peers.get(socket) ?? NOBODY
   }
 
-  #rests({ certificate, fault }: Visitor): boolean {
+  /** False if the certificate was verified, but no longer chains to a trusted CA. */
+  #mayStayConnected({ certificate, fault }: Visitor): boolean {
     const { authorities } = this.#credentials
     return (
       fault !== null || authorities === null || chainsTo(certificate!, authorities.certificates, chainOf(certificate!))
     )
   }
 
-  /** There may be very many. */
-  #judgeAgain(): void {
-    this.#doubtUntilMs = this.#clock.monotonicMs() + this.#handshakeMs
-    const all = [...this.#known]
+  /** Works in slices, because there may be tens of thousands of connections. */
+  #recheckAll(): void {
+    this.#recheckUntilMs = this.#clock.monotonicMs() + this.#handshakeMs
+    const all = [...this.#peers]
     const some = (): void => {
       for (const [socket, visitor] of all.splice(-CHECKED_AT_ONCE))
-        if (!this.#rests(visitor)) socket.destroy(new Error(TAKEN_AWAY))
+        if (!this.#mayStayConnected(visitor)) socket.destroy(new Error(TAKEN_AWAY))
       if (all.length > 0) this.#clock.soon(some)
     }
     some()

@@ -1,4 +1,4 @@
-/** The protocol's certificate checks, bound to Node, and the names that a certificate contains. */
+/** Binds the protocol package's certificate reader to Node's crypto, and extracts subject alternative names. */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext } from 'node:tls'
 import { type Authorities as AuthoritiesOf, CertificateReader, type Identity as IdentityOf } from '@leasehold/protocol'
@@ -20,14 +20,14 @@ export const certificateReader = new CertificateReader({
 export const dnsNamesOf = (certificate: X509Certificate): readonly string[] => altNamesOf(certificate, 'DNS')
 
 export function altNamesOf({ subjectAltName = '' }: X509Certificate, kind: 'DNS' | 'URI'): readonly string[] {
-  // Node writes a name with special characters as a JSON string in which commas are escaped, so it cannot look like two.
+  // Node writes a name with special characters as a JSON string with escaped commas, so splitting is safe.
   return subjectAltName
     .split(', ')
     .flatMap((entry) => (entry.startsWith(`${kind}:`) && entry.length > 4 ? [entry.slice(4)] : []))
     .map((name) => (name.startsWith('"') ? (JSON.parse(name) as string) : name))
 }
 
-/** A member is named by its name, alone or with a domain behind it. */
+/** Whether one of the DNS names is the member's name, alone or followed by a domain. */
 export function namesMember(names: readonly string[], member: string): boolean {
   return names.some((name) => name === member || name.startsWith(`${member}.`))
 }

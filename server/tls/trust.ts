@@ -39,7 +39,7 @@ export class AuthoritiesInUse {
     return () => {}
   }
 
-  /** The earliest expiry of a CA in use, and at the latest the time when the bundle's last anchor expires. Since 1970. */
+  /** The earliest expiry of a CA in use, in Unix time, and no later than the expiry of the bundle's last anchor. */
   endMs({ certificates, anchors }: Authorities): number {
     const ends = [Math.max(...anchors.map(endMsOf))]
     for (const [fingerprint, { sample, connections, closedMs }] of this.#usages) {

@@ -1,4 +1,4 @@
-/** While access is off: web pages stay out, and a member that other machines reach serves nobody. */
+/** With authentication disabled: cross-origin web pages are rejected, and an exposed member serves no requests. */
 import t from 'tap'
 import { awaitsOf, pagesOf } from '#server/member/auth-config.js'
 import { Authority } from '#server/tls/certificate-authority.js'
@@ -6,7 +6,7 @@ import { CertificateFiles } from '../support/certificate-files.js'
 import { serve } from '../support/member.js'
 import { AccessWorld } from './fixture.js'
 
-t.test('on loopback all is as it was, but for pages of other origins and under other names', async (t) => {
+t.test('on loopback, requests are served unless their Origin or Host is foreign', async (t) => {
   const world = new AccessWorld(t)
   await world.start({ allowedHosts: ['proxy.test'] })
   const status = async (route: string, headers: Record<string, string>) =>
@@ -29,16 +29,16 @@ t.test('on loopback all is as it was, but for pages of other origins and under o
   for (const route of ['POST /v1/access/init', 'POST /v1/quotas/q/take', 'GET /healthz', 'GET /nowhere'])
     for (const headers of foreign) t.equal(await status(route, headers), 403, `${route} ${JSON.stringify(headers)}`)
   await world.init()
-  t.equal(await status('GET /healthz', { host: 'page.test' }), 200, 'a page has no key')
+  t.equal(await status('GET /healthz', { host: 'page.test' }), 200, 'with authentication enabled, the Host is not checked')
 })
 
-t.test('what --insecure served under any name, it serves on', async (t) => {
+t.test('--insecure disables the Host and Origin checks, and does not lock the member', async (t) => {
   const wish = { address: { host: '0.0.0.0', port: 1 }, insecure: true }
   t.match(pagesOf(wish), { checksHost: false, checksOrigin: false })
   t.equal(awaitsOf({ ...wish, tls: { cert: 'c', key: 'k' } }), undefined)
 })
 
-t.test('with TLS on an open address nobody is served until access is switched on from its own machine', async (t) => {
+t.test('with TLS on a public address, nothing is served until authentication is enabled from the same machine', async (t) => {
   const authority = new Authority('all')
   const { cert, key } = new CertificateFiles(t).write('own', authority.issue('n1'), [])
   const world = new AccessWorld(t)
@@ -53,10 +53,10 @@ t.test('with TLS on an open address nobody is served until access is switched on
   const served = await serve({ auth: { awaits: 'operator' } })
   t.teardown(() => served.close())
   const init = (remoteAddress: string) => served.app.inject({ method: 'POST', url: '/v1/access/init', remoteAddress })
-  t.equal((await init('192.0.2.1')).statusCode, 401, 'and from no other')
+  t.equal((await init('192.0.2.1')).statusCode, 401, 'init is rejected from another machine')
   t.equal(
     (await init('127.0.0.1')).json().code,
     'UPGRADE_PENDING',
-    'nor while the format of an older version is in use',
+    'init is rejected while an older format is in use',
   )
 })

@@ -1,4 +1,4 @@
-/** Access at three members, in virtual time. */
+/** Authentication in a three-member cluster, in virtual time. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +27,7 @@ async function three(t: Test) {
   return { trio, change }
 }
 
-t.test('a new key is good at every member at once; taken away, its sessions end within a second', async (t) => {
+t.test('a new key is valid on every member at once, and revoking it ends its sessions within a second', async (t) => {
   const { trio, change } = await three(t)
   await change(INIT)
   await trio.advance(500)
@@ -46,7 +46,7 @@ t.test('a new key is good at every member at once; taken away, its sessions end 
   for (const client of clients) await t.rejects(trio.until(client.get('a')), { code: 'UNAUTHENTICATED' })
 })
 
-t.test('who has his key ready keeps his lease through the switch, and hears of its end; others are out', async (t) => {
+t.test('when authentication is enabled, a client with a key keeps its lease and loss signal; others are rejected', async (t) => {
   const { trio, change } = await three(t)
   const [ready, other] = [trio.client({ credential: FIRST }), trio.client({ name: 'admin' })]
   const lease = await trio.until(ready.acquire('a', { ttl: '1h' }))
@@ -62,7 +62,7 @@ t.test('who has his key ready keeps his lease through the switch, and hears of i
   t.equal(lost.reason?.reason, 'revoked')
 })
 
-t.test('what a member lets in that has not heard of the switch is not executed', async (t) => {
+t.test('a write accepted by a member that does not know yet that authentication is enabled is not executed', async (t) => {
   const { trio, change } = await three(t)
   await trio.until(trio.client().acquire('a', { ttl: '1h' }))
   const behind = trio.followers[0]!
@@ -74,7 +74,7 @@ t.test('what a member lets in that has not heard of the switch is not executed',
   t.not(trio.leader.replica.state.lease('a'), null)
 })
 
-t.test('a credential that is replaced late ends no standby; one that stays wrong does, after a minute', async (t) => {
+t.test('a standby survives a late key rotation, but fails if its key stays invalid for a minute', async (t) => {
   const { trio, change } = await three(t)
   for (const one of [INIT, CREATE]) await change(one)
   await trio.until(trio.client({ credential: FIRST }).acquire('a', { ttl: '1h' }))

@@ -1,4 +1,4 @@
-/** Walks the OpenAPI document and the table of operations: whatever is added later is tried here, without anybody thinking of it. */
+/** Checks authorization for every route in the OpenAPI document and every opcode, so new ones are covered too. */
 import { once } from 'node:events'
 import {
   checkPoolSpec,
@@ -36,7 +36,7 @@ async function statusOf(world: AccessWorld, ...what: Parameters<AccessWorld['ope
   return response.statusCode
 }
 
-t.test('no route answers anything but health without a principal', async (t) => {
+t.test('only the health routes answer without a valid credential', async (t) => {
   const world = await AccessWorld.guarded(t)
   const routes = await routesOf(world)
   t.ok(routes.length > 50)
@@ -55,7 +55,7 @@ t.test('no route answers anything but health without a principal', async (t) => 
   t.match((await world.ask(null, 'GET /metrics')).headers, { 'www-authenticate': /^Bearer / })
 })
 
-t.test('every right on other names opens no route, but for who one is', async (t) => {
+t.test('full rights on other names grant access to no route except whoami', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key } = await world.key('other', `${VERBS.slice(0, -3)}=y`)
   for (const route of await routesOf(world)) {
@@ -67,7 +67,7 @@ t.test('every right on other names opens no route, but for who one is', async (t
   }
 })
 
-t.test('who may read everything changes nothing, and gets no backup', async (t) => {
+t.test('a read-only principal cannot write, list keys or roles, or take a backup', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key } = await world.key('reader', VERBS.filter((verb) => verb.endsWith(':read')).join())
   const changes = (await routesOf(world)).filter((route) => !/^(GET|HEAD) /.test(route))
@@ -78,14 +78,14 @@ t.test('who may read everything changes nothing, and gets no backup', async (t) 
   for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(world, key, route), 200, route)
 })
 
-t.test('a route that does not say what it needs cannot be registered', async (t) => {
+t.test('a route that declares no permission cannot be registered', async (t) => {
   const app = fastify()
   addAuthHooks(app as never, {} as never)
   t.throws(() => app.get('/v1/new', () => 1), /must declare its permission/)
   t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /must declare its permission/)
 })
 
-t.test('no frame is answered on a session that has shown nothing, or something wrong', async (t) => {
+t.test('a session with a missing or wrong credential gets no reply to its requests', async (t) => {
   const world = await AccessWorld.guarded(t)
   const writer = new RequestFrameWriter()
   for (const op of Object.values(OP)) writer.add(op, 1, op, 1_000, [])
@@ -107,7 +107,7 @@ const ONCE = [1, 1, 0, 'x']
 const PAGE = ['x', null, 10]
 type Case = readonly [fields: readonly unknown[], ...enough: Verb[]]
 
-/** Bodies about the name x, each with the verbs of which one is enough. No verb: anybody who is let in may. */
+/** Request bodies for the name x, each with the verbs that allow it. With no verbs, any authenticated caller may. */
 const CASES: Record<keyof typeof OP, readonly Case[]> = {
   acquire: [[[...ONCE, 'h', 1_000, 0, 0, 0, null], 'lease:hold']],
   renew: [[['x', 1], 'lease:hold']],
@@ -157,7 +157,7 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   accessChange: [],
 }
 
-t.test('each operation of a session needs its verb on its name, by the role as it is now', async (t) => {
+t.test('each session operation requires its verb on its name, according to the current role', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key } = await world.key('one')
   const session = await RawSession.connect(world.url, 'admin', 'a'.repeat(32), { credential: key })

@@ -1,4 +1,4 @@
-/** A real server in this process, with everything that it logs, and ways to ask it as somebody. */
+/** A real in-process server with a captured log, and helpers to call it with a given credential. */
 import { writeFileSync } from 'node:fs'
 import { type IncomingHttpHeaders, type IncomingMessage, request as plain } from 'node:http'
 import { type RequestOptions, request as secure } from 'node:https'
@@ -26,9 +26,9 @@ export class AccessWorld {
   readonly #t: Test
   #server: RunningServer | null = null
   log = ''
-  /** The first key. */
+  /** The admin key. */
   admin = ''
-  /** Whom its clients trust. */
+  /** The CA that the fixture's requests trust. */
   ca: string | undefined
 
   constructor(t: Test) {
@@ -37,7 +37,7 @@ export class AccessWorld {
     t.teardown(() => this.stop())
   }
 
-  /** With access on. */
+  /** Starts a server and enables authentication. */
   static async guarded(t: Test, config: Partial<ServerConfig> = {}): Promise<AccessWorld> {
     const world = new AccessWorld(t)
     await world.start(config)
@@ -49,7 +49,7 @@ export class AccessWorld {
     return this.#server!.url.replace('0.0.0.0', '127.0.0.1')
   }
 
-  /** Or again, on the same data. */
+  /** Starts the server, or restarts it on the same data. */
   async start(config: Partial<ServerConfig> = {}): Promise<void> {
     await this.stop()
     const write = (line: string) => {
@@ -74,13 +74,13 @@ export class AccessWorld {
     this.admin = (await this.ask(null, 'POST /v1/access/init', undefined, options)).body.key
   }
 
-  /** Returns its path. */
+  /** Writes a file and returns its path. */
   file(name: string, content: string | Uint8Array): string {
     writeFileSync(join(this.folder, name), content)
     return join(this.folder, name)
   }
 
-  /** `route`: method and path. Resolves once the answer begins. */
+  /** `route` is a method and a path. Resolves when the response headers arrive. */
   open(
     credential: string | null,
     route: string,
@@ -108,14 +108,14 @@ export class AccessWorld {
     return { status, headers, text: all, body: all.startsWith('{') ? JSON.parse(all) : null }
   }
 
-  /** As admin. Throws unless it is done. */
+  /** Sends a request as admin. Throws unless the status is 200. */
   async must(route: string, body?: unknown): Promise<Answer['body']> {
     const answer = await this.ask(this.admin, route, body)
     if (answer.status !== 200) throw new Error(`${route}: ${answer.text}`)
     return answer.body
   }
 
-  /** From now on the principal has these rules, as the command line writes them, and no others. */
+  /** Replaces the principal's rules, given in command-line syntax. */
   async allow(principal: string, ...rules: string[]): Promise<void> {
     await this.must(`PUT /v1/access/roles/${principal.replaceAll(/\W/g, '-')}`, {
       rules: rules.map(parseRule),
@@ -123,7 +123,7 @@ export class AccessWorld {
     })
   }
 
-  /** One more key; with rules, they are the principal's from now on. */
+  /** Creates a key. If rules are given, they replace the principal's. */
   async key(principal: string, ...rules: string[]): Promise<{ key: string; id: string }> {
     if (rules.length > 0) await this.allow(principal, ...rules)
     return this.must('POST /v1/access/keys', { principal })
@@ -140,10 +140,10 @@ export class AccessWorld {
   }
 }
 
-/** Throws where it does not come about within a time that no machine needs. */
+/** Polls a condition. Throws after about 30 s. */
 export async function soon(holds: () => boolean | Promise<boolean>): Promise<void> {
   for (let tries = 0; !(await holds()); tries++) {
-    if (tries === 3_000) throw new Error(`never came about: ${holds}`)
+    if (tries === 3_000) throw new Error(`timed out waiting for ${holds}`)
     await new Promise((resolve) => setTimeout(resolve, 10))
   }
 }

@@ -1,4 +1,4 @@
-/** Those who come with the identity that they have: a signed token, or a certificate. */
+/** Authentication with JWTs and client certificates. */
 import { generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { type JWTPayload, SignJWT, UnsecuredJWT } from 'jose'
 import t from 'tap'
@@ -33,7 +33,7 @@ const token = (more: object = {}, key: KeyObject | Uint8Array = ec.privateKey, a
   new SignJWT(claims(more)).setProtectedHeader({ alg, kid: 'k' }).sign(key)
 
 t.test(
-  'a token is good where issuer, audience, time and signature are; it never names the owner of a key',
+  "a JWT needs a valid issuer, audience, time and signature, and never maps to a key's principal",
   async (t) => {
     const world = new AccessWorld(t)
     await world.start({ issuer: { ...WISH, keysPath: world.file('keys', set(rsa.publicKey, ec.publicKey)) } })
@@ -48,16 +48,16 @@ t.test(
     const wrong: [Promise<string> | string, RegExp][] = [
       [token({ aud: 'another' }), /not meant for the audience leasehold/],
       [token({ aud: undefined }), /not meant for the audience/],
-      [token({ iss: 'another' }), /not of the issuer/],
+      [token({ iss: 'another' }), /not issued by/],
       [token({ exp: nowS() - 1 }), /has expired/],
       [token({ exp: nowS() - 999 }), /has expired/],
-      [token({ exp: undefined }), /no good claim exp/],
+      [token({ exp: undefined }), /no valid exp claim/],
       [token({ nbf: nowS() + 999 }), /not valid yet/],
-      [token({ sub: 7 }), /names nobody/],
+      [token({ sub: 7 }), /no usable name/],
       [token({ sub: 's'.repeat(255) }), /over 255 bytes/],
-      [token({}, generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey), /signed by no key/],
-      [token({}, Buffer.from(pem(rsa.publicKey)), 'HS256'), /signed by no key/],
-      [new UnsecuredJWT(claims()).encode(), /signed by no key/],
+      [token({}, generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey), /signature matches none/],
+      [token({}, Buffer.from(pem(rsa.publicKey)), 'HS256'), /signature matches none/],
+      [new UnsecuredJWT(claims()).encode(), /signature matches none/],
     ]
     for (const [shown, detail] of wrong)
       t.match(await world.ask(await shown, WHOAMI), { status: 401, body: { detail } })
@@ -69,21 +69,21 @@ t.test(
     t.intercept(realClock, 'wallMs', { value: () => later })
     await t.resolves(
       soon(() => !session.open),
-      'a session ends with its token',
+      'a session ends when its JWT expires',
     )
   },
 )
 
-t.test("the issuer's keys follow their file, and what was good stays while the file is not", async (t) => {
+t.test("the issuer's keys are reloaded, and the last valid ones stay in use while the file is invalid", async (t) => {
   const world = new AccessWorld(t)
   const telemetry = new Remembered()
   const read = (text: string) => Issuer.read({ ...WISH, keysPath: world.file('keys', text) }, realClock, telemetry)
   const faults = {
     '': /keys: is empty/,
-    '{"keys":[': /cut off/,
-    '{"issuer":"x"}': /holds no key/,
+    '{"keys":[': /truncated/,
+    '{"issuer":"x"}': /contains no signature key/,
     [set(ec.privateKey)]: /private/,
-    [pem(ec.publicKey).slice(0, 80)]: /cut off/,
+    [pem(ec.publicKey).slice(0, 80)]: /truncated/,
   }
   for (const [text, said] of Object.entries(faults)) await t.rejects(read(text), said)
   const issuer = await read(`\ufeff${set(ec.publicKey)}`)
@@ -97,7 +97,7 @@ t.test("the issuer's keys follow their file, and what was good stays while the f
   t.equal(await change('{"keys":['), null)
   t.equal(await change(pem(rsa.publicKey) + pem(ec.publicKey)), null)
   await t.resolves(issuer.verify(await token({}, rsa.privateKey, 'PS256')))
-  t.match(await change(pem(rsa.publicKey)), /taken away/)
+  t.match(await change(pem(rsa.publicKey)), /was removed/)
   t.same(
     telemetry.logs.map(({ event }) => event),
     ['issuer keys refused', 'issuer keys read', 'issuer keys read'],
@@ -108,7 +108,7 @@ t.test("the issuer's keys follow their file, and what was good stays while the f
   })
 })
 
-t.test('a key set yields its signature keys, whatever else it contains', async (t) => {
+t.test('a key set yields its signature keys and ignores the rest', async (t) => {
   const jwk = ec.publicKey.export({ format: 'jwk' })
   const others: [key: object | null, used: boolean][] = [
     [{ ...jwk, use: 'sig', key_ops: ['verify'] }, true],
@@ -135,7 +135,7 @@ t.test('different names are different principals, and none is a pattern', async 
   t.same(principals, ['jwt:a%20b', 'jwt:a%2520b', 'jwt:a%2A', 'jwt:auth0|7', 'jwt:%C3%A9'])
 })
 
-t.test('a certificate names a principal; a key goes before it, and needs none beside it', async (t) => {
+t.test('a client certificate names a principal; a key takes precedence and needs no certificate', async (t) => {
   const authority = new Authority('all')
   const world = new AccessWorld(t)
   world.ca = authority.cert
@@ -159,8 +159,8 @@ t.test('a certificate names a principal; a key goes before it, and needs none be
   for (const [commonName, wish, principal] of names)
     t.equal(await who(null, authority.issue(commonName, wish)), principal)
   t.same([await who(world.admin), await who(world.admin, billing)], ['admin', 'admin'])
-  t.match(await who(newKey(), billing), /the key is not known/)
-  t.match(await who(null, new Authority('other').issue('billing')), /authority that is not known/)
+  t.match(await who(newKey(), billing), /unknown key/)
+  t.match(await who(null, new Authority('other').issue('billing')), /unknown CA/)
   await world.allow('cert:billing', 'lease:hold=a')
   const client = world.client({ tls: { ...billing, ca: authority.cert } })
   await t.resolves(client.acquire('a'))
@@ -170,6 +170,6 @@ t.test('a certificate names a principal; a key goes before it, and needs none be
   await t.rejects(
     client.get('a'),
     { code: 'UNAUTHENTICATED', message: /has expired/ },
-    'also on a connection that stands',
+    'the expiry also applies to an open connection',
   )
 })

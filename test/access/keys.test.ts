@@ -1,4 +1,4 @@
-/** Keys: made, shown, rotated and lost as people do it, and never to be found where they do not belong. */
+/** API keys: creation, rotation and rescue, and that they never leak. */
 import { existsSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -14,7 +14,7 @@ import { AccessWorld, soon } from './fixture.js'
 
 const WHOAMI = 'GET /v1/access/whoami'
 
-t.test('the command line switches access on, and keeps keys and roles', async (t) => {
+t.test('the CLI enables authentication and manages keys and roles', async (t) => {
   const world = new AccessWorld(t)
   await world.start()
   const path = join(world.folder, 'admin.key')
@@ -64,7 +64,7 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
   }
 })
 
-t.test('a lost answer does not lose the first key', async (t) => {
+t.test('access init prints the admin key even if the response is lost', async (t) => {
   const server = createServer((request, response) =>
     request.url === '/healthz' ? response.end('{"ok":true}') : request.socket.destroy(),
   )
@@ -75,7 +75,7 @@ t.test('a lost answer does not lose the first key', async (t) => {
   t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing is listening/ })
 })
 
-t.test('nothing but the whole key is the key', async (t) => {
+t.test('only the exact key is accepted', async (t) => {
   const world = await AccessWorld.guarded(t)
   const [near, short] = [newKey(), 'password']
   const hash = hashOf(near).replace(/.$/, (last) => (last === '0' ? '1' : '0'))
@@ -87,7 +87,7 @@ t.test('nothing but the whole key is the key', async (t) => {
   t.equal((await world.ask(null, WHOAMI, undefined, { headers: { authorization: `bearer ${admin}` } })).status, 200)
 })
 
-t.test('a key that is replaced in its file, and then revoked, costs no request', async (t) => {
+t.test('replacing a key in its file and then revoking it fails no request', async (t) => {
   const world = await AccessWorld.guarded(t)
   const old = await world.key('one', 'lease:hold')
   const client = world.client({ credentialFile: world.file('key', `${old.key}\n`) })
@@ -100,7 +100,7 @@ t.test('a key that is replaced in its file, and then revoked, costs no request',
   t.ok((await waiting).token > lease.token)
 })
 
-t.test('nobody ends the session of another principal by naming it', async (t) => {
+t.test("reusing another principal's session id does not end its session", async (t) => {
   const world = await AccessWorld.guarded(t)
   const open = (credential: string) => RawSession.connect(world.url, 'same', 'a'.repeat(32), { credential })
   const sessions = [await open(world.admin), await open((await world.key('one')).key)]
@@ -108,7 +108,7 @@ t.test('nobody ends the session of another principal by naming it', async (t) =>
   for (const session of sessions) session.terminate()
 })
 
-t.test("a file's first key is put in once; a rescue gives admin a new one; both outlive a backup", async (t) => {
+t.test('an init key is installed only once, a rescue key is added, and a backup preserves both outcomes', async (t) => {
   const world = new AccessWorld(t)
   const [first, rescue] = ['0123456789abcdef'.repeat(4), newKey()]
   const status = async (key: string | null) => (await world.ask(key, 'GET /v1/access/keys')).status
@@ -132,16 +132,16 @@ t.test("a file's first key is put in once; a rescue gives admin a new one; both 
   t.same([await status(null), await status(first), await status(rescue)], [401, 401, 200])
 })
 
-t.test('the init file is needed only while access is off', async (t) => {
+t.test('the init file is needed only while authentication is disabled', async (t) => {
   const world = new AccessWorld(t)
   const keyFile = { kind: 'init', path: join(world.folder, 'first') } as const
   const key = newKey()
   const status = async (key: string | null) => (await world.ask(key, 'GET /v1/leases')).status
-  await t.rejects(world.start({ keyFile }), /first: there is no such file/, 'a new server does not start without it')
+  await t.rejects(world.start({ keyFile }), /first: no such file/, 'a new server does not start without it')
   await world.start()
   await world.start({ keyFile })
   await soon(() => world.log.includes('access init file missing'))
-  t.equal(await status(null), 503, 'a server with data starts, and serves nobody')
+  t.equal(await status(null), 503, 'a server with data starts, but serves no requests')
   world.file('first', key)
   await soon(async () => (await status(key)) === 200)
   world.log = ''
@@ -154,9 +154,9 @@ t.test('the init file is needed only while access is off', async (t) => {
   await t.rejects(world.start({ keyFile: { ...keyFile, kind: 'rescue' } }), /no such file/)
 })
 
-t.test('planted secrets stand in no log, error, metric, history or backup', async (t) => {
+t.test('secrets appear in no log, error, metric, history or backup', async (t) => {
   const world = await AccessWorld.guarded(t)
-  // Of no form that could be recognised on its way out.
+  // It has no prefix that a redaction filter could match.
   const plain = 'c0ffee11'.repeat(8)
   await world.must('POST /v1/access/keys', { principal: 'one', hash: hashOf(plain) })
   const secrets = [world.admin, plain, 'deadbee7'.repeat(8), newKey(), `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.sig`]

@@ -1,11 +1,11 @@
-/** What a principal is shown, and what he cannot learn of names that are not his. */
+/** What a principal can see, and that it learns nothing about names outside its rights. */
 import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { AccessWorld, QUOTA, soon } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }
 
-t.test('a refusal says what was missing, and is the same whether the name exists or not', async (t) => {
+t.test('a rejection names the missing right, and is the same whether or not the name exists', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key } = await world.key('search', 'lease:read,hold,quota:read,set=search')
   const refusal = async () => (await world.ask(key, 'PUT /v1/leases/billing%2Fleader', HOLD)).body.detail
@@ -18,11 +18,11 @@ t.test('a refusal says what was missing, and is the same whether the name exists
   for (const other of ['hidden', 'missing'])
     for (const way of [{ parent: other }, { perKey: true, keys: [['k', other]] }]) {
       const { body } = await world.ask(key, 'PUT /v1/quotas/search2', { ...QUOTA, ...way })
-      t.equal(body.detail, `search lacks quota take on ${other}`, 'nor is another quota drained through his own')
+      t.equal(body.detail, `search lacks quota take on ${other}`, "it cannot drain another's quota through its own")
     }
 })
 
-t.test('lists show what one may read, in full pages whose cursor names nothing else', async (t) => {
+t.test('lists return only readable names, in full pages whose cursor leaks no other name', async (t) => {
   const world = await AccessWorld.guarded(t)
   const all = 'lease:read,quota:read,pool:read'
   const { key } = await world.key('one', `${all}=d`, `${all}=b`, `${all}=b1`)
@@ -44,7 +44,7 @@ t.test('lists show what one may read, in full pages whose cursor names nothing e
   }
 })
 
-t.test('the history says who did what, whatever he calls himself, to those who may read it', async (t) => {
+t.test("the history records the authenticated principal, and is filtered by the reader's rights", async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key, id } = await world.key('billing', 'lease:hold,history:read=billing')
   await world.client({ credential: key, name: 'admin' }).acquire('billing/a', { ttl: '1h' })
@@ -71,7 +71,7 @@ t.test('the history says who did what, whatever he calls himself, to those who m
   t.same(types, ['granted', 'granted', 'granted'], 'clients of every version can read what sessions are sent')
 })
 
-t.test('a watch shows what may be read at that moment, and ends with the right or the key', async (t) => {
+t.test('a watch shows only what is currently readable, and ends when its right or key is revoked', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key, id } = await world.key('one', 'lease:read=a', 'lease:read=b')
   const wide = text(await world.open(key, 'GET /v1/watch'))
@@ -88,7 +88,7 @@ t.test('a watch shows what may be read at that moment, and ends with the right o
   t.same(told(await wide), ['a1', 'b1', 'a2', 'UNAUTHENTICATED'])
 })
 
-t.test('who waits over HTTP leaves the queue with his key; who watches a pool is let go with his role', async (t) => {
+t.test('revoking a key dequeues its HTTP waiter, and removing a right ends its pool watch', async (t) => {
   const world = await AccessWorld.guarded(t)
   const { key, id } = await world.key('one', 'lease:hold,pool:read')
   await world.must('PUT /v1/leases/a', HOLD)
@@ -106,7 +106,7 @@ t.test('who waits over HTTP leaves the queue with his key; who watches a pool is
   await soon(async () => (await waiters()) === 0)
 })
 
-t.test("an Idempotency-Key is its principal's: good with each of his keys, and with nobody else's", async (t) => {
+t.test('an Idempotency-Key is scoped to the principal, across all of its keys', async (t) => {
   const world = await AccessWorld.guarded(t)
   const keys = [await world.key('one', 'lease:hold'), await world.key('one'), await world.key('two', 'lease:hold')]
   const answers: unknown[] = []

@@ -1,4 +1,4 @@
-/** Rights along the quota tree: what a tenant may change of its own quota, and which names its errors show. */
+/** Rights in the quota tree: what a tenant may change in its own quota, and which names its errors reveal. */
 import t from 'tap'
 import { AccessWorld, QUOTA } from './fixture.js'
 

@@ -1,4 +1,4 @@
-/** Files of certificates and keys as people hand them in, and replace them. */
+/** Certificate and key files: their encodings, and rotation. */
 import { generateKeyPairSync } from 'node:crypto'
 import { dispatch } from '@leasehold/server/cli'
 import t from 'tap'
@@ -9,7 +9,7 @@ import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered } from '../support/real.js'
 import { AccessWorld, soon } from './fixture.js'
 
-t.test('files of Windows and bytes are read; who switches access on is named', async (t) => {
+t.test("UTF-16 files and byte buffers are accepted, and access init records the caller's certificate", async (t) => {
   const root = new Authority('root')
   const middle = new Authority('middle', {}, root)
   const own = middle.issue('n1')
@@ -29,7 +29,7 @@ t.test('files of Windows and bytes are read; who switches access on is named', a
   t.match((await world.ask(init.key, 'GET /metrics')).text, /^leasehold_certificate_end_seconds \d{10}$/m)
 })
 
-t.test('a file of both ports that the members would refuse is not shown to clients either', async (t) => {
+t.test('a shared certificate that peers would reject is not loaded for the client port either', async (t) => {
   const [files, authority] = [new CertificateFiles(t), new Authority('all')]
   const good = authority.issue('n1')
   const paths = files.write('own', good, [authority])
@@ -45,7 +45,7 @@ t.test('a file of both ports that the members would refuse is not shown to clien
 })
 
 t.test(
-  'the command watch goes on with the next key, without a gap; run tells a refusal from a held lease',
+  'watch continues without a gap after a key rotation, and run distinguishes FORBIDDEN from a held lease',
   async (t) => {
     const world = await AccessWorld.guarded(t)
     const old = await world.key('one', 'lease:read')

@@ -1,11 +1,11 @@
-/** Waiters whose key is revoked, or whose role is taken away, leave their queues and are never offered the lease. */
+/** Waiters whose key is revoked or whose role is removed leave their queues, and are never offered the lease. */
 import t from 'tap'
 import { AccessWorld, soon } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }
 const WAIT = { ...HOLD, waitMs: 600_000 }
 
-t.test('the change that ends access also empties the queue, on every transport', async (t) => {
+t.test('revoking a key or right dequeues its waiters at once, over HTTP and sessions', async (t) => {
   const world = await AccessWorld.guarded(t)
   const endings: [name: string, end: (id: string) => Promise<unknown>, code: string][] = [
     ['revoked', (id) => world.must(`DELETE /v1/access/keys/${id}`), 'UNAUTHENTICATED'],

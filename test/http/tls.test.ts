@@ -36,7 +36,7 @@ t.test('sessions and HTTP requests work over TLS', async (t) => {
 t.test('a plaintext client gets a helpful error and does not affect others', async (t) => {
   const fixture = await TlsFixture.open(t)
   const plain = await fetch(fixture.url.replace('https', 'http'))
-  t.match([plain.status, await plain.json()], [400, { code: 'INVALID_ARGUMENT', detail: /say https/ }])
+  t.match([plain.status, await plain.json()], [400, { code: 'INVALID_ARGUMENT', detail: /use https/ }])
   const garbage = connectPlain(fixture.served.port, '127.0.0.1').resume()
   garbage.on('error', () => {})
   garbage.write('\x16\x03\x01\x02\x00garbage'.repeat(100))
@@ -44,7 +44,7 @@ t.test('a plaintext client gets a helpful error and does not affect others', asy
   const error = await connectClient(t, fixture, {}, fixture.url.replace('https', 'http'))
     .get('a', { timeout: 500 })
     .catch((e) => e)
-  t.match(error.message, /say https/)
+  t.match(error.message, /use https/)
   t.match(await fixture.get('/healthz'), { status: 200 })
 })
 
@@ -65,8 +65,8 @@ t.test('if client certificates are required, only health probes work without a v
   const fixture = await TlsFixture.open(t, [clients])
   const day = 86_400_000
   const presented = {
-    'no certificate was shown': {},
-    'of an authority that is not known': new Authority('strangers').issue('c'),
+    'no certificate was presented': {},
+    'issued by an unknown CA': new Authority('strangers').issue('c'),
     'has expired': clients.issue('c', { fromMs: Date.now() - 3 * day, toMs: Date.now() - 2 * day }),
     'is not valid yet': clients.issue('c', { fromMs: Date.now() + day, toMs: Date.now() + 2 * day }),
     'extended key usage': clients.issue('c', { uses: ['server'] }),
@@ -92,7 +92,7 @@ t.test('if client certificates are required, only health probes work without a v
     {
       code: 'UNAUTHENTICATED',
       executed: 'no',
-      message: /asks for a client certificate: no certificate was shown/,
+      message: /requires a client certificate: no certificate was presented/,
     },
   )
 })

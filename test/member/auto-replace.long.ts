@@ -25,7 +25,7 @@ t.test('auto-replace waits for 30 s of silence, and replaces one member at a tim
 })
 
 t.test(
-  'auto-replace takes a directory at another address only by its certificate, and only for a silent voter',
+  'auto-replace accepts a directory at another address only with a certificate, and only for a silent voter',
   async (t) => {
     const cases = [
       { title: 'no certificate', authenticated: false, silent: true, replaced: false },
@@ -44,7 +44,7 @@ t.test(
   },
 )
 
-t.test('auto-replace counts the silence anew when the voter was heard', async (t) => {
+t.test('auto-replace restarts the silence timer when the voter reconnects', async (t) => {
   const world = await OperatedCluster.listed(3, { autoReplace: true })
   world.clientRuns = false
   const [host] = world.followers as [Host]

@@ -18,20 +18,20 @@ function world() {
   return { clock, rounds, every, wakes: () => wakes }
 }
 
-t.test('what may wait is done when the process wakes up anyway', async (t) => {
+t.test('tasks with slack share the wakeups of other tasks', async (t) => {
   const { clock, every, wakes } = world()
   const tick = every(30, 0)
   const others = [50, 100, 1_000, 1_000].map((periodMs) => every(periodMs))
   clock.advance(60_000)
   t.equal(tick.at.length, 2_000)
-  t.equal(wakes(), 2_000, 'the ticks alone wake it')
+  t.equal(wakes(), 2_000, 'only the ticks cause wakeups')
   t.strictSame(
     others.map(({ at }) => at.length),
     [1_000, 500, 58, 58],
   )
 })
 
-t.test('nothing is early, and nothing later than a quarter of its period', async (t) => {
+t.test('no task runs early, or more than a quarter of its period late', async (t) => {
   const { clock, every } = world()
   for (const periodMs of [20, 30, 50, 70, 110, 300, 1_000, 15_000]) {
     const { at, stop } = every(periodMs)
@@ -41,10 +41,10 @@ t.test('nothing is early, and nothing later than a quarter of its period', async
     t.ok(Math.max(...gaps) <= periodMs * 1.25, `${periodMs} ms: not late`)
     stop()
   }
-  t.equal(clock.timers, 0, 'who has nothing to do sleeps')
+  t.equal(clock.timers, 0, 'no timer remains without tasks')
 })
 
-t.test('a timer of another kind takes along what is due', async (t) => {
+t.test('due tasks run when another timer wakes the process', async (t) => {
   const { clock, rounds, every, wakes } = world()
   const { at } = every(1_000)
   for (let i = 0; i < 40; i++) {
@@ -54,7 +54,7 @@ t.test('a timer of another kind takes along what is due', async (t) => {
   t.strictSame([at.length, wakes()], [10, 0])
 })
 
-t.test('a pause is followed by one turn of each, not by all that were missed', async (t) => {
+t.test('after a stall each task runs once, not once per missed period', async (t) => {
   const { clock, every } = world()
   const [tick, look] = [every(30, 0), every(100)]
   clock.stall(10_000)
@@ -64,7 +64,7 @@ t.test('a pause is followed by one turn of each, not by all that were missed', a
   t.equal(tick.at.length, 1)
 })
 
-t.test('a task that throws, ends itself or begins another keeps nobody else from his turn', async (t) => {
+t.test('a task that throws, cancels itself or adds another does not affect the others', async (t) => {
   const { clock, rounds, every } = world()
   let begun = 0
   const stop = rounds.every(100, () => {

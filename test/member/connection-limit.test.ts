@@ -1,11 +1,11 @@
-/** A crowd of connections takes no file from the data: the member goes on. */
+/** A flood of connections cannot use up the file descriptors that storage needs. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import t from 'tap'
 import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
 import { ServerProcess } from '../support/server-process.js'
 
-t.test('connections leave room for files', async (t) => {
+t.test('the connection limit reserves descriptors for storage', async (t) => {
   for (const [files, connectionsMax, connectionsOverMax] of [
     [null, 25_000, 256],
     [1_048_576, 25_000, 256],
@@ -18,8 +18,8 @@ t.test('connections leave room for files', async (t) => {
 })
 
 t.test(
-  'a member with few files turns connections away, and writes on',
-  { skip: process.platform === 'linux' ? false : 'open files are told by Linux alone' },
+  'a member with a low file limit rejects excess connections and can still write',
+  { skip: process.platform === 'linux' ? false : 'only Linux reports the open-file limit' },
   async (t) => {
     const under = ['sh', '-c', 'ulimit -n 200; exec "$@"', 'sh']
     const server = await ServerProcess.start({ dataPath: t.testdir(), under })

@@ -4,7 +4,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 
 const NS_PER_MS = 1e6
 
-/** A monitor of which the test says what it saw. */
+/** A delay histogram whose readings the test sets. */
 class Played implements Monitor {
   readonly resolutionMs: number
   on = false
@@ -45,10 +45,10 @@ function watched() {
   return { clock, loop, watch, on }
 }
 
-t.test('who works is watched closely, and who rests is left to rest', async (t) => {
+t.test('the resolution is fine while the process is busy and coarse while it is idle', async (t) => {
   const { clock, loop, watch, on } = watched()
   const resolutions = () => on().map(({ resolutionMs }) => resolutionMs)
-  t.strictSame(resolutions(), [10], 'a start is work')
+  t.strictSame(resolutions(), [10], 'startup counts as busy')
   clock.advance(1_000)
   t.strictSame(resolutions(), [100])
   loop.load = 0.5
@@ -58,7 +58,7 @@ t.test('who works is watched closely, and who rests is left to rest', async (t) 
   t.strictSame([on().length, clock.timers], [0, 0])
 })
 
-t.test('the longest stall is told once, whatever came after it', async (t) => {
+t.test('the longest stall is reported once, even across a change of resolution', async (t) => {
   const { clock, loop, watch, on } = watched()
   on()[0]!.stalled(80)
   clock.advance(1_000)

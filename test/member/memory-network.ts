@@ -1,4 +1,4 @@
-/** Sockets in memory, without latency, so that the real peer port and links run under a virtual clock. */
+/** In-memory sockets without latency, so that the real peer listener and links can run on a virtual clock. */
 import { EventEmitter } from 'node:events'
 import type { Server, Socket } from 'node:net'
 import type { Sockets } from '@leasehold/server/peers'
@@ -81,7 +81,7 @@ export class MemoryNetwork {
     }
   }
 
-  /** The host's process has ended. */
+  /** Closes all of the host's sockets, as when its process exits. */
   reset(host: string): void {
     this.#listeners.delete(host)
     for (const socket of this.#sockets.get(host) ?? []) socket.removeAllListeners().destroy()

@@ -1,7 +1,7 @@
 /**
- * Servers as an operator runs them, in simulated time: the real bootstrap, peer port, links, log and membership changes, on disks and
- * sockets in memory. A client acquires leases at every server all the while, and fails the test if a lease gets two holders or a token
- * is granted twice.
+ * A simulated cluster for operator procedures. It runs the real bootstrap, peer port, links, log and membership changes
+ * on in-memory disks and sockets, in virtual time. A client keeps acquiring leases on every server, and fails the test
+ * if a lease gets two holders or a fencing token is granted twice.
  */
 import assert from 'node:assert/strict'
 import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
@@ -30,9 +30,9 @@ import { MemoryNetwork } from './memory-network.js'
 export interface Flags extends LifecycleSettings {
   /** The servers in `--cluster`. Without any, it runs with `--peer-listen` alone. */
   readonly cluster?: readonly Host[]
-  /** It has no peer port. */
+  /** Run without a peer port. */
   readonly alone?: boolean
-  /** It believes that peer connections use TLS. */
+  /** Behave as if peer connections used TLS. */
   readonly authenticated?: boolean
 }
 
@@ -49,12 +49,12 @@ export class Host {
   flags: Flags = {}
   process: Process | null = null
   readonly telemetry = new Remembered()
-  /** Why it does not serve: what it waits for, or why it exited. */
+  /** Why the server is not serving: what it is waiting for, or why it exited. */
   why = ''
-  readonly #world: OperatedCluster
+  readonly #cluster: OperatedCluster
 
   constructor(world: OperatedCluster, name: string, ip: string) {
-    this.#world = world
+    this.#cluster = world
     this.name = name
     this.ip = ip
   }
@@ -71,12 +71,12 @@ export class Host {
     if (this.process !== null) return
     this.flags = flags
     this.why = ''
-    const process: Process = { clock: new ProcessClock(this.#world.clock), serving: null }
+    const process: Process = { clock: new ProcessClock(this.#cluster.clock), serving: null }
     this.process = process
     const exit = (error: Error): void => {
       if (this.process !== process) return
       const expected = error instanceof PeeringError || /another process runs as/.test(error.message)
-      if (!expected) this.#world.failures.push(error)
+      if (!expected) this.#cluster.failures.push(error)
       this.kill()
       this.why = error.message
     }
@@ -88,7 +88,7 @@ export class Host {
     if (this.process === null) return
     this.process.clock.dead = true
     this.process = null
-    this.#world.network.reset(this.ip)
+    this.#cluster.network.reset(this.ip)
     this.disk.crash()
   }
 
@@ -96,7 +96,7 @@ export class Host {
   async stop(): Promise<void> {
     const serving = this.process?.serving
     serving?.lifecycle.close()
-    if (serving) await this.#world.await(serving.replica.close())
+    if (serving) await this.#cluster.await(serving.replica.close())
     this.kill()
   }
 
@@ -109,11 +109,11 @@ export class Host {
   async #serve(process: Process, fatal: (error: Error) => void): Promise<void> {
     const { name: memberId, telemetry, flags } = this
     const { clock } = process
-    const random = this.#world.random
+    const random = this.#cluster.random
     const cluster = flags.cluster?.map(({ name, address }) => `${name}=${address}`).join()
     const peerListen = flags.alone === true ? undefined : this.address
     const peering = peeringOf({ name: memberId, listen: '', 'peer-listen': peerListen, cluster, insecure: true })
-    const sockets = this.#world.network.socketsOf(this.ip)
+    const sockets = this.#cluster.network.socketsOf(this.ip)
     const door = peering.listen && new PeerListener({ listen: peering.listen, clock, telemetry, sockets })
     await door?.open()
     const disk = this.disk.mount()
@@ -137,13 +137,13 @@ export class Host {
   }
 }
 
-/** Each world has its own seed, and so its own cluster id. */
+/** Gives each cluster its own seed, and so its own cluster id. */
 let worlds = 0
 
 const CLIENT_MS = 400
 const SLICE_MS = 25
 const STEP_MS = 50
-/** An election, a catch-up and the 3 s that a new directory listens all fit. */
+/** Long enough for an election, a catch-up and the 3 s that a new directory listens. */
 const PATIENCE_MS = 5_000
 const HOUR_MS = 3_600_000
 
@@ -170,7 +170,7 @@ export class OperatedCluster {
     this.clock.every(CLIENT_MS, () => this.#useService())
   }
 
-  /** `size` members that were started with the same `--cluster`, and serve. */
+  /** Starts `size` members with the same `--cluster`, and waits until they serve. */
   static async listed(size: number, flags: Flags = {}): Promise<OperatedCluster> {
     const world = new OperatedCluster()
     const cluster = Array.from({ length: size }, (_, i) => world.host(`n${i + 1}`))
@@ -180,7 +180,7 @@ export class OperatedCluster {
     return world
   }
 
-  /** `size` members, grown from `first` that were started together, or from one with only `--peer-listen`. */
+  /** Grows a cluster to `size` from `first` members that were started together, or from one with `--peer-listen`. */
   static async grown(size: number, first = 1, flags: Flags = {}): Promise<OperatedCluster> {
     const world = await OperatedCluster.listed(first, flags)
     if (first === 1) world.hosts[0]!.flags = flags
@@ -216,21 +216,21 @@ export class OperatedCluster {
     return host
   }
 
-  /** There is a leader, every voter runs, and there is no learner. */
+  /** Whether there is a leader, every voter is running, and there is no learner. */
   get isWhole(): boolean {
     return /^[n\d ]+$/.test(this.members)
   }
 
-  /** The leader's configuration, as `n1 n2 n3 n4?`; a learner has the question mark, and a directory that does not run an exclamation mark. */
+  /** The leader's configuration, such as `n1 n2 n3! n4?`. `?` marks a learner, `!` a directory that is not running. */
   get members(): string {
     const { voters = [], learners = [] } = this.leader?.replica?.state.configuration ?? {}
-    const shown = (peer: PeerId): string => `${memberOf(peer)}${this.#runs(peer) ? '' : '!'}`
+    const shown = (peer: PeerId): string => `${memberOf(peer)}${this.#isRunning(peer) ? '' : '!'}`
     return [...voters.map(shown), ...learners.map((peer) => `${shown(peer)}?`)].join(' ')
   }
 
   async run(ms: number): Promise<void> {
     await this.clock.settle()
-    // Settling after every timer, as `clock.run` does, costs three times as much. This way, a message takes up to one slice.
+    // Settling after every timer, as `clock.run` does, is 3x slower. This way, a message takes up to one slice.
     for (let passedMs = 0; passedMs < ms; passedMs += SLICE_MS) {
       this.clock.advance(SLICE_MS)
       await this.clock.settle()
@@ -256,7 +256,7 @@ export class OperatedCluster {
     return this.until(() => this.hosts.every(({ process, replica }) => process === null || replica?.ready === true))
   }
 
-  /** Sends a change to a follower if there is one, and repeats it for a while. Returns `done`, or the last refusal. */
+  /** Sends a change, to a follower if possible, and retries it for a while. Returns `done` or the last error. */
   async change(change: ClusterChange, msMax = 2_000): Promise<string> {
     const deadlineMs = this.clock.monotonicMs() + msMax
     for (;;) {
@@ -295,7 +295,7 @@ export class OperatedCluster {
   async restore(host: Host): Promise<void> {
     const backup = this.#backup
     if (backup === null || host.process !== null) return
-    const beginning = this.#beginning(host)
+    const beginning = this.#newClusterOptions(host)
     host.wipe()
     const bytes = async function* () {
       yield* backup.chunks
@@ -308,21 +308,21 @@ export class OperatedCluster {
   async recover(host: Host): Promise<void> {
     if (host.process !== null) return
     const fresh = new MemoryDisk()
-    await recoverLostQuorum(host.disk.mount(), fresh.mount(), this.#beginning(host))
+    await recoverLostQuorum(host.disk.mount(), fresh.mount(), this.#newClusterOptions(host))
     host.disk = fresh
   }
 
-  #beginning({ name, address }: Host) {
+  #newClusterOptions({ name, address }: Host) {
     const id = `restored${++this.#requests}`
     const identity = { clusterId: id, memberId: name, directoryId: id }
     return { identity, wallMs: this.clock.wallMs(), machine: () => new Machine(), peerAddress: address }
   }
 
-  /** Whether the directories of a majority of some cluster's voters run. */
+  /** Whether a majority of some cluster's voters is running. */
   get hasMajority(): boolean {
-    this.#noteConfigurations()
+    this.#recordConfigurations()
     return [...this.#configurations.values()].some(({ configuration }) =>
-      isQuorum(configuration, (peer) => this.#runs(peer)),
+      isQuorum(configuration, (peer) => this.#isRunning(peer)),
     )
   }
 
@@ -336,14 +336,14 @@ export class OperatedCluster {
     for (const [name, token] of leases) assert.equal(replica.state.lease(name)?.[2], token, `${name} is still held`)
   }
 
-  #runs(peer: PeerId): boolean {
+  #isRunning(peer: PeerId): boolean {
     return this.hosts.some(({ process }) => {
       const identity = process?.serving?.store.recovered.identity
       return identity !== undefined && peerIdOf(identity.memberId, identity.directoryId) === peer
     })
   }
 
-  #noteConfigurations(): void {
+  #recordConfigurations(): void {
     for (const { replica } of this.hosts) {
       const configuration = replica?.state.configuration
       if (!configuration) continue
@@ -353,9 +353,9 @@ export class OperatedCluster {
     }
   }
 
-  /** At each server, asks for a new lease and for the oldest one that is held. */
+  /** On each server, tries to acquire a new lease and the oldest held one. */
   #useService(): void {
-    this.#noteConfigurations()
+    this.#recordConfigurations()
     if (!this.clientRuns) return
     for (const { replica } of this.hosts) {
       if (replica === null) continue

@@ -1,4 +1,4 @@
-/** The procedures of docs/operations.md as tables of steps, and the sweep that runs them with a step forgotten or repeated. */
+/** The procedures of docs/operations.md as tables of steps, and a sweep that also skips or repeats each step. */
 import type { Test } from 'tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
@@ -10,7 +10,7 @@ interface Procedure {
   /** Default: members that were started with the same `--cluster`. */
   readonly setUp?: (size: number) => Promise<OperatedCluster>
   readonly steps: (world: OperatedCluster) => Steps
-  /** How many voters there are afterwards, relative to before. Default: as many. */
+  /** The change in the number of voters. Default: 0. */
   readonly growth?: number
 }
 
@@ -19,7 +19,7 @@ const NEVER = { mayBootstrap: false } as const
 const replace = (world: OperatedCluster, { name }: Host, address?: string) =>
   world.change({ kind: 'replace', member: name, address }, 4_000)
 
-/** A wiped member that is restarted with the flags that it always had, or with these. */
+/** Wipes a member, restarts it with `flags` (by default its original ones) and replaces it. */
 function wipedSteps(world: OperatedCluster, host: Host, flags = host.flags): Steps {
   return {
     wipe: () => host.wipe(),
@@ -221,7 +221,7 @@ interface Mistake {
   readonly step: string
 }
 
-/** After every step: the client has seen no conflict, and if a majority runs, it serves and has lost nothing. */
+/** Checks after every step that the client saw no conflict, and that a running majority serves and has lost nothing. */
 async function follow(t: Test, procedure: Procedure, size: number, mistake?: Mistake): Promise<readonly string[]> {
   const world = await (procedure.setUp ?? OperatedCluster.listed)(size)
   const steps = procedure.steps(world)

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
-t.test('a replacement that is wiped again, or whose leader dies, is continued by the same request', async (t) => {
+t.test("repeating the request resumes a replacement after a second wipe or the leader's death", async (t) => {
   const world = await OperatedCluster.listed(5)
   const [host] = world.followers as [Host]
   const change = { kind: 'replace', member: host.name } as const
@@ -33,7 +33,7 @@ t.test('every member can be replaced in turn, by snapshot, also by members that 
   await world.expectService()
 })
 
-t.test('a member that was away catches up from a leader that was added meanwhile', async (t) => {
+t.test('a member that was down catches up from a leader that was added meanwhile', async (t) => {
   const world = await OperatedCluster.listed(3)
   const [away] = world.followers as [Host]
   away.kill()
@@ -43,7 +43,7 @@ t.test('a member that was away catches up from a leader that was added meanwhile
   t.ok(await world.allReady())
 })
 
-t.test('a member that was removed while it was away stays out', async (t) => {
+t.test('a member that was removed while it was down cannot rejoin', async (t) => {
   const world = await OperatedCluster.listed(3)
   const [away] = world.followers as [Host]
   away.kill()
@@ -52,14 +52,14 @@ t.test('a member that was removed while it was away stays out', async (t) => {
   const leader = world.leader!
   leader.kill()
   await world.run(2_000)
-  t.equal(world.leader, undefined, 'its vote counts for nothing')
+  t.equal(world.leader, undefined, 'its vote does not count')
   leader.start()
   await world.expectService()
   await world.run(2_000)
   t.match(away.replica?.status, { leader: null, refusal: /no configuration/ })
 })
 
-t.test('a change that would stop a running voter, or that no member could dial, is refused', async (t) => {
+t.test('a change that would stop a running voter, or has an invalid address, is rejected', async (t) => {
   const world = await OperatedCluster.listed(3)
   const [old, other] = world.followers as [Host, Host]
   const { name: member, address } = world.duplicate(old)

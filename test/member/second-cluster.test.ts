@@ -63,7 +63,7 @@ t.test('wiped members that are restarted with their original flags wait', async 
   }
 })
 
-t.test('a wiped founder does not bootstrap with empty namesakes of the members that still dial it', async (t) => {
+t.test('a wiped founder does not bootstrap with empty duplicates of the members that still dial it', async (t) => {
   const world = await OperatedCluster.listed(3)
   const first = world.hosts[0]!
   first.wipe()
@@ -81,7 +81,7 @@ t.test('one member with --bootstrap never keeps the listed ones from bootstrappi
   t.match(cluster[0]!.why, /n3 runs with --bootstrap never/)
 })
 
-t.test('a cluster of one that was bootstrapped during a partition stops for good when it heals', async (t) => {
+t.test('a cluster of one that was bootstrapped during a partition stops permanently when it heals', async (t) => {
   const world = await OperatedCluster.grown(3)
   const first = world.hosts[0]!
   world.clientRuns = false
@@ -121,7 +121,7 @@ t.test('a restored directory does not serve beside the live cluster', async (t) 
   }
 })
 
-t.test('a directory of another cluster, started by mistake, stops nobody', async (t) => {
+t.test('a directory from another cluster, started by mistake, stops no member', async (t) => {
   const other = await OperatedCluster.listed(3)
   const world = await OperatedCluster.listed(3)
   const third = world.hosts[2]!

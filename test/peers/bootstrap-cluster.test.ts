@@ -6,13 +6,13 @@ import { Recorder } from './compliance.js'
 
 const utf8 = (text: string) => new TextEncoder().encode(text)
 
-/** One member: a directory that outlives its runs, and a door at an address that does, too. */
+/** One member, whose directory and port survive its crashes. */
 class Founder {
   readonly id: string
   readonly telemetry = new Remembered()
   directoryId: string
   written: Facts | null = null
-  /** What a running process does before its directory is durable. */
+  /** Runs just before the directory becomes durable. */
   beforeWrite: () => Promise<void> = async () => {}
   door: PeerListener
   port = 0
@@ -21,12 +21,12 @@ class Founder {
   constructor(id: string) {
     this.id = id
     this.directoryId = `d${id}`
-    this.door = this.#newDoor()
+    this.door = this.#newListener()
   }
   get peer(): string {
     return `${this.id}@${this.directoryId}`
   }
-  /** Finds its port; what knocks meanwhile is told to wait. */
+  /** Opens the listener to learn its port. Queries are rejected until the bootstrap starts. */
   async reserve(): Promise<void> {
     await this.door.open()
     this.port = this.door.port
@@ -48,9 +48,9 @@ class Founder {
     this.#stop.abort()
     await this.door.close()
     this.#stop = new AbortController()
-    this.door = this.#newDoor()
+    this.door = this.#newListener()
   }
-  #newDoor(): PeerListener {
+  #newListener(): PeerListener {
     return new PeerListener({
       listen: { host: '127.0.0.1', port: this.port },
       clock: realClock,
@@ -66,14 +66,14 @@ async function founders(t: Test, count: number): Promise<Founder[]> {
   return all
 }
 
-t.test('three empty directories form one cluster with the same bytes, whoever starts when', async (t) => {
+t.test('three empty directories bootstrap one cluster with the same first entry, even if one starts late', async (t) => {
   const all = await founders(t, 3)
   const early = [all[2]!, all[0]!].map((one) => one.form(all))
   await new Promise((resolve) => setTimeout(resolve, 300))
   t.same(
     all.map(({ written }) => written),
     [null, null, null],
-    'two of three found nothing',
+    'two of three members do not bootstrap',
   )
   const formed = await Promise.all([...early, all[1]!.form(all)])
   const peers = ['n1@dn1', 'n2@dn2', 'n3@dn3']
@@ -88,7 +88,7 @@ t.test('three empty directories form one cluster with the same bytes, whoever st
 })
 
 t.test(
-  'who crashes before its directory is durable forms it after a restart; the founder may be gone meanwhile',
+  'a member that crashes before its directory is durable joins after a restart, even without the founder',
   async (t) => {
     const all = await founders(t, 3)
     const [one, two, three] = all as [Founder, Founder, Founder]
@@ -108,7 +108,7 @@ t.test(
   },
 )
 
-t.test('a wiped member is a stranger: it says so, waits, and joins once it is named', async (t) => {
+t.test('a wiped member logs that the cluster does not include it, and joins once it is added', async (t) => {
   const all = await founders(t, 3)
   const [one, two, three] = all as [Founder, Founder, Founder]
   await Promise.all(all.map((each) => each.form(all)))
@@ -120,7 +120,7 @@ t.test('a wiped member is a stranger: it says so, waits, and joins once it is na
   await until(() => one.telemetry.logs.some(({ event }) => event === 'waiting to form'))
   const { fields } = one.telemetry.logs.find(({ event }) => event === 'waiting to form')!
   t.match(fields, {
-    reason: /belongs to the cluster cluster of n1@dn1, which does not name n1@wiped.*leasehold cluster add/,
+    reason: /belongs to the cluster cluster of n1@dn1, which does not include n1@wiped.*leasehold cluster add/,
   })
   t.equal(one.written, null)
   for (const each of [two, three]) {
@@ -134,7 +134,7 @@ t.test('a wiped member is a stranger: it says so, waits, and joins once it is na
   t.equal(one.written!.founding, null)
 })
 
-t.test('waiting ends with the signal, and with a directory that cannot be written', async (t) => {
+t.test('the bootstrap rejects on abort, and if the directory cannot be written', async (t) => {
   const [one] = (await founders(t, 1)) as [Founder]
   const absent = new Founder('n2')
   absent.port = 1
@@ -146,7 +146,7 @@ t.test('waiting ends with the signal, and with a directory that cannot be writte
   await t.rejects(one.form([one]), /disk full/)
 })
 
-t.test('a door that has formed its cluster serves links at once, on the same port', async (t) => {
+t.test('after the bootstrap, the same listener accepts links at once', async (t) => {
   const all = await founders(t, 2)
   const formed = await Promise.all(all.map((one) => one.form(all)))
   const transports = all.map((one, i) => {

@@ -8,13 +8,13 @@ import { FormingWorld } from './bootstrap-simulation.js'
 const facts = (clusterId: string, names: readonly string[]): Facts => ({ clusterId, names, founding: null })
 const THREE = ['n1', 'n2', 'n3']
 
-t.test('a single member founds at once', async (t) => {
+t.test('a single member creates a cluster at once', async (t) => {
   const one = new Forming({ self: 'n1@d1', members: ['n1'] })
   t.same(one.round(), [])
   t.same(one.decision, { kind: 'found', peers: ['n1@d1'] })
 })
 
-t.test('the lowest founds when all have answered in one round that they are empty, and not before', async (t) => {
+t.test('the lowest member creates the cluster only when all others answer "empty" in one round', async (t) => {
   const one = new Forming({ self: 'n1@d1', members: THREE })
   const [first, late] = one.round() as [Poll, Poll]
   one.answered(first, { kind: 'empty', peer: 'n2@d2' })
@@ -22,7 +22,7 @@ t.test('the lowest founds when all have answered in one round that they are empt
   const [second] = one.round() as [Poll, Poll]
   one.answered(second, { kind: 'empty', peer: 'n2@d2' })
   one.answered(late, { kind: 'empty', peer: 'n3@d3' })
-  t.equal(one.decision, null, 'an answer of an earlier round says nothing of now')
+  t.equal(one.decision, null, 'an answer from an earlier round does not count')
   const [a, b] = one.round() as [Poll, Poll]
   one.answered(b, { kind: 'empty', peer: 'n3@d3' })
   t.equal(one.decision, null, 'n2 has not answered in this round')
@@ -35,7 +35,7 @@ t.test('the lowest founds when all have answered in one round that they are empt
   t.same(one.asked(asked), { kind: 'formed', peer: 'n1@d1', facts: facts('c', ['n1@d1']) })
 })
 
-t.test('a wiped founder that has met a cluster neither founds nor says so, until that is gone, too', async (t) => {
+t.test('a wiped founder that has seen a cluster creates none until that cluster is wiped too', async (t) => {
   const one = new Forming({ self: 'n1@d9', members: THREE })
   const [a, b] = one.round() as [Poll, Poll]
   t.ok(a.ask.founds)
@@ -44,19 +44,19 @@ t.test('a wiped founder that has met a cluster neither founds nor says so, until
   t.notOk(c.ask.founds)
   one.answered(c, { kind: 'empty', peer: 'n2@d2' })
   one.answered(d, { kind: 'empty', peer: 'n3@d8' })
-  t.equal(one.decision, null, 'they were not told that it might found')
+  t.equal(one.decision, null, 'these queries did not have the founds flag')
   const again = one.round() as [Poll, Poll]
   for (const poll of again) one.answered(poll, { kind: 'empty', peer: `${poll.to}@d8` })
   t.equal(one.decision?.kind, 'found')
 })
 
-t.test('nobody but the lowest founds', async (t) => {
+t.test('only the lowest member creates a cluster', async (t) => {
   const two = new Forming({ self: 'n2@d2', members: THREE })
   for (const poll of two.round()) two.answered(poll, { kind: 'empty', peer: `${poll.to}@d` })
   t.equal(two.decision, null)
 })
 
-t.test('who is named by a formed cluster joins it; who is not waits, and says what can be done', async (t) => {
+t.test('a member joins a cluster that includes it, and otherwise waits and reports what to do', async (t) => {
   const two = new Forming({ self: 'n2@d9', members: THREE })
   const [poll] = two.round() as [Poll]
   two.answered(poll, { kind: 'formed', peer: 'n1@d1', facts: facts('c', ['n1@d1', 'n2@d2', 'n3@d3']) })
@@ -64,7 +64,7 @@ t.test('who is named by a formed cluster joins it; who is not waits, and says wh
   t.ok(two.stranger)
   t.match(
     two.waitingFor,
-    /n1@d1 belongs to the cluster c, which does not name n2@d9.*cluster add.*empty data directory/,
+    /n1@d1 belongs to the cluster c, which does not include n2@d9.*cluster add.*empty data directory/,
   )
   const [again] = two.round() as [Poll]
   const added = facts('c', ['n1@d1', 'n2@d9', 'n3@d3'])
@@ -72,7 +72,7 @@ t.test('who is named by a formed cluster joins it; who is not waits, and says wh
   t.same(two.decision, { kind: 'join', facts: added }, 'it was added meanwhile')
 })
 
-t.test('what was asked before a founder was told "empty" is not copied', async (t) => {
+t.test('answering "empty" to a founder invalidates the answers to earlier queries', async (t) => {
   const two = new Forming({ self: 'n2@d2', members: THREE })
   const [before] = two.round() as [Poll]
   t.equal(two.asked({ versions: { min: 1, max: 1 }, peer: 'n1@d9', members: THREE, founds: true }).kind, 'empty')
@@ -84,7 +84,7 @@ t.test('what was asked before a founder was told "empty" is not copied', async (
   t.equal(two.decision?.kind, 'join')
 })
 
-t.test('lists and formats that differ are named, and nobody founds on them', async (t) => {
+t.test('mismatched member lists and formats are reported, and prevent the bootstrap', async (t) => {
   const one = new Forming({ self: 'n1@d1', members: THREE })
   const ask = { versions: { min: 1, max: 1 }, peer: 'n2@d2', members: ['n1', 'n2'], founds: false }
   t.match(one.asked(ask), { kind: 'differs', detail: 'n1 lists the members n1, n2, n3; n2 lists n1, n2' })
@@ -101,7 +101,7 @@ t.test('lists and formats that differ are named, and nobody founds on them', asy
 const steps = fc.array(fc.nat(1_000_000), { minLength: 50, maxLength: 300, size: 'max' })
 const histories = fc.tuple(fc.integer({ min: 1, max: 3 }), steps)
 
-t.test('whatever is lost, crashes, starts late or is wiped: never two clusters', async (t) => {
+t.test('message loss, crashes, late starts and wipes never yield two clusters', async (t) => {
   let formed = 0
   let wiped = 0
   holds(
@@ -118,10 +118,10 @@ t.test('whatever is lost, crashes, starts late or is wiped: never two clusters',
     }),
     15_000,
   )
-  t.ok(formed > 300 && wiped > 300, `${formed} clusters were formed, ${wiped} directories wiped`)
+  t.ok(formed > 300 && wiped > 300, `${formed} clusters bootstrapped, ${wiped} directories wiped`)
 })
 
-t.test('once all are up and nothing is lost, there is one cluster, and all that it names are in it', async (t) => {
+t.test('once the faults stop, there is one cluster, and every peer in its configuration has joined', async (t) => {
   holds(
     t,
     fc.property(histories, ([size, steps]) => {
@@ -134,7 +134,7 @@ t.test('once all are up and nothing is lost, there is one cluster, and all that 
   )
 })
 
-t.test('without wipes nobody is left out', async (t) => {
+t.test('without wipes, every member joins', async (t) => {
   holds(
     t,
     fc.property(histories, ([size, steps]) => {

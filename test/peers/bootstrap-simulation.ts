@@ -1,7 +1,7 @@
 /**
- * Members that form a cluster, and everything that may go wrong meanwhile, one small step at a time. A question reaches only the
- * process that listened when it was asked, an answer only the process that asked; both may outlive the process that sent them, by any
- * time. A directory outlives its process; what was not durable does not.
+ * Simulates the bootstrap protocol step by step, with faults. A query reaches only the process that was listening when
+ * it was sent, and an answer only the process that queried; both may arrive any time after their sender has died. Only
+ * durable state survives a crash.
  */
 import { type Answer, type Facts, Forming, type Poll } from '@leasehold/server/peers'
 
@@ -23,59 +23,59 @@ export class FormingWorld {
   readonly #members: readonly string[]
   readonly #wipesMax: number
   readonly #directories = new Map<string, Directory>()
-  /** Of those that run. */
+  /** The running processes, by member id. */
   readonly #processes = new Map<string, Process>()
-  #flight: InFlight[] = []
-  #numbers = 0
+  #inFlight: InFlight[] = []
+  #lastId = 0
 
   constructor(size: number, wipesMax = 2) {
     this.#members = Array.from({ length: size }, (_, i) => `n${i + 1}`)
     this.#wipesMax = wipesMax
-    for (const member of this.#members) this.#directories.set(member, this.#directory(member))
+    for (const member of this.#members) this.#directories.set(member, this.#newDirectory(member))
   }
 
-  /** Cluster ids that stand in directories. */
+  /** The cluster ids in all directories. */
   get clusters(): ReadonlySet<string> {
     const ids = [...this.#directories.values()].flatMap(({ facts }) => (facts === null ? [] : [facts.clusterId]))
     return new Set(ids)
   }
 
-  /** Of running processes whose directory is not formed. */
+  /** The running processes whose directory is not bootstrapped. */
   get waiting(): readonly Forming[] {
     return [...this.#processes.values()]
       .filter(({ directory }) => directory.facts === null)
       .map(({ forming }) => forming)
   }
 
-  /** One thing happens; which one, `choice` says. */
+  /** Performs the one action that `choice` selects. */
   step(choice: number): void {
     const member = this.#members[choice % this.#members.length]!
     const action = Math.floor(choice / 8) % 32
     const which = Math.floor(choice / 256)
-    if (action < 6) this.#ask(member)
-    // Mostly the latest: what is passed over stays on its way for long, and comes when nobody expects it.
-    else if (action < 22) this.#deliver(which % 8 === 0 ? which : this.#flight.length - 1)
+    if (action < 6) this.#sendQueries(member)
+    // Usually deliver the newest message, so that skipped ones stay in flight for long and arrive very late.
+    else if (action < 22) this.#deliver(which % 8 === 0 ? which : this.#inFlight.length - 1)
     else if (action < 27) this.#write(member, true)
-    else if (action === 27) this.#flight.splice(which % (this.#flight.length + 1), 1)
+    else if (action === 27) this.#inFlight.splice(which % (this.#inFlight.length + 1), 1)
     else if (action === 28 && which % 4 === 0) this.#write(member, false)
     else if (action === 28 && which % 4 === 1) this.#processes.delete(member)
-    // Each is worth a look, many of them leave nothing to look at.
+    // Wipes are capped: with too many, no cluster would survive to be checked.
     else if (action === 28 && which % 4 === 2 && this.wiped < this.#wipesMax) this.#wipe(member)
     else this.#start(member)
   }
 
-  /** Everybody is up, everything arrives. */
+  /** Starts all members and delivers all messages. */
   settle(): void {
     for (const member of this.#members) this.#start(member)
     for (let round = 0; round < 8; round++) {
-      for (const member of this.#members) this.#ask(member)
-      while (this.#flight.length > 0) this.#deliver(0)
+      for (const member of this.#members) this.#sendQueries(member)
+      while (this.#inFlight.length > 0) this.#deliver(0)
       for (const member of this.#members) this.#write(member, true)
     }
   }
 
-  #directory(member: string): Directory {
-    return { peer: `${member}@d${++this.#numbers}`, facts: null }
+  #newDirectory(member: string): Directory {
+    return { peer: `${member}@d${++this.#lastId}`, facts: null }
   }
 
   #start(member: string): void {
@@ -88,34 +88,34 @@ export class FormingWorld {
   #wipe(member: string): void {
     this.wiped++
     this.#processes.delete(member)
-    this.#directories.set(member, this.#directory(member))
+    this.#directories.set(member, this.#newDirectory(member))
   }
 
-  #ask(member: string): void {
+  #sendQueries(member: string): void {
     const from = this.#processes.get(member)
     if (from === undefined || from.directory.facts !== null) return
     for (const poll of from.forming.round()) {
       const to = this.#processes.get(poll.to)
       if (to === undefined) from.forming.unanswered(poll, 'refused')
-      else this.#flight.push({ kind: 'ask', poll, from, to })
+      else this.#inFlight.push({ kind: 'ask', poll, from, to })
     }
   }
 
   #deliver(which: number): void {
-    const [one] = this.#flight.splice(Math.max(0, which) % (this.#flight.length + 1), 1)
+    const [one] = this.#inFlight.splice(Math.max(0, which) % (this.#inFlight.length + 1), 1)
     if (one === undefined || ![...this.#processes.values()].includes(one.to)) return
     if (one.kind === 'answer') one.to.forming.answered(one.poll, one.answer)
-    else this.#flight.push({ kind: 'answer', poll: one.poll, answer: this.#answer(one.to, one.poll), to: one.from })
+    else this.#inFlight.push({ kind: 'answer', poll: one.poll, answer: this.#answer(one.to, one.poll), to: one.from })
   }
 
   #answer({ forming, directory }: Process, { ask }: Poll): Answer {
-    // One that was formed before it started does not form: it answers with what it is.
+    // A member that was bootstrapped before it started answers from its directory.
     return directory.facts === null
       ? forming.asked(ask)
       : { kind: 'formed', peer: directory.peer, facts: directory.facts }
   }
 
-  /** The directory becomes what was decided; or the process ends just before. */
+  /** Makes the decision durable, or crashes the process just before that. */
   #write(member: string, durable: boolean): void {
     const process = this.#processes.get(member)
     const decision = process?.forming.decision
@@ -124,7 +124,7 @@ export class FormingWorld {
       this.#processes.delete(member)
       return
     }
-    const clusterId = `cluster ${++this.#numbers}`
+    const clusterId = `cluster ${++this.#lastId}`
     const facts = decision.kind === 'join' ? decision.facts : { clusterId, names: decision.peers, founding: null }
     process.directory.facts = facts
     process.forming.formed(facts)

@@ -1,4 +1,4 @@
-/** The door stands open to whoever knows its port. */
+/** The peer port must survive malformed input and misbehaving connections. */
 import { connect, type Socket } from 'node:net'
 import { SeededRandom } from '@leasehold/client/testing'
 import { PEER_LIMITS, type PeerLimits, PeerListener, TcpTransport } from '@leasehold/server/peers'
@@ -33,7 +33,7 @@ async function serve(t: Test, self = A, over: Partial<PeerLimits> = {}): Promise
   return { peer: self, address: `127.0.0.1:${door.port}`, transport, door, telemetry, seen }
 }
 
-/** A connection that says these bytes, and nothing else. */
+/** Opens a connection that sends only these bytes. */
 function say(t: Test, served: Served, bytes: Uint8Array): { socket: Socket; heard: Buffer[]; closed: Promise<void> } {
   const socket = connect({ host: '127.0.0.1', port: served.door.port })
   const heard: Buffer[] = []
@@ -73,47 +73,47 @@ const GO = frame(16, new Uint8Array(0))
 
 const warnings = ({ telemetry }: Served) => telemetry.logs.filter(({ level }) => level === 'warn')
 
-/** A peer that behaves gets in, and is heard. */
+/** Checks that a well-behaved peer can still connect and deliver a message. */
 async function serves(t: Test, served: Served): Promise<void> {
   const good = await serve(t, 'n3@d3')
-  // Nobody is there: it has to come in by the door.
+  // A dead address, so that the link has to come in through the listener.
   served.transport.peers([{ peer: good.peer, address: '127.0.0.1:1' }])
   good.transport.peers([served])
   await until(() => good.transport.isLinked(A))
-  // On a busy machine one link may be given up for its silence, and another one come.
+  // On a busy machine the link may time out and be replaced, so keep sending.
   await until(() => {
     good.transport.send(A, CHANNEL.raft, Uint8Array.of(7))
     return served.seen.events.some((event) => event.kind === 'message' && event.bytes[0] === 7)
   })
 }
 
-t.test('what is no greeting is hung up on at once', async (t) => {
-  // Far more than this test may take.
+t.test('a connection with an invalid handshake is closed at once', async (t) => {
+  // Far longer than the test's timeout.
   const served = await serve(t, A, { greetingMsMax: 600_000 })
   const cases: readonly [string, Uint8Array][] = [
     ['another protocol', Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n')],
-    ['any bytes', new SeededRandom(1).bytes(100_000)],
+    ['random bytes', new SeededRandom(1).bytes(100_000)],
     ['zeroes', new Uint8Array(1_000)],
-    ['a greeting of 4 GiB', greeting('{}', 0xffff_ffff)],
-    ['a greeting just too long', greeting('{}', PEER_LIMITS.greetingBytesMax + 1)],
-    ['no JSON', greeting('{"kind":')],
-    ['JSON that is no object', greeting([1, 2])],
-    ['nothing known', greeting({ kind: 'dance' })],
+    ['a handshake of 4 GiB', greeting('{}', 0xffff_ffff)],
+    ['a handshake one byte too long', greeting('{}', PEER_LIMITS.greetingBytesMax + 1)],
+    ['invalid JSON', greeting('{"kind":')],
+    ['JSON that is not an object', greeting([1, 2])],
+    ['an unknown kind', greeting({ kind: 'dance' })],
     ['a hello without fields', greeting({ kind: 'hello' })],
-    ['a name that is none', greeting(hello({ from: '' }))],
-    ['a name of half a megabyte', greeting(hello({ from: 'x'.repeat(50_000) }))],
-    ['versions that are none', greeting(hello({ versions: { min: 0, max: '1' } }))],
+    ['an empty name', greeting(hello({ from: '' }))],
+    ['a name of 50 KB', greeting(hello({ from: 'x'.repeat(50_000) }))],
+    ['invalid versions', greeting(hello({ versions: { min: 0, max: '1' } }))],
   ]
   for (const [name, bytes] of cases) {
     const { closed, heard } = say(t, served, bytes)
     await closed
     t.same(heard, [], name)
   }
-  t.equal(warnings(served).length, 1, 'a flood of one address is one line')
+  t.equal(warnings(served).length, 1, 'a flood from one address is logged once')
   await serves(t, served)
 })
 
-t.test('who hangs up without a word is not worth one', async (t) => {
+t.test('a connection that closes without sending anything is not logged', async (t) => {
   const served = await serve(t)
   for (const leave of ['end', 'resetAndDestroy'] as const) {
     const { socket, closed } = say(t, served, new Uint8Array(0))
@@ -124,7 +124,7 @@ t.test('who hangs up without a word is not worth one', async (t) => {
   t.same(warnings(served), [])
 })
 
-t.test('half a greeting, a slow one and none at all end with the time for it', async (t) => {
+t.test('partial, slow and missing handshakes time out', async (t) => {
   const served = await serve(t)
   const whole = greeting(hello())
   const slow = say(t, served, whole.subarray(0, 1))
@@ -136,17 +136,17 @@ t.test('half a greeting, a slow one and none at all end with the time for it', a
     say(t, served, whole.subarray(0, 50)).closed,
     say(t, served, new Uint8Array(0)).closed,
   ])
-  t.ok(at < whole.length, 'the slow one did not get to its end')
+  t.ok(at < whole.length, 'the slow handshake was cut off')
   await until(() => served.door.strangers === 0)
 })
 
-t.test('whoever does not belong is told why, and complained about once in a while', async (t) => {
+t.test('a rejected peer receives the reason, and repeated rejections are logged once', async (t) => {
   const served = await serve(t)
   served.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
   const cases: readonly [Readonly<Record<string, unknown>>, RegExp][] = [
     [{ clusterId: 'other' }, /WRONG_CLUSTER.*n1@d1 belongs to cluster c, not to other/],
-    [{ to: 'n1@d9' }, /WRONG_PEER.*here is n1@d1, not n1@d9/],
-    [{ from: 'n7@d7' }, /UNKNOWN_PEER.*no configuration that n1@d1 knows of names n7@d7/],
+    [{ to: 'n1@d9' }, /WRONG_PEER.*this is n1@d1, not n1@d9/],
+    [{ from: 'n7@d7' }, /UNKNOWN_PEER.*n7@d7 is in no configuration known to n1@d1/],
     [{ versions: { min: 8, max: 9 } }, /VERSION.*n1@d1 speaks formats 1 to \d, n2@d2 speaks 8 to 9/],
   ]
   for (const [over, word] of cases) {
@@ -156,24 +156,24 @@ t.test('whoever does not belong is told why, and complained about once in a whil
       t.match(Buffer.concat(heard).toString(), word)
     }
   }
-  t.equal(warnings(served).length, cases.length, 'each once')
+  t.equal(warnings(served).length, cases.length, 'each is logged once')
   t.same(served.seen.events, [])
 })
 
-t.test('a crowd of silent connections neither shuts members out nor piles up', async (t) => {
-  // Nobody leaves by himself.
+t.test('a flood of silent connections is bounded and does not lock out members', async (t) => {
+  // No connection times out during the test.
   const served = await serve(t, A, { greetingMsMax: 600_000 })
   const crowd = Array.from({ length: 300 }, () => say(t, served, new Uint8Array(0)))
   let most = 0
   const watch = setInterval(() => (most = Math.max(most, served.door.strangers)), 5)
   await serves(t, served)
   clearInterval(watch)
-  t.ok(most <= limits.strangersMax, `${most} strangers at most`)
+  t.ok(most <= limits.strangersMax, `${most} pending connections at most`)
   for (const { socket } of crowd) socket.destroy()
   await until(() => served.door.strangers === 0)
 })
 
-t.test('a connection that greets and then breaks the contract is no link any more', async (t) => {
+t.test('a framing violation or silence after the handshake closes the link', async (t) => {
   const served = await serve(t)
   served.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
   const { peer, events } = { peer: B, events: served.seen.events }
@@ -207,7 +207,7 @@ t.test('a connection that greets and then breaks the contract is no link any mor
   await serves(t, served)
 })
 
-t.test('a peer that reads nothing costs a bounded amount of memory, and is given up', async (t) => {
+t.test('a peer that reads nothing costs bounded memory, and its link times out', async (t) => {
   const served = await serve(t)
   served.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
   const { socket, closed } = say(t, served, Buffer.concat([greeting(hello()), GO]))
@@ -226,10 +226,10 @@ t.test('a peer that reads nothing costs a bounded amount of memory, and is given
   const waiting = served.transport.views.map(({ waitingBytes }) => waitingBytes)
   t.ok(
     waiting[0]! <= limits.bulkBytesMax && waiting[0]! > limits.bulkBytesMax - 2 * chunk.length,
-    `${waiting} bytes wait`,
+    `${waiting} bytes are buffered`,
   )
-  t.ok(refused > 50, 'it is full before long')
-  t.ok(served.transport.send(B, CHANNEL.raft, chunk), 'consensus has a bound of its own')
+  t.ok(refused > 50, 'the channel fills up')
+  t.ok(served.transport.send(B, CHANNEL.raft, chunk), 'the Raft channel has its own limit')
   clearInterval(pings)
   await until(() => !served.transport.isLinked(B))
   socket.resume()
@@ -237,7 +237,7 @@ t.test('a peer that reads nothing costs a bounded amount of memory, and is given
 })
 
 t.test(
-  'questions are answered where somebody answers them, and refused where nobody does or they are none',
+  'a query is answered by the handler, and rejected if there is none or it throws',
   async (t) => {
     const served = await serve(t)
     const ask = greeting({ kind: 'ask', ask: 5 })
@@ -245,11 +245,11 @@ t.test(
     await none.closed
     t.match(Buffer.concat(none.heard).toString(), /FORMING/)
     served.door.answerAsk = () => {
-      throw new Error('no question')
+      throw new Error('invalid query')
     }
     const bad = say(t, served, ask)
     await bad.closed
-    t.match(Buffer.concat(bad.heard).toString(), /MALFORMED.*no question/)
+    t.match(Buffer.concat(bad.heard).toString(), /MALFORMED.*invalid query/)
     served.door.answerAsk = (ask) => ({ got: ask })
     const good = say(t, served, ask)
     await good.closed

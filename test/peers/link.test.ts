@@ -5,7 +5,7 @@ import t from 'tap'
 import { CONTROL, FRAME_HEAD_BYTES, FrameReader } from '#server/peers/frames.js'
 import { Link } from '#server/peers/link.js'
 
-/** A link of which the test makes the looks, and the frames that it has written. */
+/** A link that the test ticks by hand, and the frames that it has written. */
 function linked() {
   const frames: number[] = []
   const downs: string[] = []
@@ -27,7 +27,7 @@ function linked() {
   const look = async (times: number, between: () => void = () => {}) => {
     for (let i = 0; i < times; i++) {
       between()
-      // What was written is settled in a later turn.
+      // A write completes in a later event-loop iteration.
       await new Promise(setImmediate)
       link.tick(PEER_LIMITS.pingMs)
     }
@@ -36,13 +36,13 @@ function linked() {
   return { link, frames, downs, look, hear }
 }
 
-t.test('a link that says nothing else says so at every second look', async (t) => {
+t.test('an idle link sends a ping on every second tick', async (t) => {
   const { frames, look, hear } = linked()
   await look(8, hear)
   t.strictSame(frames, [CONTROL.go, ...new Array(4).fill(CONTROL.ping)])
 })
 
-t.test('a link that speaks needs no word besides', async (t) => {
+t.test('a busy link sends no pings', async (t) => {
   const { link, frames, look, hear } = linked()
   await look(8, () => {
     hear()
@@ -51,7 +51,7 @@ t.test('a link that speaks needs no word besides', async (t) => {
   t.strictSame(frames, [CONTROL.go, ...new Array(8).fill(CHANNEL.raft)])
 })
 
-t.test('half a second of silence ends a link, and less does not', async (t) => {
+t.test('500 ms of silence closes a link, and less does not', async (t) => {
   const { downs, look, hear } = linked()
   const looks = PEER_LIMITS.silenceMsMax / PEER_LIMITS.pingMs
   await look(looks)
@@ -60,5 +60,5 @@ t.test('half a second of silence ends a link, and less does not', async (t) => {
   await look(looks)
   t.strictSame(downs, [])
   await look(1)
-  t.strictSame(downs, [`nothing came for ${PEER_LIMITS.silenceMsMax} ms`])
+  t.strictSame(downs, [`nothing received for ${PEER_LIMITS.silenceMsMax} ms`])
 })

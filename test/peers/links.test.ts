@@ -15,7 +15,7 @@ import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { introduce, type Member, numbered, Recorder } from './compliance.js'
 
-/** Whoever has tried in vain tries never again. So a link that comes about was tried for once. */
+/** A clock whose one-shot timers never fire, so that any link results from the first dial. */
 const patient: Clock = { ...realClock, after: () => () => {} }
 
 const A = 'n1@d1'
@@ -40,7 +40,7 @@ async function member(t: Test, peer: string, setup: Setup = {}): Promise<Member 
   return { peer, address: `127.0.0.1:${door.port}`, transport, seen }
 }
 
-t.test('neighbouring formats work together, in what both speak; others are refused with a word', async (t) => {
+t.test('adjacent versions negotiate a common format, and others are rejected with a reason', async (t) => {
   const old = await member(t, A, { versions: { min: 1, max: 1 } })
   const next = await member(t, B, { versions: { min: 1, max: 2 } })
   introduce(old, next)
@@ -63,7 +63,7 @@ t.test('neighbouring formats work together, in what both speak; others are refus
 })
 
 t.test(
-  'members that have all moved find each other where they were told, and say who is not to be reached',
+  'members that have all moved connect through their listed addresses, and log unreachable peers',
   async (t) => {
     const gone = '127.0.0.1:1'
     const telemetry = new Remembered()
@@ -88,7 +88,7 @@ t.test(
 )
 
 t.test(
-  'once the cluster uses a format, links to who does not speak it end, and it is refused with a word',
+  'raising the minimum format closes links to older peers, and rejects them with a reason',
   async (t) => {
     const telemetry = new Remembered()
     const old = await member(t, A, { versions: { min: 1, max: 1 }, telemetry })
@@ -105,7 +105,7 @@ t.test(
     next.transport.setMinFormat(2)
     next.transport.setMinFormat(2)
     t.notOk(next.transport.isLinked(A))
-    t.ok(next.transport.isLinked('n3@d3'), 'who speaks it keeps its link')
+    t.ok(next.transport.isLinked('n3@d3'), 'a peer that supports the format keeps its link')
     await until(() =>
       telemetry.logs.some(({ fields }) => /speaks formats 2 to 2, .* speaks 1 to 1/.test(String(fields.reason))),
     )
@@ -113,12 +113,12 @@ t.test(
     t.notOk(next.transport.isLinked(A))
     t.match(old.transport.rejection, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
     t.equal(other.transport.rejection, null)
-    t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'it was told that the link is gone')
-    t.ok(old.transport.isLinked('n3@d3'), 'while others do not use it yet')
+    t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'link down is reported once')
+    t.ok(old.transport.isLinked('n3@d3'), 'links between the other peers are unaffected')
   },
 )
 
-t.test('two that dial each other at the same moment end with one link, told once, and try once each', async (t) => {
+t.test('simultaneous dials yield one link and one event, without a retry', async (t) => {
   const rounds = 60
   let dials = 0
   const dial: Sockets['dial'] = (address) => {
@@ -139,10 +139,10 @@ t.test('two that dial each other at the same moment end with one link, told once
     await a.transport.close()
     await b.transport.close()
   }
-  t.ok(dials <= 2 * rounds, `${dials} tries in ${rounds} rounds`)
+  t.ok(dials <= 2 * rounds, `${dials} dials in ${rounds} rounds`)
 })
 
-t.test('a peer that was away for long is linked as soon as it is back: it dials itself', async (t) => {
+t.test('a restarted peer reconnects at once by dialing, even if the other side does not redial', async (t) => {
   const b = await member(t, B)
   const port = Number(b.address.split(':')[1])
   const a = await member(t, A, { clock: patient })
@@ -156,10 +156,10 @@ t.test('a peer that was away for long is linked as soon as it is back: it dials 
     await until(() => a.transport.isLinked(B) && again.transport.isLinked(A))
     await again.transport.close()
   }
-  t.equal(a.seen.count('up'), 9, 'each time, though the other side does not try again')
+  t.equal(a.seen.count('up'), 9, 'it reconnects after every restart')
 })
 
-/** Sockets that count what the process hands to the system. */
+/** Sockets that count their system-level writes. */
 function counting(): { sockets: Sockets; writes: () => number } {
   let writes = 0
   const count = (socket: Socket): Socket => {
@@ -182,15 +182,15 @@ function counting(): { sockets: Sockets; writes: () => number } {
   return { sockets, writes: () => writes }
 }
 
-t.test('what is sent in one turn of the loop leaves in one write, consensus first', async (t) => {
+t.test('messages sent in one event-loop iteration go out in one write, consensus first', async (t) => {
   const { sockets, writes } = counting()
   const a = await member(t, A, { sockets })
   const b = await member(t, B)
   introduce(a, b)
   await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
-  // No ping happens to fall into a few turns of the loop, or else the next try has none.
+  // Retry if a ping happens to add a write.
   for (let tries = 0; ; tries++) {
-    if (tries === 20) throw new Error('it never was one write')
+    if (tries === 20) throw new Error('the messages never shared one write')
     const before = writes()
     const from = b.seen.events.length
     for (let n = 0; n < 50; n++) {
@@ -198,7 +198,7 @@ t.test('what is sent in one turn of the loop leaves in one write, consensus firs
         a.transport.send(B, channel, numbered(n, n * 100))
       }
     }
-    t.equal(writes(), before, 'nothing leaves before the turn is over')
+    t.equal(writes(), before, 'nothing is written before the iteration ends')
     await until(() => b.seen.events.length >= from + 150)
     if (writes() !== before + 1) continue
     const channels = b.seen.events.slice(from).map((event) => (event.kind === 'message' ? event.channel : 0))
@@ -210,8 +210,8 @@ t.test('what is sent in one turn of the loop leaves in one write, consensus firs
   }
 })
 
-t.test('a process that stood still does not take its peers for dead', async (t) => {
-  // A clock of which each tick comes after ten seconds, as after a pause.
+t.test('a stall of this process does not time out its links', async (t) => {
+  // Each tick appears to come ten seconds after the last, as after a stall.
   let addedMs = 0
   const clock: Clock = {
     ...realClock,
@@ -231,18 +231,18 @@ t.test('a process that stood still does not take its peers for dead', async (t) 
   t.same([a.seen.count('down'), b.seen.count('down')], [0, 0])
 })
 
-t.test('a process with links, and pauses before the next try, ends when it has nothing else to do', async (t) => {
+t.test('links and redial timers do not keep the process alive', async (t) => {
   const script = `
-    import { Door, TcpTransport } from '@leasehold/server/peers'
+    import { PeerListener, TcpTransport } from '@leasehold/server/peers'
     import { silent } from '@leasehold/server/ports'
     import { realClock, realRandom } from '${new URL('../support/real.js', import.meta.url)}'
     const make = async (self) => {
-      const door = new Door({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry: silent })
-      const transport = new TcpTransport({ self, clusterId: 'c', door, random: realRandom })
+      const peerListener = new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry: silent })
+      const transport = new TcpTransport({ self, clusterId: 'c', peerListener, random: realRandom })
       let up
       const linked = new Promise((resolve) => (up = resolve))
       await transport.start({ message() {}, linkUp: () => up(), linkDown() {}, writable() {} })
-      return { peer: self, address: '127.0.0.1:' + door.port, transport, linked }
+      return { peer: self, address: '127.0.0.1:' + peerListener.port, transport, linked }
     }
     const [a, b] = [await make('a@1'), await make('b@1')]
     const hold = setInterval(() => {}, 1000)
@@ -258,7 +258,7 @@ t.test('a process with links, and pauses before the next try, ends when it has n
   t.same([code, said], [0, 'linked\n'])
 })
 
-t.test('a port that is taken, an address that is none and too many peers are said at once', async (t) => {
+t.test('a port in use, an invalid address, too many peers and a second start fail at once', async (t) => {
   const a = await member(t, A)
   const port = Number(a.address.split(':')[1])
   await t.rejects(member(t, B, { port }), { code: 'EADDRINUSE' })

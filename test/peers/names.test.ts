@@ -1,4 +1,4 @@
-/** A member whose name the system looks up slowly is a member all the same. */
+/** A slow DNS lookup does not make a dial time out. */
 import { Socket } from 'node:net'
 import { dial, plainSockets } from '@leasehold/server/peers'
 import t, { type Test } from 'tap'
@@ -6,7 +6,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 
 const ASK = { kind: 'ask', ask: {} } as const
 
-/** An attempt at this host, over a socket that is never connected. */
+/** Dials the host over a socket that never connects. */
 function attempt(t: Test, host: string) {
   const clock = new VirtualClock()
   const socket = new Socket()
@@ -18,7 +18,7 @@ function attempt(t: Test, host: string) {
   return { clock, socket, outcomes }
 }
 
-t.test('looking up its name does not count against the time for greeting', async (t) => {
+t.test('the DNS lookup does not count against the handshake timeout', async (t) => {
   const { clock, socket, outcomes } = attempt(t, 'm1.test')
   clock.advance(10_000)
   t.same(outcomes, [], 'two nameservers are dead')
@@ -26,17 +26,17 @@ t.test('looking up its name does not count against the time for greeting', async
   clock.advance(599)
   t.same(outcomes, [])
   clock.advance(1)
-  t.match(outcomes, [/did not greet within 600 ms/])
+  t.match(outcomes, [/sent no handshake within 600 ms/])
   t.equal(clock.timers, 0)
 })
 
-t.test('an address has no name to wait for, and a name is not waited for without end', async (t) => {
+t.test('an IP address gets no time for a lookup, and a lookup has its own timeout', async (t) => {
   for (const host of ['10.0.0.1', '::1']) {
     const { clock, outcomes } = attempt(t, host)
     clock.advance(600)
-    t.match(outcomes, [/did not greet within 600 ms/])
+    t.match(outcomes, [/sent no handshake within 600 ms/])
   }
   const { clock, outcomes } = attempt(t, 'm1.test')
   clock.advance(30_000)
-  t.match(outcomes, [/its name was not found within 30000 ms/])
+  t.match(outcomes, [/DNS lookup timed out after 30000 ms/])
 })

@@ -1,4 +1,4 @@
-/** The pure pieces: greetings, questions, frames, the outbox, pauses, complaints, limits. */
+/** Unit tests of the pure components: handshakes, queries, frames, outbox, backoff, rate-limited log and limits. */
 
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
@@ -58,7 +58,7 @@ const answers: fc.Arbitrary<Answer> = fc.oneof(
   }),
 )
 
-/** True where it is taken, or refused with an error of this kind; any other error fails the test. */
+/** Returns true if `act` succeeds or throws an error of this class. Any other error fails the test. */
 function tame(act: () => unknown, kind: new (word: string) => Error): boolean {
   try {
     act()
@@ -68,7 +68,7 @@ function tame(act: () => unknown, kind: new (word: string) => Error): boolean {
   return true
 }
 
-t.test('a greeting comes back as it was, whatever stands behind it', async (t) => {
+t.test('a handshake round-trips, whatever bytes follow it', async (t) => {
   holds(
     t,
     fc.property(greetings, fc.uint8Array(), (greeting, rest) => {
@@ -83,11 +83,11 @@ t.test('a greeting comes back as it was, whatever stands behind it', async (t) =
   const hello = encodeGreeting({ kind: 'refused', code: 'VERSION', detail: 'x' })
   for (let end = 0; end < 8; end++) t.equal(greetingBytes(hello.subarray(0, end)), null)
   t.throws(() => greetingBytes(Uint8Array.of(0x4c, 0x48, 0x48)), HandshakeError)
-  t.throws(() => greetingBytes(Buffer.from('HTTP/1.1 400 Bad Request')), /but HTTP: members come in at --peer-listen/)
+  t.throws(() => greetingBytes(Buffer.from('HTTP/1.1 400 Bad Request')), /sent HTTP: peers use the --peer-listen address/)
   t.throws(() => encodeGreeting({ kind: 'ask', ask: 'x'.repeat(70_000) }), RangeError)
 })
 
-t.test('fields that are not known yet are passed over: a next version may say more', async (t) => {
+t.test('unknown handshake fields are ignored, and the newest common format is chosen', async (t) => {
   const hello = {
     kind: 'hello',
     versions: { min: 1, max: 2, best: 2 },
@@ -106,7 +106,7 @@ t.test('fields that are not known yet are passed over: a next version may say mo
   t.equal(commonVersion({ min: 3, max: 4 }, { min: 1, max: 2 }), null)
 })
 
-t.test('greetings, questions and answers of any shape are taken or refused, and nothing else', async (t) => {
+t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeError', async (t) => {
   const framed = (body: Uint8Array) => Uint8Array.of(0x4c, 0x48, 0x47, 0x31, 0, 0, 0, 0, ...body)
   const kinds = fc.constantFrom('hello', 'welcome', 'refused', 'ask', 'answer', 'formed', 'empty', 'differs', 'busy')
   const near = fc.record(
@@ -143,7 +143,7 @@ t.test('greetings, questions and answers of any shape are taken or refused, and 
   )
 })
 
-t.test('answers come back as they were; bytes that are none are refused', async (t) => {
+t.test('answers round-trip, and invalid queries and answers are rejected', async (t) => {
   holds(
     t,
     fc.property(answers, (answer) => {
@@ -181,7 +181,7 @@ function framesOf(messages: readonly Sent[]): Uint8Array {
   )
 }
 
-t.test('frames arrive as they were sent, in whatever pieces', async (t) => {
+t.test('frames round-trip, however they are split into chunks', async (t) => {
   holds(
     t,
     fc.property(sent, fc.array(fc.integer({ min: 1, max: 40 })), (messages, sizes) => {
@@ -201,7 +201,7 @@ t.test('frames arrive as they were sent, in whatever pieces', async (t) => {
   )
 })
 
-t.test('a reader that is stopped from within takes nothing more of the same piece', async (t) => {
+t.test('a reader stopped from its callback delivers no more frames from the same chunk', async (t) => {
   for (const pieces of [
     [0, 100],
     [0, 3, 8, 100],
@@ -217,7 +217,7 @@ t.test('a reader that is stopped from within takes nothing more of the same piec
   }
 })
 
-t.test('garbage ends a reader with an error that says what it is', async (t) => {
+t.test('garbage makes a reader throw a descriptive FrameError', async (t) => {
   holds(
     t,
     fc.property(fc.array(fc.uint8Array({ minLength: 1, maxLength: 30 })), (pieces) => {
@@ -260,7 +260,7 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
       })
       const flush = () => {
         for (const piece of outbox.take()) out.push(piece)
-        for (const channel of outbox.settle()) if (!refused.delete(channel)) throw new Error('room for nobody')
+        for (const channel of outbox.settle()) if (!refused.delete(channel)) throw new Error('writable without a rejected send')
       }
       for (const step of all) {
         if (step === 'flush') flush()
@@ -284,7 +284,7 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
 })
 
 t.test(
-  'pauses start short, double up to a bound, are drawn anew, and start again after a link that stood',
+  'the backoff doubles up to a cap, is jittered, and can be reset',
   async (t) => {
     let drawn = 1
     const retries = new Retries(() => drawn)
@@ -292,13 +292,13 @@ t.test(
     t.same(bounds, [20, 40, 80, 160, 320, 400, 400, 400])
     drawn = 0
     t.equal(retries.pauseMs(false), 200)
-    t.equal(retries.pauseMs(true), 500, 'a word that it is hopeless')
+    t.equal(retries.pauseMs(true), 500, 'after a permanent rejection')
     retries.settled()
     t.equal(retries.pauseMs(false), 10)
   },
 )
 
-t.test('a complaint is repeated after a while, and says how often it was not', async (t) => {
+t.test('a warning is repeated after an interval, with the number of suppressed ones', async (t) => {
   const clock = new VirtualClock()
   const telemetry = new Remembered()
   const complaints = new RateLimitedLog(clock, telemetry)
@@ -312,21 +312,21 @@ t.test('a complaint is repeated after a while, and says how often it was not', a
   )
   for (let i = 0; i < 3 * PEER_LIMITS.complaintsMax; i++) complaints.say('refused', `m${i}`, {})
   complaints.say('refused', 'n1', { code: 'X' })
-  t.equal(telemetry.logs.at(-1)!.fields.unsaid, undefined, 'what was said long before a crowd is forgotten')
+  t.equal(telemetry.logs.at(-1)!.fields.unsaid, undefined, 'a flood of other warnings evicts the entry')
 })
 
-t.test('limits that disagree are refused at import', async (t) => {
+t.test('inconsistent limits are rejected', async (t) => {
   const broken: [{ [K in keyof typeof PEER_LIMITS]?: number }, RegExp][] = [
-    [{ bulkBytesMax: PEER_LIMITS.frameBytesMax }, /the next frame gathers/],
+    [{ bulkBytesMax: PEER_LIMITS.frameBytesMax }, /two frames/],
     [{ flushBytesMax: 2 ** 30 }, /one flush/],
-    [{ copyBytesMax: 2 ** 21 }, /copied together/],
-    [{ nameBytesMax: 10_000 }, /greeting has room/],
-    [{ pingMs: 200 }, /no death/],
-    [{ silenceMsMax: 2_000 }, /who answers greetings/],
-    [{ strangersMax: PEER_LIMITS.peersMax }, /all peers may greet/],
-    [{ retryMsMin: 60 }, /found again/],
-    [{ retryMsMax: 10 }, /pauses grow/],
-    [{ formingRoundMs: 5_000 }, /a stranger asks/],
+    [{ copyBytesMax: 2 ** 21 }, /copied messages/],
+    [{ nameBytesMax: 10_000 }, /handshake must fit/],
+    [{ pingMs: 200 }, /late pings/],
+    [{ silenceMsMax: 2_000 }, /cover the silence timeout/],
+    [{ strangersMax: PEER_LIMITS.peersMax }, /connect at once/],
+    [{ retryMsMin: 60 }, /redialed/],
+    [{ retryMsMax: 10 }, /delays must grow/],
+    [{ formingRoundMs: 5_000 }, /waiting to be added/],
   ]
   t.doesNotThrow(() => assertPeerLimits(PEER_LIMITS))
   for (const [change, relation] of broken) {
@@ -334,7 +334,7 @@ t.test('limits that disagree are refused at import', async (t) => {
   }
 })
 
-t.test('what the replica sends fits the links, and their death is noticed within an election timeout', async (t) => {
+t.test("the replica's messages fit in a frame, and a dead link is noticed within an election timeout", async (t) => {
   t.ok(PEER_LIMITS.silenceMsMax + 2 * PEER_LIMITS.pingMs <= LOG_LIMITS.electionMsMax)
   t.ok(MESSAGE_LIMITS.bodyBytesMax + LIMITS.frameBytesMax < PEER_LIMITS.frameBytesMax)
   t.ok(2 * REPLICA_LIMITS.batchBytesMax < PEER_LIMITS.frameBytesMax)

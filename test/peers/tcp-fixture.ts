@@ -1,4 +1,4 @@
-/** Transports over real sockets on this machine, each behind a relay that can hold up, sever and count what passes. */
+/** Transports over loopback sockets, each behind a relay that can delay or sever its connections. */
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { memberOf, type PeerId } from '@leasehold/protocol'
@@ -16,16 +16,16 @@ import { realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { type Member, type PeersWorld, Recorder } from './compliance.js'
 
-/** What goes through from one dialler to one listener. */
+/** One relayed connection. */
 interface Passage {
   readonly from: Socket
   readonly to: Socket
 }
 
-/** Stands in front of one member's door for one dialling member. */
+/** A TCP proxy in front of one member's listener, for one dialing member. */
 class Relay {
   readonly #server: Server
-  readonly #passages = new Set<Passage>()
+  readonly #tunnels = new Set<Passage>()
   #held = false
   port = 0
 
@@ -33,7 +33,7 @@ class Relay {
     this.#server = createServer({ noDelay: true }, (from) => {
       const to = connect({ host: '127.0.0.1', port: targetPort(), noDelay: true })
       const passage = { from, to }
-      this.#passages.add(passage)
+      this.#tunnels.add(passage)
       for (const [one, other] of [
         [from, to],
         [to, from],
@@ -57,17 +57,17 @@ class Relay {
   }
   hold(held: boolean): void {
     this.#held = held
-    for (const { from, to } of this.#passages) for (const one of [from, to]) held ? one.pause() : one.resume()
+    for (const { from, to } of this.#tunnels) for (const one of [from, to]) held ? one.pause() : one.resume()
   }
   sever(): void {
-    for (const passage of this.#passages) this.#end(passage)
+    for (const passage of this.#tunnels) this.#end(passage)
   }
   async close(): Promise<void> {
     this.sever()
     await new Promise((resolve) => this.#server.close(resolve))
   }
   #end(passage: Passage): void {
-    this.#passages.delete(passage)
+    this.#tunnels.delete(passage)
     passage.from.destroy()
     passage.to.destroy()
   }
@@ -76,7 +76,7 @@ class Relay {
 export interface TcpWorldOptions {
   readonly limits?: PeerLimits
   readonly telemetry?: Telemetry
-  /** Of a member; plain ones where it is left out. */
+  /** Returns a member's socket factory. Default: plain TCP. */
   readonly sockets?: (member: string) => Sockets
 }
 
@@ -85,7 +85,7 @@ export class TcpWorld implements PeersWorld {
   readonly #telemetry: Telemetry
   readonly #sockets: TcpWorldOptions['sockets']
   readonly #ports = new Map<PeerId, number>()
-  /** By the listening member: a relay hides who dials, so each member has one for each that may dial it. */
+  /** Keyed by `dialer>listener`. A relay cannot tell who dials, so each pair has its own. */
   readonly #relays = new Map<string, Relay>()
   readonly #transports: TcpTransport[] = []
 
@@ -126,7 +126,7 @@ export class TcpWorld implements PeersWorld {
         this.#relays.set(key, relay)
       }
     }
-    // Each dials the others through the relays of its own.
+    // Redirect this member's dials to its relays.
     const peers = transport.peers.bind(transport)
     transport.peers = (all) =>
       peers(

@@ -1,4 +1,4 @@
-/** Links over TLS: the same as without, and only between members whose certificates say that they are who they say. */
+/** Links over TLS meet the transport contract, and exist only between members whose certificates prove their names. */
 import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/server/peers'
 import { Credentials } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
@@ -12,10 +12,10 @@ import { TcpWorld } from './tcp-fixture.js'
 const A = 'n1@d1'
 const B = 'n2@d2'
 const authority = new Authority('members')
-/** A handshake is work, and this machine may have other work. */
+/** TLS handshakes need CPU, and the test machine may be busy. */
 const limits = { ...PEER_LIMITS, dialMsMax: 3_000, greetingMsMax: 3_000 }
 
-/** The tests look at the files themselves. */
+/** The tests reload the files explicitly. */
 const NEVER_MS = 3_600_000
 
 async function credentialsOf(files: CertificateFiles, name: string, made: Made, authorities = [authority]) {
@@ -28,7 +28,7 @@ const ofAll = authority.issue('all', { names: ['n1', 'n2.example', 'n3'] })
 const all = await credentialsOf(new CertificateFiles(t), 'all', ofAll)
 complies('tls', async () => new TcpWorld({ sockets: () => tlsSockets(all, realClock) }))
 
-/** Two members that know each other, as these sockets have them meet. */
+/** Starts two members that dial each other with these socket factories. */
 async function meeting(t: Test, a: Sockets, b: Sockets) {
   const telemetry = new Remembered()
   const world = new TcpWorld({ telemetry, limits, sockets: (member) => (member === 'n1' ? a : b) })
@@ -39,13 +39,13 @@ async function meeting(t: Test, a: Sockets, b: Sockets) {
   return { world, one, two, said, linked: () => one.transport.isLinked(B) && two.transport.isLinked(A) }
 }
 
-t.test('a member whose certificate names somebody else is refused, whoever dials', async (t) => {
+t.test('a member with a wrong or untrusted certificate is rejected, whichever side dials', async (t) => {
   const files = new CertificateFiles(t)
   const good = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
   const odd: readonly [RegExp, Made][] = [
-    [/the certificate of CN=n2 names n3, n20, not n2/, authority.issue('n2', { names: ['n3', 'n20'] })],
-    [/names \*.example, not n2/, authority.issue('n2', { names: ['*.example'] })],
-    [/is of an authority that is not known here/, new Authority('strangers').issue('n2')],
+    [/the certificate of CN=n2 was issued for n3, n20, not n2/, authority.issue('n2', { names: ['n3', 'n20'] })],
+    [/was issued for \*.example, not n2/, authority.issue('n2', { names: ['*.example'] })],
+    [/was issued by an unknown CA/, new Authority('unknown').issue('n2')],
   ]
   for (const [why, made] of odd) {
     const { world, one, said, linked } = await meeting(
@@ -53,7 +53,7 @@ t.test('a member whose certificate names somebody else is refused, whoever dials
       good,
       tlsSockets(await credentialsOf(files, 'n2', made), realClock),
     )
-    // One says so to whoever came to him, and one of himself, whom he did not greet.
+    // The listener logs the rejection that it sent, and the dialer the one that it received.
     await world.until(() => said('peer refused').length > 0 && said('refused by peer').length > 0)
     t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: why })
     t.match(said('refused by peer')[0], { peer: A, code: 'UNTRUSTED', reason: why })
@@ -62,7 +62,7 @@ t.test('a member whose certificate names somebody else is refused, whoever dials
   }
 })
 
-t.test('with an intermediate CA as the anchor, a member of a sibling CA is refused', async (t) => {
+t.test('with an intermediate CA as the anchor, a member from a sibling CA is rejected', async (t) => {
   const files = new CertificateFiles(t)
   const [ours, theirs] = [new Authority('ours', {}, authority), new Authority('theirs', {}, authority)]
   const member = async (name: string, issuer: Authority, trusted: Authority) => {
@@ -78,24 +78,24 @@ t.test('with an intermediate CA as the anchor, a member of a sibling CA is refus
     await member('n2', theirs, authority),
   )
   await world.until(() => said('peer refused').length > 0 && said('refused by peer').length > 0)
-  t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: /authority that is not known/ })
+  t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: /unknown CA/ })
   t.notOk(linked())
 })
 
-t.test('members with TLS and without it do not mix, and both sides say so', async (t) => {
+t.test('members with and without TLS cannot connect, and both log why', async (t) => {
   const files = new CertificateFiles(t)
   const secure = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
   const { world, said, linked } = await meeting(t, secure, plainSockets)
   const reasons = () => said('peer refused').map(({ reason }) => String(reason))
   await world.until(() => reasons().length >= 2 && said('refused by peer').length > 0)
-  t.match(reasons().sort(), [/^members with TLS .* do not mix/, /^speaks TLS, and this member does not/])
+  t.match(reasons().sort(), [/^members with and without TLS .* do not mix/, /^uses TLS, but this member does not/])
   t.match(said('refused by peer')[0], { peer: A, reason: /do not mix/ })
   await world.until(() => said('peer not reached').length > 0)
   t.match(said('peer not reached')[0], { peer: B, reason: /do not mix/ })
   t.notOk(linked())
 })
 
-t.test('authorities are changed without a restart, and a link ends with its authority', async (t) => {
+t.test('CAs rotate without a restart, and removing a CA closes its links', async (t) => {
   const files = new CertificateFiles(t)
   const next = new Authority('next')
   const [a, b] = [
@@ -112,22 +112,22 @@ t.test('authorities are changed without a restart, and a link ends with its auth
   await change(authority, [authority, next])
   await change(next, [authority, next])
   await world.pass(100)
-  t.same([linked(), said('peer link lost')], [true, []], 'a link that stands is not touched')
+  t.same([linked(), said('peer link lost')], [true, []], 'the established link is unaffected')
   await change(next, [next])
   await world.until(() => said('peer link lost').length > 0)
-  t.match(said('peer link lost')[0], { reason: /authority|closed/ })
+  t.match(said('peer link lost')[0], { reason: /CA .* was removed|closed/ })
   await world.until(linked)
 })
 
-t.test("a member's own certificate is judged before others see it", async (t) => {
+t.test('a member validates its own certificate before presenting it', async (t) => {
   const files = new CertificateFiles(t)
   const judge = async (made: Made) => {
     const { identity, authorities } = await credentialsOf(files, 'own', made)
     checkMember('n1', identity, authorities)
   }
   await t.resolves(judge(authority.issue('all', { names: ['n1.cluster.local', 'n2'] })))
-  await t.rejects(judge(authority.issue('n2')), /own.crt: names n2, and not this member, n1: it needs a DNS name/)
-  await t.rejects(judge(new Authority('other').issue('n1')), /own.crt: is of no authority in .*own.ca.crt/)
+  await t.rejects(judge(authority.issue('n2')), /own.crt: was issued for n2, not n1: it needs a DNS name/)
+  await t.rejects(judge(new Authority('other').issue('n1')), /own.crt: does not chain to a currently valid CA in .*own.ca.crt/)
   const oneWay = authority.issue('n1', { uses: ['server'] })
   await t.rejects(judge(oneWay), /own.crt: does not allow client use: its extended key usage lacks clientAuth/)
 })

@@ -29,7 +29,7 @@ class VirtualWorld implements PeersWorld {
   }
   async until(holds: () => boolean): Promise<void> {
     for (let ms = 0; !holds(); ms++) {
-      if (ms === 60_000) throw new Error('it never comes to hold')
+      if (ms === 60_000) throw new Error('timed out waiting for the condition')
       this.clock.advance(1)
     }
   }
@@ -69,7 +69,7 @@ async function three(seed: number, settings: Partial<NetworkSettings> = {}): Pro
 const linked = (members: readonly Member[]) =>
   members.map((one) => members.map((other) => (one.transport.isLinked(other.peer) ? 1 : 0)).join('')).join(' ')
 
-t.test('a way that is blocked in one direction alone takes the link down on both sides', async (t) => {
+t.test('a one-way partition takes the link down on both sides', async (t) => {
   const [world, members] = await three(7)
   await world.until(() => linked(members) === '011 101 110')
   world.network.block('n1', 'n2')
@@ -79,7 +79,7 @@ t.test('a way that is blocked in one direction alone takes the link down on both
   await world.until(() => linked(members) === '011 101 110')
 })
 
-t.test('a short block holds messages up, and loses none', async (t) => {
+t.test('a short partition delays messages and loses none', async (t) => {
   const [world, members] = await three(8)
   const [a, b] = members as [Member, Member, Member]
   await world.until(() => linked(members) === '011 101 110')
@@ -93,14 +93,14 @@ t.test('a short block holds messages up, and loses none', async (t) => {
   t.equal(b.seen.count('down'), 0)
 })
 
-t.test('a frozen member hears everything when it thaws: what had come, then the end of the link', async (t) => {
+t.test('a frozen member receives its pending events when it thaws: messages, then link down', async (t) => {
   const [world, members] = await three(9)
   const [a, b] = members as [Member, Member, Member]
   await world.until(() => linked(members) === '011 101 110')
   a.transport.send(b.peer, CHANNEL.raft, numbered(1, 10))
   world.network.freeze('n2')
   world.clock.advance(world.silenceMsMax * 2)
-  t.equal(a.seen.count('down'), 1, 'it was given up')
+  t.equal(a.seen.count('down'), 1, 'the link timed out')
   t.same(
     b.seen.events.filter(({ kind }) => kind !== 'up'),
     [],
@@ -111,7 +111,7 @@ t.test('a frozen member hears everything when it thaws: what had come, then the 
   t.match(kinds.join(), /^up,(message,)?down,up$/)
 })
 
-t.test('of a killed process the others learn at once, of a machine that is gone by silence', async (t) => {
+t.test('peers notice a killed process at once, and a dead machine after the silence timeout', async (t) => {
   const [world, members] = await three(10)
   await world.until(() => linked(members) === '011 101 110')
   world.network.crash('n1')
@@ -127,7 +127,7 @@ t.test('of a killed process the others learn at once, of a machine that is gone 
   await world.close()
 })
 
-t.test('a process dies as its link begins: the other end hears of both or of neither', async (t) => {
+t.test('if a process dies as its link comes up, the other end sees both up and down, or neither', async (t) => {
   for (let seed = 1; seed <= 40; seed++) {
     const silent = seed % 2 === 0
     const world = new VirtualWorld(seed)
@@ -156,7 +156,7 @@ t.test('a process dies as its link begins: the other end hears of both or of nei
   }
 })
 
-t.test('of a process that is gone the end comes, whatever becomes of the way; its successor gets a link', async (t) => {
+t.test("a dead process's link goes down despite intermittent partitions, and its successor can connect", async (t) => {
   const oneEnd = ([a, b]: readonly Member[]) => a!.transport.isLinked(b!.peer) !== b!.transport.isLinked(a!.peer)
   const bothEnds = (members: readonly Member[]) => linked(members) === '011 101 110'
   for (const begun of [oneEnd, bothEnds]) {
@@ -179,7 +179,7 @@ t.test('of a process that is gone the end comes, whatever becomes of the way; it
   }
 })
 
-/** What one run of a troubled network showed to its members. */
+/** Runs a random sequence of faults, and returns the events that each process saw. */
 async function troubled(seed: number, steps: readonly number[]): Promise<readonly Recorder[]> {
   const bounds = { messagesMax: 8, bytesMax: 400_000 }
   const [world, members] = await three(seed, { breakChance: 0.01, bounds: { 1: bounds, 2: bounds, 3: bounds } })
@@ -208,12 +208,12 @@ async function troubled(seed: number, steps: readonly number[]): Promise<readonl
     const heard = frozen.map(({ events }) => events.length)
     clock.advance(step % 97)
     if (frozen.some(({ events }, i) => events.length !== heard[i]))
-      throw new Error('a frozen member was told something')
+      throw new Error('a frozen member received an event')
   }
   for (const name of NAMES) network.thaw(name)
   network.heal()
   network.settings.breakChance = 0
-  // What is broken already comes to its end first.
+  // Let links that are already broken time out first.
   clock.advance(2 * world.silenceMsMax)
   await world.until(() => linked(members) === '011 101 110')
   for (const one of members) {
@@ -226,7 +226,7 @@ async function troubled(seed: number, steps: readonly number[]): Promise<readonl
   return seens
 }
 
-/** Ups and downs take turns; messages come between them, in the order in which they were sent, once. */
+/** Checks that up and down alternate, and that messages arrive only while up, in order and once. */
 function sound(seen: Recorder): boolean {
   return NAMES.every((peer) => {
     let up = false
@@ -238,7 +238,7 @@ function sound(seen: Recorder): boolean {
         up = event.kind === 'up'
         return turns
       }
-      if (event.kind === 'room' || event.channel !== CHANNEL.forward) return up
+      if (event.kind === 'writable' || event.channel !== CHANNEL.forward) return up
       const n = numberOf(event.bytes)
       const fresh = up && n > last
       last = n
@@ -249,19 +249,19 @@ function sound(seen: Recorder): boolean {
 
 const runs = fc.tuple(fc.nat(), fc.array(fc.nat(1_000_000), { minLength: 20, maxLength: 80 }))
 
-t.test('whatever happens: order, once, ups and downs in turn, and links that come back', async (t) => {
+t.test('under random faults, messages arrive in order and once, up and down alternate, and links recover', async (t) => {
   let downs = 0
   let rooms = 0
   await fc.assert(
     fc.asyncProperty(runs, async ([seed, steps]) => {
       const seens = await troubled(seed, steps)
       downs += seens.reduce((sum, seen) => sum + seen.count('down'), 0)
-      rooms += seens.reduce((sum, seen) => sum + seen.count('room'), 0)
+      rooms += seens.reduce((sum, seen) => sum + seen.count('writable'), 0)
       return seens.every(sound)
     }),
     { numRuns: 150 },
   )
-  t.ok(downs > 0 && rooms > 0, `${downs} links went down, ${rooms} times there was room again`)
+  t.ok(downs > 0 && rooms > 0, `${downs} links went down, ${rooms} writable events`)
 })
 
 t.test('the same seed gives the same run', async (t) => {

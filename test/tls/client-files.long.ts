@@ -1,4 +1,4 @@
-/** The sweeps of certificate files, for everything that connects to a server. */
+/** Runs the certificate file sweeps for everything that dials a server. */
 import t from 'tap'
 import { sweepFiles } from './file-sweeps.js'
 

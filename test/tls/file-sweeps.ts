@@ -1,4 +1,4 @@
-/** File shapes, chains and renewals, each for the server, the CLI and the library, and each proven by a real handshake. */
+/** Sweeps file formats, chains and renewals for the server, CLI and client, checking each with a real handshake. */
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -23,7 +23,7 @@ const ours = new Authority('ours', {}, root)
 const sibling = new Authority('sibling', {}, root)
 const below = new Authority('below', {}, ours)
 
-/** A certificate of `issuer`, followed by `rest`. */
+/** A leaf certificate from `issuer`, followed by `rest`. */
 function chain(issuer: Authority, ...rest: (Authority | string)[]): Made {
   const { cert, key } = issuer.issue('leaf')
   return { cert: cert + rest.map((one) => (typeof one === 'string' ? one : one.cert)).join(''), key }
@@ -64,7 +64,7 @@ const CONSUMERS: Readonly<Record<string, Consumer>> = {
   },
 }
 
-/** Whether each side accepts the other. The peer trusts the root alone. */
+/** Performs a TLS handshake, and returns whether each side accepts the other. The peer trusts only the root. */
 async function handshake(consumer: string, own: TlsOptions & ConnectionOptions, peer: Made) {
   const listens = consumer === 'server'
   const other = { ...peer, ca: root.cert }
@@ -109,7 +109,7 @@ export function sweepFiles(consumers: readonly string[]): void {
 }
 
 function sweepShapes(consumers: readonly string[]): void {
-  t.test('every consumer reads every shape of file to its end', async (t) => {
+  t.test('every consumer reads all blocks of every file format', async (t) => {
     const own = chain(ours, ours)
     const texts = { ...own, ca: unrelated.cert + root.cert }
     const each = (change: (text: string) => string | Buffer) => ({
@@ -254,8 +254,8 @@ export function sweepExpiry(): void {
     t.equal(hours(), 1, 'a CA that a connected client uses')
     closed()
     elapsedMs += 24 * HOUR_MS
-    t.equal(hours(), 1, 'or used within a day')
+    t.equal(hours(), 1, 'a CA that was used within a day')
     elapsedMs += 2 * HOUR_MS
-    t.equal(hours(), 8, 'and no longer after that')
+    t.equal(hours(), 8, 'not a CA that was last used earlier')
   })
 }

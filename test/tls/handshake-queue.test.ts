@@ -1,4 +1,4 @@
-/** Thousands who want a handshake at once: a few in each turn, and nobody who has left. */
+/** The TLS handshake queue starts a few handshakes per event-loop iteration, and none for closed connections. */
 import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import { LINE_PROTOCOL } from '@leasehold/protocol'
@@ -42,7 +42,7 @@ function port() {
     line.enter(socket as unknown as Socket, () => begun.push(socket))
     return socket
   }
-  /** What those had sent whose handshakes begin in the next turn. */
+  /** Runs one iteration, and returns the bytes sent by each connection whose handshake began. */
   const turn = () => {
     for (const task of tasks.splice(0)) task()
     return begun.splice(0).map(({ unread }) => unread)
@@ -50,7 +50,7 @@ function port() {
   return { clock, come, turn }
 }
 
-t.test('a crowd is served a few at a time, the newest first, and a probe does not wait for it', async (t) => {
+t.test('a burst is served a few at a time, newest first, and a probe does not wait for it', async (t) => {
   const { clock, come, turn } = port()
   come().say('probe')
   const crowd = Array.from({ length: 2 * perTurn }, (_, i) => `${LINE_PROTOCOL} ${i}`)
@@ -60,7 +60,7 @@ t.test('a crowd is served a few at a time, the newest first, and a probe does no
   t.equal(clock.timers, 0)
 })
 
-t.test('handshakes stand back while connections are coming, but not for good', async (t) => {
+t.test('handshakes yield to arriving connections for a limited time', async (t) => {
   const { clock, come, turn } = port()
   come().say(LINE_PROTOCOL)
   t.same(turn(), [])
@@ -69,7 +69,7 @@ t.test('handshakes stand back while connections are coming, but not for good', a
   t.same(turn(), [LINE_PROTOCOL])
 })
 
-t.test('who has left or says nothing gets no handshake, and who says too much is not read on', async (t) => {
+t.test('closed and silent connections get no handshake, and one that sends too much is paused', async (t) => {
   const { clock, come, turn } = port()
   come().say('left').emit('end')
   come().say('broken').emit('error', new Error('reset'))

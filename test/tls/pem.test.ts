@@ -1,4 +1,4 @@
-/** Each thing that can be wrong with a certificate, a key or an authority is told in words that name the file. */
+/** Each problem with a certificate, key or CA yields a clear error that names the file. */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
 import { certificateReader, dnsNamesOf, TlsFault } from '@leasehold/server/tls'
@@ -16,14 +16,14 @@ const judge = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', '
     { uses, nowMs: Date.now() },
   )
 
-t.test('a good certificate is taken, with what stands behind it', async (t) => {
+t.test('a valid certificate is accepted with its chain', async (t) => {
   const { chain } = judge({ cert: own.cert + authority.cert, key: own.key })
   t.same([chain.length, dnsNamesOf(chain[0])], [2, ['n1', 'n1.example']])
   t.equal(certificateReader.authorities({ path: 'ca.crt', text: authority.cert }, Date.now()).certificates.length, 1)
-  t.ok(judge(authority.issue('n1', { uses: [] })), 'one that says nothing of its use may be used for everything')
+  t.ok(judge(authority.issue('n1', { uses: [] })), 'without an extended key usage, every use is allowed')
 })
 
-t.test('whatever is wrong is told with the name of the file', async (t) => {
+t.test('each certificate or key error names the file', async (t) => {
   const encrypted = createPrivateKey(own.key).export({
     type: 'pkcs8',
     format: 'pem',
@@ -62,7 +62,7 @@ t.test('whatever is wrong is told with the name of the file', async (t) => {
   for (const [message, made] of faults) t.throws(() => judge(made), { name: TlsFault.name, message })
 })
 
-t.test('a file of authorities holds authorities, and one at least that is good today', async (t) => {
+t.test('a CA file must contain CAs, at least one of them currently valid', async (t) => {
   const authorities = (text: string) =>
     certificateReader.authorities({ path: 'ca.crt', text }, Date.now()).certificates.length
   const over = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })

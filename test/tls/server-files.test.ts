@@ -1,4 +1,4 @@
-/** The sweeps of certificate files, for the server. The other consumers share its reader, and run in the long tests. */
+/** Runs the certificate file sweeps for the server. The other consumers share its reader and run in the long tests. */
 import { sweepExpiry, sweepFiles } from './file-sweeps.js'
 
 sweepFiles(['server'])

@@ -1,6 +1,6 @@
 /**
- * Drives the forming of a cluster over short connections: asks everybody round after round, and writes the directory once it is settled
- * what stands in it. Must never answer "formed" for what is not durable yet.
+ * Runs the bootstrap protocol over short-lived connections: queries all members in rounds, and writes the directory
+ * once the protocol has decided. It answers `formed` only after that write is durable.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
@@ -11,16 +11,16 @@ import { answerFields, answerOf, askOf, type Facts } from './messages.js'
 import { type Decision, Forming, type Poll } from './protocol.js'
 
 export interface FormClusterOptions {
-  /** Opened here where it is not open yet; it stays open, and tells those that ask later what was formed. */
+  /** Opened here if necessary. It stays open, and answers later queries with the result of the bootstrap. */
   readonly door: PeerListener
   readonly self: PeerId
-  /** Address of each listed member by its id, this one included. */
+  /** Peer addresses by member id, including this member's. */
   readonly members: ReadonlyMap<string, string>
-  /** Of the founder alone: a new cluster id and the first entry, for a configuration of these peers. */
+  /** Called only on the founder. Returns a new cluster id and the first entry for a configuration of these peers. */
   readonly found: (peers: readonly PeerId[]) => { readonly clusterId: string; readonly founding: Uint8Array }
   /** Makes the directory durable with these facts. */
   readonly write: (facts: Facts) => Promise<void>
-  /** Told after each round that settled nothing: what is waited for, for people. */
+  /** Called after each undecided round, with a human-readable description of what it is waiting for. */
   readonly waiting?: (what: string) => void
   readonly signal?: AbortSignal
   readonly versions?: Versions
@@ -28,12 +28,12 @@ export interface FormClusterOptions {
   readonly mayBootstrap?: boolean
 }
 
-/** Milliseconds for the members of a new cluster to start one after the other before anything is said about it. */
+/** Waiting is not logged for this long, because the members of a new cluster usually start one after the other. */
 const QUIET_MS = 2_000
 
 /**
- * Resolves with what stands in the directory once it is durable. Waits for as long as it takes: for members that do not answer, or, as a
- * stranger to the cluster that there is, for somebody to add this member. Rejects with the signal's reason, or where `write` fails.
+ * Resolves with the cluster's facts once the directory is durable. Waits indefinitely for unreachable members or, if a
+ * cluster exists without this directory, to be added. Rejects with the signal's reason, or if `write` fails.
  */
 export async function formCluster(options: FormClusterOptions): Promise<Facts> {
   const { door, self, members, found, write, signal, versions, mayBootstrap = true } = options
@@ -91,12 +91,12 @@ async function decide(options: FormClusterOptions, forming: Forming, isListening
 
 function waitsFor({ missing, waitingFor, stranger }: Forming, members: ReadonlyMap<string, string>): string {
   if (missing.length === 0)
-    return stranger || members.size === 1 ? waitingFor : 'all members are there; listening for an existing cluster'
+    return stranger || members.size === 1 ? waitingFor : 'all members have answered; listening for an existing cluster'
   const places = missing.map((member) => `${member} at ${members.get(member)}`)
   return `waiting for ${places.join(' and ')}: ${waitingFor}`
 }
 
-/** What a member that is formed tells those who ask. `facts` is asked each time: configurations change. */
+/** The query handler of a bootstrapped member. `facts` is called for each query, because configurations change. */
 export function answerAsFormed(peer: PeerId, facts: () => Facts): AnswerAsk {
   return (ask) => {
     askOf(ask)
@@ -104,7 +104,7 @@ export function answerAsFormed(peer: PeerId, facts: () => Facts): AnswerAsk {
   }
 }
 
-/** Asks everybody once. Resolves when all have answered or failed, something is decided, or the signal says so. */
+/** Queries every other member once. Resolves when all have answered or failed, on a decision, or on abort. */
 function round({ door, members, signal }: FormClusterOptions, forming: Forming, listening: boolean): Promise<void> {
   return new Promise((resolve) => {
     const open = new Map<Poll, () => void>()
@@ -150,7 +150,7 @@ function take(forming: Forming, poll: Poll, greeting: Greeting): void {
   }
 }
 
-/** Lets `ms` pass. Rejects with the signal's reason. */
+/** Rejects with the signal's reason if it aborts. */
 function pause({ clock }: PeerListener, ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {

@@ -1,6 +1,6 @@
 /**
- * What those say who have no cluster yet, and what they are told: the `ask` and `answer` of the greeting, checked field by field. Pure.
- * Reading throws GreetingError for what is none.
+ * The bootstrap protocol's queries and answers, carried in `ask` and `answer` handshakes. Field names and `kind` values
+ * are the wire format. The parsers throw HandshakeError for invalid input. Pure.
  */
 import type { PeerId } from '@leasehold/protocol'
 import { checkName, checkObject, checkVersions, HandshakeError, type Versions } from '../handshake.js'
@@ -9,35 +9,35 @@ import { PEER_LIMITS } from '../limits.js'
 export interface Ask {
   readonly versions: Versions
   readonly peer: PeerId
-  /** The listed member ids, sorted: founders must agree on who they are. */
+  /** The listed member ids, sorted. All members of a new cluster must have the same list. */
   readonly members: readonly string[]
-  /** It founds a cluster if all answer in this round that they are empty. */
+  /** Whether the sender will create a cluster if every member answers `empty` in this round. */
   readonly founds: boolean
   /** The peer address of a member that waits to be added. */
   readonly address?: string
 }
 
-/** What a formed directory tells: enough for one that its configuration names to form itself alike. */
+/** What a bootstrapped member reports: enough for another peer in its configuration to bootstrap identically. */
 export interface Facts {
   readonly clusterId: string
-  /** The peers that its configuration names, learners included. */
+  /** The peers in its configuration, including learners. */
   readonly names: readonly PeerId[]
-  /** The first entry, as the founder made it; null where it is no longer there. */
+  /** The encoded first log entry; null if the log no longer has it. */
   readonly founding: Uint8Array | null
   /** Whether the cluster has a leader. Older versions omit it. */
   readonly hasLeader?: boolean
 }
 
 export type Answer =
-  /** No cluster here, and none under way. */
+  /** The directory is empty, and no bootstrap is in progress. */
   | { readonly kind: 'empty'; readonly peer: PeerId }
-  /** A directory is being formed: ask again. */
+  /** The directory is being written. Query again. */
   | { readonly kind: 'busy'; readonly peer: PeerId }
-  /** The two do not fit together: `detail` says why. */
+  /** The two members cannot bootstrap together, for the reason in `detail`. */
   | { readonly kind: 'differs'; readonly peer: PeerId; readonly detail: string }
   | { readonly kind: 'formed'; readonly peer: PeerId; readonly facts: Facts }
 
-/** As it stands in the greeting. */
+/** Converts an answer to its JSON form. */
 export function answerFields(answer: Answer): unknown {
   if (answer.kind !== 'formed') return answer
   const { founding } = answer.facts
@@ -73,7 +73,7 @@ export function answerOf(value: unknown): Answer {
       return { kind: 'formed', peer, facts: typeof hasLeader === 'boolean' ? { ...facts, hasLeader } : facts }
     }
     default:
-      throw new HandshakeError('answers with a kind that is not known here')
+      throw new HandshakeError('sent an answer of an unknown kind')
   }
 }
 

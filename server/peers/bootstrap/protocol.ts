@@ -1,18 +1,20 @@
 /**
- * How a new cluster comes to be, and how a directory that is empty finds the cluster that it belongs to. Every member that is listed asks
- * all the others who they are; only when all of them have answered, in one round, with empty directories, the one with the lowest member
- * id founds: it forms its own directory with a new cluster id and the configuration that names all of them. Everybody else forms only as a
- * copy of a formed one that names it. So there is one deed from which a cluster comes, and a crash anywhere is made good by asking
- * again. Pure.
+ * The bootstrap protocol as a pure state machine: creates a new cluster, or finds the one that an empty directory
+ * belongs to.
  *
- * Two clusters must never come of one list, whatever is lost, crashes, starts late or is wiped:
- * - A founder that was wiped is another founder. It founds again only where all others answer that they are empty.
- * - Who has told a founder that it is empty no longer copies what it had asked for before: the answer may come from the founder that was
- *   wiped. It asks again, and then hears from those that there are.
- *   (A wiped one that has met a cluster asks as one that founds nothing, or it would keep others from joining.)
- * - A directory that is being formed is neither empty nor formed to others until it is durable.
- * - A member that an existing cluster has dialed under another directory id was wiped. It takes no part in a new cluster, even if its own
- *   list names no member of the existing one.
+ * Every listed member queries all the others. Only when all of them answer `empty` within one round does the member
+ * with the lowest id (the founder) create the cluster: it writes its directory with a new cluster id and a
+ * configuration of all members. Every other member only copies from a bootstrapped member whose configuration includes
+ * it. One durable write thus creates the cluster, and querying again recovers from a crash at any point.
+ *
+ * One member list must never yield two clusters, despite message loss, crashes, late starts and wipes:
+ * - A wiped founder is a new founder. It creates a cluster again only if all the others answer `empty`.
+ * - Answering `empty` to a founder is a promise to ignore the answers to all earlier queries, which may come from the
+ *   founder before it was wiped. The member queries again instead. (A wiped founder that has seen a cluster sends
+ *   `founds: false`; otherwise it would keep the others from joining.)
+ * - Between its decision and the durable write, a member answers `busy`, neither `empty` nor `formed`.
+ * - A member that an existing cluster has dialed under another directory id was wiped. It takes no part in a new
+ *   cluster, even if its own list contains no member of the existing one.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import { commonVersion, type Hello, VERSIONS, type Versions } from '../handshake.js'
@@ -20,30 +22,30 @@ import type { Answer, Ask, Facts } from './messages.js'
 
 export interface FormingOptions {
   readonly self: PeerId
-  /** All member ids that were listed, this one included. */
+  /** All listed member ids, including this one. */
   readonly members: readonly string[]
   readonly versions?: Versions
   /** False: it only joins an existing cluster (`--bootstrap never`). Default: true. */
   readonly mayBootstrap?: boolean
-  /** This member's peer address, sent with each question so that a leader can find it. */
+  /** This member's peer address, sent with each query so that a leader can find it. */
   readonly address?: string
 }
 
 const NEVER = '--bootstrap never'
 
-/** One question under way. */
+/** One query in flight. */
 export interface Poll {
   readonly to: string
   readonly ask: Ask
   readonly round: number
-  /** How often a founder had been told that this directory is empty when the question was asked. */
+  /** How many times this member had answered `empty` to a founder when the query was sent. */
   readonly promises: number
 }
 
 export type Decision =
-  /** Make a cluster id and a configuration of these, one for each listed member. */
+  /** Create a cluster of these peers, one for each listed member. */
   | { readonly kind: 'found'; readonly peers: readonly PeerId[] }
-  /** Form the directory as the others did. */
+  /** Join the cluster that these facts describe. */
   | { readonly kind: 'join'; readonly facts: Facts }
 
 export class Forming {
@@ -55,17 +57,17 @@ export class Forming {
   readonly #address: string | undefined
   #round = 0
   #promises = 0
-  /** Of this round. */
+  /** The peers that answered `empty` in this round, by member id. */
   readonly #empty = new Map<string, PeerId>()
-  /** The latest word about each other member, for people. */
-  readonly #words = new Map<string, string>()
-  /** Members whose latest word was that they form this cluster, too. */
-  readonly #willing = new Set<string>()
-  /** Members whose latest word is of a cluster that does not name this directory. */
+  /** The latest human-readable status of each other member. */
+  readonly #statuses = new Map<string, string>()
+  /** Members whose latest answer was `empty`, or `formed` with this directory in the configuration. */
+  readonly #ready = new Set<string>()
+  /** Members whose latest answer described a cluster without this directory. */
   readonly #foreign = new Set<string>()
-  /** The latest hello from an unlisted member of an existing cluster. That member cannot be asked, so this is never cleared. */
+  /** The latest hello from an unlisted member of an existing cluster. Never cleared: it cannot be queried. */
   #unlisted: Hello | null = null
-  /** The questions of this round say that this member founds if all answers are "empty". */
+  /** The `founds` flag of this round's queries. */
   #founds = false
   #decision: Decision | null = null
   #facts: Facts | null = null
@@ -81,19 +83,20 @@ export class Forming {
     this.#address = address
   }
 
-  /** What to do to the directory; stays as it is once it is there. Nothing more is asked then. */
+  /** What to write to the directory. Once set it never changes, and no more queries are sent. */
   get decision(): Decision | null {
     return this.#decision
   }
 
-  /** There is a cluster, and it does not know this directory: somebody must add it. */
+  /** Whether a cluster exists without this directory, so that an operator must add it. */
   get stranger(): boolean {
     return this.#foreign.size > 0 || this.#unlisted !== null
   }
 
   /**
-   * Starts a round: the questions that go out now. Answers to earlier ones still say what is formed, but not who is empty.
-   * `listening`: an existing cluster may not have had time to dial this member yet, so this round bootstraps nothing.
+   * Starts a round and returns the queries to send. Late `formed` answers from earlier rounds still count, but late
+   * `empty` answers do not. While `listening`, an existing cluster may not have had time to dial this member yet, so
+   * the round creates no cluster.
    */
   round(listening = false): readonly Poll[] {
     if (this.#decision !== null) return []
@@ -111,13 +114,13 @@ export class Forming {
     return this.#decision === null ? this.#others.map((to) => this.#poll(to, ask)) : []
   }
 
-  /** The answer to somebody's question. */
+  /** Returns the answer to another member's query. */
   asked(ask: Ask): Answer {
     const peer = this.#self
     if (this.#facts !== null) return { kind: 'formed', peer, facts: this.#facts }
     if (this.#decision !== null) return { kind: 'busy', peer }
     if (commonVersion(ask.versions, this.#versions) === null) {
-      return { kind: 'differs', peer, detail: `${peer} and ${ask.peer} speak different formats` }
+      return { kind: 'differs', peer, detail: `${peer} and ${ask.peer} support no common formats` }
     }
     if (ask.members.join() !== this.#members.join()) {
       const detail = `${memberOf(peer)} lists the members ${this.#members.join(', ')}; ${memberOf(ask.peer)} lists ${ask.members.join(', ')}`
@@ -136,7 +139,7 @@ export class Forming {
 
   /** A member of an existing cluster has dialed this one. */
   dialed(hello: Hello): void {
-    // A listed member is asked in every round, and its answer says more than its hello.
+    // A listed member is queried in every round, and its answer is more informative than its hello.
     if (this.#decision !== null || this.#others.includes(memberOf(hello.from))) return
     if (hello.to === this.#self) {
       this.#decision = { kind: 'join', facts: { clusterId: hello.clusterId, names: [this.#self], founding: null } }
@@ -151,61 +154,60 @@ export class Forming {
     if (this.#decision !== null) return
     const { to, round } = poll
     this.#foreign.delete(to)
-    this.#willing.delete(to)
+    this.#ready.delete(to)
     if (memberOf(answer.peer) !== to) {
-      this.#words.set(to, `the address of ${to} leads to ${answer.peer}`)
+      this.#statuses.set(to, `the address of ${to} leads to ${answer.peer}`)
       return
     }
-    if (answer.kind === 'formed') this.#met(poll, answer.peer, answer.facts)
+    if (answer.kind === 'formed') this.#onFormed(poll, answer.peer, answer.facts)
     else if (answer.kind === 'empty') {
-      this.#words.set(to, `${to} waits, too`)
-      this.#willing.add(to)
+      this.#statuses.set(to, `${to} is also waiting`)
+      this.#ready.add(to)
       if (round === this.#round) this.#empty.set(to, answer.peer)
-    } else this.#words.set(to, answer.kind === 'busy' ? `${to} forms its directory` : answer.detail)
+    } else this.#statuses.set(to, answer.kind === 'busy' ? `${to} is bootstrapping its directory` : answer.detail)
     this.#decide()
   }
 
-  /** There was no answer to it. */
   unanswered(poll: Poll, reason: string): void {
-    this.#willing.delete(poll.to)
-    this.#words.set(poll.to, `${poll.to} does not answer (${reason})`)
+    this.#ready.delete(poll.to)
+    this.#statuses.set(poll.to, `${poll.to} does not answer (${reason})`)
   }
 
-  /** The directory is durable, as decided. From now on others are told so. */
+  /** Records that the decision is durable. From now on, queries are answered with `formed`. */
   formed(facts: Facts): void {
-    if (this.#decision === null) throw new Error('a directory is formed as was decided')
+    if (this.#decision === null) throw new Error('cannot complete the bootstrap before a decision')
     this.#facts = facts
   }
 
-  /** The members that were not found here and willing when they were asked last. */
+  /** The members that did not answer their latest query, or cannot bootstrap with this one. */
   get missing(): readonly string[] {
-    return this.#others.filter((member) => !this.#willing.has(member))
+    return this.#others.filter((member) => !this.#ready.has(member))
   }
 
-  /** What is being waited for, for people. */
+  /** A human-readable description of what the bootstrap is waiting for. */
   get waitingFor(): string {
     if (this.#unlisted !== null) return listedBy(this.#unlisted)
     if (this.#others.length === 0)
       return this.#mayBootstrap ? 'listening for an existing cluster' : `waiting to be added to a cluster (${NEVER})`
-    return this.#others.map((member) => this.#words.get(member) ?? `${member} was not reached yet`).join('; ')
+    return this.#others.map((member) => this.#statuses.get(member) ?? `${member} was not reached yet`).join('; ')
   }
 
   #poll(to: string, ask: Ask): Poll {
     return { to, ask, round: this.#round, promises: this.#promises }
   }
 
-  #met(poll: Poll, peer: PeerId, facts: Facts): void {
+  #onFormed(poll: Poll, peer: PeerId, facts: Facts): void {
     if (!facts.names.includes(this.#self)) {
       this.#foreign.add(poll.to)
-      this.#words.set(
+      this.#statuses.set(
         poll.to,
-        `${peer} belongs to the cluster ${facts.clusterId}, which does not name ${this.#self}: to join it, run "leasehold cluster add", ` +
-          `or "leasehold cluster replace" if this member lost its directory; to form a new cluster, give ${memberOf(peer)} an empty data directory`,
+        `${peer} belongs to the cluster ${facts.clusterId}, which does not include ${this.#self}: to join it, run "leasehold cluster add", ` +
+          `or "leasehold cluster replace" if this member lost its directory; to start a new cluster, give ${memberOf(peer)} an empty data directory`,
       )
       return
     }
-    this.#words.set(poll.to, `${poll.to} has formed`)
-    this.#willing.add(poll.to)
+    this.#statuses.set(poll.to, `${poll.to} has bootstrapped`)
+    this.#ready.add(poll.to)
     if (poll.promises === this.#promises) this.#decision = { kind: 'join', facts }
   }
 

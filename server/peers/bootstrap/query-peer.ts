@@ -1,11 +1,11 @@
-/** One question to whoever listens at an address: who is there, and of which cluster. */
+/** Sends one bootstrap query to an address, to learn which peer listens there and which cluster it belongs to. */
 import { memberOf } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
 import { dial } from '../dial.js'
 import type { PeerListener } from '../peer-listener.js'
 import { type Answer, type Ask, answerOf } from './messages.js'
 
-/** Rejects where nobody answers in time, or not as the member that he says he is. The door need not be open. */
+/** Rejects on a timeout, or if the answer does not match the peer's certificate. The listener need not be open. */
 export function askPeer(
   { sockets, clock, limits }: Pick<PeerListener, 'sockets' | 'clock' | 'limits'>,
   address: string,

@@ -46,7 +46,7 @@ t.test('a removed member that restarts waits until it is added again', async (t)
   // Its stored state does not say where the others are now.
   cluster.start('n3', FIRST)
   const readyzText = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
-  const waits = /joining: waiting for a member whose cluster names this directory/
+  const waits = /joining: waiting for a member whose configuration includes this directory/
   while (!waits.test(await readyzText().catch(() => ''))) await new Promise((resolve) => setTimeout(resolve, 25))
   t.equal(ids(await cluster.change('n2', 'add', `n3=${cluster.peerAddress('n3')}`)), 'n1,n2,n3?')
   await cluster.settled(...FIRST)

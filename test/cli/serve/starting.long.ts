@@ -21,7 +21,7 @@ t.test('a server refuses to start on an address that is in use or not local', as
     '--listen',
     `127.0.0.1:${port}`,
   ])
-  await assertRefusesToStart(t, data, /192\.0\.2\.1:0 is no address of this machine/, [
+  await assertRefusesToStart(t, data, /192\.0\.2\.1:0 is not an address of this machine/, [
     '--listen',
     '192.0.2.1:0',
     '--insecure',
