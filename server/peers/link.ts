@@ -8,7 +8,7 @@ import type { PeerId } from '@leasehold/protocol'
 import type { Channel, Clock } from '../ports/index.js'
 import { CONTROL, type Control, FrameReader, isChannel } from './frames.js'
 import type { PeerLimits } from './limits.js'
-import { Outbox } from './outbox.js'
+import { Outbox } from './link-outbox.js'
 
 export interface LinkOwner {
   /** An accepted link has received the dialer's `go`. */

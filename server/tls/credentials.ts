@@ -9,7 +9,7 @@ import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, ty
 import type { Clock, Telemetry } from '../ports/index.js'
 import { ErrorDebounce } from './error-debounce.js'
 import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
-import { AuthoritiesInUse } from './trust.js'
+import { AuthoritiesInUse } from './ca-usage-tracker.js'
 
 export interface TlsPaths {
   readonly cert: string

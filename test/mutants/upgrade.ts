@@ -71,14 +71,14 @@ export const upgradeFaults: readonly Mutant[] = [
     claim: 'once the cluster uses a format, links to who does not speak it end',
     find: 'if (link !== null && link.version >= this.#versions.min) continue',
     replace: 'if (link !== null) continue',
-    tests: ['test/peers/links.test.ts'],
+    tests: ['test/peers/tcp-links.test.ts'],
   },
   {
     name: 'upgrade: who is too old is linked again',
     claim: 'who does not speak the format in use is refused with a word',
     find: 'this.#versions = { min: Math.min(format, max), max }',
     replace: 'this.#versions = { min, max }',
-    tests: ['test/peers/links.test.ts'],
+    tests: ['test/peers/tcp-links.test.ts'],
   },
   {
     name: 'upgrade: an entry that is not understood is dropped',

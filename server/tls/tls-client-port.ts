@@ -10,7 +10,7 @@ import { ERRORS } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
 import { HandshakeLine } from './handshake-queue.js'
-import { Handshakes } from './handshakes.js'
+import { Handshakes } from './pending-handshakes.js'
 import { PeerCertificates, type Visitor } from './peer-certificates.js'
 
 const HANDSHAKE_MS = 10_000
