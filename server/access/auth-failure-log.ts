@@ -19,11 +19,11 @@ export class AuthFailureLog {
 
   count(from: string, reason: string): void {
     this.#telemetry.connectionRejected('credential')
-    const address = this.#pending.has(from) || this.#pending.size < ACCESS_LIMITS.wrongAddressesMax ? from : 'others'
+    const address = this.#pending.has(from) || this.#pending.size < ACCESS_LIMITS.failureAddressesMax ? from : 'others'
     const before = this.#pending.get(address)
     if (before === undefined) this.#log(address, 1, reason)
     this.#pending.set(address, { count: before === undefined ? 0 : before.count + 1, reason })
-    this.#cancelFlush ??= this.#clock.after(ACCESS_LIMITS.wrongSayMs, () => this.flush())
+    this.#cancelFlush ??= this.#clock.after(ACCESS_LIMITS.failureLogMs, () => this.flush())
   }
 
   flush(): void {

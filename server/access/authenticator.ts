@@ -13,14 +13,14 @@ import { isToken, ProtocolError } from '@leasehold/protocol'
 import { AuthContext, NO_CREDENTIAL } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
-import type { Visitor } from '../tls/index.js'
+import type { TlsPeer } from '../tls/index.js'
 import { AuthFailureLog } from './auth-failure-log.js'
-import type { Bearer, Issuer } from './issuer.js'
+import type { Issuer, VerifiedToken } from './issuer.js'
 import { findKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 import { principalOfCertificate } from './principals.js'
 
-export interface GuardOptions {
+export interface AuthenticatorOptions {
   readonly replica: Pick<Replica, 'state' | 'readBarrier'>
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -37,36 +37,36 @@ export interface GuardOptions {
 export interface Caller {
   readonly address: string
   /** Null if the port does not request client certificates. */
-  readonly visitor: Visitor | null
+  readonly visitor: TlsPeer | null
 }
 
-const SHUT = {
+const LOCKED = {
   operator:
     'this member serves no requests until authentication is enabled: run "leasehold access init" on its machine, or start it with --access-init-file',
   file: 'this member is still enabling authentication from its key file',
 } as const
 
-const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
+const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Authenticator {
-  readonly #options: GuardOptions
+  readonly #options: AuthenticatorOptions
   readonly #failures: AuthFailureLog
-  readonly #certificateContexts = new WeakMap<Visitor, AuthContext>()
+  readonly #certificateContexts = new WeakMap<TlsPeer, AuthContext>()
   #pendingChecks = 0
 
-  constructor(options: GuardOptions) {
+  constructor(options: AuthenticatorOptions) {
     this.#options = options
     this.#failures = new AuthFailureLog(options.clock, options.telemetry)
   }
 
   /** Why every caller is rejected, or null if the member is not locked. */
-  get shut(): string | null {
+  get lockedReason(): string | null {
     const { awaits, replica } = this.#options
-    return awaits === undefined || replica.state.access.enabled ? null : SHUT[awaits]
+    return awaits === undefined || replica.state.access.enabled ? null : LOCKED[awaits]
   }
 
   get awaitsOperator(): boolean {
-    return this.shut === SHUT.operator
+    return this.lockedReason === LOCKED.operator
   }
 
   /**
@@ -74,15 +74,15 @@ export class Authenticator {
    * Throws or rejects with ProtocolError UNAUTHENTICATED, NO_QUORUM or OVERLOADED.
    */
   identify(caller: Caller, credential: string | null, name: string): AuthContext | Promise<AuthContext> {
-    const pass = this.#identifyLocally(caller, credential, name)
-    if (pass !== null) return pass
-    if (this.#pendingChecks >= ACCESS_LIMITS.checksMax)
+    const context = this.#identifyLocally(caller, credential, name)
+    if (context !== null) return context
+    if (this.#pendingChecks >= ACCESS_LIMITS.pendingChecksMax)
       throw new ProtocolError('OVERLOADED', 'too many credentials are being checked; nothing was executed')
     this.#pendingChecks++
     return this.#verify(caller, credential)
       .catch((error) => {
-        const shown = credential !== null || (caller.visitor?.certificate ?? null) !== null
-        if (shown && error.code === 'UNAUTHENTICATED') this.#failures.count(caller.address, error.message)
+        const presented = credential !== null || (caller.visitor?.certificate ?? null) !== null
+        if (presented && error.code === 'UNAUTHENTICATED') this.#failures.count(caller.address, error.message)
         throw error
       })
       .finally(() => this.#pendingChecks--)
@@ -93,44 +93,45 @@ export class Authenticator {
   }
 
   /** Accepts a caller from local state and caches alone. Null means undecided, not rejected. */
-  #identifyLocally({ visitor }: Caller, credential: string | null, name: string): AuthContext | null {
+  #identifyLocally({ visitor: tlsPeer }: Caller, credential: string | null, name: string): AuthContext | null {
     const { replica, issuer, awaits } = this.#options
     if (!replica.state.access.enabled)
-      return awaits === undefined && !visitor?.fault ? new AuthContext(replica, name) : null
-    let pass: AuthContext | null | undefined
-    if (credential === null) pass = visitor && this.#certificateContexts.get(visitor)
-    else if (!isToken(credential)) pass = this.#byKey(credential)
+      return awaits === undefined && !tlsPeer?.error ? new AuthContext(replica, name) : null
+    let context: AuthContext | null | undefined
+    if (credential === null) context = tlsPeer && this.#certificateContexts.get(tlsPeer)
+    else if (!isToken(credential)) context = this.#byKey(credential)
     else {
-      const bearer = issuer?.known(credential)
-      pass = bearer && this.#byToken(bearer)
+      const jwt = issuer?.cached(credential)
+      context = jwt && this.#byToken(jwt)
     }
-    return pass && !pass.isInvalid() ? pass : null
+    return context && !context.isInvalid() ? context : null
   }
 
-  async #verify({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
+  async #verify({ visitor: tlsPeer }: Caller, credential: string | null): Promise<AuthContext> {
     const { replica, awaits } = this.#options
     // This member may not have applied the entry that enabled authentication yet.
     if (!replica.state.access.enabled && (awaits !== undefined || credential !== null)) await replica.readBarrier()
     if (!replica.state.access.enabled) {
-      if (awaits === 'file') throw new ProtocolError('NO_QUORUM', SHUT.file)
-      throw refuse(this.shut ?? `this server requires a client certificate: ${visitor?.fault}`)
+      if (awaits === 'file') throw new ProtocolError('NO_QUORUM', LOCKED.file)
+      throw unauthenticated(this.lockedReason ?? `this server requires a client certificate: ${tlsPeer?.error}`)
     }
-    const pass = credential === null ? this.#byCertificate(visitor) : await this.#byCredential(credential)
-    pass.assertValid()
-    return pass
+    const context = credential === null ? this.#byCertificate(tlsPeer) : await this.#byCredential(credential)
+    context.assertValid()
+    return context
   }
 
   async #byCredential(credential: string): Promise<AuthContext> {
     const { replica, issuer } = this.#options
     if (isToken(credential)) {
-      if (issuer === undefined) throw refuse('this member does not accept JWTs: it was started without --jwt-keys')
+      if (issuer === undefined)
+        throw unauthenticated('this member does not accept JWTs: it was started without --jwt-keys')
       return this.#byToken(await issuer.verify(credential))
     }
     // The key may just have been created through another member.
     await replica.readBarrier()
-    const pass = this.#byKey(credential)
-    if (pass === null) throw refuse('unknown key: it is wrong or was revoked')
-    return pass
+    const context = this.#byKey(credential)
+    if (context === null) throw unauthenticated('unknown key: it is wrong or was revoked')
+    return context
   }
 
   #byKey(credential: string): AuthContext | null {
@@ -139,21 +140,21 @@ export class Authenticator {
     return key === null ? null : new AuthContext(replica, key.principal, { by: 'key', key: key.id })
   }
 
-  #byToken({ principal, lapsed }: Bearer): AuthContext {
-    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason: lapsed })
+  #byToken({ principal, invalidReason }: VerifiedToken): AuthContext {
+    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason: invalidReason })
   }
 
-  #byCertificate(visitor: Visitor | null): AuthContext {
-    if (visitor === null || visitor.certificate === null) throw refuse(NO_CREDENTIAL)
-    if (visitor.fault !== null) throw refuse(visitor.fault)
+  #byCertificate(tlsPeer: TlsPeer | null): AuthContext {
+    if (tlsPeer === null || tlsPeer.certificate === null) throw unauthenticated(NO_CREDENTIAL)
+    if (tlsPeer.error !== null) throw unauthenticated(tlsPeer.error)
     const { replica, clock } = this.#options
-    const endMs = Date.parse(visitor.certificate.validTo)
-    const lapsed = () => (clock.wallMs() > endMs ? `the certificate of ${visitor.title} has expired` : null)
-    const pass = new AuthContext(replica, principalOfCertificate(visitor.certificate), {
+    const endMs = Date.parse(tlsPeer.certificate.validTo)
+    const invalidReason = () => (clock.wallMs() > endMs ? `the certificate of ${tlsPeer.subject} has expired` : null)
+    const context = new AuthContext(replica, principalOfCertificate(tlsPeer.certificate), {
       by: 'certificate',
-      invalidReason: lapsed,
+      invalidReason: invalidReason,
     })
-    this.#certificateContexts.set(visitor, pass)
-    return pass
+    this.#certificateContexts.set(tlsPeer, context)
+    return context
   }
 }

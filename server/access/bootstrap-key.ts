@@ -7,7 +7,7 @@ import { ADMIN, credentialIn, ERRORS, errorOfWire, isToken, keyIdOf, OK, OP } fr
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
 import { readPem, TlsFault } from '../tls/index.js'
-import { hashOf } from './keys.js'
+import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 
 export interface KeyFile {
@@ -15,21 +15,21 @@ export interface KeyFile {
   readonly path: string
 }
 
-export interface FirstKey extends KeyFile {
+export interface BootstrapKey extends KeyFile {
   /** Null if the init file is missing or empty. */
   readonly hash: string | null
 }
 
 /** Throws TlsFault. If `mayBeEnabled`, an unreadable or empty init file is tolerated: it may no longer be needed. */
-export async function readFirstKey(file: KeyFile, mayBeUsed: boolean): Promise<FirstKey> {
+export async function readBootstrapKey(file: KeyFile, mayBeEnabled: boolean): Promise<BootstrapKey> {
   let text = ''
   try {
     text = (await readPem(file.path)).text
     const key = credentialIn(text, file.path)
     if (isToken(key)) throw new Error(`${file.path}: contains a JWT`)
-    return { ...file, hash: hashOf(key) }
+    return { ...file, hash: hashKey(key) }
   } catch (error) {
-    if (mayBeUsed && file.kind === 'init' && text === '') return { ...file, hash: null }
+    if (mayBeEnabled && file.kind === 'init' && text === '') return { ...file, hash: null }
     throw new TlsFault(
       `${(error as Error).message}. The file must contain the key for ${ADMIN}; create one with "openssl rand -hex 32"`,
     )
@@ -37,12 +37,17 @@ export async function readFirstKey(file: KeyFile, mayBeUsed: boolean): Promise<F
 }
 
 /** Retries until the cluster accepts or permanently rejects the key. Returns a function that stops the retries. */
-export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
-  const { kind, hash, path: file } = first
-  if (hash === null) return awaitFirstKey(first, replica, clock, telemetry)
-  let disarm = (): void => {}
+export function installBootstrapKey(
+  bootstrapKey: BootstrapKey,
+  replica: Replica,
+  clock: Clock,
+  telemetry: Telemetry,
+): () => void {
+  const { kind, hash, path: file } = bootstrapKey
+  if (hash === null) return awaitInitFile(bootstrapKey, replica, clock, telemetry)
+  let cancelRetry = (): void => {}
   let stopped = false
-  let toldOfUpgrade = false
+  let loggedUpgrade = false
   const recipient: Recipient = {
     flush() {},
     reply(_id, _attempt, code, [reason]) {
@@ -51,29 +56,29 @@ export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, tel
         telemetry.log(kind === 'init' ? 'info' : 'warn', event, { file, id: keyIdOf(hash) })
       } else if (!ERRORS[errorOfWire(code)].retryable) telemetry.log('warn', 'key file not used', { file, reason })
       else if (!stopped) {
-        if (code === ERRORS.UPGRADE_PENDING.wire && replica.ready && !toldOfUpgrade) {
-          toldOfUpgrade = true
+        if (code === ERRORS.UPGRADE_PENDING.wire && replica.ready && !loggedUpgrade) {
+          loggedUpgrade = true
           telemetry.log('info', 'enabling authentication waits until all members support it', { file })
         }
-        disarm = clock.after(ACCESS_LIMITS.firstKeyAgainMs, put)
+        cancelRetry = clock.after(ACCESS_LIMITS.bootstrapKeyRetryMs, submit)
       }
     },
   }
   const change = { kind, hash }
-  function put(): void {
+  function submit(): void {
     if (kind === 'init' && replica.state.access.enabled) return
     const command = { op: OP.accessChange, principal: `member:${replica.status.memberId}`, change }
-    replica.submit(command, recipient, 0, 1, clock.monotonicMs() + ACCESS_LIMITS.firstKeyWithinMs)
+    replica.submit(command, recipient, 0, 1, clock.monotonicMs() + ACCESS_LIMITS.bootstrapKeyTimeoutMs)
   }
-  put()
+  submit()
   return () => {
     stopped = true
-    disarm()
+    cancelRetry()
   }
 }
 
 /** If authentication turns out to be disabled, logs the missing init file once and polls for it until stopped. */
-function awaitFirstKey(file: KeyFile, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
+function awaitInitFile(file: KeyFile, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
   let stop = (): void => {}
   let stopped = false
   let logged = false
@@ -81,15 +86,15 @@ function awaitFirstKey(file: KeyFile, replica: Replica, clock: Clock, telemetry:
     try {
       await replica.readBarrier()
       if (replica.state.access.enabled) return
-      const first = await readFirstKey(file, false)
-      if (!stopped) stop = putFirstKey(first, replica, clock, telemetry)
+      const bootstrapKey = await readBootstrapKey(file, false)
+      if (!stopped) stop = installBootstrapKey(bootstrapKey, replica, clock, telemetry)
     } catch (error) {
       if (stopped) return
       if (error instanceof TlsFault && !logged) {
         logged = true
         telemetry.log('error', 'access init file missing', { reason: error.message })
       }
-      stop = clock.after(ACCESS_LIMITS.firstKeyAgainMs, () => void check())
+      stop = clock.after(ACCESS_LIMITS.bootstrapKeyRetryMs, () => void check())
     }
   }
   void check()

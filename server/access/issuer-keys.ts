@@ -9,29 +9,29 @@ export interface IssuerKey {
   /** The key id. If undefined, the key is tried for every JWT. */
   readonly kid: unknown
   /** The key in base64 SPKI form, which identifies it across files and formats. */
-  readonly print: string
+  readonly fingerprint: string
 }
 
 /** Throws TlsFault. */
-export function issuerKeysOf(file: PemFile): readonly IssuerKey[] {
+export function parseIssuerKeys(file: PemFile): readonly IssuerKey[] {
   const { text } = file
-  const fault = (what: string) => new TlsFault(`${file.path}: ${what}`)
-  if (text === '') throw fault('is empty')
+  const invalid = (what: string) => new TlsFault(`${file.path}: ${what}`)
+  if (text === '') throw invalid('is empty')
   if (/PRIVATE KEY-----|"[dk]"\s*:/.test(text))
-    throw fault("contains a private or shared key: use the issuer's public keys")
+    throw invalid("contains a private or shared key: use the issuer's public keys")
   let keys: IssuerKey[]
   try {
-    keys = text.startsWith('{') ? ofJson(text) : ofPem(file)
+    keys = text.startsWith('{') ? parseJwks(text) : parsePem(file)
   } catch {
-    throw fault('is truncated or corrupt: cannot parse a key')
+    throw invalid('is truncated or corrupt: cannot parse a key')
   }
-  if (keys.length === 0) throw fault('contains no signature key: expected a JWK set ({"keys":[...]}) or PEM')
-  if (keys.length > ACCESS_LIMITS.issuerKeysMax) throw fault(`contains more than ${ACCESS_LIMITS.issuerKeysMax} keys`)
+  if (keys.length === 0) throw invalid('contains no signature key: expected a JWK set ({"keys":[...]}) or PEM')
+  if (keys.length > ACCESS_LIMITS.issuerKeysMax) throw invalid(`contains more than ${ACCESS_LIMITS.issuerKeysMax} keys`)
   return keys
 }
 
 /** Ignores keys that are not for signatures, and keys that cannot be read (RFC 7517, section 5). */
-function ofJson(text: string): IssuerKey[] {
+function parseJwks(text: string): IssuerKey[] {
   const parsed = JSON.parse(text) as JsonWebKey & { keys?: JsonWebKey[] }
   return (parsed.keys ?? [parsed]).flatMap((jwk) => {
     try {
@@ -49,7 +49,7 @@ function verifiesTokens({ use = 'sig', key_ops: operations, alg, crv = '' }: Jso
   return !/^(RSA-OAEP|RSA1_5|ECDH)/.test(String(alg)) && !/^X(25519|448)$/.test(crv)
 }
 
-function ofPem(file: PemFile): IssuerKey[] {
+function parsePem(file: PemFile): IssuerKey[] {
   if (!file.text.includes('-----BEGIN ')) return []
   return pemBlocks(file)
     .filter(({ label }) => /(PUBLIC KEY|CERTIFICATE)$/.test(label))
@@ -60,5 +60,5 @@ function ofPem(file: PemFile): IssuerKey[] {
 }
 
 function issuerKey(key: KeyObject, kid: unknown): IssuerKey {
-  return { key, kid, print: key.export({ type: 'spki', format: 'der' }).toString('base64') }
+  return { key, kid, fingerprint: key.export({ type: 'spki', format: 'der' }).toString('base64') }
 }

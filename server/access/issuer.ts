@@ -8,10 +8,10 @@ import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose'
 import { LRUCache } from 'lru-cache'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
-import { type IssuerKey, issuerKeysOf } from './issuer-keys.js'
-import { hashOf } from './keys.js'
+import { type IssuerKey, parseIssuerKeys } from './issuer-keys.js'
+import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { principalIn } from './principals.js'
+import { toPrincipal } from './principals.js'
 
 export interface IssuerOptions {
   readonly keysPath: string
@@ -21,10 +21,10 @@ export interface IssuerOptions {
   readonly claim: string
 }
 
-export interface Bearer {
+export interface VerifiedToken {
   readonly principal: string
   /** Why the JWT is no longer valid, or null while it is. */
-  readonly lapsed: () => string | null
+  readonly invalidReason: () => string | null
 }
 
 /** Asymmetric algorithms only. */
@@ -33,14 +33,14 @@ const ALGORITHMS = ['RS', 'PS', 'ES']
   .concat('EdDSA', 'Ed25519')
 const EXPIRED = 'the token has expired'
 
-const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
+const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Issuer {
   readonly #options: IssuerOptions
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   /** Keyed by the hash of the JWT. */
-  readonly #verified = new LRUCache<string, Bearer>({ max: ACCESS_LIMITS.tokensKeptMax })
+  readonly #verified = new LRUCache<string, VerifiedToken>({ max: ACCESS_LIMITS.cachedTokensMax })
   readonly #errors = new ErrorDebounce()
   #text: string
   #keys: readonly IssuerKey[]
@@ -49,80 +49,85 @@ export class Issuer {
   readonly close: () => void
 
   /** Throws TlsFault. */
-  static async read(wish: IssuerOptions, clock: Clock, telemetry: Telemetry): Promise<Issuer> {
-    return new Issuer(wish, await readPem(wish.keysPath), clock, telemetry)
+  static async read(options: IssuerOptions, clock: Clock, telemetry: Telemetry): Promise<Issuer> {
+    return new Issuer(options, await readPem(options.keysPath), clock, telemetry)
   }
 
-  private constructor(wish: IssuerOptions, file: PemFile, clock: Clock, telemetry: Telemetry) {
-    this.#options = wish
+  private constructor(options: IssuerOptions, file: PemFile, clock: Clock, telemetry: Telemetry) {
+    this.#options = options
     this.#clock = clock
     this.#telemetry = telemetry
     this.#text = file.text
-    this.#keys = issuerKeysOf(file)
-    this.close = clock.every(ACCESS_LIMITS.issuerLookMs, () => void this.look())
+    this.#keys = parseIssuerKeys(file)
+    this.close = clock.every(ACCESS_LIMITS.issuerReloadMs, () => void this.reload())
   }
 
   /** Rereads the key file, and switches to its keys if it has changed and is valid. Never rejects. */
-  async look(): Promise<void> {
+  async reload(): Promise<void> {
     if (this.#reloading) return
     this.#reloading = true
     let reason = ''
     try {
       const file = await readPem(this.#options.keysPath)
       if (file.text !== this.#text) {
-        this.#keys = issuerKeysOf(file)
+        this.#keys = parseIssuerKeys(file)
         this.#text = file.text
         this.#telemetry.log('info', 'issuer keys read', { file: file.path, keys: this.#keys.length })
       }
     } catch (error) {
       reason = (error as Error).message
     }
-    if (this.#errors.isNews(reason)) this.#telemetry.log('warn', 'issuer keys refused', { reason, goesOn: true })
+    if (this.#errors.shouldReport(reason)) this.#telemetry.log('warn', 'issuer keys refused', { reason, goesOn: true })
     this.#reloading = false
   }
 
   /** The result of an earlier `verify`, if it is still cached. */
-  known(token: string): Bearer | null {
-    return this.#verified.get(hashOf(token)) ?? null
+  cached(token: string): VerifiedToken | null {
+    return this.#verified.get(hashKey(token)) ?? null
   }
 
   /** Rejects with ProtocolError UNAUTHENTICATED. */
-  async verify(token: string): Promise<Bearer> {
+  async verify(token: string): Promise<VerifiedToken> {
     const { issuer, audience, claim } = this.#options
-    const times = { currentDate: new Date(this.#clock.wallMs()), clockTolerance: ACCESS_LIMITS.issuerAheadS }
+    const times = { currentDate: new Date(this.#clock.wallMs()), clockTolerance: ACCESS_LIMITS.issuerClockSkewS }
     const options = { issuer, audience, algorithms: ALGORITHMS, requiredClaims: ['exp', claim], ...times }
     const kid = kidOf(token)
-    for (const one of this.#keys) {
-      if (kid !== undefined && one.kid !== undefined && one.kid !== kid) continue
-      const result = await jwtVerify(token, one.key, options).catch((error) => this.#rethrowClaimError(error))
+    for (const candidate of this.#keys) {
+      if (kid !== undefined && candidate.kid !== undefined && candidate.kid !== kid) continue
+      const result = await jwtVerify(token, candidate.key, options).catch((error) => this.#rethrowClaimError(error))
       if (result === null) continue
-      const bearer = this.#toVerifiedToken(result.payload, one.print)
-      this.#verified.set(hashOf(token), bearer)
-      return bearer
+      const verified = this.#toVerifiedToken(result.payload, candidate.fingerprint)
+      this.#verified.set(hashKey(token), verified)
+      return verified
     }
-    throw refuse("the token is truncated, or its signature matches none of this member's issuer keys")
+    throw unauthenticated("the token is truncated, or its signature matches none of this member's issuer keys")
   }
 
   /** Claims are checked after the signature, so a claim error is final. After any other, another key may match. */
   #rethrowClaimError(error: unknown): null {
-    if (error instanceof errors.JWTExpired) throw refuse(EXPIRED)
+    if (error instanceof errors.JWTExpired) throw unauthenticated(EXPIRED)
     if (!(error instanceof errors.JWTClaimValidationFailed)) return null
-    if (error.claim === 'iss') throw refuse(`the token was not issued by ${this.#options.issuer}`)
-    if (error.claim === 'aud') throw refuse(`the token is not meant for the audience ${this.#options.audience}`)
-    throw refuse(error.claim === 'nbf' ? 'the token is not valid yet' : `the token has no valid ${error.claim} claim`)
+    if (error.claim === 'iss') throw unauthenticated(`the token was not issued by ${this.#options.issuer}`)
+    if (error.claim === 'aud')
+      throw unauthenticated(`the token is not meant for the audience ${this.#options.audience}`)
+    throw unauthenticated(
+      error.claim === 'nbf' ? 'the token is not valid yet' : `the token has no valid ${error.claim} claim`,
+    )
   }
 
-  #toVerifiedToken(payload: JWTPayload, print: string): Bearer {
+  #toVerifiedToken(payload: JWTPayload, fingerprint: string): VerifiedToken {
     const { claim } = this.#options
     // Many issuers let users enter any address.
     if (claim === 'email' && String(payload.email_verified) === 'false')
-      throw refuse("the token's email is not verified")
+      throw unauthenticated("the token's email is not verified")
     const endMs = payload.exp! * 1_000
-    const lapsed = () => {
+    const invalidReason = () => {
       if (this.#clock.wallMs() >= endMs) return EXPIRED
-      return this.#keys.some((one) => one.print === print) ? null : 'the key that signed the token was removed'
+      return this.#keys.some((candidate) => candidate.fingerprint === fingerprint)
+        ? null
+        : 'the key that signed the token was removed'
     }
-    return { principal: principalIn('token', payload[claim]), lapsed }
+    return { principal: toPrincipal('token', payload[claim]), invalidReason }
   }
 }
 
@@ -130,6 +135,6 @@ function kidOf(token: string): unknown {
   try {
     return decodeProtectedHeader(token).kid
   } catch {
-    throw refuse('the token is malformed')
+    throw unauthenticated('the token is malformed')
   }
 }

@@ -8,12 +8,12 @@ import type { AccessView } from '../machine/index.js'
 
 export const newKey = (): string => `lh_${randomBytes(32).toString('base64url')}`
 
-export const hashOf = (key: string): string => createHash('sha256').update(key).digest('hex')
+export const hashKey = (key: string): string => createHash('sha256').update(key).digest('hex')
 
 /** The lookup time depends only on the hash, which reveals nothing about a key. The comparison is constant-time. */
 export function findKey(access: AccessView, key: string): AccessKey | null {
-  const hash = hashOf(key)
-  const kept = access.key(keyIdOf(hash))
-  if (kept === null || key.length < KEY_LENGTH_MIN) return null
-  return timingSafeEqual(Buffer.from(kept.hash, 'hex'), Buffer.from(hash, 'hex')) ? kept : null
+  const hash = hashKey(key)
+  const stored = access.key(keyIdOf(hash))
+  if (stored === null || key.length < KEY_LENGTH_MIN) return null
+  return timingSafeEqual(Buffer.from(stored.hash, 'hex'), Buffer.from(hash, 'hex')) ? stored : null
 }

@@ -1,22 +1,22 @@
 /** Limits of authentication. The limits on keys and roles are in the protocol package. */
 export const ACCESS_LIMITS = {
   /** Credentials waiting for a signature check or a read barrier. */
-  checksMax: 8_192,
+  pendingChecksMax: 8_192,
 
   /** Size of the cache of verified JWTs. */
-  tokensKeptMax: 10_000,
+  cachedTokensMax: 10_000,
   issuerKeysMax: 64,
-  issuerLookMs: 5_000,
+  issuerReloadMs: 5_000,
   /** How far the issuer's clock may be ahead. It does not extend a JWT's expiry. */
-  issuerAheadS: 60,
+  issuerClockSkewS: 60,
 
   /** How often the counts of bad credentials are logged. */
-  wrongSayMs: 10_000,
+  failureLogMs: 10_000,
   /** Addresses counted separately in one interval. The rest share one count. */
-  wrongAddressesMax: 32,
+  failureAddressesMax: 32,
 
   /** Delay between attempts to install the key from a file. */
-  firstKeyAgainMs: 250,
+  bootstrapKeyRetryMs: 250,
   /** Deadline of one such attempt. */
-  firstKeyWithinMs: 2_000,
+  bootstrapKeyTimeoutMs: 2_000,
 } as const

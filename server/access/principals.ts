@@ -4,7 +4,7 @@ import { LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
 import { altNamesOf } from '../tls/index.js'
 
 /** Percent-encodes `%`, `,`, `*` and everything outside visible ASCII. Throws ProtocolError UNAUTHENTICATED. */
-export function principalIn(realm: keyof typeof REALM, name: unknown): string {
+export function toPrincipal(realm: keyof typeof REALM, name: unknown): string {
   if (typeof name !== 'string' || name === '' || /\p{Surrogate}/u.test(name))
     throw new ProtocolError('UNAUTHENTICATED', `the ${realm} contains no usable name`)
   const principal = REALM[realm] + name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
@@ -15,7 +15,7 @@ export function principalIn(realm: keyof typeof REALM, name: unknown): string {
 /** Uses the first URI (such as a SPIFFE id), else the first DNS name, else the common name. Throws UNAUTHENTICATED. */
 export function principalOfCertificate(certificate: X509Certificate): string {
   const [name] = [...altNamesOf(certificate, 'URI'), ...altNamesOf(certificate, 'DNS')]
-  return principalIn('certificate', name ?? commonNameOf(certificate))
+  return toPrincipal('certificate', name ?? commonNameOf(certificate))
 }
 
 /** The first common name, unescaped. `certificate.subject` would escape commas and other characters. */

@@ -8,12 +8,12 @@ import type { RequestListener, Server } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import { ERRORS } from '@leasehold/protocol'
 import { type FastifyError, fastify } from 'fastify'
-import { Authenticator, type GuardOptions } from '../access/index.js'
+import { Authenticator, type AuthenticatorOptions } from '../access/index.js'
 import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
-import type { ClientPort } from '../tls/index.js'
+import type { TlsClientPort } from '../tls/index.js'
 import { ConnectionLimit } from './connection/connection-limit.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
 import { registerWebSockets, sessionRoute } from './connection/websocket.js'
@@ -64,8 +64,8 @@ export interface HttpOptions {
   /** Publishes pool maps. Without it, pools cannot be watched on this member. */
   readonly publisher?: SessionsOptions['publisher']
   /** The TLS listener. Default: plain HTTP. */
-  readonly port?: ClientPort
-  readonly auth?: Pick<GuardOptions, 'issuer' | 'awaits'>
+  readonly port?: TlsClientPort
+  readonly auth?: Pick<AuthenticatorOptions, 'issuer' | 'awaits'>
   /** Default: the rules for a member that listens on loopback. */
   readonly originRules?: OriginRules
   /** Admission control. Default: a new instance. */

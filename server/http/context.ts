@@ -12,7 +12,7 @@ import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import type { Sessions } from '../session/index.js'
-import type { ClientPort } from '../tls/index.js'
+import type { TlsClientPort } from '../tls/index.js'
 import type { PendingRequests } from './dispatch/pending-requests.js'
 import type { HttpLimits } from './limits.js'
 import type { MetricsSource } from './observability/telemetry.js'
@@ -36,7 +36,7 @@ export interface Context {
   readonly intake: Intake
   readonly authenticator: Authenticator
   /** The TLS listener, or null for plain HTTP. */
-  readonly port: ClientPort | null
+  readonly port: TlsClientPort | null
   readonly sessions: Sessions
   readonly pending: PendingRequests
   readonly clock: Clock

@@ -2,7 +2,7 @@
 import { isIPv4 } from 'node:net'
 import type { Address } from '../peers/index.js'
 
-export { type Address, addressText, parseAddress } from '../peers/index.js'
+export { type Address, formatAddress, parseAddress } from '../peers/index.js'
 
 /** Whether only this machine can reach the address. A host name other than `localhost` could resolve to anything. */
 export function isLoopback({ host }: Address): boolean {

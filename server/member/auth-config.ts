@@ -1,11 +1,17 @@
 /** Derives a member's authentication settings from its flags: JWT issuer, admin key file, Origin and Host checks. */
 import { readdir } from 'node:fs/promises'
-import { type FirstKey, type GuardOptions, type IssuerOptions, type KeyFile, readFirstKey } from '../access/index.js'
+import {
+  type AuthenticatorOptions,
+  type BootstrapKey,
+  type IssuerOptions,
+  type KeyFile,
+  readBootstrapKey,
+} from '../access/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
 import type { Telemetry } from '../ports/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import { type Address, isLoopback } from './address.js'
-import type { Closing } from './certificates.js'
+import type { OnClose } from './certificates.js'
 import { realClock } from './clock.js'
 import type { Peering } from './peering.js'
 
@@ -23,39 +29,40 @@ export interface AuthOptions {
 }
 
 export interface AuthConfig {
-  readonly auth: Pick<GuardOptions, 'issuer' | 'awaits'>
+  readonly auth: Pick<AuthenticatorOptions, 'issuer' | 'awaits'>
   readonly originRules: OriginRules
-  readonly firstKey: FirstKey | null
+  readonly bootstrapKey: BootstrapKey | null
 }
 
-interface Origin {
+interface StateSources {
   readonly dataPath: string
   readonly peering?: Peering
 }
 
 /** Whether this member has data, or may get it from other members. */
-async function mayHaveState({ dataPath, peering }: Origin): Promise<boolean> {
+async function mayHaveState({ dataPath, peering }: StateSources): Promise<boolean> {
   return (peering?.listen ?? null) !== null || (await readdir(dataPath).catch(() => [])).length > 0
 }
 
 /** Throws TlsFault. */
-export async function entranceOf(
-  wish: AuthOptions & Origin,
+export async function loadAuthConfig(
+  options: AuthOptions & StateSources,
   telemetry: Telemetry,
-  closing: Closing,
+  onClose: OnClose,
 ): Promise<AuthConfig> {
-  const firstKey = wish.keyFile === undefined ? null : await readFirstKey(wish.keyFile, await mayHaveState(wish))
+  const bootstrapKey =
+    options.keyFile === undefined ? null : await readBootstrapKey(options.keyFile, await mayHaveState(options))
   const issuer =
-    wish.issuer && (await (await import('../access/issuer.js')).Issuer.read(wish.issuer, realClock, telemetry))
-  closing(async () => issuer?.close())
-  return { auth: { issuer, awaits: awaitsOf(wish) }, originRules: pagesOf(wish), firstKey }
+    options.issuer && (await (await import('../access/issuer.js')).Issuer.read(options.issuer, realClock, telemetry))
+  onClose(async () => issuer?.close())
+  return { auth: { issuer, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }
 
 /**
  * What must enable authentication before the member serves, if anything. An operator must if only authentication would
  * keep other machines out. Without TLS, such a member does not start at all (peering.ts).
  */
-export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): GuardOptions['awaits'] {
+export function awaitedInitializer({ keyFile, address, tls, insecure }: AuthOptions): AuthenticatorOptions['awaits'] {
   if (keyFile !== undefined) return 'file'
   return tls !== undefined && tls.ca === undefined && insecure !== true && !isLoopback(address) ? 'operator' : undefined
 }
@@ -64,8 +71,8 @@ export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): Guar
  * TLS rules out DNS rebinding, so it needs no Host check. A member exposed to a network has names and proxies that it
  * does not know, so it checks the Host only against an explicit list.
  */
-export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
-  const hosts = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
+export function originRulesFor({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
+  const checksHost = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]
-  return { allowed: allowedHosts, own, checksHost: hosts, checksOrigin: hosts || tls !== undefined }
+  return { allowed: allowedHosts, own, checksHost: checksHost, checksOrigin: checksHost || tls !== undefined }
 }

@@ -14,7 +14,7 @@ import {
   peersOf,
 } from '@leasehold/protocol'
 import { bootstrapEntry } from '../machine/index.js'
-import { type Answer, askPeer, formCluster, type PeerListener, VERSIONS } from '../peers/index.js'
+import { type BootstrapAnswer, bootstrapCluster, type PeerListener, queryPeer, VERSIONS } from '../peers/index.js'
 import type { Disk, Random } from '../ports/index.js'
 import {
   bootstrapDirectory,
@@ -27,12 +27,12 @@ import {
 const CLUSTER_ID_BYTES = 8
 const DIRECTORY_ID_BYTES = 8
 
-const id = (random: Random, bytes: number) => Buffer.from(random.bytes(bytes)).toString('hex')
+const randomId = (random: Random, bytes: number) => Buffer.from(random.bytes(bytes)).toString('hex')
 
-function configurationOf(peers: readonly PeerId[], addresses: ReadonlyMap<string, string>): Configuration {
+function initialConfiguration(peers: readonly PeerId[], addresses: ReadonlyMap<string, string>): Configuration {
   const voters = [...peers].sort()
-  const placed = Object.fromEntries(voters.map((peer) => [peer, addresses.get(memberOf(peer))!]))
-  return { voters, outgoing: [], learners: [], addresses: placed }
+  const entries = Object.fromEntries(voters.map((peer) => [peer, addresses.get(memberOf(peer))!]))
+  return { voters, outgoing: [], learners: [], addresses: entries }
 }
 
 export async function isEmpty(disk: Disk): Promise<boolean> {
@@ -40,24 +40,24 @@ export async function isEmpty(disk: Disk): Promise<boolean> {
 }
 
 /** Bootstraps a server without a peer port. No existing cluster can reach it, so there is nothing to listen for. */
-export async function formAlone(disk: Disk, memberId: string, address: string, random: Random): Promise<void> {
-  const directoryId = await directoryIdOf(disk, memberId, random)
-  const configuration = configurationOf([peerIdOf(memberId, directoryId)], new Map([[memberId, address]]))
-  const clusterId = id(random, CLUSTER_ID_BYTES)
+export async function bootstrapAlone(disk: Disk, memberId: string, address: string, random: Random): Promise<void> {
+  const directoryId = await ensureDirectoryId(disk, memberId, random)
+  const configuration = initialConfiguration([peerIdOf(memberId, directoryId)], new Map([[memberId, address]]))
+  const clusterId = randomId(random, CLUSTER_ID_BYTES)
   await bootstrapDirectory(disk, { clusterId, memberId, directoryId }, bootstrapEntry(configuration))
 }
 
 /** The id of a directory that is not bootstrapped yet. It is persisted before it is returned. */
-async function directoryIdOf(disk: Disk, memberId: string, random: Random): Promise<string> {
+async function ensureDirectoryId(disk: Disk, memberId: string, random: Random): Promise<string> {
   const known = await readPendingIdentity(disk)
   if (known !== null && known.memberId === memberId) return known.directoryId
-  const directoryId = id(random, DIRECTORY_ID_BYTES)
+  const directoryId = randomId(random, DIRECTORY_ID_BYTES)
   await writePendingIdentity(disk, { memberId, directoryId })
   return directoryId
 }
 
-export interface Together {
-  readonly door: PeerListener
+export interface ClusterContext {
+  readonly peerListener: PeerListener
   readonly memberId: string
   /** Peer addresses by member id: those in `--cluster`, and always this member's own. */
   readonly members: ReadonlyMap<string, string>
@@ -65,29 +65,29 @@ export interface Together {
   readonly mayBootstrap: boolean
   readonly random: Random
   /** Called repeatedly during the bootstrap, with a human-readable description of what it is waiting for. */
-  readonly waiting: (what: string) => void
+  readonly onWaiting: (what: string) => void
 }
 
 /** Bootstraps a new cluster with the listed members, or joins their existing one. Waits indefinitely for them. */
-export async function formTogether(disk: Disk, together: Together): Promise<void> {
-  const { door, memberId, members, mayBootstrap, random, waiting } = together
-  const directoryId = await directoryIdOf(disk, memberId, random)
+export async function bootstrapWithPeers(disk: Disk, context: ClusterContext): Promise<void> {
+  const { peerListener, memberId, members, mayBootstrap, random, onWaiting } = context
+  const directoryId = await ensureDirectoryId(disk, memberId, random)
   const self = peerIdOf(memberId, directoryId)
-  await formCluster({
-    door,
+  await bootstrapCluster({
+    peerListener,
     self,
     members,
     mayBootstrap,
-    waiting,
-    found: (peers) => {
-      const { commands } = bootstrapEntry(configurationOf(peers, members))
-      return { clusterId: id(random, CLUSTER_ID_BYTES), founding: encodeCommands(commands) }
+    onWaiting,
+    createCluster: (peers) => {
+      const { commands } = bootstrapEntry(initialConfiguration(peers, members))
+      return { clusterId: randomId(random, CLUSTER_ID_BYTES), founding: encodeCommands(commands) }
     },
     write: ({ clusterId, founding }) => {
       const first = founding === null ? null : firstConfiguration(founding)
       // A member that was added later receives the whole log from the leader, including the first entry.
-      const named = first !== null && peersOf(first).includes(self)
-      return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, named ? bootstrapEntry(first) : null)
+      const included = first !== null && peersOf(first).includes(self)
+      return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, included ? bootstrapEntry(first) : null)
     },
   })
 }
@@ -100,7 +100,9 @@ function firstConfiguration(founding: Uint8Array): Configuration {
 }
 
 /** The cluster's first entry, if the log still has it. */
-export async function foundingOf(store: Store): Promise<{ bytes: Uint8Array; configuration: Configuration } | null> {
+export async function readFirstEntry(
+  store: Store,
+): Promise<{ bytes: Uint8Array; configuration: Configuration } | null> {
   const { firstIndex, lastIndex } = store.recovered
   let bytes: Uint8Array | null = null
   if (firstIndex === 1 && lastIndex >= 1) {
@@ -111,42 +113,42 @@ export async function foundingOf(store: Store): Promise<{ bytes: Uint8Array; con
 }
 
 /** Asks which directory listens at a peer address, and in which cluster. Null if nothing answers. */
-export function askAt(door: PeerListener, self: PeerId, address: string): Promise<Answer | null> {
-  const ask = { versions: VERSIONS, peer: self, members: [memberOf(self)], founds: false }
-  return askPeer(door, address, ask).catch(() => null)
+export function probePeer(peerListener: PeerListener, self: PeerId, address: string): Promise<BootstrapAnswer | null> {
+  const query = { versions: VERSIONS, peer: self, members: [memberOf(self)], founds: false }
+  return queryPeer(peerListener, address, query).catch(() => null)
 }
 
-const ASK_AGAIN_MS = 500
+const PROBE_INTERVAL_MS = 500
 
 /**
  * For a directory that is in no configuration it knows. Waits until a listed member's configuration includes it, or any
  * member of the cluster dials it. Resolves with the peer addresses that are known.
  */
-export async function introduction(
+export async function awaitMembership(
   self: PeerId,
   clusterId: string,
-  { door, memberId, members }: Together,
+  { peerListener, memberId, members }: ClusterContext,
 ): Promise<Record<PeerId, string>> {
   let dialed = false
-  const stopObserving = door.observeHellos((hello) => {
+  const stopObserving = peerListener.observeHellos((hello) => {
     dialed ||= hello.to === self && hello.clusterId === clusterId
   })
   // Nothing else keeps the process alive yet.
-  door.keepAlive(true)
+  peerListener.keepAlive(true)
   try {
     while (!dialed) {
       for (const [member, address] of members) {
         if (member === memberId) continue
-        const answer = await askAt(door, self, address)
+        const answer = await probePeer(peerListener, self, address)
         if (answer?.kind !== 'formed' || !answer.facts.names.includes(self)) continue
-        const placed = answer.facts.names.map((peer) => [peer, members.get(memberOf(peer)) ?? ''] as const)
-        return Object.fromEntries(placed.filter(([, at]) => at !== ''))
+        const entries = answer.facts.names.map((peer) => [peer, members.get(memberOf(peer)) ?? ''] as const)
+        return Object.fromEntries(entries.filter(([, at]) => at !== ''))
       }
-      await new Promise<void>((resolve) => door.clock.after(ASK_AGAIN_MS, resolve))
+      await new Promise<void>((resolve) => peerListener.clock.after(PROBE_INTERVAL_MS, resolve))
     }
     return {}
   } finally {
     stopObserving()
-    door.keepAlive(false)
+    peerListener.keepAlive(false)
   }
 }

@@ -4,21 +4,21 @@ import { type Sockets, tlsSockets } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
 import {
   type Authorities,
-  ClientPort,
   Credentials,
   type CredentialsOptions,
   dnsNamesOf,
   type Identity,
-  namesMember,
+  matchesMember,
+  TlsClientPort,
   TlsFault,
   type TlsPaths,
 } from '../tls/index.js'
 import { realClock } from './clock.js'
 
 /** Registers a cleanup function to run at shutdown. */
-export type Closing = (close: () => Promise<void>) => void
+export type OnClose = (close: () => Promise<void>) => void
 
-interface Wish {
+interface TlsOptions {
   readonly memberId: string
   readonly tls?: TlsPaths
   readonly peerTls?: TlsPaths
@@ -26,42 +26,50 @@ interface Wish {
 }
 
 /** Members both dial and accept, so their certificates need both usages. */
-const OF_MEMBERS = ['server', 'client'] as const
+const PEER_USES = ['server', 'client'] as const
 
 /** Null for a port without TLS. Throws TlsFault. */
-export async function portsOf(
-  wish: Wish,
-  closing: Closing,
-): Promise<{ port: ClientPort | null; sockets: Sockets | null }> {
-  const { clients, members } = await credentialsOf(wish, closing)
-  return { port: clients && new ClientPort(clients, realClock), sockets: members && tlsSockets(members, realClock) }
+export async function loadTls(
+  options: TlsOptions,
+  onClose: OnClose,
+): Promise<{ port: TlsClientPort | null; sockets: Sockets | null }> {
+  const { clients, members } = await loadCredentials(options, onClose)
+  return { port: clients && new TlsClientPort(clients, realClock), sockets: members && tlsSockets(members, realClock) }
 }
 
-export async function credentialsOf({ memberId, tls, peerTls, telemetry }: Wish, closing: Closing) {
+export async function loadCredentials({ memberId, tls, peerTls, telemetry }: TlsOptions, onClose: OnClose) {
   const all: Credentials[] = []
-  const gauge = () => telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ endMs }) => endMs)) / 1_000)
-  const read = async (paths: TlsPaths | undefined, judged: Pick<CredentialsOptions, 'uses' | 'check'>) => {
+  const gauge = () =>
+    telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ expiryMs }) => expiryMs)) / 1_000)
+  const read = async (paths: TlsPaths | undefined, checks: Pick<CredentialsOptions, 'uses' | 'check'>) => {
     if (paths === undefined) return null
-    const credentials = await Credentials.read({ paths, ...judged, clock: realClock, telemetry, checked: gauge })
-    closing(async () => credentials.close())
+    const credentials = await Credentials.read({ paths, ...checks, clock: realClock, telemetry, onReload: gauge })
+    onClose(async () => credentials.close())
     all.push(credentials)
     gauge()
     return credentials
   }
   const members = await read(peerTls, {
-    uses: OF_MEMBERS,
-    check: (own, trusted) => checkMember(memberId, own, trusted),
+    uses: PEER_USES,
+    check: (own, trusted) => checkMemberCertificate(memberId, own, trusted),
   })
   // A certificate file that both ports share gets the same checks, so that both accept a renewal or neither does.
-  const alike = { uses: OF_MEMBERS, check: (own: Identity) => checkMember(memberId, own, members!.authorities) }
-  return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? alike : { uses: ['server'] }) }
+  const sharedChecks = {
+    uses: PEER_USES,
+    check: (own: Identity) => checkMemberCertificate(memberId, own, members!.authorities),
+  }
+  return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] }) }
 }
 
 /** Throws TlsFault if the other members would reject this certificate. */
-export function checkMember(memberId: string, { cert, chain }: Identity, authorities: Authorities | null): void {
+export function checkMemberCertificate(
+  memberId: string,
+  { cert, chain }: Identity,
+  authorities: Authorities | null,
+): void {
   const [own, ...others] = chain
   const names = dnsNamesOf(own)
-  if (!namesMember(names, memberId)) {
+  if (!matchesMember(names, memberId)) {
     const hint = `it needs a DNS name (subject alternative name) that is ${memberId} or begins with "${memberId}."`
     throw new TlsFault(`${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`)
   }

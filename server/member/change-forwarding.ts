@@ -4,7 +4,7 @@
  * certificate proves if TLS is on.
  */
 import { ERRORS, type ErrorCode, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
-import { checkName, checkObject, type Dialled, dial, type PeerListener, parseAddress } from '../peers/index.js'
+import { checkName, checkObject, type DialResult, dial, type PeerListener, parseAddress } from '../peers/index.js'
 import { type ChangeOutcome, type ClusterChange, REPLICA_LIMITS } from '../replica/index.js'
 
 export interface ForwardedChange {
@@ -17,48 +17,49 @@ export interface ForwardedChange {
 }
 
 /** Longer than the leader's own timeout for a change. */
-const ANSWER_MS_MAX = REPLICA_LIMITS.changeMsMax + 2_000
+const RESPONSE_TIMEOUT_MS = REPLICA_LIMITS.changeMsMax + 2_000
 
-export const isForwardedChange = (ask: unknown): boolean => typeof ask === 'object' && ask !== null && 'change' in ask
+export const isForwardedChange = (query: unknown): boolean =>
+  typeof query === 'object' && query !== null && 'change' in query
 
 /** Tries the leader's addresses in turn while the change cannot have been executed. Rejects with ProtocolError. */
 export async function forwardChange(
-  door: PeerListener,
+  peerListener: PeerListener,
   leader: PeerId,
   addresses: readonly string[],
-  ask: ForwardedChange,
+  query: ForwardedChange,
 ): Promise<ChangeOutcome> {
   const member = memberOf(leader)
   let reason = 'its address is unknown'
   for (const address of addresses) {
     let sent = false
-    const outcome = await new Promise<Dialled | Error>((resolve) => {
-      const { sockets, clock } = door
-      const target = { address: parseAddress(address), member, sockets, clock, withinMs: ANSWER_MS_MAX }
-      dial({ ...target, greeting: { kind: 'ask', ask }, greets: () => (sent = true) }, resolve)
+    const outcome = await new Promise<DialResult | Error>((resolve) => {
+      const { sockets, clock } = peerListener
+      const target = { address: parseAddress(address), member, sockets, clock, timeoutMs: RESPONSE_TIMEOUT_MS }
+      dial({ ...target, handshake: { kind: 'ask', ask: query }, onSend: () => (sent = true) }, resolve)
     })
     if (outcome instanceof Error) {
       if (sent) throw new ProtocolError('OUTCOME_UNKNOWN', `the leader, ${member}, did not answer the forwarded change`)
       reason = outcome.message
       continue
     }
-    const { socket, greeting } = outcome
+    const { socket, handshake } = outcome
     socket.destroy()
-    if (greeting.kind === 'answer') return outcomeOf(greeting.answer)
-    reason = greeting.kind === 'refused' ? greeting.detail : `it sent a ${greeting.kind}`
+    if (handshake.kind === 'answer') return parseChangeResponse(handshake.answer)
+    reason = handshake.kind === 'refused' ? handshake.detail : `it sent a ${handshake.kind}`
   }
   throw new ProtocolError('NO_QUORUM', `cannot forward the change to the leader, ${member}: ${reason}`)
 }
 
 /** Converts the outcome of a change, or its error, to the leader's response. */
-export function answerOfChange(execution: Promise<ChangeOutcome>): Promise<object> {
+export function toChangeResponse(execution: Promise<ChangeOutcome>): Promise<object> {
   return execution.catch((error: Error) => ({
     code: error instanceof ProtocolError ? error.code : 'INTERNAL',
     detail: error.message,
   }))
 }
 
-function outcomeOf(answer: unknown): ChangeOutcome {
+function parseChangeResponse(answer: unknown): ChangeOutcome {
   const { pending, code, detail } = checkObject(answer, 'answer')
   if (code === undefined) return { pending: pending === null ? null : String(pending) }
   const name = checkName(code, 'code')

@@ -7,7 +7,7 @@ function after(delayMs: number, task: () => void): () => void {
   return () => clearTimeout(timer)
 }
 
-const rounds = new CoalescedTimers({ nowMs: () => performance.now(), after })
+const timers = new CoalescedTimers({ nowMs: () => performance.now(), after })
 
 export const realClock: Clock = {
   monotonicMs: () => performance.now(),
@@ -16,9 +16,9 @@ export const realClock: Clock = {
   after: (delayMs, task) =>
     after(delayMs, () => {
       task()
-      rounds.look()
+      timers.runDue()
     }),
-  every: (periodMs, task, lateMs) => rounds.every(periodMs, task, lateMs),
+  every: (periodMs, task, lateMs) => timers.every(periodMs, task, lateMs),
   next: (task) => queueMicrotask(task),
   // Two iterations: requests triggered by one batch of replies arrive over two socket polls. Waiting for both lets them
   // share one flush instead of queueing for a second one. An iteration costs a few microseconds.

@@ -1,8 +1,8 @@
 /** Parses member lists as given on the command line: `n1=HOST:PORT,n2=HOST:PORT`. Pure. */
 import { checkMemberId, LIMITS } from '@leasehold/protocol'
-import { type Address, addressText, parseAddress } from './address.js'
+import { type Address, formatAddress, parseAddress } from './address.js'
 
-export { addressText }
+export { formatAddress }
 
 export interface ListedMember {
   readonly member: string
@@ -24,10 +24,10 @@ export function parseCluster(text: string): readonly ListedMember[] {
   const listed = text.split(',').map(parseMember)
   if (listed.length > LIMITS.votersMax)
     throw new Error(`lists ${listed.length} members; at most ${LIMITS.votersMax} vote`)
-  const twice = (values: readonly string[]) => values.find((value, at) => values.indexOf(value) < at)
-  const name = twice(listed.map(({ member }) => member))
+  const findDuplicate = (values: readonly string[]) => values.find((value, at) => values.indexOf(value) < at)
+  const name = findDuplicate(listed.map(({ member }) => member))
   if (name !== undefined) throw new Error(`lists ${name} twice`)
-  const address = twice(listed.map((one) => addressText(one.address)))
+  const address = findDuplicate(listed.map((one) => formatAddress(one.address)))
   if (address !== undefined) throw new Error(`lists ${address} twice`)
   return [...listed].sort((a, b) => (a.member < b.member ? -1 : 1))
 }

@@ -4,13 +4,13 @@
  */
 
 /** The default slack, as a fraction of the period. */
-const LATE_SHARE = 0.25
+const DEFAULT_SLACK = 0.25
 /** System timers have millisecond resolution, so they can fire this much early. */
-const ROUNDED_MS = 1
+const TIMER_RESOLUTION_MS = 1
 
-interface Round {
+interface PeriodicTask {
   readonly periodMs: number
-  readonly lateMs: number
+  readonly slackMs: number
   readonly task: () => void
   dueMs: number
 }
@@ -22,37 +22,37 @@ export interface CoalescedTimersDeps {
 
 export class CoalescedTimers {
   readonly #deps: CoalescedTimersDeps
-  readonly #tasks = new Set<Round>()
+  readonly #tasks = new Set<PeriodicTask>()
   #cancelTimer: () => void = () => {}
   /** When the earliest task is due. */
   #dueMs = Number.POSITIVE_INFINITY
 
-  constructor(parts: CoalescedTimersDeps) {
-    this.#deps = parts
+  constructor(deps: CoalescedTimersDeps) {
+    this.#deps = deps
   }
 
   /** Implements `Clock.every`. */
-  every(periodMs: number, task: () => void, lateMs = periodMs * LATE_SHARE): () => void {
-    const round = { periodMs, lateMs, task, dueMs: this.#deps.nowMs() + periodMs }
-    this.#tasks.add(round)
+  every(periodMs: number, task: () => void, slackMs = periodMs * DEFAULT_SLACK): () => void {
+    const periodic = { periodMs, slackMs, task, dueMs: this.#deps.nowMs() + periodMs }
+    this.#tasks.add(periodic)
     this.#arm()
     return () => {
-      if (this.#tasks.delete(round) && this.#tasks.size === 0) this.#arm()
+      if (this.#tasks.delete(periodic) && this.#tasks.size === 0) this.#arm()
     }
   }
 
   /** Runs the tasks that are due. Call it when the process is awake anyway. */
-  look(): void {
-    if (this.#deps.nowMs() + ROUNDED_MS >= this.#dueMs) this.#run()
+  runDue(): void {
+    if (this.#deps.nowMs() + TIMER_RESOLUTION_MS >= this.#dueMs) this.#run()
   }
 
   readonly #run = (): void => {
     const nowMs = this.#deps.nowMs()
     try {
-      for (const round of this.#tasks) {
-        if (round.dueMs > nowMs + ROUNDED_MS) continue
-        round.dueMs = nowMs + round.periodMs
-        round.task()
+      for (const periodic of this.#tasks) {
+        if (periodic.dueMs > nowMs + TIMER_RESOLUTION_MS) continue
+        periodic.dueMs = nowMs + periodic.periodMs
+        periodic.task()
       }
     } finally {
       this.#arm()
@@ -64,9 +64,9 @@ export class CoalescedTimers {
     this.#cancelTimer()
     this.#dueMs = Number.POSITIVE_INFINITY
     let wakeMs = Number.POSITIVE_INFINITY
-    for (const { dueMs, lateMs } of this.#tasks) {
+    for (const { dueMs, slackMs } of this.#tasks) {
       this.#dueMs = Math.min(this.#dueMs, dueMs)
-      wakeMs = Math.min(wakeMs, dueMs + lateMs)
+      wakeMs = Math.min(wakeMs, dueMs + slackMs)
     }
     const { nowMs, after } = this.#deps
     this.#cancelTimer = this.#tasks.size === 0 ? () => {} : after(Math.max(0, wakeMs - nowMs()), this.#run)

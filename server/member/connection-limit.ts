@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { HTTP_LIMITS } from '../http/limits.js'
 
 /** Descriptors reserved for LevelDB tables, peer connections and Node itself. */
-const OWN_FILES = 2_048
+const RESERVED_FILES = 2_048
 
 /** The soft open-file limit of this process, or null if the system does not report it. */
 export function openFilesMax(): number | null {
@@ -22,7 +22,7 @@ export function openFilesMax(): number | null {
 export function connectionLimits(files: number | null) {
   const { connectionsMax, connectionsOverMax } = HTTP_LIMITS
   if (files === null) return { connectionsMax, connectionsOverMax }
-  const all = Math.floor(Math.max(files - OWN_FILES, files / 2))
+  const all = Math.floor(Math.max(files - RESERVED_FILES, files / 2))
   const over = Math.min(connectionsOverMax, Math.ceil(all / 8))
   return { connectionsMax: Math.min(connectionsMax, all - over), connectionsOverMax: over }
 }

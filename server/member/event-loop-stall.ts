@@ -9,9 +9,9 @@ import type { Clock } from '../ports/index.js'
 
 const BUSY_RESOLUTION_MS = 10
 const IDLE_RESOLUTION_MS = 100
-const LOOK_MS = 1_000
+const CHECK_INTERVAL_MS = 1_000
 /** The utilization at which the process counts as busy. An idle cluster member uses about a fifth of this. */
-const BUSY_SHARE = 0.05
+const BUSY_UTILIZATION = 0.05
 const NS_PER_MS = 1e6
 
 export interface LoopStall {
@@ -22,7 +22,7 @@ export interface LoopStall {
 }
 
 /** The part of Node's `IntervalHistogram` that is used. `max` is the longest interval between two ticks, in ns. */
-export interface Monitor {
+export interface DelayHistogram {
   readonly max: number
   enable(): void
   disable(): void
@@ -31,14 +31,14 @@ export interface Monitor {
 
 export interface EventLoopStallDeps {
   readonly clock: Pick<Clock, 'every'>
-  readonly monitor: (resolutionMs: number) => Monitor
+  readonly monitor: (resolutionMs: number) => DelayHistogram
   /** Event-loop utilization since the last call, from 0 to 1. */
   readonly load: () => number
 }
 
-export class StallWatch implements LoopStall {
-  readonly #idle: Monitor
-  readonly #busy: Monitor
+export class EventLoopStallMonitor implements LoopStall {
+  readonly #idle: DelayHistogram
+  readonly #busy: DelayHistogram
   readonly #stop: () => void
   #isBusy = true
   #worstMs = 0
@@ -47,7 +47,7 @@ export class StallWatch implements LoopStall {
     this.#idle = monitor(IDLE_RESOLUTION_MS)
     this.#busy = monitor(BUSY_RESOLUTION_MS)
     this.#busy.enable()
-    this.#stop = clock.every(LOOK_MS, () => this.#setBusy(load() >= BUSY_SHARE))
+    this.#stop = clock.every(CHECK_INTERVAL_MS, () => this.#setBusy(load() >= BUSY_UTILIZATION))
   }
 
   /** The longest stall since the last call, in seconds. Accurate to 10 ms while busy and 100 ms while idle. */
@@ -64,7 +64,7 @@ export class StallWatch implements LoopStall {
     this.#monitor.disable()
   }
 
-  get #monitor(): Monitor {
+  get #monitor(): DelayHistogram {
     return this.#isBusy ? this.#busy : this.#idle
   }
 
@@ -85,9 +85,9 @@ export class StallWatch implements LoopStall {
   }
 }
 
-export function watchLoop(clock: Clock): LoopStall {
+export function monitorEventLoop(clock: Clock): LoopStall {
   let before = performance.eventLoopUtilization()
-  return new StallWatch({
+  return new EventLoopStallMonitor({
     clock,
     monitor: (resolution) => monitorEventLoopDelay({ resolution }),
     load() {

@@ -30,7 +30,7 @@ const RECOVERABLE: ReadonlySet<StorageErrorCode> = new Set<StorageErrorCode>([
 ])
 
 const WORK = { copy: 'recovering-copy', fresh: 'recovering' } as const
-const KEPT_PREFIX = 'damaged-'
+const DAMAGED_PREFIX = 'damaged-'
 
 export interface RecoverOptions extends LossOptions {
   readonly memberId: string
@@ -52,14 +52,14 @@ export async function recoverDirectory(path: string, options: RecoverOptions): P
   const fresh = join(path, WORK.fresh)
   await rm(copy, { recursive: true, force: true })
   await rm(fresh, { recursive: true, force: true })
-  await copyOf(path, copy)
+  await copyAndRepair(path, copy)
   const report = await acceptLoss(new LevelDisk(copy), new LevelDisk(fresh), options)
   await rm(copy, { recursive: true, force: true })
   const names = await readdir(path)
   let number = 1
-  while (names.includes(`${KEPT_PREFIX}${number}`)) number += 1
-  await new LevelDisk(path).replaceFile(SWITCHING_FILE, Buffer.from(`${KEPT_PREFIX}${number}\n`))
-  return { report, damagedPath: await finishSwitch(path, `${KEPT_PREFIX}${number}`) }
+  while (names.includes(`${DAMAGED_PREFIX}${number}`)) number += 1
+  await new LevelDisk(path).replaceFile(SWITCHING_FILE, Buffer.from(`${DAMAGED_PREFIX}${number}\n`))
+  return { report, damagedPath: await finishSwitch(path, `${DAMAGED_PREFIX}${number}`) }
 }
 
 async function expectDamage(path: string, options: RecoverOptions): Promise<void> {
@@ -79,10 +79,10 @@ async function expectDamage(path: string, options: RecoverOptions): Promise<void
 }
 
 /** Copies the directory, and lets LevelDB repair the copy if it cannot be opened. */
-async function copyOf(path: string, copy: string): Promise<void> {
+async function copyAndRepair(path: string, copy: string): Promise<void> {
   await mkdir(copy, { recursive: true })
   for (const name of [IDENTITY_FILE, SIDECAR_FILE, VOLUME_NAME]) {
-    await cp(join(path, name), join(copy, name), { recursive: true }).catch(unlessMissing)
+    await cp(join(path, name), join(copy, name), { recursive: true }).catch(ignoreMissing)
   }
   if (!(await readdir(copy)).includes(VOLUME_NAME)) return
   try {
@@ -96,36 +96,36 @@ async function copyOf(path: string, copy: string): Promise<void> {
 }
 
 /** Moves the damaged files aside and the recovered ones in, the identity file last. Every step is idempotent. */
-async function finishSwitch(path: string, keptName: string): Promise<string> {
-  const kept = join(path, keptName)
+async function finishSwitch(path: string, damagedName: string): Promise<string> {
+  const damaged = join(path, damagedName)
   const fresh = join(path, WORK.fresh)
-  await mkdir(kept, { recursive: true })
+  await mkdir(damaged, { recursive: true })
   const inFresh: string[] = await readdir(fresh).catch(() => [])
-  const inKept = await readdir(kept)
+  const inDamaged = await readdir(damaged)
   await rm(join(path, OWNER_FILE), { force: true })
-  if (!inKept.includes(IDENTITY_FILE)) {
-    await cp(join(path, IDENTITY_FILE), join(kept, IDENTITY_FILE)).catch(unlessMissing)
+  if (!inDamaged.includes(IDENTITY_FILE)) {
+    await cp(join(path, IDENTITY_FILE), join(damaged, IDENTITY_FILE)).catch(ignoreMissing)
   }
   for (const name of [VOLUME_NAME, SIDECAR_FILE, IDENTITY_FILE]) {
     if (!inFresh.includes(name)) continue
-    if (name !== IDENTITY_FILE && !inKept.includes(name)) {
-      await rename(join(path, name), join(kept, name)).catch(unlessMissing)
+    if (name !== IDENTITY_FILE && !inDamaged.includes(name)) {
+      await rename(join(path, name), join(damaged, name)).catch(ignoreMissing)
     }
     await rename(join(fresh, name), join(path, name))
   }
-  await synced(kept)
-  await synced(path)
+  await syncDirectory(damaged)
+  await syncDirectory(path)
   await rm(fresh, { recursive: true, force: true })
   await rm(join(path, SWITCHING_FILE))
-  await synced(path)
-  return kept
+  await syncDirectory(path)
+  return damaged
 }
 
-function unlessMissing(error: NodeJS.ErrnoException): void {
+function ignoreMissing(error: NodeJS.ErrnoException): void {
   if (error.code !== 'ENOENT') throw error
 }
 
-async function synced(path: string): Promise<void> {
+async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, 'r')
   try {
     await directory.sync()

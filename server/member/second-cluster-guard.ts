@@ -7,16 +7,16 @@
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Disk } from '../ports/index.js'
-import { askAt, type Together } from './bootstrap.js'
+import { type ClusterContext, probePeer } from './bootstrap.js'
 import { PeeringError } from './peering.js'
 
 /** Persists the reason. Without it, each restart by a supervisor would serve until the other cluster dials again. */
 const CONFLICT_FILE = 'second-cluster'
 const CHECK_LISTED_MS = 30_000
 
-export interface GuardOptions {
+export interface SecondClusterGuardOptions {
   readonly disk: Disk
-  readonly together: Together
+  readonly context: ClusterContext
   readonly self: PeerId
   readonly clusterId: string
   /** The directory came from a restore or a recovery: the operator has given up the old cluster. */
@@ -27,33 +27,37 @@ export interface GuardOptions {
 }
 
 /** Throws PeeringError if a guard has stopped this directory. */
-export async function refuseSecondCluster(disk: Disk): Promise<void> {
+export async function assertNoRecordedConflict(disk: Disk): Promise<void> {
   const reason = await disk.readFile(CONFLICT_FILE)
   if (reason !== null) throw new PeeringError(new TextDecoder().decode(reason))
 }
 
 export class SecondClusterGuard {
-  readonly #options: GuardOptions
+  readonly #options: SecondClusterGuardOptions
   readonly #stops: (() => void)[]
   /** Resolves with the reason once it is on disk. */
   #conflict: Promise<PeeringError> | null = null
   #serving = false
 
-  constructor(options: GuardOptions) {
+  constructor(options: SecondClusterGuardOptions) {
     this.#options = options
-    const { door } = options.together
+    const { peerListener } = options.context
     this.#stops = [
-      door.observeHellos(({ clusterId, from, to, hasLeader }) => this.#checkConflict(clusterId, from, [to], hasLeader)),
+      peerListener.observeHellos(({ clusterId, from, to, hasLeader }) =>
+        this.#checkConflict(clusterId, from, [to], hasLeader),
+      ),
     ]
   }
 
   /** Gives an existing cluster time to dial this member. Throws PeeringError if one does. */
   async listen(): Promise<void> {
-    const { door } = this.#options.together
-    door.keepAlive(true)
-    const waited = new Promise<void>((resolve) => door.clock.after(door.limits.bootstrapListenMs, resolve))
+    const { peerListener } = this.#options.context
+    peerListener.keepAlive(true)
+    const waited = new Promise<void>((resolve) =>
+      peerListener.clock.after(peerListener.limits.bootstrapListenMs, resolve),
+    )
     await Promise.all([waited, this.#checkListed()])
-    door.keepAlive(false)
+    peerListener.keepAlive(false)
     if (this.#conflict !== null) throw await this.#conflict
   }
 
@@ -61,10 +65,10 @@ export class SecondClusterGuard {
   async start(): Promise<void> {
     if (this.#conflict !== null) throw await this.#conflict
     this.#serving = true
-    const { door, members } = this.#options.together
+    const { peerListener, members } = this.#options.context
     if (members.size === 1) return
     void this.#checkListed()
-    this.#stops.push(door.clock.every(CHECK_LISTED_MS, () => void this.#checkListed()))
+    this.#stops.push(peerListener.clock.every(CHECK_LISTED_MS, () => void this.#checkListed()))
   }
 
   close(): void {
@@ -74,17 +78,17 @@ export class SecondClusterGuard {
 
   /** Finds listed members that belong to another cluster, for example because each restored the same backup. */
   async #checkListed(): Promise<void> {
-    const { together, self, clusterId } = this.#options
-    const { door, members, memberId } = together
+    const { context, self, clusterId } = this.#options
+    const { peerListener, members, memberId } = context
     for (const [member, address] of members) {
       if (member === memberId) continue
-      const answer = await askAt(door, self, address)
+      const answer = await probePeer(peerListener, self, address)
       if (answer?.kind !== 'formed' || answer.facts.clusterId === clusterId) continue
       const { facts, peer } = answer
       const reason =
         `--cluster lists ${member}, which belongs to the cluster ${facts.clusterId}, and this member to ${clusterId}: ` +
         'do not let clients use both; to join them, empty one directory and run "leasehold cluster add"'
-      door.complaints.say('listed member of another cluster', member, { peer, reason })
+      peerListener.warnings.warn('listed member of another cluster', member, { peer, reason })
       this.#checkConflict(facts.clusterId, peer, facts.names, facts.hasLeader)
     }
   }

@@ -3,7 +3,7 @@
  * serves no request before recovery has finished, and leaves nothing open if startup fails.
  */
 import type { AddressInfo } from 'node:net'
-import { putFirstKey } from '../access/index.js'
+import { installBootstrapKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { RaftLog } from '../log/index.js'
@@ -15,22 +15,22 @@ import { defaultBudgetBytes, ReplicaLifecycle, type RetentionOptions } from '../
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import type { Address } from './address.js'
-import { type AuthOptions, awaitsOf, entranceOf } from './auth-config.js'
+import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
-import { portsOf } from './certificates.js'
+import { loadTls } from './certificates.js'
 import { realClock } from './clock.js'
-import { addressText } from './cluster-list.js'
+import { formatAddress } from './cluster-list.js'
 import { connectionLimits, openFilesMax } from './connection-limit.js'
-import { watchLoop } from './event-loop-stall.js'
+import { monitorEventLoop } from './event-loop-stall.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type LifecycleSettings, MemberLifecycle } from './member-lifecycle.js'
-import { ALONE, type Peering } from './peering.js'
+import { type Peering, STANDALONE } from './peering.js'
 import { realRandom } from './random.js'
 import { StartupResponder } from './startup-responder.js'
 
 /** How long a stopping member waits to return its unspent quota tokens. */
-const GIVE_BACK_MS_MAX = 1_000
+const QUOTA_RETURN_TIMEOUT_MS = 1_000
 
 /** The listen backlog, capped by the kernel. A client that finds it full retries only after a second. */
 const BACKLOG = 8_192
@@ -77,7 +77,7 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
     for (let close = open.pop(); close !== undefined; close = open.pop()) await close()
   }
   try {
-    const url = await opened(config, (close) => void open.push(close))
+    const url = await openComponents(config, (close) => void open.push(close))
     let closing: Promise<void> | null = null
     const close = () => {
       closing ??= closeAll()
@@ -91,54 +91,54 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 }
 
 /** Opens each component and registers its cleanup. Resolves with the URL of the client port. */
-async function opened(config: ServerConfig, closing: (close: () => Promise<void>) => void): Promise<string> {
-  const { memberId, telemetry, fatal, peering = ALONE } = config
+async function openComponents(config: ServerConfig, onClose: (close: () => Promise<void>) => void): Promise<string> {
+  const { memberId, telemetry, fatal, peering = STANDALONE } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
-  const { port, sockets } = await portsOf(config, closing)
-  const { firstKey, auth, originRules } = await entranceOf(config, telemetry, closing)
-  const lobby = new StartupResponder(config.address, port)
-  await lobby.open().catch(cannotListen(config.address, '--listen'))
-  closing(() => lobby.close())
+  const { port, sockets } = await loadTls(config, onClose)
+  const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, telemetry, onClose)
+  const responder = new StartupResponder(config.address, port)
+  await responder.open().catch(cannotListen(config.address, '--listen'))
+  onClose(() => responder.close())
   const machine = new Machine()
   const disk = new LevelDisk(config.dataPath)
-  closing(() => disk.close())
+  onClose(() => disk.close())
   const shared = { clock: realClock, random: realRandom, telemetry, memberId }
-  const door = await openDoor(peering, sockets, telemetry)
-  if (door !== null) closing(() => door.close())
-  const lifecycle = lifecycleOf(config, disk, door, lobby)
+  const peerListener = await openPeerListener(peering, sockets, telemetry)
+  if (peerListener !== null) onClose(() => peerListener.close())
+  const lifecycle = createLifecycle(config, disk, peerListener, responder)
   const empty = await isEmpty(disk)
   // During recovery, refuse connections: clients then fail over at once instead of waiting.
-  if (!empty && config.address.port !== 0) await lobby.close()
+  if (!empty && config.address.port !== 0) await responder.close()
   // Loading the HTTP module is the slowest step besides recovery, so it overlaps with bootstrap and recovery.
   const loading = import('../http/index.js')
   if (empty) {
     await lifecycle.bootstrapOrJoin()
-    lobby.say('starting')
+    responder.setStatus('starting')
   }
   const store: Store = await openStore(disk, { tables: machine.tables, fatal, memberId })
-  closing(() => store.close())
+  onClose(() => store.close())
   for (const notice of store.recovered.notices) telemetry.log('warn', 'damage found', { notice })
-  const log = new RaftLog({ store, fatal, ...(await lifecycle.links(store, machine)), ...shared })
+  const log = new RaftLog({ store, fatal, ...(await lifecycle.createTransport(store, machine)), ...shared })
   const { createHttp } = await loading
   const replica = new ReplicaLifecycle({
     log,
     store,
     machine,
     fatal,
-    headroom: headroomOf(store, config),
-    url: advertisedUrl(config, lobby.address),
-    peerUrl: door === null ? '' : peering.advertised,
+    headroom: createHeadroom(store, config),
+    url: advertisedUrl(config, responder.address),
+    peerUrl: peerListener === null ? '' : peering.advertised,
     ...retentionOf(config),
     stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
     ...shared,
   })
-  closing(() => replica.close())
-  closing(async () => lifecycle.close())
+  onClose(() => replica.close())
+  onClose(async () => lifecycle.close())
   const peers = lifecycle.peerPort(replica)
-  const quotas = createQuotas({ replica, ...keysOf(config, disk), ...shared })
-  closing(() => quotas.close(realClock.monotonicMs() + GIVE_BACK_MS_MAX))
+  const quotas = createQuotas({ replica, ...keyedQuotaOptions(config, disk), ...shared })
+  onClose(() => quotas.close(realClock.monotonicMs() + QUOTA_RETURN_TIMEOUT_MS))
   const publisher = createPublisher({ replica, ...shared })
-  closing(async () => publisher.close())
+  onClose(async () => publisher.close())
   const http = await createHttp({
     replica,
     quotas,
@@ -153,64 +153,70 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...(peers !== null && { peers }),
     ...shared,
   })
-  closing(async () => void (await http.close()))
-  watchProcess(telemetry, closing)
+  onClose(async () => void (await http.close()))
+  registerProcessMetrics(telemetry, onClose)
   // Start only after everything is loaded: a long event-loop stall would drop the peer links.
   await lifecycle.start(replica)
   await quotas.load()
-  const stopFirstKey = firstKey && putFirstKey(firstKey, replica, realClock, telemetry)
-  closing(async () => stopFirstKey?.())
-  warnOfGaps(config, replica.state.access.enabled, door !== null)
-  await lobby.close()
-  await http.listen({ ...lobby.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
+  const stopBootstrapKey = bootstrapKey && installBootstrapKey(bootstrapKey, replica, realClock, telemetry)
+  onClose(async () => stopBootstrapKey?.())
+  warnAboutSecurityGaps(config, replica.state.access.enabled, peerListener !== null)
+  await responder.close()
+  await http.listen({ ...responder.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   return urlOf(schemeOf(config), http.server.address() as AddressInfo)
 }
 
 /** The storage and capacity for the buckets of per-key quotas. */
-function keysOf({ quotaKeysMax }: ServerConfig, disk: LevelDisk) {
+function keyedQuotaOptions({ quotaKeysMax }: ServerConfig, disk: LevelDisk) {
   const keyFiles = { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) }
   return { keyFiles, ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }) }
 }
 
 /** Warns about an incomplete security setup. */
-function warnOfGaps(config: ServerConfig, on: boolean, linked: boolean): void {
+function warnAboutSecurityGaps(config: ServerConfig, authEnabled: boolean, hasPeerPort: boolean): void {
   const { telemetry } = config
-  const awaits = awaitsOf(config)
-  if (!on && awaits === 'operator')
+  const awaits = awaitedInitializer(config)
+  if (!authEnabled && awaits === 'operator')
     telemetry.log('warn', 'no requests are served until authentication is enabled', {
       help: 'run "leasehold access init" on this machine',
     })
-  if (!on && awaits === undefined && config.issuer !== undefined)
+  if (!authEnabled && awaits === undefined && config.issuer !== undefined)
     telemetry.log('warn', 'JWTs are ignored until authentication is enabled', { help: 'run "leasehold access init"' })
-  if ((on || awaits !== undefined) && linked && config.peerTls === undefined)
+  if ((authEnabled || awaits !== undefined) && hasPeerPort && config.peerTls === undefined)
     telemetry.log('warn', 'the peer port has no TLS and bypasses authentication', { help: '--peer-tls-cert' })
 }
 
-function watchProcess(telemetry: ServerTelemetry, closing: (close: () => Promise<void>) => void): void {
+function registerProcessMetrics(telemetry: ServerTelemetry, onClose: (close: () => Promise<void>) => void): void {
   telemetry.gauge('heap_limit_bytes', oldGenerationBytes())
-  const stall = watchLoop(realClock)
-  closing(async () => stall.close())
+  const stall = monitorEventLoop(realClock)
+  onClose(async () => stall.close())
   telemetry.beforeReading(() => telemetry.gauge('loop_stall_seconds', stall.take()))
 }
 
-function lifecycleOf(
+function createLifecycle(
   config: ServerConfig,
   disk: LevelDisk,
-  door: PeerListener | null,
-  lobby: StartupResponder,
+  peerListener: PeerListener | null,
+  responder: StartupResponder,
 ): MemberLifecycle {
   return new MemberLifecycle({
     ...config,
     disk,
-    door,
-    peering: config.peering ?? ALONE,
+    peerListener,
+    peering: config.peering ?? STANDALONE,
     authenticated: config.peerTls !== undefined,
     random: realRandom,
-    lobby: { say: (why) => lobby.say(why), open: () => lobby.open().catch(cannotListen(lobby.address, '--listen')) },
+    responder: {
+      setStatus: (status) => responder.setStatus(status),
+      open: () => responder.open().catch(cannotListen(responder.address, '--listen')),
+    },
   })
 }
 
-function headroomOf(store: Store, { telemetry, diskLowBytes: lowBytes = HEADROOM.lowBytes }: ServerConfig): Headroom {
+function createHeadroom(
+  store: Store,
+  { telemetry, diskLowBytes: lowBytes = HEADROOM.lowBytes }: ServerConfig,
+): Headroom {
   const enoughBytes = lowBytes + (HEADROOM.enoughBytes - HEADROOM.lowBytes)
   const freeBytes = async () => {
     const free = await store.freeBytes()
@@ -225,15 +231,15 @@ function retentionOf({ auditAgeMs, auditBytes }: ServerConfig): RetentionOptions
 }
 
 /** Opens the peer port; null for a standalone server. Throws ListenError. */
-async function openDoor(
+async function openPeerListener(
   { listen }: Peering,
   sockets: Sockets | null,
   telemetry: ServerTelemetry,
 ): Promise<PeerListener | null> {
   if (listen === null) return null
-  const door = new PeerListener({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
-  await door.open().catch(cannotListen(listen, '--peer-listen'))
-  return door
+  const peerListener = new PeerListener({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
+  await peerListener.open().catch(cannotListen(listen, '--peer-listen'))
+  return peerListener
 }
 
 const schemeOf = ({ tls }: ServerConfig): string => (tls === undefined ? 'http' : 'https')
@@ -241,8 +247,8 @@ const schemeOf = ({ tls }: ServerConfig): string => (tls === undefined ? 'http' 
 /** The URL that clients should use, or '' if it is unknown because the member listens on a wildcard address. */
 function advertisedUrl(config: ServerConfig, listening: Address): string {
   if (config.advertise !== undefined) return config.advertise
-  const anywhere = listening.host === '0.0.0.0' || listening.host === '::'
-  return anywhere ? '' : `${schemeOf(config)}://${addressText(listening)}`
+  const isWildcard = listening.host === '0.0.0.0' || listening.host === '::'
+  return isWildcard ? '' : `${schemeOf(config)}://${formatAddress(listening)}`
 }
 
 const cannotListen = (address: Address, flag: string) => (error: NodeJS.ErrnoException) => {
@@ -250,7 +256,7 @@ const cannotListen = (address: Address, flag: string) => (error: NodeJS.ErrnoExc
 }
 
 function listenError(address: Address, error: NodeJS.ErrnoException, flag: string): ListenError {
-  const at = addressText(address)
+  const at = formatAddress(address)
   const what: Record<string, string> = {
     EADDRINUSE: `${at} is in use: end the process that listens there, or choose another address (${flag})`,
     EACCES: `no permission to listen on ${at}: choose a port of 1024 or higher (${flag})`,

@@ -8,7 +8,7 @@ import type { AddressInfo } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
 import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
-import type { ClientPort } from '../tls/index.js'
+import type { TlsClientPort } from '../tls/index.js'
 import type { Address } from './address.js'
 
 const RETRY_AFTER_MS = 1_000
@@ -18,15 +18,15 @@ export class StartupResponder {
   readonly #host: string
   /** If 0 was requested, this becomes the port that the system chose, so that reopening uses the same one. */
   #port: number
-  readonly #tlsPort: ClientPort | null
+  readonly #tlsPort: TlsClientPort | null
   #server: Server | HttpsServer | null = null
   #status = 'starting'
 
   /** With a null `tlsPort`, it serves plain HTTP. */
-  constructor({ host, port }: Address, front: ClientPort | null = null) {
+  constructor({ host, port }: Address, tlsPort: TlsClientPort | null = null) {
     this.#host = host
     this.#port = port
-    this.#tlsPort = front
+    this.#tlsPort = tlsPort
   }
 
   get address(): Address {
@@ -65,8 +65,8 @@ export class StartupResponder {
   }
 
   /** Sets the reason that later responses give. */
-  say(why: string): void {
-    this.#status = why
+  setStatus(status: string): void {
+    this.#status = status
   }
 
   /** Resolves once the port is free. Idempotent; the responder can be reopened. */
@@ -87,15 +87,20 @@ export class StartupResponder {
     }
     // Keys cannot be checked yet, so the error is always retryable. Over TLS, only a caller with a valid certificate
     // gets the part after the colon, which names other members.
-    const trusted = this.#tlsPort === null || this.#tlsPort.visitorOf(request.socket)?.fault === null
-    const refusal = problem('NO_QUORUM', trusted ? this.#status : this.#status.replace(/:.*/s, ''), {}, RETRY_AFTER_MS)
+    const trusted = this.#tlsPort === null || this.#tlsPort.peerOf(request.socket)?.error === null
+    const rejection = problem(
+      'NO_QUORUM',
+      trusted ? this.#status : this.#status.replace(/:.*/s, ''),
+      {},
+      RETRY_AFTER_MS,
+    )
     if (path === '/v1/watch' && acceptsOnlyEventStream(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
-      const text = problemAsEventStream(refusal, typeof resumed === 'string' ? resumed : null)
+      const text = problemAsEventStream(rejection, typeof resumed === 'string' ? resumed : null)
       response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream; charset=utf-8' }).end(text)
       return
     }
-    const body = JSON.stringify(refusal)
+    const body = JSON.stringify(rejection)
     const headers = {
       ...HEADERS,
       'content-type': 'application/problem+json',

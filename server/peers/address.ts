@@ -7,7 +7,7 @@ export interface Address {
   readonly port: number
 }
 
-export function addressText({ host, port }: Address): string {
+export function formatAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
@@ -18,8 +18,8 @@ export function parseAddress(text: string): Address {
   const host = bracketed ?? plain
   const port = Number(match?.[3])
   const numeric = /^[0-9.]+$/.test(host)
-  const sound = bracketed === undefined ? host !== '' && (!numeric || isIPv4(host)) : isIPv6(bracketed)
-  if (!sound || !(port <= 65_535)) {
+  const valid = bracketed === undefined ? host !== '' && (!numeric || isIPv4(host)) : isIPv6(bracketed)
+  if (!valid || !(port <= 65_535)) {
     throw new Error(`expects HOST:PORT, such as 127.0.0.1:7420 or [::1]:7420, got "${text}"`)
   }
   return { host, port }

@@ -4,7 +4,7 @@
  */
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 
-export class Retries {
+export class Backoff {
   readonly #random: () => number
   readonly #limits: PeerLimits
   #failures = 0
@@ -16,15 +16,15 @@ export class Retries {
   }
 
   /** The delay before the next attempt. `rejected` means that the peer's response makes a quick retry pointless. */
-  pauseMs(hopeless: boolean): number {
+  nextDelayMs(rejected: boolean): number {
     const { retryMsMin, retryMsMax, refusedRetryMs } = this.#limits
-    const bound = hopeless ? refusedRetryMs : Math.min(retryMsMin * 2 ** this.#failures, retryMsMax)
+    const bound = rejected ? refusedRetryMs : Math.min(retryMsMin * 2 ** this.#failures, retryMsMax)
     if (bound < retryMsMax) this.#failures++
     return bound * (0.5 + this.#random() / 2)
   }
 
   /** Returns to the shortest delay. Called after a link has been stable. */
-  settled(): void {
+  reset(): void {
     this.#failures = 0
   }
 }

@@ -2,55 +2,55 @@
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Greeting, HandshakeError } from './handshake.js'
-import { type Greeted, readGreeting } from './handshake-reader.js'
+import { encodeGreeting, type Handshake, HandshakeError } from './handshake.js'
+import { type ReceivedHandshake, readHandshake } from './handshake-reader.js'
 import type { Sockets } from './sockets.js'
 
 /** The system resolver may try three nameservers twice, for five seconds each. */
-const LOOK_UP_MS = 30_000
+const LOOKUP_TIMEOUT_MS = 30_000
 
-export interface Dialled {
+export interface DialResult {
   readonly socket: Socket
-  readonly greeting: Greeting
+  readonly handshake: Handshake
   readonly rest: Uint8Array
 }
 
 export interface DialOptions {
   readonly address: Address
-  readonly greeting: Greeting
+  readonly handshake: Handshake
   /** The member that the certificate must name before the handshake is sent; null accepts any member. */
   readonly member: string | null
   readonly sockets: Sockets
   readonly clock: Clock
   /** Time from the end of the DNS lookup to the response. */
-  readonly withinMs: number
+  readonly timeoutMs: number
   /** Called just before the handshake is written. */
-  readonly greets?: () => void
+  readonly onSend?: () => void
 }
 
 /** Calls `done` once, with the response or an error. Returns a function that cancels the attempt without calling it. */
-export function dial(options: DialOptions, done: (outcome: Dialled | Error) => void): () => void {
-  const { address, greeting, member, sockets, clock, withinMs, greets } = options
+export function dial(options: DialOptions, done: (outcome: DialResult | Error) => void): () => void {
+  const { address, handshake, member, sockets, clock, timeoutMs, onSend } = options
   const socket = sockets.dial(address)
   socket.unref()
   let ready = false
   socket.once(sockets.ready, () => {
     ready = true
-    const fault = sockets.faultOf(socket, member)
-    if (fault !== null) {
-      socket.destroy(new HandshakeError(fault))
+    const mismatch = sockets.verifyPeer(socket, member)
+    if (mismatch !== null) {
+      socket.destroy(new HandshakeError(mismatch))
       return
     }
-    greets?.()
-    socket.write(encodeGreeting(greeting))
+    onSend?.()
+    socket.write(encodeGreeting(handshake))
   })
-  const greeted = (outcome: Greeted | Error) =>
+  const onResponse = (outcome: ReceivedHandshake | Error) =>
     done(
       outcome instanceof Error
         ? sockets.explain(outcome, ready)
-        : { socket, greeting: outcome.greeting, rest: outcome.rest },
+        : { socket, handshake: outcome.handshake, rest: outcome.rest },
     )
-  const stop = readGreeting(socket, clock, withinMs, greeted, isIP(address.host) === 0 ? LOOK_UP_MS : 0)
+  const stop = readHandshake(socket, clock, timeoutMs, onResponse, isIP(address.host) === 0 ? LOOKUP_TIMEOUT_MS : 0)
   return () => {
     stop()
     socket.destroy()

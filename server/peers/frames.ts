@@ -4,7 +4,7 @@
  */
 import { CHANNEL, type Channel } from '../ports/index.js'
 
-export const FRAME_HEAD_BYTES = 5
+export const FRAME_HEADER_BYTES = 5
 
 export const CONTROL = {
   /** The dialer's first frame. It has accepted the welcome, so the link is established. */
@@ -19,7 +19,7 @@ const CHANNELS: ReadonlySet<number> = new Set(Object.values(CHANNEL))
 
 export const isChannel = (kind: Channel | Control): kind is Channel => CHANNELS.has(kind)
 
-export function putHead(bytes: Uint8Array, at: number, length: number, kind: Channel | Control): void {
+export function writeFrameHeader(bytes: Uint8Array, at: number, length: number, kind: Channel | Control): void {
   bytes[at] = length >>> 24
   bytes[at + 1] = length >>> 16
   bytes[at + 2] = length >>> 8
@@ -39,10 +39,10 @@ export class FrameReader {
   #bufferedBytes = 0
   #stopped = false
 
-  constructor(frameBytesMax: number, take: (kind: Channel | Control, bytes: Uint8Array) => void) {
+  constructor(frameBytesMax: number, onFrame: (kind: Channel | Control, bytes: Uint8Array) => void) {
     this.#frameBytesMax = frameBytesMax
-    this.#onFrame = take
-    this.#frame = new Uint8Array(FRAME_HEAD_BYTES)
+    this.#onFrame = onFrame
+    this.#frame = new Uint8Array(FRAME_HEADER_BYTES)
   }
 
   /** Delivers no more frames, not even the rest of the current chunk. */
@@ -67,10 +67,10 @@ export class FrameReader {
   /** Delivers the complete frames that start at `from`. Returns the offset after them. */
   #readWholeFrames(bytes: Uint8Array, from: number): number {
     let at = from
-    while (!this.#stopped && bytes.length - at >= FRAME_HEAD_BYTES) {
-      const end = at + FRAME_HEAD_BYTES + this.#readLength(bytes, at)
+    while (!this.#stopped && bytes.length - at >= FRAME_HEADER_BYTES) {
+      const end = at + FRAME_HEADER_BYTES + this.#readLength(bytes, at)
       if (end > bytes.length) break
-      this.#onFrame(bytes[at + 4] as Channel | Control, bytes.subarray(at + FRAME_HEAD_BYTES, end))
+      this.#onFrame(bytes[at + 4] as Channel | Control, bytes.subarray(at + FRAME_HEADER_BYTES, end))
       at = end
     }
     return at
@@ -78,15 +78,15 @@ export class FrameReader {
 
   #onBufferFull(): void {
     const frame = this.#frame
-    const total = FRAME_HEAD_BYTES + this.#readLength(frame, 0)
+    const total = FRAME_HEADER_BYTES + this.#readLength(frame, 0)
     if (frame.length < total) {
       this.#frame = new Uint8Array(total)
       this.#frame.set(frame)
       return
     }
-    this.#frame = new Uint8Array(FRAME_HEAD_BYTES)
+    this.#frame = new Uint8Array(FRAME_HEADER_BYTES)
     this.#bufferedBytes = 0
-    this.#onFrame(frame[4] as Channel | Control, frame.subarray(FRAME_HEAD_BYTES))
+    this.#onFrame(frame[4] as Channel | Control, frame.subarray(FRAME_HEADER_BYTES))
   }
 
   #readLength(bytes: Uint8Array, at: number): number {

@@ -1,10 +1,10 @@
 /** Reads the handshake at the start of a connection, in bounded memory and time however slowly it arrives. */
 import type { Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
-import { decodeGreeting, type Greeting, greetingBytes, HandshakeError } from './handshake.js'
+import { decodeGreeting, type Handshake, HandshakeError, handshakeLength } from './handshake.js'
 
-export interface Greeted {
-  readonly greeting: Greeting
+export interface ReceivedHandshake {
+  readonly handshake: Handshake
   /** Bytes that followed the handshake. Consume them within the callback, because the socket is flowing. */
   readonly rest: Uint8Array
 }
@@ -14,20 +14,20 @@ export interface Greeted {
  * that cancels without calling it. The socket must not have been read yet. If `lookupTimeoutMs` is positive, the socket
  * has that long for its DNS lookup, and `timeoutMs` starts afterwards.
  */
-export function readGreeting(
+export function readHandshake(
   socket: Socket,
   clock: Clock,
-  withinMs: number,
-  done: (outcome: Greeted | Error) => void,
-  lookUpMs = 0,
+  timeoutMs: number,
+  done: (outcome: ReceivedHandshake | Error) => void,
+  lookupTimeoutMs = 0,
 ): () => void {
-  let pieces: Buffer[] = []
-  let held = 0
+  let chunks: Buffer[] = []
+  let bufferedBytes = 0
   /** The handshake's length, once known. From then on, chunks are not concatenated until all of it has arrived. */
-  let wanted: number | null = null
+  let expectedBytes: number | null = null
   const stop = (): void => {
-    disarm()
-    socket.off('data', data).off('end', ended).off('error', fail).off('close', ended).off('lookup', found)
+    cancelTimer()
+    socket.off('data', onData).off('end', onEnd).off('error', fail).off('close', onEnd).off('lookup', onLookup)
     // A late error without a listener would crash the process.
     socket.on('error', () => {})
   }
@@ -36,33 +36,34 @@ export function readGreeting(
     socket.destroy()
     done(error)
   }
-  const ended = (): void => fail(new HandshakeError('closed the connection before the handshake'))
-  const data = (chunk: Buffer): void => {
-    pieces.push(chunk)
-    held += chunk.length
-    if (wanted !== null && held < wanted) return
-    let greeted: Greeted
+  const onEnd = (): void => fail(new HandshakeError('closed the connection before the handshake'))
+  const onData = (chunk: Buffer): void => {
+    chunks.push(chunk)
+    bufferedBytes += chunk.length
+    if (expectedBytes !== null && bufferedBytes < expectedBytes) return
+    let received: ReceivedHandshake
     try {
-      const bytes = Buffer.concat(pieces, held)
-      pieces = [bytes]
-      wanted = greetingBytes(bytes)
-      if (wanted === null || held < wanted) return
-      greeted = { greeting: decodeGreeting(bytes.subarray(0, wanted)), rest: bytes.subarray(wanted) }
+      const bytes = Buffer.concat(chunks, bufferedBytes)
+      chunks = [bytes]
+      expectedBytes = handshakeLength(bytes)
+      if (expectedBytes === null || bufferedBytes < expectedBytes) return
+      received = { handshake: decodeGreeting(bytes.subarray(0, expectedBytes)), rest: bytes.subarray(expectedBytes) }
     } catch (error) {
       fail(error as Error)
       return
     }
     stop()
-    done(greeted)
+    done(received)
   }
-  const late = (): void => fail(new HandshakeError(`sent no handshake within ${withinMs} ms`))
-  const nameless = (): void => fail(new HandshakeError(`DNS lookup timed out after ${lookUpMs} ms`))
-  const found = (): void => {
-    disarm()
-    disarm = clock.after(withinMs, late)
+  const onTimeout = (): void => fail(new HandshakeError(`sent no handshake within ${timeoutMs} ms`))
+  const onLookupTimeout = (): void => fail(new HandshakeError(`DNS lookup timed out after ${lookupTimeoutMs} ms`))
+  const onLookup = (): void => {
+    cancelTimer()
+    cancelTimer = clock.after(timeoutMs, onTimeout)
   }
-  let disarm = lookUpMs > 0 ? clock.after(lookUpMs, nameless) : clock.after(withinMs, late)
-  if (lookUpMs > 0) socket.on('lookup', found)
-  socket.on('data', data).on('end', ended).on('error', fail).on('close', ended)
+  let cancelTimer =
+    lookupTimeoutMs > 0 ? clock.after(lookupTimeoutMs, onLookupTimeout) : clock.after(timeoutMs, onTimeout)
+  if (lookupTimeoutMs > 0) socket.on('lookup', onLookup)
+  socket.on('data', onData).on('end', onEnd).on('error', fail).on('close', onEnd)
   return stop
 }

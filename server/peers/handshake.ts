@@ -11,7 +11,7 @@ import { FORMATS, type Formats, type PeerId, ProtocolError, scanJson } from '@le
 import { PEER_LIMITS } from './limits.js'
 
 const MAGIC = Buffer.from('LHG1', 'latin1')
-export const GREETING_HEAD_BYTES = 8
+export const HEADER_BYTES = 8
 /** Handshakes nest 4 levels deep. The rest is headroom for later versions. */
 const DEPTH_MAX = 16
 
@@ -73,19 +73,19 @@ export interface AnswerFrame {
   readonly answer: unknown
 }
 
-export type Greeting = Hello | Welcome | Refused | AskFrame | AnswerFrame
+export type Handshake = Hello | Welcome | Refused | AskFrame | AnswerFrame
 
 export class HandshakeError extends Error {
   override readonly name = 'HandshakeError'
 }
 
-export function encodeGreeting(greeting: Greeting): Uint8Array {
-  const body = Buffer.from(JSON.stringify(greeting), 'utf8')
-  if (body.length > PEER_LIMITS.greetingBytesMax) throw new RangeError(`handshake too large: ${body.length} bytes`)
-  const bytes = Buffer.allocUnsafe(GREETING_HEAD_BYTES + body.length)
+export function encodeGreeting(handshake: Handshake): Uint8Array {
+  const body = Buffer.from(JSON.stringify(handshake), 'utf8')
+  if (body.length > PEER_LIMITS.handshakeBytesMax) throw new RangeError(`handshake too large: ${body.length} bytes`)
+  const bytes = Buffer.allocUnsafe(HEADER_BYTES + body.length)
   MAGIC.copy(bytes)
   bytes.writeUInt32BE(body.length, MAGIC.length)
-  body.copy(bytes, GREETING_HEAD_BYTES)
+  body.copy(bytes, HEADER_BYTES)
   return bytes
 }
 
@@ -93,7 +93,7 @@ export function encodeGreeting(greeting: Greeting): Uint8Array {
 const TLS_BYTES: ReadonlySet<number | undefined> = new Set([0x15, 0x16])
 
 /** Describes bytes of another protocol. The usual mistake is the wrong port on the right machine. */
-function foreign(bytes: Uint8Array): string {
+function describeOtherProtocol(bytes: Uint8Array): string {
   if (TLS_BYTES.has(bytes[0]))
     return 'uses TLS, but this member does not: set --peer-tls-cert on all members or on none'
   const http = Buffer.from(bytes.subarray(0, 5)).toString('latin1') === 'HTTP/'
@@ -101,18 +101,19 @@ function foreign(bytes: Uint8Array): string {
 }
 
 /** The handshake's length including its header, or null if more bytes are needed. Throws as soon as it is invalid. */
-export function greetingBytes(bytes: Uint8Array): number | null {
+export function handshakeLength(bytes: Uint8Array): number | null {
   const seen = Math.min(bytes.length, MAGIC.length)
-  if (MAGIC.compare(bytes, 0, seen, 0, seen) !== 0) throw new HandshakeError(foreign(bytes))
-  if (bytes.length < GREETING_HEAD_BYTES) return null
+  if (MAGIC.compare(bytes, 0, seen, 0, seen) !== 0) throw new HandshakeError(describeOtherProtocol(bytes))
+  if (bytes.length < HEADER_BYTES) return null
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readUInt32BE(MAGIC.length)
-  if (body > PEER_LIMITS.greetingBytesMax) throw new HandshakeError(`announced an oversized handshake of ${body} bytes`)
-  return GREETING_HEAD_BYTES + body
+  if (body > PEER_LIMITS.handshakeBytesMax)
+    throw new HandshakeError(`announced an oversized handshake of ${body} bytes`)
+  return HEADER_BYTES + body
 }
 
 /** Decodes a complete handshake, including its header. */
-export function decodeGreeting(bytes: Uint8Array): Greeting {
-  const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8', GREETING_HEAD_BYTES)
+export function decodeGreeting(bytes: Uint8Array): Handshake {
+  const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8', HEADER_BYTES)
   let value: unknown
   try {
     scanJson(body, DEPTH_MAX)

@@ -1,10 +1,17 @@
 export * from './address.js'
 export * from './backoff.js'
 export * from './bootstrap/bootstrap-cluster.js'
-export { type Answer, type Ask, answerFields, answerOf, askOf, type Facts } from './bootstrap/messages.js'
+export {
+  type BootstrapAnswer,
+  type BootstrapQuery,
+  type ClusterFacts,
+  parseAnswer,
+  parseQuery,
+  serializeAnswer,
+} from './bootstrap/messages.js'
 export * from './bootstrap/protocol.js'
 export * from './bootstrap/query-peer.js'
-export { type Dialled, type DialOptions, dial } from './dial.js'
+export { type DialOptions, type DialResult, dial } from './dial.js'
 export * from './frames.js'
 export * from './handshake.js'
 export * from './limits.js'

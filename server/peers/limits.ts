@@ -7,7 +7,7 @@ export const PEER_LIMITS = {
   /** Maximum size of a message. Sending a larger one throws; receiving one closes the link. */
   frameBytesMax: 8 * MIB,
   /** Maximum size of a handshake, including bootstrap queries and answers. */
-  greetingBytesMax: 64 * KIB,
+  handshakeBytesMax: 64 * KIB,
   nameBytesMax: 512,
 
   // Send buffer limits per link and channel. They include data in a socket write that has not completed.
@@ -25,15 +25,15 @@ export const PEER_LIMITS = {
   // Connections.
   peersMax: 32,
   /** Accepted connections that are not links: awaiting a handshake, being answered or being rejected. */
-  strangersMax: 64,
-  greetingMsMax: 1_000,
+  pendingConnectionsMax: 64,
+  handshakeMsMax: 1_000,
   dialMsMax: 600,
 
   // Liveness.
   /** Interval between checks of a link. */
   pingMs: 50,
   /** A link sends a ping after this many checks without a write. */
-  pingLooks: 2,
+  pingTicks: 2,
   /** A link that receives nothing for this long is closed. Below the longest election timeout. */
   silenceMsMax: 500,
 
@@ -47,14 +47,14 @@ export const PEER_LIMITS = {
 
   // Warnings.
   /** A peer is logged as unreachable after this long. */
-  missedMs: 3_000,
-  complaintEveryMs: 30_000,
-  complaintsMax: 64,
+  unreachableMs: 3_000,
+  warningIntervalMs: 30_000,
+  warningKeysMax: 64,
 
   // Bootstrap.
-  formingRoundMs: 100,
+  bootstrapRoundMs: 100,
   /** Interval between rounds while a cluster exists without this directory. */
-  strangerRoundMs: 1_000,
+  excludedRoundMs: 1_000,
   /** How long a member listens for an existing cluster before it starts a cluster of one. */
   bootstrapListenMs: 3_000,
   /** The listening time if other members are listed. They must all be empty too, so one redial interval is enough. */
@@ -70,13 +70,13 @@ export function assertPeerLimits(l: PeerLimits): void {
     [channelBytesMin >= 2 * l.frameBytesMax, 'a channel must hold two frames of maximum size'],
     [l.flushBytesMax <= channelBytesMin, 'one flush must not exceed a channel buffer'],
     [l.copyBytesMax < l.flushBytesMax, 'copied messages must be smaller than a flush'],
-    [3 * l.nameBytesMax * l.peersMax <= l.greetingBytesMax, 'a handshake must fit all peers and the first entry'],
-    [l.pingMs * l.pingLooks * 4 <= l.silenceMsMax, 'a link must survive two late pings'],
-    [l.silenceMsMax <= l.greetingMsMax, 'the handshake timeout must cover the silence timeout'],
-    [l.peersMax < l.strangersMax, 'all peers must be able to connect at once'],
+    [3 * l.nameBytesMax * l.peersMax <= l.handshakeBytesMax, 'a handshake must fit all peers and the first entry'],
+    [l.pingMs * l.pingTicks * 4 <= l.silenceMsMax, 'a link must survive two late pings'],
+    [l.silenceMsMax <= l.handshakeMsMax, 'the handshake timeout must cover the silence timeout'],
+    [l.peersMax < l.pendingConnectionsMax, 'all peers must be able to connect at once'],
     [l.retryMsMin <= 50, 'a restarted member must be redialed within 100 ms'],
     [l.retryMsMin <= l.retryMsMax && l.retryMsMax <= l.refusedRetryMs, 'backoff delays must grow'],
-    [l.formingRoundMs <= l.strangerRoundMs, 'a member waiting to be added must not query faster than a founder'],
+    [l.bootstrapRoundMs <= l.excludedRoundMs, 'a member waiting to be added must not query faster than a founder'],
     [
       l.bootstrapListenMs > 2 * l.dialMsMax + l.retryMsMax + l.refusedRetryMs,
       'a member must listen for longer than a peer takes to dial both of its addresses',

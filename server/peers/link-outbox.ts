@@ -3,13 +3,13 @@
  * until its socket write completes, so a peer that stops reading costs bounded memory. Pure.
  */
 import { CHANNEL, type Channel } from '../ports/index.js'
-import { type Control, FRAME_HEAD_BYTES, putHead } from './frames.js'
+import { type Control, FRAME_HEADER_BYTES, writeFrameHeader } from './frames.js'
 import type { PeerLimits } from './limits.js'
 
 /** Send order: consensus first. */
 const PRIORITY: readonly Channel[] = [CHANNEL.raft, CHANNEL.forward, CHANNEL.bulk]
 
-class Lane {
+class ChannelBuffer {
   readonly channel: Channel
   readonly messagesMax: number
   readonly bytesMax: number
@@ -23,7 +23,7 @@ class Lane {
   takenMessages = 0
   takenBytes = 0
   /** A message was rejected, so the sender must be notified when there is space. */
-  refused = false
+  blocked = false
 
   constructor(channel: Channel, messagesMax: number, bytesMax: number) {
     this.channel = channel
@@ -32,9 +32,9 @@ class Lane {
   }
 }
 
-export class Outbox {
+export class LinkOutbox {
   readonly #limits: PeerLimits
-  readonly #channels: readonly Lane[]
+  readonly #channels: readonly ChannelBuffer[]
   readonly #control: Control[] = []
 
   constructor(limits: PeerLimits) {
@@ -45,7 +45,7 @@ export class Outbox {
       [CHANNEL.forward, [forwardMessagesMax, forwardBytesMax]],
       [CHANNEL.bulk, [bulkMessagesMax, bulkBytesMax]],
     ])
-    this.#channels = PRIORITY.map((channel) => new Lane(channel, ...bounds.get(channel)!))
+    this.#channels = PRIORITY.map((channel) => new ChannelBuffer(channel, ...bounds.get(channel)!))
   }
 
   /** Returns false if the channel is full. Throws RangeError if the message exceeds the frame limit. */
@@ -53,14 +53,14 @@ export class Outbox {
     if (bytes.length > this.#limits.frameBytesMax) {
       throw new RangeError(`a message has at most ${this.#limits.frameBytesMax} bytes, not ${bytes.length}`)
     }
-    const lane = this.#queueFor(channel)
-    if (lane.messages + 1 > lane.messagesMax || lane.bytes + bytes.length > lane.bytesMax) {
-      lane.refused = true
+    const state = this.#queueFor(channel)
+    if (state.messages + 1 > state.messagesMax || state.bytes + bytes.length > state.bytesMax) {
+      state.blocked = true
       return false
     }
-    lane.messages++
-    lane.bytes += bytes.length
-    lane.queue.push(bytes)
+    state.messages++
+    state.bytes += bytes.length
+    state.queue.push(bytes)
     return true
   }
 
@@ -70,12 +70,12 @@ export class Outbox {
   }
 
   get bytes(): number {
-    return this.#channels.reduce((sum, lane) => sum + lane.bytes, 0)
+    return this.#channels.reduce((sum, state) => sum + state.bytes, 0)
   }
 
   /** Whether there is nothing left to take. */
   get empty(): boolean {
-    return this.#control.length === 0 && this.#channels.every((lane) => lane.next === lane.queue.length)
+    return this.#control.length === 0 && this.#channels.every((state) => state.next === state.queue.length)
   }
 
   /** Returns the next write's buffers: at most `flushBytesMax` plus one message. Call `settle` after the write. */
@@ -83,18 +83,18 @@ export class Outbox {
     const out: { kind: Channel | Control; body: Uint8Array }[] = []
     for (const kind of this.#control.splice(0)) out.push({ kind, body: EMPTY })
     let total = 0
-    for (const lane of this.#channels) {
-      while (lane.next < lane.queue.length && total < this.#limits.flushBytesMax) {
-        const body = lane.queue[lane.next++]!
-        lane.takenMessages++
-        lane.takenBytes += body.length
-        total += body.length + FRAME_HEAD_BYTES
-        out.push({ kind: lane.channel, body })
+    for (const state of this.#channels) {
+      while (state.next < state.queue.length && total < this.#limits.flushBytesMax) {
+        const body = state.queue[state.next++]!
+        state.takenMessages++
+        state.takenBytes += body.length
+        total += body.length + FRAME_HEADER_BYTES
+        out.push({ kind: state.channel, body })
       }
       // Release taken messages, in amortized constant time.
-      if (lane.next === lane.queue.length || lane.next > 1_024) {
-        lane.queue = lane.queue.slice(lane.next)
-        lane.next = 0
+      if (state.next === state.queue.length || state.next > 1_024) {
+        state.queue = state.queue.slice(state.next)
+        state.next = 0
       }
     }
     return this.#encode(out)
@@ -102,32 +102,32 @@ export class Outbox {
 
   /** Records that the last write has completed. Returns the channels that rejected a message and are writable again. */
   settle(): readonly Channel[] {
-    const roomy: Channel[] = []
-    for (const lane of this.#channels) {
-      lane.messages -= lane.takenMessages
-      lane.bytes -= lane.takenBytes
-      lane.takenMessages = 0
-      lane.takenBytes = 0
+    const writable: Channel[] = []
+    for (const state of this.#channels) {
+      state.messages -= state.takenMessages
+      state.bytes -= state.takenBytes
+      state.takenMessages = 0
+      state.takenBytes = 0
       // Wait until the channel is half empty, or each message that leaves would wake the sender for just one more.
-      if (!lane.refused || lane.messages * 2 > lane.messagesMax || lane.bytes * 2 > lane.bytesMax) continue
-      lane.refused = false
-      roomy.push(lane.channel)
+      if (!state.blocked || state.messages * 2 > state.messagesMax || state.bytes * 2 > state.bytesMax) continue
+      state.blocked = false
+      writable.push(state.channel)
     }
-    return roomy
+    return writable
   }
 
   /** Copies headers and small bodies into one buffer. Large bodies go between slices of it, without a copy. */
   #encode(out: readonly { kind: Channel | Control; body: Uint8Array }[]): Uint8Array[] {
     const { copyBytesMax } = this.#limits
     let shared = 0
-    for (const { body } of out) shared += FRAME_HEAD_BYTES + (body.length > copyBytesMax ? 0 : body.length)
+    for (const { body } of out) shared += FRAME_HEADER_BYTES + (body.length > copyBytesMax ? 0 : body.length)
     const buffer = Buffer.allocUnsafe(shared)
     const pieces: Uint8Array[] = []
     let from = 0
     let at = 0
     for (const { kind, body } of out) {
-      putHead(buffer, at, body.length, kind)
-      at += FRAME_HEAD_BYTES
+      writeFrameHeader(buffer, at, body.length, kind)
+      at += FRAME_HEADER_BYTES
       if (body.length <= copyBytesMax) {
         buffer.set(body, at)
         at += body.length
@@ -140,7 +140,7 @@ export class Outbox {
     return pieces
   }
 
-  #queueFor(channel: Channel): Lane {
+  #queueFor(channel: Channel): ChannelBuffer {
     return this.#channels[PRIORITY.indexOf(channel)]!
   }
 }

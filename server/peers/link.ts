@@ -8,15 +8,15 @@ import type { PeerId } from '@leasehold/protocol'
 import type { Channel, Clock } from '../ports/index.js'
 import { CONTROL, type Control, FrameReader, isChannel } from './frames.js'
 import type { PeerLimits } from './limits.js'
-import { Outbox } from './link-outbox.js'
+import { LinkOutbox } from './link-outbox.js'
 
 export interface LinkOwner {
   /** An accepted link has received the dialer's `go`. */
-  stands(link: Link): void
+  established(link: Link): void
   message(link: Link, channel: Channel, bytes: Uint8Array): void
   /** Called once, and not if the owner closed the link. */
   down(link: Link, reason: string): void
-  room(link: Link, channel: Channel): void
+  writable(link: Link, channel: Channel): void
   /** The link needs a flush in this event-loop iteration. Called once until that flush. */
   dirty(link: Link): void
 }
@@ -32,11 +32,11 @@ export class Link {
   readonly nonce: string
   /** The negotiated format. */
   readonly version: number
-  standing: boolean
+  isEstablished: boolean
   readonly #socket: Socket
   readonly #owner: LinkOwner
   readonly #limits: PeerLimits
-  readonly #outbox: Outbox
+  readonly #outbox: LinkOutbox
   readonly #reader: FrameReader
   #closed = false
   /** A socket write is in flight. */
@@ -46,22 +46,22 @@ export class Link {
   #receivedSinceTick = true
   #silentMs = 0
 
-  constructor(socket: Socket, who: LinkPeer, dialled: boolean, owner: LinkOwner, limits: PeerLimits) {
-    this.peer = who.peer
-    this.nonce = who.nonce
-    this.version = who.version
-    this.standing = dialled
+  constructor(socket: Socket, remote: LinkPeer, isDialer: boolean, owner: LinkOwner, limits: PeerLimits) {
+    this.peer = remote.peer
+    this.nonce = remote.nonce
+    this.version = remote.version
+    this.isEstablished = isDialer
     this.#socket = socket
     this.#owner = owner
     this.#limits = limits
-    this.#outbox = new Outbox(limits)
+    this.#outbox = new LinkOutbox(limits)
     this.#reader = new FrameReader(limits.frameBytesMax, this.#onFrame)
     socket.setNoDelay(true)
     socket.on('data', (chunk: Buffer) => this.receive(chunk))
     socket.on('error', (error) => this.#fail(error.message))
     socket.on('end', () => this.#fail('the peer closed the connection'))
     socket.on('close', () => this.#fail('the connection closed'))
-    if (dialled) this.#sendControl(CONTROL.go)
+    if (isDialer) this.#sendControl(CONTROL.go)
   }
 
   get closed(): boolean {
@@ -69,7 +69,7 @@ export class Link {
   }
 
   /** Bytes in the send buffers. */
-  get waitingBytes(): number {
+  get bufferedBytes(): number {
     return this.#outbox.bytes
   }
 
@@ -108,17 +108,17 @@ export class Link {
   }
 
   /** The periodic liveness check. `elapsedMs` is the time since the last one, excluding stalls of this process. */
-  tick(gainMs: number): void {
+  tick(elapsedMs: number): void {
     if (this.#closed) return
     if (this.#receivedSinceTick) this.#silentMs = 0
-    else this.#silentMs += gainMs
+    else this.#silentMs += elapsedMs
     this.#receivedSinceTick = false
     if (this.#silentMs >= this.#limits.silenceMsMax) {
       this.#fail(`nothing received for ${this.#limits.silenceMsMax} ms`)
       return
     }
     this.#ticksSinceWrite++
-    if (this.#ticksSinceWrite >= this.#limits.pingLooks) this.#sendControl(CONTROL.ping)
+    if (this.#ticksSinceWrite >= this.#limits.pingTicks) this.#sendControl(CONTROL.ping)
   }
 
   /** Like `close`, but first sends what is queued, for up to the handshake timeout. */
@@ -128,8 +128,8 @@ export class Link {
     this.#reader.stop()
     while (!this.#outbox.empty) for (const piece of this.#outbox.take()) this.#socket.write(piece)
     // Do not wait forever for the peer to close its side.
-    const disarm = clock.after(this.#limits.greetingMsMax, () => this.#socket.destroy())
-    this.#socket.once('close', disarm)
+    const cancelTimer = clock.after(this.#limits.handshakeMsMax, () => this.#socket.destroy())
+    this.#socket.once('close', cancelTimer)
     this.#socket.end()
   }
 
@@ -144,16 +144,16 @@ export class Link {
   readonly #onWritten = (error?: Error | null): void => {
     this.#writing = false
     if (this.#closed || error) return
-    const roomy = this.#outbox.settle()
+    const writable = this.#outbox.settle()
     if (!this.#outbox.empty) this.flush()
-    for (const channel of roomy) if (!this.#closed) this.#owner.room(this, channel)
+    for (const channel of writable) if (!this.#closed) this.#owner.writable(this, channel)
   }
 
   readonly #onFrame = (kind: Channel | Control, bytes: Uint8Array): void => {
-    if (kind === CONTROL.go && !this.standing) {
-      this.standing = true
-      this.#owner.stands(this)
-    } else if (!this.standing) this.#fail('the peer sent a frame before "go"')
+    if (kind === CONTROL.go && !this.isEstablished) {
+      this.isEstablished = true
+      this.#owner.established(this)
+    } else if (!this.isEstablished) this.#fail('the peer sent a frame before "go"')
     else if (isChannel(kind)) this.#owner.message(this, kind, bytes)
   }
 

@@ -9,22 +9,22 @@
  * - An accepted link is established by the dialer's `go`. It then replaces any earlier link, which the dialer has lost.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
-import { type Address, addressText } from './address.js'
-import { Retries } from './backoff.js'
-import { type Dialled, dial } from './dial.js'
+import { type Address, formatAddress } from './address.js'
+import { Backoff } from './backoff.js'
+import { type DialResult, dial } from './dial.js'
 import { type Hello, REFUSED, type Welcome } from './handshake.js'
 import type { Link } from './link.js'
 import type { PeerListener } from './peer-listener.js'
 
-export interface ContactOwner {
+export interface ConnectionOwner {
   readonly self: PeerId
-  readonly door: PeerListener
+  readonly peerListener: PeerListener
   random(): number
   hello(to: PeerId): Hello
   /** Returns the new link, or logs and returns null if the welcome has the wrong cluster, peer or format. */
-  welcomed(welcome: Welcome, dialled: Dialled, contact: PeerConnection): Link | null
-  up(contact: PeerConnection, link: Link): void
-  down(contact: PeerConnection, reason: string): void
+  onWelcome(welcome: Welcome, result: DialResult, connection: PeerConnection): Link | null
+  up(connection: PeerConnection, link: Link): void
+  down(connection: PeerConnection, reason: string): void
 }
 
 const PASSING: ReadonlySet<string> = new Set([REFUSED.simultaneous, REFUSED.forming, REFUSED.closing])
@@ -37,7 +37,7 @@ export class PeerConnection {
   /** When dials began to fail; null if none has failed since the last link came up. */
   #failingSinceMs: number | null = null
   /** The peer's reason, if it answered the last dial with a rejection that is not transient. */
-  refusal: string | null = null
+  rejection: string | null = null
   link: Link | null = null
   /** For how long there has been no link, counting only time in which this process ran. */
   silentMs = 0
@@ -48,14 +48,14 @@ export class PeerConnection {
   #cancelRedial: (() => void) | null = null
   #closed = false
   #upSinceMs = 0
-  readonly #backoff: Retries
-  readonly #owner: ContactOwner
+  readonly #backoff: Backoff
+  readonly #owner: ConnectionOwner
 
-  constructor(peer: PeerId, addresses: readonly Address[], owner: ContactOwner) {
+  constructor(peer: PeerId, addresses: readonly Address[], owner: ConnectionOwner) {
     this.peer = peer
     this.addresses = addresses
     this.#owner = owner
-    this.#backoff = new Retries(() => owner.random(), owner.door.limits)
+    this.#backoff = new Backoff(() => owner.random(), owner.peerListener.limits)
   }
 
   /** Dials now, unless there is a link or a dial in flight. */
@@ -63,13 +63,13 @@ export class PeerConnection {
     this.#cancelRedial?.()
     this.#cancelRedial = null
     if (this.#closed || this.connected || this.#cancelDial !== null || this.addresses.length === 0) return
-    const { clock, sockets, limits } = this.#owner.door
+    const { clock, sockets, limits } = this.#owner.peerListener
     const address = this.addresses[this.#addressIndex % this.addresses.length]!
     const member = memberOf(this.peer)
-    const options = { address, member, greeting: this.#owner.hello(this.peer), sockets, clock }
+    const options = { address, member, handshake: this.#owner.hello(this.peer), sockets, clock }
     this.#helloSent = false
     this.#cancelDial = dial(
-      { ...options, withinMs: limits.dialMsMax, greets: () => (this.#helloSent = true) },
+      { ...options, timeoutMs: limits.dialMsMax, onSend: () => (this.#helloSent = true) },
       (outcome) => this.#onDialResult(outcome),
     )
   }
@@ -80,7 +80,7 @@ export class PeerConnection {
   }
 
   /** Whether the peer's dial must be rejected, because ours is in flight and wins the tie. */
-  get winning(): boolean {
+  get winsTie(): boolean {
     return this.#cancelDial !== null && this.#helloSent && this.#owner.self < this.peer
   }
 
@@ -92,32 +92,32 @@ export class PeerConnection {
   }
 
   /** The accepted link has received its `go`. */
-  stands(link: Link): void {
+  onEstablished(link: Link): void {
     if (link !== this.#accepting) return
     this.#accepting = null
-    const former = this.link
-    if (former !== null)
-      this.#onLost(former, former.nonce === link.nonce ? 'the peer reconnected' : 'the peer restarted')
+    const previous = this.link
+    if (previous !== null)
+      this.#onLost(previous, previous.nonce === link.nonce ? 'the peer reconnected' : 'the peer restarted')
     this.#onUp(link)
   }
 
   /** A link to this peer has failed, or the peer has closed it. */
-  ended(link: Link, reason: string): void {
+  onLinkDown(link: Link, reason: string): void {
     if (link === this.#accepting) this.#accepting = null
     else if (link === this.link) this.#onLost(link, reason)
     else return
     this.#scheduleRedial(false)
   }
 
-  tick(gainMs: number): void {
-    if (this.link === null) this.silentMs += gainMs
-    this.link?.tick(gainMs)
-    this.#accepting?.tick(gainMs)
+  tick(elapsedMs: number): void {
+    if (this.link === null) this.silentMs += elapsedMs
+    this.link?.tick(elapsedMs)
+    this.#accepting?.tick(elapsedMs)
   }
 
   /** Like `close`, but first sends what is queued on the established link. */
   finish(): boolean {
-    this.link?.finish(this.#owner.door.clock)
+    this.link?.finish(this.#owner.peerListener.clock)
     return this.close()
   }
 
@@ -136,29 +136,29 @@ export class PeerConnection {
   #onUp(link: Link): void {
     this.link = link
     this.silentMs = 0
-    this.refusal = null
+    this.rejection = null
     this.#failingSinceMs = null
-    this.#upSinceMs = this.#owner.door.clock.monotonicMs()
+    this.#upSinceMs = this.#owner.peerListener.clock.monotonicMs()
     this.#owner.up(this, link)
   }
 
   #onLost(link: Link, reason: string): void {
     this.link = null
     link.close()
-    const { clock, limits } = this.#owner.door
-    if (clock.monotonicMs() - this.#upSinceMs >= limits.stableMs) this.#backoff.settled()
+    const { clock, limits } = this.#owner.peerListener
+    if (clock.monotonicMs() - this.#upSinceMs >= limits.stableMs) this.#backoff.reset()
     this.#owner.down(this, reason)
   }
 
-  #onDialResult(outcome: Dialled | Error): void {
+  #onDialResult(outcome: DialResult | Error): void {
     this.#cancelDial = null
     if (outcome instanceof Error) {
       this.#onDialError(outcome)
       this.#scheduleRedial(false)
       return
     }
-    const { greeting } = outcome
-    const link = greeting.kind === 'welcome' ? this.#owner.welcomed(greeting, outcome, this) : null
+    const { handshake } = outcome
+    const link = handshake.kind === 'welcome' ? this.#owner.onWelcome(handshake, outcome, this) : null
     if (link !== null) {
       this.#onUp(link)
       link.receive(outcome.rest)
@@ -166,30 +166,31 @@ export class PeerConnection {
     }
     outcome.socket.destroy()
     this.#addressIndex++
-    if (greeting.kind !== 'refused') this.#scheduleRedial(true)
+    if (handshake.kind !== 'refused') this.#scheduleRedial(true)
     else {
-      const passing = PASSING.has(greeting.code)
-      this.refusal = passing ? null : greeting.detail
-      const fields = { peer: this.peer, code: greeting.code, reason: greeting.detail }
-      if (!passing) this.#owner.door.complaints.say('refused by peer', `${this.peer} ${greeting.code}`, fields)
-      this.#scheduleRedial(!passing)
+      const transient = PASSING.has(handshake.code)
+      this.rejection = transient ? null : handshake.detail
+      const fields = { peer: this.peer, code: handshake.code, reason: handshake.detail }
+      if (!transient)
+        this.#owner.peerListener.warnings.warn('refused by peer', `${this.peer} ${handshake.code}`, fields)
+      this.#scheduleRedial(!transient)
     }
   }
 
   /** Logs the failure only once the peer has been unreachable for longer than a restart takes. */
   #onDialError({ message: reason }: Error): void {
-    const { clock, limits, complaints } = this.#owner.door
+    const { clock, limits, warnings } = this.#owner.peerListener
     this.#addressIndex++
-    this.refusal = null
+    this.rejection = null
     this.#failingSinceMs ??= clock.monotonicMs()
-    if (clock.monotonicMs() - this.#failingSinceMs < limits.missedMs) return
-    const at = this.addresses.map(addressText).join(' and ')
-    complaints.say('peer not reached', this.peer, { peer: this.peer, at, reason })
+    if (clock.monotonicMs() - this.#failingSinceMs < limits.unreachableMs) return
+    const at = this.addresses.map(formatAddress).join(' and ')
+    warnings.warn('peer not reached', this.peer, { peer: this.peer, at, reason })
   }
 
-  #scheduleRedial(hopeless: boolean): void {
+  #scheduleRedial(rejected: boolean): void {
     if (this.#closed || this.link !== null || this.#cancelRedial !== null || this.#cancelDial !== null) return
-    this.#cancelRedial = this.#owner.door.clock.after(this.#backoff.pauseMs(hopeless), () => this.dial())
+    this.#cancelRedial = this.#owner.peerListener.clock.after(this.#backoff.nextDelayMs(rejected), () => this.dial())
   }
 
   #stopDialing(): void {

@@ -7,13 +7,13 @@ import type { Server, Socket } from 'node:net'
 import { memberOf } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Greeting, type Hello, REFUSED, type RefusedCode } from './handshake.js'
-import { readGreeting } from './handshake-reader.js'
+import { encodeGreeting, type Handshake, type Hello, REFUSED, type RefusedCode } from './handshake.js'
+import { readHandshake } from './handshake-reader.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import { RateLimitedLog } from './rate-limited-log.js'
 import { plainSockets, type Sockets } from './sockets.js'
 
-export interface DoorOptions {
+export interface PeerListenerOptions {
   readonly listen: Address
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -23,16 +23,16 @@ export interface DoorOptions {
 }
 
 /** Takes ownership of a connection. `rest` followed the hello and must be consumed within the call. */
-export type TakeHello = (hello: Hello, socket: Socket, rest: Uint8Array) => void
+export type HelloHandler = (hello: Hello, socket: Socket, rest: Uint8Array) => void
 /** Returns the answer, or a promise of it. Throws if the query is malformed. */
-export type AnswerAsk = (ask: unknown) => unknown
+export type QueryHandler = (query: unknown) => unknown
 
 export class PeerListener {
   /** Null until the transport has started; hellos are rejected until then. */
-  takeHello: TakeHello | null = null
+  onHello: HelloHandler | null = null
   /** While null, queries are rejected. */
-  answerAsk: AnswerAsk | null = null
-  readonly complaints: RateLimitedLog
+  onQuery: QueryHandler | null = null
+  readonly warnings: RateLimitedLog
   readonly limits: PeerLimits
   readonly sockets: Sockets
   readonly clock: Clock
@@ -45,16 +45,16 @@ export class PeerListener {
   #opened: Promise<void> | null = null
   #closed: Promise<void> | null = null
 
-  constructor(options: DoorOptions) {
+  constructor(options: PeerListenerOptions) {
     this.#listen = options.listen
     this.clock = options.clock
     this.telemetry = options.telemetry
     this.limits = options.limits ?? PEER_LIMITS
     this.sockets = options.sockets ?? plainSockets
-    this.complaints = new RateLimitedLog(options.clock, options.telemetry, this.limits)
+    this.warnings = new RateLimitedLog(options.clock, options.telemetry, this.limits)
     this.#server = this.sockets.server(
       (socket) => this.#onConnection(socket),
-      (from, reason) => this.complaints.say('peer refused', `${from} ${reason}`, { from, reason }),
+      (from, reason) => this.warnings.warn('peer refused', `${from} ${reason}`, { from, reason }),
     )
   }
 
@@ -67,7 +67,7 @@ export class PeerListener {
       this.#server.listen({ host, port }, () => {
         this.#server.off('error', reject)
         // An accept error, such as running out of descriptors, does not stop the listener.
-        this.#server.on('error', (error) => this.complaints.say('peer port', 'listen', { reason: error.message }))
+        this.#server.on('error', (error) => this.warnings.warn('peer port', 'listen', { reason: error.message }))
         this.#server.unref()
         resolve()
       })
@@ -83,13 +83,13 @@ export class PeerListener {
   }
 
   /** Sets whether the listener keeps the process alive. It must while startup waits for incoming connections. */
-  keepAlive(yes: boolean): void {
-    if (yes) this.#server.ref()
+  keepAlive(enabled: boolean): void {
+    if (enabled) this.#server.ref()
     else this.#server.unref()
   }
 
   /** Accepted connections that are not links: awaiting a handshake, being answered or being rejected. */
-  get strangers(): number {
+  get pendingCount(): number {
     return this.#pending.size
   }
 
@@ -100,23 +100,23 @@ export class PeerListener {
   }
 
   /** Sends a rejection and closes the connection. `about` identifies the sender in the log. */
-  refuse(socket: Socket, code: RefusedCode, detail: string, about: string): void {
+  reject(socket: Socket, code: RefusedCode, detail: string, about: string): void {
     this.#pending.add(socket)
     socket.once('close', () => this.#pending.delete(socket))
     socket.resume()
     socket.end(encodeGreeting({ kind: 'refused', code, detail: detail.slice(0, this.limits.nameBytesMax) }))
     // Do not wait forever for the peer to close its side.
-    const disarm = this.clock.after(this.limits.greetingMsMax, () => socket.destroy())
+    const disarm = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
     socket.once('close', disarm)
     if (code === REFUSED.simultaneous || code === REFUSED.forming || code === REFUSED.closing) return
-    this.complaints.say('peer refused', `${about} ${code}`, { peer: about, code, reason: detail })
+    this.warnings.warn('peer refused', `${about} ${code}`, { peer: about, code, reason: detail })
   }
 
   /** Idempotent. Does not close connections that the transport has taken over. */
   close(): Promise<void> {
     this.#closed ??= new Promise((resolve) => {
-      this.takeHello = null
-      this.answerAsk = null
+      this.onHello = null
+      this.onQuery = null
       for (const socket of this.#pending) socket.destroy()
       this.#server.close(() => resolve())
     })
@@ -127,63 +127,64 @@ export class PeerListener {
     const from = socket.remoteAddress ?? 'a closed connection'
     socket.unref()
     // Evict the oldest: real members send their handshake at once, so it is unlikely to be one.
-    if (this.#pending.size >= this.limits.strangersMax) {
-      this.complaints.say('peer port crowded', 'crowd', { strangers: this.#pending.size })
+    if (this.#pending.size >= this.limits.pendingConnectionsMax) {
+      this.warnings.warn('peer port crowded', 'crowd', { strangers: this.#pending.size })
       this.#pending.values().next().value!.destroy()
     }
     this.#pending.add(socket)
     const forget = (): void => void this.#pending.delete(socket)
     socket.once('close', forget)
-    readGreeting(socket, this.clock, this.limits.greetingMsMax, (outcome) => {
+    readHandshake(socket, this.clock, this.limits.handshakeMsMax, (outcome) => {
       this.#pending.delete(socket)
       if (outcome instanceof Error) {
-        if (this.#closed === null && !hungUp(socket))
-          this.complaints.say('peer refused', from, { from, reason: outcome.message })
+        if (this.#closed === null && !closedSilently(socket))
+          this.warnings.warn('peer refused', from, { from, reason: outcome.message })
         return
       }
       socket.off('close', forget)
-      const { greeting, rest } = outcome
-      const fault = this.#verifySender(greeting, socket)
-      if (fault !== null) this.refuse(socket, REFUSED.untrusted, fault, from)
-      else if (greeting.kind === 'hello') this.#handleHello(greeting, socket, rest)
-      else if (greeting.kind === 'ask') void this.#handleQuery(greeting.ask, socket, from)
-      else this.refuse(socket, REFUSED.malformed, `expected a hello or an ask, got a ${greeting.kind}`, from)
+      const { handshake, rest } = outcome
+      const mismatch = this.#verifySender(handshake, socket)
+      if (mismatch !== null) this.reject(socket, REFUSED.untrusted, mismatch, from)
+      else if (handshake.kind === 'hello') this.#handleHello(handshake, socket, rest)
+      else if (handshake.kind === 'ask') void this.#handleQuery(handshake.ask, socket, from)
+      else this.reject(socket, REFUSED.malformed, `expected a hello or an ask, got a ${handshake.kind}`, from)
     })
   }
 
   /** Why the certificate does not prove the claimed member, or null. With no claim, any trusted certificate passes. */
-  #verifySender(greeting: Greeting, socket: Socket): string | null {
-    if (greeting.kind === 'hello') return this.sockets.faultOf(socket, memberOf(greeting.from))
-    const { peer } = greeting.kind === 'ask' ? ((greeting.ask ?? {}) as { readonly peer?: unknown }) : {}
-    return this.sockets.faultOf(socket, typeof peer === 'string' ? memberOf(peer) : null)
+  #verifySender(handshake: Handshake, socket: Socket): string | null {
+    if (handshake.kind === 'hello') return this.sockets.verifyPeer(socket, memberOf(handshake.from))
+    const { peer } = handshake.kind === 'ask' ? ((handshake.ask ?? {}) as { readonly peer?: unknown }) : {}
+    return this.sockets.verifyPeer(socket, typeof peer === 'string' ? memberOf(peer) : null)
   }
 
   #handleHello(hello: Hello, socket: Socket, rest: Uint8Array): void {
     for (const observer of this.#observers) observer(hello)
-    if (this.takeHello !== null) this.takeHello(hello, socket, rest)
-    else this.refuse(socket, REFUSED.forming, 'this member has not joined a cluster yet', hello.from)
+    if (this.onHello !== null) this.onHello(hello, socket, rest)
+    else this.reject(socket, REFUSED.forming, 'this member has not joined a cluster yet', hello.from)
   }
 
-  async #handleQuery(ask: unknown, socket: Socket, from: string): Promise<void> {
-    if (this.answerAsk === null) {
-      this.refuse(socket, REFUSED.forming, 'this member does not answer queries yet', from)
+  async #handleQuery(query: unknown, socket: Socket, from: string): Promise<void> {
+    if (this.onQuery === null) {
+      this.reject(socket, REFUSED.forming, 'this member does not answer queries yet', from)
       return
     }
     this.#pending.add(socket)
     socket.once('close', () => this.#pending.delete(socket))
     socket.resume()
     try {
-      const answer = await this.answerAsk(ask)
+      const answer = await this.onQuery(query)
       if (socket.destroyed) return
       socket.end(encodeGreeting({ kind: 'answer', answer }))
     } catch (error) {
-      if (!socket.destroyed) this.refuse(socket, REFUSED.malformed, (error as Error).message, from)
+      if (!socket.destroyed) this.reject(socket, REFUSED.malformed, (error as Error).message, from)
       return
     }
-    const disarm = this.clock.after(this.limits.greetingMsMax, () => socket.destroy())
+    const disarm = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
     socket.once('close', disarm)
   }
 }
 
 /** Not worth a warning: the loser of two crossing dials closes without sending anything, and so do port probes. */
-const hungUp = (socket: Socket): boolean => socket.bytesRead === 0 && (socket.readableEnded || socket.errored !== null)
+const closedSilently = (socket: Socket): boolean =>
+  socket.bytesRead === 0 && (socket.readableEnded || socket.errored !== null)

@@ -5,16 +5,16 @@
 import type { Clock, Telemetry } from '../ports/index.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 
-interface Complaint {
-  saidMs: number
-  unsaid: number
+interface Entry {
+  loggedMs: number
+  suppressed: number
 }
 
 export class RateLimitedLog {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: PeerLimits
-  readonly #known = new Map<string, Complaint>()
+  readonly #known = new Map<string, Entry>()
 
   constructor(clock: Clock, telemetry: Telemetry, limits: PeerLimits = PEER_LIMITS) {
     this.#clock = clock
@@ -23,18 +23,18 @@ export class RateLimitedLog {
   }
 
   /** Logs a warning unless the same event and `about` were logged recently. The next one counts the suppressed ones. */
-  say(event: string, about: string, fields: Readonly<Record<string, unknown>>): void {
+  warn(event: string, about: string, fields: Readonly<Record<string, unknown>>): void {
     const nowMs = this.#clock.monotonicMs()
     const key = `${event}\n${about}`
     const known = this.#known.get(key)
-    if (known !== undefined && nowMs - known.saidMs < this.#limits.complaintEveryMs) {
-      known.unsaid++
+    if (known !== undefined && nowMs - known.loggedMs < this.#limits.warningIntervalMs) {
+      known.suppressed++
       return
     }
     this.#known.delete(key)
     // Evict the oldest entry: connections can come from any number of addresses.
-    if (this.#known.size >= this.#limits.complaintsMax) this.#known.delete(this.#known.keys().next().value!)
-    this.#known.set(key, { saidMs: nowMs, unsaid: 0 })
-    this.#telemetry.log('warn', event, known === undefined ? fields : { ...fields, unsaid: known.unsaid })
+    if (this.#known.size >= this.#limits.warningKeysMax) this.#known.delete(this.#known.keys().next().value!)
+    this.#known.set(key, { loggedMs: nowMs, suppressed: 0 })
+    this.#telemetry.log('warn', event, known === undefined ? fields : { ...fields, unsaid: known.suppressed })
   }
 }

@@ -13,7 +13,7 @@ export interface Sockets {
    * Returns why the remote end cannot be `member`, or null if it is verified or there is no TLS to verify it with. A null
    * `member` accepts any trusted certificate.
    */
-  faultOf(socket: Socket, member: string | null): string | null
+  verifyPeer(socket: Socket, member: string | null): string | null
   /** Turns a dial error into one with a helpful message. `ready` is whether the socket had become writable. */
   explain(error: Error, ready: boolean): Error
 }
@@ -22,6 +22,6 @@ export const plainSockets: Sockets = {
   ready: 'connect',
   dial: ({ host, port }) => connect({ host, port, noDelay: true }),
   server: (accept) => createServer({ noDelay: true, pauseOnConnect: false }, accept),
-  faultOf: () => null,
+  verifyPeer: () => null,
   explain: (error) => error,
 }

@@ -10,7 +10,7 @@ import type { Socket } from 'node:net'
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Channel, Clock, Random, Telemetry, Transport, TransportListener } from '../ports/index.js'
 import { type Address, parseAddress } from './address.js'
-import type { Dialled } from './dial.js'
+import type { DialResult } from './dial.js'
 import {
   commonVersion,
   encodeGreeting,
@@ -22,14 +22,14 @@ import {
 } from './handshake.js'
 import type { PeerLimits } from './limits.js'
 import { Link, type LinkOwner } from './link.js'
-import { type ContactOwner, PeerConnection } from './peer-connection.js'
+import { type ConnectionOwner, PeerConnection } from './peer-connection.js'
 import type { PeerListener } from './peer-listener.js'
 
 export interface TcpTransportOptions {
   readonly self: PeerId
   readonly clusterId: string
   /** The peer port. It may already be open; closing the transport closes it. */
-  readonly door: PeerListener
+  readonly peerListener: PeerListener
   readonly random: Random
   /** The `--cluster` addresses by member id. They are dialed too, because all members may have moved while down. */
   readonly listed?: ReadonlyMap<string, string>
@@ -50,7 +50,7 @@ export interface LinkView {
   /** The negotiated format. */
   readonly version: number
   /** Bytes in the send buffers. */
-  readonly waitingBytes: number
+  readonly bufferedBytes: number
 }
 
 const NONCE_BYTES = 16
@@ -64,7 +64,7 @@ export class TcpTransport implements Transport {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: PeerLimits
-  readonly #connectionOwner: ContactOwner
+  readonly #connectionOwner: ConnectionOwner
   readonly #listed: ReadonlyMap<string, string>
   readonly #linkOwner: LinkOwner
   readonly #connections = new Map<PeerId, PeerConnection>()
@@ -86,27 +86,27 @@ export class TcpTransport implements Transport {
     this.#clusterId = options.clusterId
     this.#nonce = Buffer.from(options.random.bytes(NONCE_BYTES)).toString('hex')
     this.#versions = options.versions ?? VERSIONS
-    this.#peerListener = options.door
+    this.#peerListener = options.peerListener
     this.#listed = options.listed ?? new Map()
     this.#hasLeader = options.hasLeader
     this.#mayBeOutdated = options.mayBeOutdated ?? (() => false)
-    this.#clock = options.door.clock
-    this.#telemetry = options.door.telemetry
-    this.#limits = options.door.limits
+    this.#clock = options.peerListener.clock
+    this.#telemetry = options.peerListener.telemetry
+    this.#limits = options.peerListener.limits
     this.#connectionOwner = {
       self: options.self,
-      door: options.door,
+      peerListener: options.peerListener,
       random: () => options.random.next(),
       hello: (to) => this.#createHello(to),
-      welcomed: (welcome, dialled, contact) => this.#onWelcome(welcome, dialled, contact),
-      up: (contact, link) => this.#onUp(contact, link),
-      down: (contact, reason) => this.#onLost(contact.peer, reason),
+      onWelcome: (welcome, result, connection) => this.#onWelcome(welcome, result, connection),
+      up: (connection, link) => this.#onUp(connection, link),
+      down: (connection, reason) => this.#onLost(connection.peer, reason),
     }
     this.#linkOwner = {
-      stands: (link) => this.#connections.get(link.peer)?.stands(link),
+      established: (link) => this.#connections.get(link.peer)?.onEstablished(link),
       message: (link, channel, bytes) => this.#listener?.message(link.peer, channel, bytes),
-      down: (link, reason) => this.#connections.get(link.peer)?.ended(link, reason),
-      room: (link, channel) => this.#listener?.writable(link.peer, channel),
+      down: (link, reason) => this.#connections.get(link.peer)?.onLinkDown(link, reason),
+      writable: (link, channel) => this.#listener?.writable(link.peer, channel),
       dirty: (link) => this.#markDirty(link),
     }
   }
@@ -117,10 +117,10 @@ export class TcpTransport implements Transport {
     this.#listener = listener
     this.#started = this.#peerListener.open().then(() => {
       if (this.#closed !== null) return
-      this.#peerListener.takeHello = (hello, socket, rest) => this.#onHello(hello, socket, rest)
+      this.#peerListener.onHello = (hello, socket, rest) => this.#onHello(hello, socket, rest)
       this.#lastTickMs = this.#clock.monotonicMs()
       this.#stopTicks = this.#clock.every(this.#limits.pingMs, () => this.#tick())
-      for (const contact of this.#connections.values()) contact.dial()
+      for (const connection of this.#connections.values()) connection.dial()
     })
     return this.#started
   }
@@ -140,19 +140,19 @@ export class TcpTransport implements Transport {
       // An established link survives an address change: it already leads to the right peer.
       if (known !== undefined) known.addresses = places
       else {
-        const contact = new PeerConnection(peer, places, this.#connectionOwner)
-        this.#connections.set(peer, contact)
-        if (this.#peerListener.takeHello !== null) contact.dial()
+        const connection = new PeerConnection(peer, places, this.#connectionOwner)
+        this.#connections.set(peer, connection)
+        if (this.#peerListener.onHello !== null) connection.dial()
       }
     }
   }
 
   #drop(peer: PeerId): void {
-    const contact = this.#connections.get(peer)
+    const connection = this.#connections.get(peer)
     this.#connections.delete(peer)
     this.#unknown.delete(peer)
     // Notify asynchronously: the caller does not expect a reentrant event.
-    if (contact?.finish()) queueMicrotask(() => this.#onLost(peer, 'it is not in the configuration'))
+    if (connection?.finish()) queueMicrotask(() => this.#onLost(peer, 'it is not in the configuration'))
   }
 
   /** The address from the configuration, and the one from `--cluster` if it differs. */
@@ -176,7 +176,7 @@ export class TcpTransport implements Transport {
   }
 
   get rejection(): string | null {
-    for (const { refusal } of this.#connections.values()) if (refusal !== null) return refusal
+    for (const { rejection } of this.#connections.values()) if (rejection !== null) return rejection
     return null
   }
 
@@ -185,21 +185,21 @@ export class TcpTransport implements Transport {
     if (format <= min) return
     this.#versions = { min: Math.min(format, max), max }
     if (this.#closed !== null) return
-    for (const contact of [...this.#connections.values()]) {
-      const { peer, addresses, link } = contact
+    for (const connection of [...this.#connections.values()]) {
+      const { peer, addresses, link } = connection
       if (link !== null && link.version >= this.#versions.min) continue
       // Renegotiate, including handshakes in flight. The listener is notified asynchronously, as in #drop.
-      if (contact.close()) queueMicrotask(() => this.#onLost(peer, `the cluster uses format ${format}`))
+      if (connection.close()) queueMicrotask(() => this.#onLost(peer, `the cluster uses format ${format}`))
       const again = new PeerConnection(peer, addresses, this.#connectionOwner)
       this.#connections.set(peer, again)
-      if (this.#peerListener.takeHello !== null) again.dial()
+      if (this.#peerListener.onHello !== null) again.dial()
     }
   }
 
   /** The established links. */
   get views(): readonly LinkView[] {
     const links = [...this.#connections.values()].flatMap(({ link }) => (link === null ? [] : [link]))
-    return links.map(({ peer, version, waitingBytes }) => ({ peer, version, waitingBytes }))
+    return links.map(({ peer, version, bufferedBytes }) => ({ peer, version, bufferedBytes }))
   }
 
   /** No events are emitted from the moment of the call. */
@@ -211,7 +211,7 @@ export class TcpTransport implements Transport {
   async #shutDown(): Promise<void> {
     this.#listener = null
     this.#stopTicks()
-    for (const contact of this.#connections.values()) contact.close()
+    for (const connection of this.#connections.values()) connection.close()
     this.#connections.clear()
     await this.#peerListener.close()
   }
@@ -227,19 +227,19 @@ export class TcpTransport implements Transport {
   }
 
   #onHello(hello: Hello, socket: Socket, rest: Uint8Array): void {
-    const refuse = (code: (typeof REFUSED)[keyof typeof REFUSED], detail: string): void =>
-      this.#peerListener.refuse(socket, code, detail, hello.from)
+    const reject = (code: (typeof REFUSED)[keyof typeof REFUSED], detail: string): void =>
+      this.#peerListener.reject(socket, code, detail, hello.from)
     const version = commonVersion(this.#versions, hello.versions)
     if (hello.clusterId !== this.#clusterId) {
-      refuse(REFUSED.wrongCluster, `${this.#self} belongs to cluster ${this.#clusterId}, not to ${hello.clusterId}`)
+      reject(REFUSED.wrongCluster, `${this.#self} belongs to cluster ${this.#clusterId}, not to ${hello.clusterId}`)
     } else if (hello.to !== this.#self) {
-      refuse(
+      reject(
         REFUSED.wrongPeer,
         `this is ${this.#self}, not ${hello.to}: a directory was replaced, or an address is wrong`,
       )
     } else if (version === null) {
       const [ours, theirs] = [this.#versions, hello.versions].map(({ min, max }) => `${min} to ${max}`)
-      refuse(
+      reject(
         REFUSED.version,
         `${this.#self} speaks formats ${ours}, ${hello.from} speaks ${theirs}: upgrade one version at a time`,
       )
@@ -247,44 +247,50 @@ export class TcpTransport implements Transport {
   }
 
   #accept(hello: Hello, version: number, socket: Socket, rest: Uint8Array): void {
-    const contact = this.#connections.get(hello.from) ?? this.#admitUnknown(hello.from)
-    if (contact === null) {
+    const connection = this.#connections.get(hello.from) ?? this.#admitUnknown(hello.from)
+    if (connection === null) {
       const detail = `${hello.from} is in no configuration known to ${this.#self}`
-      this.#peerListener.refuse(socket, REFUSED.unknownPeer, detail, hello.from)
+      this.#peerListener.reject(socket, REFUSED.unknownPeer, detail, hello.from)
       return
     }
-    if (contact.winning) {
-      this.#peerListener.refuse(socket, REFUSED.simultaneous, 'this member is already dialing', hello.from)
+    if (connection.winsTie) {
+      this.#peerListener.reject(socket, REFUSED.simultaneous, 'this member is already dialing', hello.from)
       return
     }
-    const link = new Link(socket, { peer: hello.from, nonce: hello.nonce, version }, false, this.#linkOwner, this.#limits)
-    contact.accept(link)
+    const link = new Link(
+      socket,
+      { peer: hello.from, nonce: hello.nonce, version },
+      false,
+      this.#linkOwner,
+      this.#limits,
+    )
+    connection.accept(link)
     socket.write(encodeGreeting({ kind: 'welcome', version, ...this.#identity }))
     link.receive(rest)
   }
 
   #admitUnknown(peer: PeerId): PeerConnection | null {
     if (peer === this.#self || this.#unknown.size >= this.#limits.peersMax || !this.#mayBeOutdated()) return null
-    const contact = new PeerConnection(peer, [], this.#connectionOwner)
-    this.#connections.set(peer, contact)
+    const connection = new PeerConnection(peer, [], this.#connectionOwner)
+    this.#connections.set(peer, connection)
     this.#unknown.add(peer)
-    return contact
+    return connection
   }
 
-  #onWelcome(welcome: Welcome, { socket }: Dialled, contact: PeerConnection): Link | null {
+  #onWelcome(welcome: Welcome, { socket }: DialResult, connection: PeerConnection): Link | null {
     const { version, clusterId, from, nonce } = welcome
-    const spoken = version >= this.#versions.min && version <= this.#versions.max
-    if (clusterId !== this.#clusterId || from !== contact.peer || !spoken) {
-      const fields = { peer: contact.peer, found: from, clusterId, version }
-      this.#peerListener.complaints.say('peer is another', contact.peer, fields)
+    const supported = version >= this.#versions.min && version <= this.#versions.max
+    if (clusterId !== this.#clusterId || from !== connection.peer || !supported) {
+      const fields = { peer: connection.peer, found: from, clusterId, version }
+      this.#peerListener.warnings.warn('peer is another', connection.peer, fields)
       return null
     }
     return new Link(socket, { peer: from, nonce, version }, true, this.#linkOwner, this.#limits)
   }
 
-  #onUp(contact: PeerConnection, link: Link): void {
-    this.#telemetry.log('info', 'peer linked', { peer: contact.peer, version: link.version })
-    this.#listener?.linkUp(contact.peer)
+  #onUp(connection: PeerConnection, link: Link): void {
+    this.#telemetry.log('info', 'peer linked', { peer: connection.peer, version: link.version })
+    this.#listener?.linkUp(connection.peer)
   }
 
   #onLost(peer: PeerId, reason: string): void {
@@ -309,9 +315,9 @@ export class TcpTransport implements Transport {
   /** Caps the elapsed time, so that a stall of this process is not mistaken for silence from its peers. */
   #tick(): void {
     const nowMs = this.#clock.monotonicMs()
-    const gainMs = Math.min(nowMs - this.#lastTickMs, 2 * this.#limits.pingMs)
+    const elapsedMs = Math.min(nowMs - this.#lastTickMs, 2 * this.#limits.pingMs)
     this.#lastTickMs = nowMs
-    for (const contact of this.#connections.values()) contact.tick(gainMs)
+    for (const connection of this.#connections.values()) connection.tick(elapsedMs)
     for (const peer of this.#unknown) {
       if (this.#connections.get(peer)?.connected !== true || !this.#mayBeOutdated()) this.#drop(peer)
     }

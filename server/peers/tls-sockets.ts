@@ -4,22 +4,23 @@
  */
 import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
 import type { Clock } from '../ports/index.js'
-import { type Credentials, Handshakes, namesMember, PeerCertificates } from '../tls/index.js'
+import { type Credentials, matchesMember, PeerCertificates, PendingHandshakes } from '../tls/index.js'
 import { encodeGreeting, HandshakeError, REFUSED } from './handshake.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import type { Sockets } from './sockets.js'
 
-const MIXED = 'members with and without TLS (--peer-tls-cert) do not mix: stop all, then start all with the same setting'
-const SPOKEN_PLAINLY = new Set([
+const MIXED_TLS =
+  'members with and without TLS (--peer-tls-cert) do not mix: stop all, then start all with the same setting'
+const PLAINTEXT_ERRORS = new Set([
   'ERR_SSL_WRONG_VERSION_NUMBER',
   'ERR_SSL_PACKET_LENGTH_TOO_LONG',
   'ERR_SSL_HTTP_REQUEST',
 ])
 
 export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerLimits = PEER_LIMITS): Sockets {
-  const visitors = new PeerCertificates(credentials, clock, limits.greetingMsMax)
+  const certificates = new PeerCertificates(credentials, clock, limits.handshakeMsMax)
   let secureContext = createSecureContext(credentials.context)
-  credentials.listen(() => {
+  credentials.onChange(() => {
     secureContext = createSecureContext(credentials.context)
   })
   return {
@@ -28,44 +29,44 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
       // `verifyPeer` checks the certificate against the member name. The host name is irrelevant.
       const options = { host, port, noDelay: true, secureContext, rejectUnauthorized: false }
       const socket = connect({ ...options, checkServerIdentity: () => undefined })
-      socket.once('secureConnect', () => visitors.came(socket))
+      socket.once('secureConnect', () => certificates.register(socket))
       return socket
     },
     server(accept, failed) {
-      const tls = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: limits.greetingMsMax }
+      const tls = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: limits.handshakeMsMax }
       const server = createServer({ noDelay: true, ...tls, ...credentials.context }, (socket) => {
-        if (visitors.came(socket) !== null) accept(socket)
+        if (certificates.register(socket) !== null) accept(socket)
       })
-      const handshakes = new Handshakes(server, limits.strangersMax)
+      const handshakes = new PendingHandshakes(server, limits.pendingConnectionsMax)
       server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
-        const under = handshakes.under(socket)
-        const plain = error.code !== undefined && SPOKEN_PLAINLY.has(error.code)
+        const raw = handshakes.rawSocket(socket)
+        const plain = error.code !== undefined && PLAINTEXT_ERRORS.has(error.code)
         // Port probes reset the connection; do not log them.
         if (error.code !== 'ECONNRESET')
-          failed(under?.remoteAddress ?? 'a closed connection', plain ? MIXED : error.message)
-        if (plain) under?.end(encodeGreeting({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED }))
-        else under?.destroy()
+          failed(raw?.remoteAddress ?? 'a closed connection', plain ? MIXED_TLS : error.message)
+        if (plain) raw?.end(encodeGreeting({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED_TLS }))
+        else raw?.destroy()
       })
       server.once(
         'close',
-        credentials.listen(() => server.setSecureContext(credentials.context)),
+        credentials.onChange(() => server.setSecureContext(credentials.context)),
       )
       return server
     },
-    faultOf(socket, member) {
-      const { fault, names, title } = visitors.of(socket)
-      if (fault !== null || member === null || namesMember(names, member)) return fault
-      return `the certificate of ${title} was issued for ${names.join(', ') || 'no DNS name'}, not ${member}`
+    verifyPeer(socket, member) {
+      const { error, names, subject } = certificates.get(socket)
+      if (error !== null || member === null || matchesMember(names, member)) return error
+      return `the certificate of ${subject} was issued for ${names.join(', ') || 'no DNS name'}, not ${member}`
     },
     explain(error, ready) {
-      const reason = ready ? error.message : handshakeFault(error)
+      const reason = ready ? error.message : describeHandshakeError(error)
       return reason === error.message ? error : new Error(reason, { cause: error })
     },
   }
 }
 
-function handshakeFault(error: NodeJS.ErrnoException): string {
-  if (error.code === 'EPROTO') return MIXED
+function describeHandshakeError(error: NodeJS.ErrnoException): string {
+  if (error.code === 'EPROTO') return MIXED_TLS
   const ended = error.code === 'ECONNRESET' || (error instanceof HandshakeError && error.message.startsWith('closed'))
-  return ended ? `TLS handshake failed (${error.message}); the peer may run without TLS. ${MIXED}` : error.message
+  return ended ? `TLS handshake failed (${error.message}); the peer may run without TLS. ${MIXED_TLS}` : error.message
 }

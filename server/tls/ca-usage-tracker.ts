@@ -14,7 +14,7 @@ interface Usage {
   closedMs: number
 }
 
-export class AuthoritiesInUse {
+export class CaUsageTracker {
   readonly #clock: Clock
   /** By the CA's fingerprint. */
   readonly #usages = new Map<string, Usage>()
@@ -24,7 +24,7 @@ export class AuthoritiesInUse {
   }
 
   /** Records a connection whose chain TLS has verified. Returns the function to call when it closes. */
-  opened(chain: readonly X509Certificate[], { certificates }: Authorities): () => void {
+  trackConnection(chain: readonly X509Certificate[], { certificates }: Authorities): () => void {
     for (const sample of chain) {
       const ca = certificates.find((one) => sample.checkIssued(one))
       if (ca === undefined) continue
@@ -40,7 +40,7 @@ export class AuthoritiesInUse {
   }
 
   /** The earliest expiry of a CA in use, in Unix time, and no later than the expiry of the bundle's last anchor. */
-  endMs({ certificates, anchors }: Authorities): number {
+  expiryMs({ certificates, anchors }: Authorities): number {
     const ends = [Math.max(...anchors.map(endMsOf))]
     for (const [fingerprint, { sample, connections, closedMs }] of this.#usages) {
       if (connections === 0 && this.#clock.monotonicMs() - closedMs > IN_USE_MS) this.#usages.delete(fingerprint)

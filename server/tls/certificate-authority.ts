@@ -3,7 +3,7 @@ import { createHash, generateKeyPairSync, type KeyObject, sign } from 'node:cryp
 
 const DAY_MS = 86_400_000
 
-export interface Wish {
+export interface CertificateOptions {
   /** DNS names. The loopback addresses are always added. */
   readonly names?: readonly string[]
   readonly uris?: readonly string[]
@@ -13,7 +13,7 @@ export interface Wish {
   readonly toMs?: number
 }
 
-type AuthorityWish = Pick<Wish, 'uses' | 'fromMs' | 'toMs'>
+type CaOptions = Pick<CertificateOptions, 'uses' | 'fromMs' | 'toMs'>
 
 export interface Made {
   readonly cert: string
@@ -26,26 +26,29 @@ export class Authority implements Made {
   readonly #name: string
   readonly #keys = keyPair()
 
-  constructor(name: string, wish: AuthorityWish = {}, above?: Authority) {
+  constructor(name: string, options: CaOptions = {}, parent?: Authority) {
     this.#name = name
     this.key = pemOfKey(this.#keys.privateKey)
-    this.cert = this.certify(wish, above)
+    this.cert = this.certify(options, parent)
   }
 
   /** A certificate for this CA's name and key: a renewal, or a cross-signature by `parent`. */
-  certify({ uses = [], ...times }: AuthorityWish, above: Authority = this): string {
+  certify({ uses = [], ...times }: CaOptions, parent: Authority = this): string {
     const extensions = [
       // basicConstraints: CA.
       extension('2.5.29.19', sequence(der(0x01, Buffer.of(0xff))), true),
       // keyUsage: keyCertSign, which strict clients require.
       extension('2.5.29.15', der(0x03, Buffer.of(2, 0x04)), true),
-      ...keyUsage(uses),
+      ...extendedKeyUsage(uses),
     ]
-    return above.#sign(this.#name, this.#keys.publicKey, extensions, times)
+    return parent.#sign(this.#name, this.#keys.publicKey, extensions, times)
   }
 
   /** Issues a leaf certificate with a new key. */
-  issue(name: string, { names = [name], uris = [], uses = ['server', 'client'], ...times }: Wish = {}): Made {
+  issue(
+    name: string,
+    { names = [name], uris = [], uses = ['server', 'client'], ...times }: CertificateOptions = {},
+  ): Made {
     const { publicKey, privateKey } = keyPair()
     const addresses = [Buffer.of(127, 0, 0, 1), Buffer.concat([Buffer.alloc(15), Buffer.of(1)])]
     const all = [
@@ -53,20 +56,20 @@ export class Authority implements Made {
       ...uris.map((one) => der(0x86, Buffer.from(one))),
       ...addresses.map((one) => der(0x87, one)),
     ]
-    const extensions = [extension('2.5.29.17', sequence(...all)), ...keyUsage(uses)]
+    const extensions = [extension('2.5.29.17', sequence(...all)), ...extendedKeyUsage(uses)]
     return { cert: this.#sign(name, publicKey, extensions, times), key: pemOfKey(privateKey) }
   }
 
-  #sign(name: string, key: KeyObject, extensions: readonly Buffer[], { fromMs, toMs }: Wish): string {
+  #sign(name: string, key: KeyObject, extensions: readonly Buffer[], { fromMs, toMs }: CertificateOptions): string {
     const own = extension('2.5.29.14', der(0x04, keyId(key)))
     const issuer = extension('2.5.29.35', sequence(der(0x80, keyId(this.#keys.publicKey))))
     const body = sequence(
       der(0xa0, der(0x02, Buffer.of(2))),
       der(0x02, createHash('sha256').update(name).update(keyId(key)).digest().subarray(0, 8).fill(1, 0, 1)),
       ECDSA,
-      nameOf(this.#name),
+      distinguishedName(this.#name),
       sequence(time(fromMs ?? Date.now() - DAY_MS), time(toMs ?? Date.now() + DAY_MS)),
-      nameOf(name),
+      distinguishedName(name),
       key.export({ type: 'spki', format: 'der' }),
       der(0xa3, sequence(...extensions, own, issuer)),
     )
@@ -79,7 +82,7 @@ export class Authority implements Made {
 
 const USES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
 
-const keyUsage = (uses: NonNullable<Wish['uses']>): Buffer[] =>
+const extendedKeyUsage = (uses: NonNullable<CertificateOptions['uses']>): Buffer[] =>
   uses.length > 0 ? [extension('2.5.29.37', sequence(...uses.map((use) => oid(USES[use]))))] : []
 
 const keyPair = () => generateKeyPairSync('ec', { namedCurve: 'P-256' })
@@ -110,7 +113,8 @@ function oid(text: string): Buffer {
 
 /** ecdsa-with-SHA256 */
 const ECDSA = sequence(oid('1.2.840.10045.4.3.2'))
-const nameOf = (name: string): Buffer => sequence(der(0x31, sequence(oid('2.5.4.3'), der(0x0c, Buffer.from(name)))))
+const distinguishedName = (name: string): Buffer =>
+  sequence(der(0x31, sequence(oid('2.5.4.3'), der(0x0c, Buffer.from(name)))))
 const time = (ms: number): Buffer =>
   der(0x17, Buffer.from(`${new Date(ms).toISOString().slice(2, 19).replaceAll(/[-:T]/g, '')}Z`))
 const extension = (id: string, value: Buffer, critical = false): Buffer =>

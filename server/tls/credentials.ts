@@ -7,9 +7,9 @@ import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
+import { CaUsageTracker } from './ca-usage-tracker.js'
 import { ErrorDebounce } from './error-debounce.js'
 import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
-import { AuthoritiesInUse } from './ca-usage-tracker.js'
 
 export interface TlsPaths {
   readonly cert: string
@@ -26,23 +26,23 @@ export interface CredentialsOptions {
   /** An extra check. Throws TlsFault for files that are valid but unusable on this port. */
   readonly check?: (identity: Identity, authorities: Authorities | null) => void
   /** Called after each reload, whether or not the files changed. */
-  readonly checked?: () => void
+  readonly onReload?: () => void
   /** Interval between reloads. */
-  readonly everyMs?: number
+  readonly reloadMs?: number
 }
 
-const EVERY_MS = 5_000
+const RELOAD_MS = 5_000
 /** Warn when this fraction of a certificate's lifetime is left. Automatic renewal should have happened long before. */
-const LATE_SHARE = 0.1
+const EXPIRY_WARNING_FRACTION = 0.1
 
 /** `removed` is whether a CA was removed, which existing connections may depend on. */
-export type Changed = (removed: boolean) => void
+export type ChangeListener = (removed: boolean) => void
 
 export class Credentials {
   readonly #options: CredentialsOptions
-  readonly #listeners = new Set<Changed>()
+  readonly #listeners = new Set<ChangeListener>()
   readonly #stop: () => void
-  readonly #caUsage: AuthoritiesInUse
+  readonly #caUsage: CaUsageTracker
   /** The `ca` option that listeners were last notified of. */
   #trustStore: string | null
   #identity: Identity
@@ -65,9 +65,9 @@ export class Credentials {
     this.#options = options
     this.#identity = identity
     this.#authorities = authorities
-    this.#caUsage = new AuthoritiesInUse(options.clock)
+    this.#caUsage = new CaUsageTracker(options.clock)
     this.#trustStore = this.#currentTrustStore()
-    this.#stop = options.clock.every(options.everyMs ?? EVERY_MS, () => void this.look())
+    this.#stop = options.clock.every(options.reloadMs ?? RELOAD_MS, () => void this.reload())
     this.#warnIfExpiring()
   }
 
@@ -92,20 +92,20 @@ export class Credentials {
   }
 
   /** The earliest expiry, in Unix time, in this member's chain including its CA, and among the CAs that peers use. */
-  get endMs(): number {
+  get expiryMs(): number {
     const own = endMsOf(this.#firstToExpire())
-    return this.#authorities === null ? own : Math.min(own, this.#caUsage.endMs(this.#authorities))
+    return this.#authorities === null ? own : Math.min(own, this.#caUsage.expiryMs(this.#authorities))
   }
 
   /** Records a connection whose chain TLS has verified. Returns the function to call when it closes. */
-  opened(chain: readonly X509Certificate[]): () => void {
-    return this.#caUsage.opened(chain, this.#authorities!)
+  trackConnection(chain: readonly X509Certificate[]): () => void {
+    return this.#caUsage.trackConnection(chain, this.#authorities!)
   }
 
   /** Calls `listener` after each change, until the returned function is called. */
-  listen(changed: Changed): () => void {
-    this.#listeners.add(changed)
-    return () => void this.#listeners.delete(changed)
+  onChange(listener: ChangeListener): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
   }
 
   /** Stops reloading the files. */
@@ -115,41 +115,41 @@ export class Credentials {
   }
 
   /** Rereads the files, and switches to those that have changed and are valid. Invalid files are logged. */
-  async look(): Promise<void> {
+  async reload(): Promise<void> {
     if (this.#reloading) return
     this.#reloading = true
-    const faults: string[] = []
-    const sound = async <T>(read: () => Promise<T>): Promise<T | null> => {
+    const errors: string[] = []
+    const attempt = async <T>(read: () => Promise<T>): Promise<T | null> => {
       try {
         return await read()
       } catch (error) {
         if (!(error instanceof TlsFault)) throw error
-        faults.push(error.message)
+        errors.push(error.message)
         return null
       }
     }
     try {
-      const removed = await this.#reloadAuthorities(sound)
-      const renewed = await sound(() => this.#reloadIdentity())
+      const removed = await this.#reloadAuthorities(attempt)
+      const renewed = await attempt(() => this.#reloadIdentity())
       // The CAs may have changed while the certificate has not.
-      await sound(async () => this.#options.check?.(this.#identity, this.#authorities))
+      await attempt(async () => this.#options.check?.(this.#identity, this.#authorities))
       const trustedBefore = this.#trustStore
       this.#trustStore = this.#currentTrustStore()
       if (this.#trustStore !== trustedBefore || renewed === true)
         for (const listener of this.#listeners) listener(removed === true)
-      this.#complain(faults.join('; '))
+      this.#complain(errors.join('; '))
       this.#warnIfExpiring()
-      this.#options.checked?.()
+      this.#options.onReload?.()
     } finally {
       this.#reloading = false
     }
   }
 
   /** Returns whether a CA was removed, or null if the file is unchanged or invalid. */
-  async #reloadAuthorities(sound: <T>(read: () => Promise<T>) => Promise<T | null>): Promise<boolean | null> {
+  async #reloadAuthorities(attempt: <T>(read: () => Promise<T>) => Promise<T | null>): Promise<boolean | null> {
     const before = this.#authorities
     if (before === null) return null
-    const now = await sound(() => readAuthorities(this.#options, before.file.path, before))
+    const now = await attempt(() => readAuthorities(this.#options, before.file.path, before))
     if (now === null || now === before) return null
     this.#authorities = now
     const kept = new Set(now.certificates.map(({ fingerprint256 }) => fingerprint256))
@@ -170,7 +170,7 @@ export class Credentials {
   }
 
   #complain(reason: string): void {
-    if (this.#errors.isNews(reason))
+    if (this.#errors.shouldReport(reason))
       this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
   }
 
@@ -189,7 +189,11 @@ export class Credentials {
     const first = this.#firstToExpire()
     const { validFrom, validTo, fingerprint256 } = first
     const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)]
-    if (this.#warnedFingerprint === fingerprint256 || this.#options.clock.wallMs() < toMs - (toMs - fromMs) * LATE_SHARE) return
+    if (
+      this.#warnedFingerprint === fingerprint256 ||
+      this.#options.clock.wallMs() < toMs - (toMs - fromMs) * EXPIRY_WARNING_FRACTION
+    )
+      return
     this.#warnedFingerprint = fingerprint256
     const file = this.#identity.cert.path
     this.#options.telemetry.log('warn', 'certificate ends soon', { file, subject: titleOf(first), validTo })

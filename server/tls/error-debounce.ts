@@ -7,11 +7,11 @@ export class ErrorDebounce {
   #reported = ''
 
   /** Call after each reload, with the error message, or '' if there was none. */
-  isNews(fault: string): boolean {
-    const lasting = fault === this.#previous
-    this.#previous = fault
-    if (!lasting || fault === this.#reported) return false
-    this.#reported = fault
-    return fault !== ''
+  shouldReport(error: string): boolean {
+    const repeated = error === this.#previous
+    this.#previous = error
+    if (!repeated || error === this.#reported) return false
+    this.#reported = error
+    return error !== ''
   }
 }

@@ -11,27 +11,27 @@ import type { Socket } from 'node:net'
 import { LINE_FIRST_WORD_MS, LINE_PROTOCOL } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 
-export const HANDSHAKE_LINE = {
+export const HANDSHAKE_QUEUE = {
   /** Handshakes started per queue and event-loop iteration. Each takes about 1 ms. */
-  perTurn: 8,
+  batchSize: 8,
   /** The longest that session handshakes yield to arriving connections. */
-  standBackMs: 100,
+  yieldMsMax: 100,
   /** Maximum time from accepting a connection to starting its handshake. */
   waitMsMax: LINE_FIRST_WORD_MS,
   /** Bytes read from a queued connection. Reading is the only way to notice that the client has closed it. */
   firstBytesMax: 8_192,
-  firstPiecesMax: 8,
+  firstChunksMax: 8,
 } as const
 
-interface Waiting {
+interface QueuedConnection {
   readonly socket: Socket
   readonly begin: () => void
 }
 
-export class HandshakeLine {
+export class HandshakeQueue {
   readonly #clock: Clock
-  readonly #sessions: Waiting[] = []
-  readonly #others: Waiting[] = []
+  readonly #sessions: QueuedConnection[] = []
+  readonly #others: QueuedConnection[] = []
   /** Whether a connection has arrived since the last iteration. */
   #hasArrivals = false
   #scheduled = false
@@ -42,37 +42,37 @@ export class HandshakeLine {
   }
 
   /** Calls `begin` when the handshake may start. The bytes received until then are put back on the socket. */
-  enter(socket: Socket, begin: () => void): void {
+  enqueue(socket: Socket, begin: () => void): void {
     this.#hasArrivals = true
-    let line: Waiting[] = []
-    let first: Buffer[] = []
+    let queue: QueuedConnection[] = []
+    let chunks: Buffer[] = []
     const end = () => void socket.destroy()
-    const disarm = this.#clock.after(HANDSHAKE_LINE.waitMsMax, end)
-    const left = () => {
-      disarm()
-      const at = line.indexOf(one)
-      if (at !== -1) line.splice(at, 1)
+    const cancelTimer = this.#clock.after(HANDSHAKE_QUEUE.waitMsMax, end)
+    const onClose = () => {
+      cancelTimer()
+      const at = queue.indexOf(entry)
+      if (at !== -1) queue.splice(at, 1)
     }
-    const heard = (bytes: Buffer) => {
+    const onData = (bytes: Buffer) => {
       // This is more than a ClientHello, so leave the rest in the kernel.
-      if (socket.bytesRead > HANDSHAKE_LINE.firstBytesMax || first.length >= HANDSHAKE_LINE.firstPiecesMax)
+      if (socket.bytesRead > HANDSHAKE_QUEUE.firstBytesMax || chunks.length >= HANDSHAKE_QUEUE.firstChunksMax)
         socket.pause()
-      if (first.push(bytes) > 1) return
-      line = bytes.includes(LINE_PROTOCOL) ? this.#sessions : this.#others
-      line.push(one)
+      if (chunks.push(bytes) > 1) return
+      queue = bytes.includes(LINE_PROTOCOL) ? this.#sessions : this.#others
+      queue.push(entry)
       this.#schedule()
     }
-    const one: Waiting = {
+    const entry: QueuedConnection = {
       socket,
       begin: () => {
-        disarm()
-        socket.pause().off('data', heard).off('end', end).off('close', left)
-        socket.unshift(Buffer.concat(first))
-        first = []
+        cancelTimer()
+        socket.pause().off('data', onData).off('end', end).off('close', onClose)
+        socket.unshift(Buffer.concat(chunks))
+        chunks = []
         begin()
       },
     }
-    socket.on('data', heard).on('end', end).on('error', end).on('close', left)
+    socket.on('data', onData).on('end', end).on('error', end).on('close', onClose)
   }
 
   #schedule(): void {
@@ -84,10 +84,10 @@ export class HandshakeLine {
 
   readonly #drain = (): void => {
     const nowMs = this.#clock.monotonicMs()
-    serve(this.#others)
-    if (!this.#hasArrivals || nowMs - this.#sessionsServedMs >= HANDSHAKE_LINE.standBackMs) {
+    startNewest(this.#others)
+    if (!this.#hasArrivals || nowMs - this.#sessionsServedMs >= HANDSHAKE_QUEUE.yieldMsMax) {
       this.#sessionsServedMs = nowMs
-      serve(this.#sessions)
+      startNewest(this.#sessions)
     }
     this.#hasArrivals = false
     this.#scheduled = this.#sessions.length + this.#others.length > 0
@@ -95,6 +95,6 @@ export class HandshakeLine {
   }
 }
 
-function serve(line: Waiting[]): void {
-  for (const { socket, begin } of line.splice(-HANDSHAKE_LINE.perTurn)) if (!socket.destroyed) begin()
+function startNewest(queue: QueuedConnection[]): void {
+  for (const { socket, begin } of queue.splice(-HANDSHAKE_QUEUE.batchSize)) if (!socket.destroyed) begin()
 }

@@ -7,35 +7,35 @@ import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
 import { dnsNamesOf } from './pem.js'
 
-export interface Visitor {
+export interface TlsPeer {
   /** The DNS names that the certificate proves. */
   readonly names: readonly string[]
   /** The certificate's subject, for messages. */
-  readonly title: string
+  readonly subject: string
   /** Why the certificate is missing or untrusted; null if it is verified. */
-  readonly fault: string | null
+  readonly error: string | null
   readonly certificate: X509Certificate | null
   /** After this Unix time, the client should reconnect so that it presents its current certificate. */
   readonly reconnectMs: number
 }
 
 /** Messages for Node's verification error codes. */
-const FAULTS: Readonly<Record<string, string>> = {
+const VERIFY_ERRORS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'has expired',
   CERT_NOT_YET_VALID: 'is not valid yet',
   INVALID_PURPOSE: 'does not allow this use (its extended key usage)',
 }
-const STRANGE = 'was issued by an unknown CA'
+const UNKNOWN_CA = 'was issued by an unknown CA'
 
-const NOBODY: Visitor = {
+const ANONYMOUS: TlsPeer = {
   names: [],
-  title: 'anonymous',
-  fault: 'no certificate was presented',
+  subject: 'anonymous',
+  error: 'no certificate was presented',
   certificate: null,
   reconnectMs: 0,
 }
 
-const TAKEN_AWAY = "the CA of the peer's certificate was removed"
+const CA_REMOVED = "the CA of the peer's certificate was removed"
 
 /** A peer's certificates after this many are ignored. */
 const CHAIN_MAX = 10
@@ -46,13 +46,13 @@ const RECONNECT_BEFORE_END_MS = 120_000
 const RECONNECT_AFTER_MS = 60_000
 
 /** Connections rechecked per event-loop iteration. */
-const CHECKED_AT_ONCE = 100
+const RECHECK_BATCH = 100
 
 export class PeerCertificates {
   readonly #credentials: Credentials
   readonly #clock: Clock
   readonly #handshakeMs: number
-  readonly #peers = new Map<Socket, Visitor>()
+  readonly #peers = new Map<Socket, TlsPeer>()
   /** Until this time, a finishing handshake may have started before a CA was removed. */
   #recheckUntilMs = Number.NEGATIVE_INFINITY
 
@@ -61,34 +61,34 @@ export class PeerCertificates {
     this.#credentials = credentials
     this.#clock = clock
     this.#handshakeMs = handshakeMs
-    credentials.listen((removed) => {
+    credentials.onChange((removed) => {
       if (removed) this.#recheckAll()
     })
   }
 
   /** Records a finished handshake. If its CA was removed meanwhile, closes the connection and returns null. */
-  came(socket: TLSSocket): Visitor | null {
-    const visitor = visitorOf(socket, this.#clock.wallMs())
-    if (this.#clock.monotonicMs() < this.#recheckUntilMs && !this.#mayStayConnected(visitor)) {
-      socket.destroy(new Error(TAKEN_AWAY))
+  register(socket: TLSSocket): TlsPeer | null {
+    const peer = identifyPeer(socket, this.#clock.wallMs())
+    if (this.#clock.monotonicMs() < this.#recheckUntilMs && !this.#mayStayConnected(peer)) {
+      socket.destroy(new Error(CA_REMOVED))
       return null
     }
-    this.#peers.set(socket, visitor)
+    this.#peers.set(socket, peer)
     socket.once('close', () => this.#peers.delete(socket))
-    if (visitor.fault === null) socket.once('close', this.#credentials.opened(chainOf(visitor.certificate!)))
-    return visitor
+    if (peer.error === null) socket.once('close', this.#credentials.trackConnection(chainOf(peer.certificate!)))
+    return peer
   }
 
   /** The connection's identity; anonymous if it was never registered. */
-  of(socket: Socket): Visitor {
-    return this.#peers.get(socket) ?? NOBODY
+  get(socket: Socket): TlsPeer {
+    return this.#peers.get(socket) ?? ANONYMOUS
   }
 
   /** False if the certificate was verified, but no longer chains to a trusted CA. */
-  #mayStayConnected({ certificate, fault }: Visitor): boolean {
+  #mayStayConnected({ certificate, error }: TlsPeer): boolean {
     const { authorities } = this.#credentials
     return (
-      fault !== null || authorities === null || chainsTo(certificate!, authorities.certificates, chainOf(certificate!))
+      error !== null || authorities === null || chainsTo(certificate!, authorities.certificates, chainOf(certificate!))
     )
   }
 
@@ -96,12 +96,12 @@ export class PeerCertificates {
   #recheckAll(): void {
     this.#recheckUntilMs = this.#clock.monotonicMs() + this.#handshakeMs
     const all = [...this.#peers]
-    const some = (): void => {
-      for (const [socket, visitor] of all.splice(-CHECKED_AT_ONCE))
-        if (!this.#mayStayConnected(visitor)) socket.destroy(new Error(TAKEN_AWAY))
-      if (all.length > 0) this.#clock.soon(some)
+    const checkBatch = (): void => {
+      for (const [socket, peer] of all.splice(-RECHECK_BATCH))
+        if (!this.#mayStayConnected(peer)) socket.destroy(new Error(CA_REMOVED))
+      if (all.length > 0) this.#clock.soon(checkBatch)
     }
-    some()
+    checkBatch()
   }
 }
 
@@ -113,15 +113,15 @@ function chainOf(certificate: X509Certificate): X509Certificate[] {
   return chain
 }
 
-function visitorOf(socket: TLSSocket, nowMs: number): Visitor {
+function identifyPeer(socket: TLSSocket, nowMs: number): TlsPeer {
   // `authorized` alone proves nothing: Node also sets it for a resumed session that began without a certificate.
   const certificate = socket.getPeerX509Certificate()
-  if (certificate === undefined) return NOBODY
-  const title = titleOf(certificate)
+  if (certificate === undefined) return ANONYMOUS
+  const subject = titleOf(certificate)
   if (!socket.authorized) {
-    const fault = `the certificate of ${title} ${FAULTS[String(socket.authorizationError)] ?? STRANGE}`
-    return { ...NOBODY, title, fault, certificate }
+    const error = `the certificate of ${subject} ${VERIFY_ERRORS[String(socket.authorizationError)] ?? UNKNOWN_CA}`
+    return { ...ANONYMOUS, subject, error, certificate }
   }
   const reconnectMs = Math.min(nowMs + RECONNECT_AFTER_MS, endMsOf(certificate) - RECONNECT_BEFORE_END_MS)
-  return { names: dnsNamesOf(certificate), title, fault: null, certificate, reconnectMs }
+  return { names: dnsNamesOf(certificate), subject, error: null, certificate, reconnectMs }
 }

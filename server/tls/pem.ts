@@ -28,6 +28,6 @@ export function altNamesOf({ subjectAltName = '' }: X509Certificate, kind: 'DNS'
 }
 
 /** Whether one of the DNS names is the member's name, alone or followed by a domain. */
-export function namesMember(names: readonly string[], member: string): boolean {
+export function matchesMember(names: readonly string[], member: string): boolean {
   return names.some((name) => name === member || name.startsWith(`${member}.`))
 }

@@ -2,30 +2,30 @@
 import type { Socket } from 'node:net'
 import type { Server, TLSSocket } from 'node:tls'
 
-const nameOf = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`
+const remoteKey = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`
 
-export class Handshakes {
+export class PendingHandshakes {
   /** Raw sockets by remote address and port, because a TLS socket does not expose the socket that it wraps. */
   readonly #sockets = new Map<string, Socket>()
 
-  constructor(server: Server, most: number) {
+  constructor(server: Server, max: number) {
     server.prependListener('connection', (socket: Socket) => {
-      const name = nameOf(socket)
+      const name = remoteKey(socket)
       this.#sockets.set(name, socket)
       socket.once('close', () => {
         if (this.#sockets.get(name) === socket) this.#sockets.delete(name)
       })
-      if (this.#sockets.size > most) this.#sockets.values().next().value!.destroy()
+      if (this.#sockets.size > max) this.#sockets.values().next().value!.destroy()
     })
-    server.on('secureConnection', (socket: TLSSocket) => void this.#sockets.delete(nameOf(socket)))
+    server.on('secureConnection', (socket: TLSSocket) => void this.#sockets.delete(remoteKey(socket)))
   }
 
-  endAll(): void {
+  destroyAll(): void {
     for (const socket of this.#sockets.values()) socket.destroy()
   }
 
   /** The raw socket under a TLS socket whose handshake has not finished. */
-  under(socket: Socket): Socket | undefined {
-    return this.#sockets.get(nameOf(socket))
+  rawSocket(socket: Socket): Socket | undefined {
+    return this.#sockets.get(remoteKey(socket))
   }
 }

@@ -9,42 +9,42 @@ import type { TLSSocket } from 'node:tls'
 import { ERRORS } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
-import { HandshakeLine } from './handshake-queue.js'
-import { Handshakes } from './pending-handshakes.js'
-import { PeerCertificates, type Visitor } from './peer-certificates.js'
+import { HandshakeQueue } from './handshake-queue.js'
+import { PeerCertificates, type TlsPeer } from './peer-certificates.js'
+import { PendingHandshakes } from './pending-handshakes.js'
 
 const HANDSHAKE_MS = 10_000
 /** High, because all clients of a failed member reconnect at once. */
 const HANDSHAKES_MAX = 8_192
 
-const PLAIN = JSON.stringify({
+const PLAIN_HTTP_PROBLEM = JSON.stringify({
   title: ERRORS.INVALID_ARGUMENT.title,
   status: 400,
   detail: 'this port uses TLS: use https:// instead of http://',
   code: 'INVALID_ARGUMENT',
   retryable: false,
 })
-const ANSWER = [
+const PLAIN_HTTP_RESPONSE = [
   'HTTP/1.1 400 Bad Request',
   'Content-Type: application/problem+json',
   'Connection: close',
-  `Content-Length: ${PLAIN.length}`,
+  `Content-Length: ${PLAIN_HTTP_PROBLEM.length}`,
   '',
-  PLAIN,
+  PLAIN_HTTP_PROBLEM,
 ].join('\r\n')
 
 /** Inserts the queue before Node's own connection listener, which starts the TLS handshake. */
-function lineUp(server: Server, line: HandshakeLine): void {
+function installQueue(server: Server, queue: HandshakeQueue): void {
   const listeners = server.listeners('connection')
   server.removeAllListeners('connection')
   server.on('connection', (socket: Socket) =>
-    line.enter(socket, () => {
+    queue.enqueue(socket, () => {
       for (const listener of listeners) listener.call(server, socket)
     }),
   )
 }
 
-export class ClientPort {
+export class TlsClientPort {
   readonly #credentials: Credentials
   readonly #clock: Clock
   /** Null if client certificates are not requested. */
@@ -53,37 +53,39 @@ export class ClientPort {
   constructor(credentials: Credentials, clock: Clock) {
     this.#credentials = credentials
     this.#clock = clock
-    this.#peerCertificates = credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
+    this.#peerCertificates =
+      credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
   }
 
   /** Like `https.createServer`, with this port's TLS settings. */
   createServer(options: ServerOptions, listener: RequestListener): Server {
-    const asks = this.#peerCertificates !== null
+    const requestCert = this.#peerCertificates !== null
     // Health checks need no certificate, so the requirement is enforced per request.
-    const tls = { requestCert: asks, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
+    const tls = { requestCert: requestCert, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
-    lineUp(server, new HandshakeLine(this.#clock))
-    const handshakes = new Handshakes(server, HANDSHAKES_MAX)
+    installQueue(server, new HandshakeQueue(this.#clock))
+    const handshakes = new PendingHandshakes(server, HANDSHAKES_MAX)
     // Node's version ignores connections that are still in the handshake, and a silent one would delay shutdown.
     const closeAll = server.closeAllConnections.bind(server)
     server.closeAllConnections = () => {
       closeAll()
-      handshakes.endAll()
+      handshakes.destroyAll()
     }
     // The default listener would treat the error as a malformed HTTP request and respond on the failed connection.
     server.removeAllListeners('tlsClientError')
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
-      if (error.code === 'ERR_SSL_HTTP_REQUEST') handshakes.under(socket)?.end(ANSWER)
+      if (error.code === 'ERR_SSL_HTTP_REQUEST') handshakes.rawSocket(socket)?.end(PLAIN_HTTP_RESPONSE)
       else socket.destroy()
     })
-    if (this.#peerCertificates !== null) server.prependListener('secureConnection', (socket) => this.#peerCertificates?.came(socket))
-    const stop = this.#credentials.listen(() => server.setSecureContext(this.#credentials.context))
+    if (this.#peerCertificates !== null)
+      server.prependListener('secureConnection', (socket) => this.#peerCertificates?.register(socket))
+    const stop = this.#credentials.onChange(() => server.setSecureContext(this.#credentials.context))
     server.once('close', stop)
     return server
   }
 
   /** The TLS identity of a request's socket; null if client certificates are not requested. */
-  visitorOf(socket: Socket): Visitor | null {
-    return this.#peerCertificates?.of(socket) ?? null
+  peerOf(socket: Socket): TlsPeer | null {
+    return this.#peerCertificates?.get(socket) ?? null
   }
 }

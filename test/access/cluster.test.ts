@@ -4,13 +4,13 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
-import { hashOf, newKey } from '#server/access/index.js'
+import { hashKey, newKey } from '#server/access/index.js'
 import { scratch } from '../cli/support/process.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 
 const [FIRST, SECOND] = [newKey(), newKey()]
-const INIT = { kind: 'init', hash: hashOf(FIRST) } as const
-const CREATE = { kind: 'keyCreate', hash: hashOf(SECOND), owner: 'admin', roles: [] } as const
+const INIT = { kind: 'init', hash: hashKey(FIRST) } as const
+const CREATE = { kind: 'keyCreate', hash: hashKey(SECOND), owner: 'admin', roles: [] } as const
 
 function submit({ replica }: TrioMember, command: ClientCommand): Promise<number> {
   return new Promise((resolve) =>
@@ -18,7 +18,7 @@ function submit({ replica }: TrioMember, command: ClientCommand): Promise<number
   )
 }
 
-async function three(t: Test) {
+async function startTrio(t: Test) {
   const trio = await Trio.serving()
   t.teardown(() => trio.close())
   await trio.advance(500)
@@ -28,7 +28,7 @@ async function three(t: Test) {
 }
 
 t.test('a new key is valid on every member at once, and revoking it ends its sessions within a second', async (t) => {
-  const { trio, change } = await three(t)
+  const { trio, change } = await startTrio(t)
   await change(INIT)
   await trio.advance(500)
   trio.followers[0]!.isolate()
@@ -46,53 +46,59 @@ t.test('a new key is valid on every member at once, and revoking it ends its ses
   for (const client of clients) await t.rejects(trio.until(client.get('a')), { code: 'UNAUTHENTICATED' })
 })
 
-t.test('when authentication is enabled, a client with a key keeps its lease and loss signal; others are rejected', async (t) => {
-  const { trio, change } = await three(t)
-  const [ready, other] = [trio.client({ credential: FIRST }), trio.client({ name: 'admin' })]
-  const lease = await trio.until(ready.acquire('a', { ttl: '1h' }))
-  const lost = lease.lostSignal()
-  await trio.until(other.ready())
-  await change(INIT)
-  await trio.advance(500)
-  await trio.leader.kill()
-  await trio.until(lease.renew())
-  await t.rejects(trio.until(other.revoke('a')), { code: 'UNAUTHENTICATED' })
-  await trio.until(trio.client({ credential: FIRST, name: 'operator' }).revoke('a'))
-  await trio.advance(500)
-  t.equal(lost.reason?.reason, 'revoked')
-})
+t.test(
+  'when authentication is enabled, a client with a key keeps its lease and loss signal; others are rejected',
+  async (t) => {
+    const { trio, change } = await startTrio(t)
+    const [ready, other] = [trio.client({ credential: FIRST }), trio.client({ name: 'admin' })]
+    const lease = await trio.until(ready.acquire('a', { ttl: '1h' }))
+    const lost = lease.lostSignal()
+    await trio.until(other.ready())
+    await change(INIT)
+    await trio.advance(500)
+    await trio.leader.kill()
+    await trio.until(lease.renew())
+    await t.rejects(trio.until(other.revoke('a')), { code: 'UNAUTHENTICATED' })
+    await trio.until(trio.client({ credential: FIRST, name: 'operator' }).revoke('a'))
+    await trio.advance(500)
+    t.equal(lost.reason?.reason, 'revoked')
+  },
+)
 
-t.test('a write accepted by a member that does not know yet that authentication is enabled is not executed', async (t) => {
-  const { trio, change } = await three(t)
-  await trio.until(trio.client().acquire('a', { ttl: '1h' }))
-  const behind = trio.followers[0]!
-  behind.pause(100)
-  await change(INIT)
-  t.notOk(behind.replica.state.access.enabled)
-  const answer = submit(behind, { op: OP.revoke, principal: 'admin', name: 'a', request: null })
-  t.equal(await trio.until(answer), ERRORS.OVERLOADED.wire)
-  t.not(trio.leader.replica.state.lease('a'), null)
-})
+t.test(
+  'a write accepted by a member that does not know yet that authentication is enabled is not executed',
+  async (t) => {
+    const { trio, change } = await startTrio(t)
+    await trio.until(trio.client().acquire('a', { ttl: '1h' }))
+    const behind = trio.followers[0]!
+    behind.pause(100)
+    await change(INIT)
+    t.notOk(behind.replica.state.access.enabled)
+    const answer = submit(behind, { op: OP.revoke, principal: 'admin', name: 'a', request: null })
+    t.equal(await trio.until(answer), ERRORS.OVERLOADED.wire)
+    t.not(trio.leader.replica.state.lease('a'), null)
+  },
+)
 
 t.test('a standby survives a late key rotation, but fails if its key stays invalid for a minute', async (t) => {
-  const { trio, change } = await three(t)
+  const { trio, change } = await startTrio(t)
   for (const one of [INIT, CREATE]) await change(one)
   await trio.until(trio.client({ credential: FIRST }).acquire('a', { ttl: '1h' }))
   const credentialFile = join(scratch(t), 'key')
   writeFileSync(credentialFile, SECOND)
-  const heard: unknown[] = []
+  const errors: unknown[] = []
   const leading = trio
     .client({ credentialFile })
-    .lead('a', { onError: (error) => void heard.push(error) }, async () => 'stop')
+    .lead('a', { onError: (error) => void errors.push(error) }, async () => 'stop')
   await trio.advance(500)
   await change({ kind: 'keyRevoke', id: keyIdOf(CREATE.hash) })
   await trio.advance(2_000)
-  t.match(heard[0], { code: 'UNAUTHENTICATED', retryable: true })
+  t.match(errors[0], { code: 'UNAUTHENTICATED', retryable: true })
   const third = newKey()
-  await change({ ...CREATE, hash: hashOf(third) })
+  await change({ ...CREATE, hash: hashKey(third) })
   writeFileSync(credentialFile, third)
   await trio.advance(10_000)
   t.equal(trio.leader.replica.state.waiterCount, 1)
-  await change({ kind: 'keyRevoke', id: keyIdOf(hashOf(third)) })
+  await change({ kind: 'keyRevoke', id: keyIdOf(hashKey(third)) })
   await t.rejects(trio.until(leading, 120_000), { code: 'UNAUTHENTICATED', retryable: false })
 })

@@ -19,26 +19,26 @@ import { newKey } from '#server/access/index.js'
 import { addAuthHooks } from '#server/http/request/authenticate.js'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
-import { AccessWorld, QUOTA } from './fixture.js'
+import { AccessFixture, QUOTA } from './fixture.js'
 
 const HEALTH = / \/(healthz|readyz)$/
 
-async function routesOf(world: AccessWorld): Promise<string[]> {
-  const { paths } = await world.must('GET /openapi.json')
+async function routesOf(fixture: AccessFixture): Promise<string[]> {
+  const { paths } = await fixture.asAdmin('GET /openapi.json')
   return Object.entries<object>(paths).flatMap(([path, methods]) =>
     Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replaceAll(/\{\w+\}/g, 'x')}`),
   )
 }
 
-async function statusOf(world: AccessWorld, ...what: Parameters<AccessWorld['open']>) {
-  const response = await world.open(...what)
+async function statusOf(fixture: AccessFixture, ...what: Parameters<AccessFixture['open']>) {
+  const response = await fixture.open(...what)
   response.destroy()
   return response.statusCode
 }
 
 t.test('only the health routes answer without a valid credential', async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const routes = await routesOf(world)
+  const fixture = await AccessFixture.withAuth(t)
+  const routes = await routesOf(fixture)
   t.ok(routes.length > 50)
   for (const route of [
     ...routes,
@@ -50,32 +50,32 @@ t.test('only the health routes answer without a valid credential', async (t) => 
   ])
     for (const credential of [null, newKey()]) {
       const headers = { 'leasehold-client': 'admin' }
-      t.equal(await statusOf(world, credential, route, undefined, { headers }), HEALTH.test(route) ? 200 : 401, route)
+      t.equal(await statusOf(fixture, credential, route, undefined, { headers }), HEALTH.test(route) ? 200 : 401, route)
     }
-  t.match((await world.ask(null, 'GET /metrics')).headers, { 'www-authenticate': /^Bearer / })
+  t.match((await fixture.request(null, 'GET /metrics')).headers, { 'www-authenticate': /^Bearer / })
 })
 
 t.test('full rights on other names grant access to no route except whoami', async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const { key } = await world.key('other', `${VERBS.slice(0, -3)}=y`)
-  for (const route of await routesOf(world)) {
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('other', `${VERBS.slice(0, -3)}=y`)
+  for (const route of await routesOf(fixture)) {
     if (HEALTH.test(route) || route.endsWith('/whoami')) continue
     const list = / \/v1\/\w+$/.test(route) ? '?prefix=x' : ''
     const query = route.endsWith('/check') ? '?principal=admin&verb=lease:read' : list
     const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'y' }, { quota: 'x' }] } : undefined
-    t.equal(await statusOf(world, key, route + query, body), 403, route)
+    t.equal(await statusOf(fixture, key, route + query, body), 403, route)
   }
 })
 
 t.test('a read-only principal cannot write, list keys or roles, or take a backup', async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const { key } = await world.key('reader', VERBS.filter((verb) => verb.endsWith(':read')).join())
-  const changes = (await routesOf(world)).filter((route) => !/^(GET|HEAD) /.test(route))
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('reader', VERBS.filter((verb) => verb.endsWith(':read')).join())
+  const changes = (await routesOf(fixture)).filter((route) => !/^(GET|HEAD) /.test(route))
   for (const route of [...changes, 'GET /v1/cluster/backup', 'GET /v1/access/keys', 'GET /v1/access/roles']) {
     const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'x' }] } : undefined
-    t.equal(await statusOf(world, key, route, body), 403, route)
+    t.equal(await statusOf(fixture, key, route, body), 403, route)
   }
-  for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(world, key, route), 200, route)
+  for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(fixture, key, route), 200, route)
 })
 
 t.test('a route that declares no permission cannot be registered', async (t) => {
@@ -86,20 +86,20 @@ t.test('a route that declares no permission cannot be registered', async (t) => 
 })
 
 t.test('a session with a missing or wrong credential gets no reply to its requests', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const fixture = await AccessFixture.withAuth(t)
   const writer = new RequestFrameWriter()
   for (const op of Object.values(OP)) writer.add(op, 1, op, 1_000, [])
   const requests = writer.take()
-  const greetings = [hello({ clientName: 'admin' }), hello({ credential: newKey() }), requests]
-  for (const greeting of greetings) {
-    const socket = new WebSocket(`${world.url}/v1/session`)
-    const heard: string[] = []
-    socket.on('message', (frame: Buffer) => heard.push(errorOfWire(decodeRefused(frame).code)))
+  const firstFrames = [hello({ clientName: 'admin' }), hello({ credential: newKey() }), requests]
+  for (const firstFrame of firstFrames) {
+    const socket = new WebSocket(`${fixture.url}/v1/session`)
+    const received: string[] = []
+    socket.on('message', (frame: Buffer) => received.push(errorOfWire(decodeRefused(frame).code)))
     await once(socket, 'open')
-    socket.send(greeting)
+    socket.send(firstFrame)
     socket.send(requests)
     await once(socket, 'close')
-    t.same(heard, [greeting === requests ? 'INVALID_ARGUMENT' : 'UNAUTHENTICATED'])
+    t.same(received, [firstFrame === requests ? 'INVALID_ARGUMENT' : 'UNAUTHENTICATED'])
   }
 })
 
@@ -158,13 +158,13 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
 }
 
 t.test('each session operation requires its verb on its name, according to the current role', async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const { key } = await world.key('one')
-  const session = await RawSession.connect(world.url, 'admin', 'a'.repeat(32), { credential: key })
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('one')
+  const session = await RawSession.connect(fixture.url, 'admin', 'a'.repeat(32), { credential: key })
   t.teardown(() => session.terminate())
   const named = VERBS.slice(0, -3)
   for (const verb of named) {
-    await world.allow('one', `${verb}=x`, `${named}=y`, VERBS.slice(-3).join())
+    await fixture.allow('one', `${verb}=x`, `${named}=y`, VERBS.slice(-3).join())
     const wrong: string[] = []
     for (const [name, op] of Object.entries(OP))
       for (const [fields, ...enough] of CASES[name as keyof typeof OP]) {

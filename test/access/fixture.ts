@@ -12,7 +12,7 @@ import { ServerTelemetry } from '#server/http/observability/telemetry.js'
 import { type RunningServer, type ServerConfig, startServer } from '#server/member/server.js'
 import { inProcess, scratch } from '../cli/support/process.js'
 
-export interface Answer {
+export interface HttpResult {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   readonly text: string
@@ -21,7 +21,7 @@ export interface Answer {
 
 export const QUOTA = { bandwidths: [{ tokens: 1_000, perMs: 1_000 }] }
 
-export class AccessWorld {
+export class AccessFixture {
   readonly folder: string
   readonly #t: Test
   #server: RunningServer | null = null
@@ -38,11 +38,11 @@ export class AccessWorld {
   }
 
   /** Starts a server and enables authentication. */
-  static async guarded(t: Test, config: Partial<ServerConfig> = {}): Promise<AccessWorld> {
-    const world = new AccessWorld(t)
-    await world.start(config)
-    await world.init()
-    return world
+  static async withAuth(t: Test, config: Partial<ServerConfig> = {}): Promise<AccessFixture> {
+    const fixture = new AccessFixture(t)
+    await fixture.start(config)
+    await fixture.init()
+    return fixture
   }
 
   get url(): string {
@@ -71,7 +71,7 @@ export class AccessWorld {
   }
 
   async init(options: RequestOptions = {}): Promise<void> {
-    this.admin = (await this.ask(null, 'POST /v1/access/init', undefined, options)).body.key
+    this.admin = (await this.request(null, 'POST /v1/access/init', undefined, options)).body.key
   }
 
   /** Writes a file and returns its path. */
@@ -101,23 +101,23 @@ export class AccessWorld {
     })
   }
 
-  async ask(...what: Parameters<AccessWorld['open']>): Promise<Answer> {
-    const response = await this.open(...what)
+  async request(...args: Parameters<AccessFixture['open']>): Promise<HttpResult> {
+    const response = await this.open(...args)
     const { statusCode: status = 0, headers } = response
     const all = await text(response)
     return { status, headers, text: all, body: all.startsWith('{') ? JSON.parse(all) : null }
   }
 
   /** Sends a request as admin. Throws unless the status is 200. */
-  async must(route: string, body?: unknown): Promise<Answer['body']> {
-    const answer = await this.ask(this.admin, route, body)
+  async asAdmin(route: string, body?: unknown): Promise<HttpResult['body']> {
+    const answer = await this.request(this.admin, route, body)
     if (answer.status !== 200) throw new Error(`${route}: ${answer.text}`)
     return answer.body
   }
 
   /** Replaces the principal's rules, given in command-line syntax. */
   async allow(principal: string, ...rules: string[]): Promise<void> {
-    await this.must(`PUT /v1/access/roles/${principal.replaceAll(/\W/g, '-')}`, {
+    await this.asAdmin(`PUT /v1/access/roles/${principal.replaceAll(/\W/g, '-')}`, {
       rules: rules.map(parseRule),
       principals: [principal],
     })
@@ -126,7 +126,7 @@ export class AccessWorld {
   /** Creates a key. If rules are given, they replace the principal's. */
   async key(principal: string, ...rules: string[]): Promise<{ key: string; id: string }> {
     if (rules.length > 0) await this.allow(principal, ...rules)
-    return this.must('POST /v1/access/keys', { principal })
+    return this.asAdmin('POST /v1/access/keys', { principal })
   }
 
   client(options: Partial<ClientOptions>): Client {
@@ -141,7 +141,7 @@ export class AccessWorld {
 }
 
 /** Polls a condition. Throws after about 30 s. */
-export async function soon(holds: () => boolean | Promise<boolean>): Promise<void> {
+export async function eventually(holds: () => boolean | Promise<boolean>): Promise<void> {
   for (let tries = 0; !(await holds()); tries++) {
     if (tries === 3_000) throw new Error(`timed out waiting for ${holds}`)
     await new Promise((resolve) => setTimeout(resolve, 10))

@@ -6,31 +6,31 @@ import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
 import { AuthFailureLog } from '#server/access/auth-failure-log.js'
-import { hashOf, newKey } from '#server/access/index.js'
+import { hashKey, newKey } from '#server/access/index.js'
 import { inProcess } from '../cli/support/process.js'
 import { RawSession } from '../support/raw-session.js'
 import { Remembered, realClock } from '../support/real.js'
-import { AccessWorld, soon } from './fixture.js'
+import { AccessFixture, eventually } from './fixture.js'
 
 const WHOAMI = 'GET /v1/access/whoami'
 
 t.test('the CLI enables authentication and manages keys and roles', async (t) => {
-  const world = new AccessWorld(t)
-  await world.start()
-  const path = join(world.folder, 'admin.key')
-  t.match(await world.cli('access whoami'), { code: 0, out: /authentication is disabled/ })
-  t.match(await world.cli('access key create one'), { code: 1, out: /^$/, err: /authentication is not enabled/ })
-  t.match(await world.cli(`access init --out ${path} --credential-file ${path}`), { code: 0, out: /^$/ })
+  const fixture = new AccessFixture(t)
+  await fixture.start()
+  const path = join(fixture.folder, 'admin.key')
+  t.match(await fixture.cli('access whoami'), { code: 0, out: /authentication is disabled/ })
+  t.match(await fixture.cli('access key create one'), { code: 1, out: /^$/, err: /authentication is not enabled/ })
+  t.match(await fixture.cli(`access init --out ${path} --credential-file ${path}`), { code: 0, out: /^$/ })
   t.equal(statSync(path).mode & 0o777, 0o600)
-  t.match(await world.cli('lease list'), { code: 1, err: /UNAUTHENTICATED.*--credential-file/ })
-  t.match(await world.cli(`access init --out ${path}`), { code: 1, err: /already exists/ })
-  t.match(await world.cli(`access init --out ${path}2`), { code: 1, err: /authentication is already enabled/ })
+  t.match(await fixture.cli('lease list'), { code: 1, err: /UNAUTHENTICATED.*--credential-file/ })
+  t.match(await fixture.cli(`access init --out ${path}`), { code: 1, err: /already exists/ })
+  t.match(await fixture.cli(`access init --out ${path}2`), { code: 1, err: /authentication is already enabled/ })
   t.notOk(existsSync(`${path}2`))
-  world.admin = readFileSync(path, 'utf8').trim()
+  fixture.admin = readFileSync(path, 'utf8').trim()
   const rule = 'lease:read,hold,quota:set=a/'
-  t.equal((await world.cli(`access role set r --allow ${rule}`)).out, `role   r\nallow  ${rule}\nfor    nobody\n`)
-  const { key, id } = JSON.parse((await world.cli('access key create one --role r --json')).out)
-  const expected: [line: string, code: number, said: RegExp, credential?: string][] = [
+  t.equal((await fixture.cli(`access role set r --allow ${rule}`)).out, `role   r\nallow  ${rule}\nfor    nobody\n`)
+  const { key, id } = JSON.parse((await fixture.cli('access key create one --role r --json')).out)
+  const expected: [line: string, code: number, output: RegExp, credential?: string][] = [
     ['access whoami', 0, new RegExp(`principal +one\nby +key ${id}\nroles +r\nallow +${rule}`), key],
     ['quota set a/q --rate 5/s --if-version 0', 0, /a\/q/, key],
     ['access check one lease:hold a/b', 0, /^yes, by the role r/, key],
@@ -50,7 +50,7 @@ t.test('the CLI enables authentication and manages keys and roles', async (t) =>
     ['access role get r', 1, /ROLE_NOT_FOUND/],
     [`access key revoke ${id}`, 0, /of one/],
     ['access whoami', 1, /was revoked/, key],
-    [`access key create two --from ${world.file('two', 'ab'.repeat(32))}`, 0, /the key of two is in/],
+    [`access key create two --from ${fixture.file('two', 'ab'.repeat(32))}`, 0, /the key of two is in/],
     ['access whoami', 0, /principal +two/, 'ab'.repeat(32)],
     ['access key', 2, /missing subcommand for "access key"/],
     ['access key creat', 2, /access key create/],
@@ -58,9 +58,9 @@ t.test('the CLI enables authentication and manages keys and roles', async (t) =>
     ['__complete access key r', 0, /^revoke\t/],
     ['__complete access role get a', 0, /^admin\t/],
   ]
-  for (const [line, code, said, credential] of expected) {
-    const outcome = await world.cli(line, credential)
-    t.match({ code: outcome.code, said: outcome.out + outcome.err }, { code, said }, line)
+  for (const [line, code, output, credential] of expected) {
+    const outcome = await fixture.cli(line, credential)
+    t.match({ code: outcome.code, output: outcome.out + outcome.err }, { code, output }, line)
   }
 })
 
@@ -76,117 +76,124 @@ t.test('access init prints the admin key even if the response is lost', async (t
 })
 
 t.test('only the exact key is accepted', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const fixture = await AccessFixture.withAuth(t)
   const [near, short] = [newKey(), 'password']
-  const hash = hashOf(near).replace(/.$/, (last) => (last === '0' ? '1' : '0'))
-  await world.must('POST /v1/access/keys', { principal: 'admin', hash })
-  await world.must('POST /v1/access/keys', { principal: 'admin', hash: hashOf(short) })
-  const { admin } = world
-  for (const wrong of [near, short, admin.slice(0, -1), `${admin}A`, hashOf(admin), ''])
-    t.equal((await world.ask(wrong, WHOAMI)).status, 401)
-  t.equal((await world.ask(null, WHOAMI, undefined, { headers: { authorization: `bearer ${admin}` } })).status, 200)
+  const hash = hashKey(near).replace(/.$/, (last) => (last === '0' ? '1' : '0'))
+  await fixture.asAdmin('POST /v1/access/keys', { principal: 'admin', hash })
+  await fixture.asAdmin('POST /v1/access/keys', { principal: 'admin', hash: hashKey(short) })
+  const { admin } = fixture
+  for (const wrong of [near, short, admin.slice(0, -1), `${admin}A`, hashKey(admin), ''])
+    t.equal((await fixture.request(wrong, WHOAMI)).status, 401)
+  t.equal(
+    (await fixture.request(null, WHOAMI, undefined, { headers: { authorization: `bearer ${admin}` } })).status,
+    200,
+  )
 })
 
 t.test('replacing a key in its file and then revoking it fails no request', async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const old = await world.key('one', 'lease:hold')
-  const client = world.client({ credentialFile: world.file('key', `${old.key}\n`) })
+  const fixture = await AccessFixture.withAuth(t)
+  const old = await fixture.key('one', 'lease:hold')
+  const client = fixture.client({ credentialFile: fixture.file('key', `${old.key}\n`) })
   const lease = await client.acquire('a', { ttl: '1h' })
   const waiting = client.acquire('a', { wait: '1m' })
-  world.file('key', Buffer.from(`\ufeff${(await world.key('one')).key}\r\n`, 'utf16le'))
-  await world.must(`DELETE /v1/access/keys/${old.id}`)
+  fixture.file('key', Buffer.from(`\ufeff${(await fixture.key('one')).key}\r\n`, 'utf16le'))
+  await fixture.asAdmin(`DELETE /v1/access/keys/${old.id}`)
   await lease.renew()
   await lease.release()
   t.ok((await waiting).token > lease.token)
 })
 
 t.test("reusing another principal's session id does not end its session", async (t) => {
-  const world = await AccessWorld.guarded(t)
-  const open = (credential: string) => RawSession.connect(world.url, 'same', 'a'.repeat(32), { credential })
-  const sessions = [await open(world.admin), await open((await world.key('one')).key)]
-  t.match((await world.ask(world.admin, 'GET /metrics')).text, /leasehold_sessions 2/)
+  const fixture = await AccessFixture.withAuth(t)
+  const open = (credential: string) => RawSession.connect(fixture.url, 'same', 'a'.repeat(32), { credential })
+  const sessions = [await open(fixture.admin), await open((await fixture.key('one')).key)]
+  t.match((await fixture.request(fixture.admin, 'GET /metrics')).text, /leasehold_sessions 2/)
   for (const session of sessions) session.terminate()
 })
 
 t.test('an init key is installed only once, a rescue key is added, and a backup preserves both outcomes', async (t) => {
-  const world = new AccessWorld(t)
+  const fixture = new AccessFixture(t)
   const [first, rescue] = ['0123456789abcdef'.repeat(4), newKey()]
-  const status = async (key: string | null) => (await world.ask(key, 'GET /v1/access/keys')).status
-  await t.rejects(world.start({ keyFile: { kind: 'init', path: world.file('first', 'secret') } }), /first: .*too short/)
-  const keyFile = { kind: 'init', path: world.file('first', `${first}\n`) } as const
-  await world.start({ keyFile })
+  const status = async (key: string | null) => (await fixture.request(key, 'GET /v1/access/keys')).status
+  await t.rejects(
+    fixture.start({ keyFile: { kind: 'init', path: fixture.file('first', 'secret') } }),
+    /first: .*too short/,
+  )
+  const keyFile = { kind: 'init', path: fixture.file('first', `${first}\n`) } as const
+  await fixture.start({ keyFile })
   t.not(await status(null), 200)
-  await soon(async () => (await status(first)) === 200)
-  world.admin = first
-  await world.key('admin')
-  await world.must(`DELETE /v1/access/keys/${hashOf(first).slice(0, 16)}`)
-  await world.start({ keyFile })
+  await eventually(async () => (await status(first)) === 200)
+  fixture.admin = first
+  await fixture.key('admin')
+  await fixture.asAdmin(`DELETE /v1/access/keys/${hashKey(first).slice(0, 16)}`)
+  await fixture.start({ keyFile })
   t.equal(await status(first), 401)
-  await world.start({ keyFile: { kind: 'rescue', path: world.file('rescue', rescue) } })
-  await soon(async () => (await status(rescue)) === 200)
-  await world.start()
-  const [backup, dataPath] = [join(world.folder, 'backup'), join(world.folder, 'restored')]
-  t.match(await world.cli(`backup ${backup}`, rescue), { code: 0 })
-  t.match(await world.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
-  await world.start({ dataPath })
+  await fixture.start({ keyFile: { kind: 'rescue', path: fixture.file('rescue', rescue) } })
+  await eventually(async () => (await status(rescue)) === 200)
+  await fixture.start()
+  const [backup, dataPath] = [join(fixture.folder, 'backup'), join(fixture.folder, 'restored')]
+  t.match(await fixture.cli(`backup ${backup}`, rescue), { code: 0 })
+  t.match(await fixture.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
+  await fixture.start({ dataPath })
   t.same([await status(null), await status(first), await status(rescue)], [401, 401, 200])
 })
 
 t.test('the init file is needed only while authentication is disabled', async (t) => {
-  const world = new AccessWorld(t)
-  const keyFile = { kind: 'init', path: join(world.folder, 'first') } as const
+  const fixture = new AccessFixture(t)
+  const keyFile = { kind: 'init', path: join(fixture.folder, 'first') } as const
   const key = newKey()
-  const status = async (key: string | null) => (await world.ask(key, 'GET /v1/leases')).status
-  await t.rejects(world.start({ keyFile }), /first: no such file/, 'a new server does not start without it')
-  await world.start()
-  await world.start({ keyFile })
-  await soon(() => world.log.includes('access init file missing'))
+  const status = async (key: string | null) => (await fixture.request(key, 'GET /v1/leases')).status
+  await t.rejects(fixture.start({ keyFile }), /first: no such file/, 'a new server does not start without it')
+  await fixture.start()
+  await fixture.start({ keyFile })
+  await eventually(() => fixture.log.includes('access init file missing'))
   t.equal(await status(null), 503, 'a server with data starts, but serves no requests')
-  world.file('first', key)
-  await soon(async () => (await status(key)) === 200)
-  world.log = ''
-  for (const remove of [() => world.file('first', ''), () => rmSync(keyFile.path)]) {
+  fixture.file('first', key)
+  await eventually(async () => (await status(key)) === 200)
+  fixture.log = ''
+  for (const remove of [() => fixture.file('first', ''), () => rmSync(keyFile.path)]) {
     remove()
-    await world.start({ keyFile })
+    await fixture.start({ keyFile })
     t.same([await status(key), await status(null)], [200, 401])
   }
-  t.notMatch(world.log, /init file missing/)
-  await t.rejects(world.start({ keyFile: { ...keyFile, kind: 'rescue' } }), /no such file/)
+  t.notMatch(fixture.log, /init file missing/)
+  await t.rejects(fixture.start({ keyFile: { ...keyFile, kind: 'rescue' } }), /no such file/)
 })
 
 t.test('secrets appear in no log, error, metric, history or backup', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const fixture = await AccessFixture.withAuth(t)
   // It has no prefix that a redaction filter could match.
   const plain = 'c0ffee11'.repeat(8)
-  await world.must('POST /v1/access/keys', { principal: 'one', hash: hashOf(plain) })
-  const secrets = [world.admin, plain, 'deadbee7'.repeat(8), newKey(), `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.sig`]
-  const said: unknown[] = []
+  await fixture.asAdmin('POST /v1/access/keys', { principal: 'one', hash: hashKey(plain) })
+  const secrets = [fixture.admin, plain, 'deadbee7'.repeat(8), newKey(), `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.sig`]
+  const output: unknown[] = []
   for (const secret of secrets) {
-    for (const shown of [secret, `${secret} x`]) said.push(await world.ask(shown, 'PUT /v1/leases/a', { holder: 'h' }))
-    said.push(await world.ask(world.admin, `DELETE /v1/access/keys/${secret}`))
-    said.push(await world.client({ credential: secret }).revoke('b').catch(String))
+    for (const presented of [secret, `${secret} x`])
+      output.push(await fixture.request(presented, 'PUT /v1/leases/a', { holder: 'h' }))
+    output.push(await fixture.request(fixture.admin, `DELETE /v1/access/keys/${secret}`))
+    output.push(await fixture.client({ credential: secret }).revoke('b').catch(String))
     for (const line of [
       'access key revoke',
       'status --credential-file',
       'status --credential',
       'serve --access-init-file x --jwt-keys',
     ])
-      said.push(await world.cli(`${line} ${secret}`))
+      output.push(await fixture.cli(`${line} ${secret}`))
     for (const options of [
       { credential: `${secret} x` },
       { credentialFile: secret },
-      { credentialFile: world.file('k', `${secret} x`) },
+      { credentialFile: fixture.file('k', `${secret} x`) },
     ])
-      said.push(String(t.throws(() => createClient({ endpoints: [world.url], ...options }))))
+      output.push(String(t.throws(() => createClient({ endpoints: [fixture.url], ...options }))))
   }
-  said.push(await world.cli(`access key create ${world.admin}`), await world.cli(`status ${world.admin}`))
-  await world.ask(null, 'GET /v1/leases', undefined, { headers: { 'x-request-id': world.admin } })
+  output.push(await fixture.cli(`access key create ${fixture.admin}`), await fixture.cli(`status ${fixture.admin}`))
+  await fixture.request(null, 'GET /v1/leases', undefined, { headers: { 'x-request-id': fixture.admin } })
   for (const path of ['/metrics', '/v1/history', '/v1/access/keys', '/v1/cluster/backup'])
-    said.push(await world.ask(world.admin, `GET ${path}`))
-  await world.stop()
-  const all = JSON.stringify(said) + world.log
+    output.push(await fixture.request(fixture.admin, `GET ${path}`))
+  await fixture.stop()
+  const all = JSON.stringify(output) + fixture.log
   for (const secret of secrets) t.notOk(all.includes(secret.slice(0, 16)), secret)
-  t.match(world.log, /"credential refused","address":"127.0.0.1","count":1,/)
+  t.match(fixture.log, /"credential refused","address":"127.0.0.1","count":1,/)
   t.match(all, /connections_refused_total\{reason=\\"credential\\"\} [1-9]/)
 })
 

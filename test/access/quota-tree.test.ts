@@ -1,12 +1,12 @@
 /** Rights in the quota tree: what a tenant may change in its own quota, and which names its errors reveal. */
 import t from 'tap'
-import { AccessWorld, QUOTA } from './fixture.js'
+import { AccessFixture, QUOTA } from './fixture.js'
 
 const FASTER = { bandwidths: [{ tokens: 2_000, perMs: 1_000 }] }
 const path = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`
 
 t.test('a tenant changes its own quotas, and cannot take them out from under a parent', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const fixture = await AccessFixture.withAuth(t)
   const tree = {
     org: {},
     'free/all': {},
@@ -18,9 +18,9 @@ t.test('a tenant changes its own quotas, and cannot take them out from under a p
   }
   const own = ['quota:set,read=t/', 'quota:take=free/']
   const keys = [
-    await world.key('tenant', ...own),
-    await world.key('taker', ...own, 'quota:take=org', 'quota:take=contract'),
-    await world.key('owner', ...own, 'quota:set=org', 'quota:set=contract'),
+    await fixture.key('tenant', ...own),
+    await fixture.key('taker', ...own, 'quota:take=org', 'quota:take=contract'),
+    await fixture.key('owner', ...own, 'quota:set=org', 'quota:set=contract'),
   ]
   // Null deletes. The last column lists who is allowed.
   const changes: [what: string, name: keyof typeof tree, spec: object | null, allowed: string][] = [
@@ -39,26 +39,30 @@ t.test('a tenant changes its own quotas, and cannot take them out from under a p
     ['delete', 't/side', null, 'owner'],
     ['delete below its own parent', 't/leaf', null, 'owner'],
   ]
-  for (const [name, spec] of Object.entries(tree)) await world.must(`PUT ${path(name)}`, { ...QUOTA, ...spec })
+  for (const [name, spec] of Object.entries(tree)) await fixture.asAdmin(`PUT ${path(name)}`, { ...QUOTA, ...spec })
   for (const [what, name, spec, allowed] of changes)
     for (const [at, who] of ['tenant', 'taker', 'owner'].entries()) {
       const route = `${spec === null ? 'DELETE' : 'PUT'} ${path(name)}`
-      const { status, text } = await world.ask(keys[at]!.key, route, spec === null ? undefined : { ...QUOTA, ...spec })
+      const { status, text } = await fixture.request(
+        keys[at]!.key,
+        route,
+        spec === null ? undefined : { ...QUOTA, ...spec },
+      )
       t.equal(status, allowed.includes(who) ? 200 : 403, `${who}: ${what}`)
-      if (status === 200) await world.must(`PUT ${path(name)}`, { ...QUOTA, ...tree[name] })
+      if (status === 200) await fixture.asAdmin(`PUT ${path(name)}`, { ...QUOTA, ...tree[name] })
       else if (allowed === 'owner') t.notMatch(text, /org/, 'the parent is not named')
     }
 })
 
 t.test("errors name a key's own quota only to callers that may read it", async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const fixture = await AccessFixture.withAuth(t)
   const slow = { bandwidths: [{ tokens: 3, perMs: 3_600_000 }] }
-  await world.must('PUT /v1/quotas/secret-parent', slow)
-  await world.must('PUT /v1/quotas/secret', { ...slow, parent: 'secret-parent' })
-  await world.must('PUT /v1/quotas/api-other', QUOTA)
-  await world.must('PUT /v1/quotas/api', { ...QUOTA, perKey: true, keys: [['vip', 'secret']] })
-  await world.must('POST /v1/quotas/secret/take', { cost: 3 })
-  const { key } = await world.key('taker', 'quota:take,set=api')
+  await fixture.asAdmin('PUT /v1/quotas/secret-parent', slow)
+  await fixture.asAdmin('PUT /v1/quotas/secret', { ...slow, parent: 'secret-parent' })
+  await fixture.asAdmin('PUT /v1/quotas/api-other', QUOTA)
+  await fixture.asAdmin('PUT /v1/quotas/api', { ...QUOTA, perKey: true, keys: [['vip', 'secret']] })
+  await fixture.asAdmin('POST /v1/quotas/secret/take', { cost: 3 })
+  const { key } = await fixture.key('taker', 'quota:take,set=api')
   const vip = { key: 'vip' }
   const requests: [route: string, body: object | undefined, status: number][] = [
     ['POST /v1/quotas/api/take', vip, 429],
@@ -71,10 +75,10 @@ t.test("errors name a key's own quota only to callers that may read it", async (
     ['GET /v1/quotas/api/keys/vip', undefined, 200],
   ]
   for (const [route, body, status] of requests) {
-    const answer = await world.ask(key, route, body)
+    const answer = await fixture.request(key, route, body)
     t.match(answer, { status, ...(status === 429 && { body: { quota: 'api' } }) }, route)
     t.notMatch(JSON.stringify(answer), /secret/)
   }
-  t.match(await world.client({ credential: key }).admit('api', 'vip'), { admitted: false, quota: 'api' })
-  t.match((await world.ask(world.admin, 'POST /v1/quotas/api/take', vip)).body, { quota: 'secret' })
+  t.match(await fixture.client({ credential: key }).admit('api', 'vip'), { admitted: false, quota: 'api' })
+  t.match((await fixture.request(fixture.admin, 'POST /v1/quotas/api/take', vip)).body, { quota: 'secret' })
 })

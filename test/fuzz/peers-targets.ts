@@ -4,15 +4,15 @@ import { pack } from '@leasehold/protocol'
 import { FORWARD } from '#server/log/forwards.js'
 import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import { BULK, decodeBulk, encodeBulk } from '#server/log/snapshot/messages.js'
-import { answerOf, askOf } from '#server/peers/bootstrap/messages.js'
+import { parseAnswer, parseQuery } from '#server/peers/bootstrap/messages.js'
 import { FrameError, FrameReader } from '#server/peers/frames.js'
-import { decodeGreeting, greetingBytes, HandshakeError, VERSIONS as versions } from '#server/peers/handshake.js'
+import { decodeGreeting, HandshakeError, handshakeLength, VERSIONS as versions } from '#server/peers/handshake.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
 import { decodeKeyMessage, KEY_MESSAGE } from '#server/quota/keyed/messages.js'
 import { MESSAGE } from '#server/raft/types.js'
 import { BATCH, rejections, type Targets, u32 } from './targets.js'
 
-const { frameBytesMax: bytesMax, greetingBytesMax } = PEER_LIMITS
+const { frameBytesMax: bytesMax, handshakeBytesMax: greetingBytesMax } = PEER_LIMITS
 const append = (...bodies: Uint8Array[]): Uint8Array =>
   pack([MESSAGE.append, 2, 7, 2, 7, bodies.map((body, at) => [2, 8 + at, 10, 10, 'n1', 1, 1, body])])
 const greetings = [
@@ -32,9 +32,9 @@ export const TARGETS: Targets = {
     rejections: [HandshakeError],
     wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
     decode: (input) => {
-      const greeting = decodeGreeting(input.subarray(0, greetingBytes(input)!))
-      if (greeting.kind === 'ask') askOf(greeting.ask)
-      if (greeting.kind === 'answer') answerOf(greeting.answer)
+      const greeting = decodeGreeting(input.subarray(0, handshakeLength(input)!))
+      if (greeting.kind === 'ask') parseQuery(greeting.ask)
+      if (greeting.kind === 'answer') parseAnswer(greeting.answer)
     },
   },
   'link frames': {

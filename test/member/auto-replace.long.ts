@@ -5,23 +5,23 @@ import { type Host, OperatedCluster } from './operated-cluster.js'
 t.setTimeout(300_000)
 
 t.test('auto-replace waits for 30 s of silence, and replaces one member at a time', async (t) => {
-  const world = await OperatedCluster.listed(5, { autoReplace: true })
-  world.clientRuns = false
-  const before = world.members
-  for (const host of world.followers.slice(0, 2)) {
+  const sim = await OperatedCluster.listed(5, { autoReplace: true })
+  sim.clientRuns = false
+  const before = sim.members
+  for (const host of sim.followers.slice(0, 2)) {
     host.wipe()
     host.start()
   }
-  await world.run(29_900)
-  t.notMatch(world.members, /\?/)
+  await sim.run(29_900)
+  t.notMatch(sim.members, /\?/)
   let learnersMax = 0
-  await world.until(() => {
-    learnersMax = Math.max(learnersMax, world.members.split('?').length - 1)
-    return world.members === before
+  await sim.until(() => {
+    learnersMax = Math.max(learnersMax, sim.members.split('?').length - 1)
+    return sim.members === before
   }, 15_000)
-  t.same([world.members, learnersMax], [before, 1])
-  world.clientRuns = true
-  await world.expectService()
+  t.same([sim.members, learnersMax], [before, 1])
+  sim.clientRuns = true
+  await sim.expectService()
 })
 
 t.test(
@@ -33,27 +33,27 @@ t.test(
       { title: 'a certificate', authenticated: true, silent: true, replaced: true },
     ]
     for (const { title, authenticated, silent, replaced } of cases) {
-      const world = await OperatedCluster.listed(3, { autoReplace: true, authenticated })
-      world.clientRuns = false
-      const [old] = world.followers as [Host]
+      const sim = await OperatedCluster.listed(3, { autoReplace: true, authenticated })
+      sim.clientRuns = false
+      const [old] = sim.followers as [Host]
       if (silent) old.kill()
-      const host = world.duplicate(old)
-      await world.run(34_000)
-      t.same([host.replica !== null, world.isWhole], [replaced, replaced || !silent], title)
+      const host = sim.duplicate(old)
+      await sim.run(34_000)
+      t.same([host.replica !== null, sim.isHealthy], [replaced, replaced || !silent], title)
     }
   },
 )
 
 t.test('auto-replace restarts the silence timer when the voter reconnects', async (t) => {
-  const world = await OperatedCluster.listed(3, { autoReplace: true })
-  world.clientRuns = false
-  const [host] = world.followers as [Host]
+  const sim = await OperatedCluster.listed(3, { autoReplace: true })
+  sim.clientRuns = false
+  const [host] = sim.followers as [Host]
   host.kill()
-  await world.run(30_000)
+  await sim.run(30_000)
   host.start()
-  await world.allReady()
+  await sim.allReady()
   host.wipe()
   host.start()
-  await world.run(3_000)
+  await sim.run(3_000)
   t.equal(host.replica, null)
 })

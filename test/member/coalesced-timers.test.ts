@@ -2,7 +2,7 @@ import t from 'tap'
 import { CoalescedTimers } from '#server/member/coalesced-timers.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
-function world() {
+function setUp() {
   const clock = new VirtualClock({ monotonicMs: 0 })
   let wakes = 0
   const after = (delayMs: number, task: () => void) =>
@@ -10,16 +10,16 @@ function world() {
       wakes++
       task()
     })
-  const rounds = new CoalescedTimers({ nowMs: () => clock.monotonicMs(), after })
+  const timers = new CoalescedTimers({ nowMs: () => clock.monotonicMs(), after })
   const every = (periodMs: number, lateMs?: number) => {
     const at: number[] = []
-    return { at, stop: rounds.every(periodMs, () => at.push(clock.monotonicMs()), lateMs) }
+    return { at, stop: timers.every(periodMs, () => at.push(clock.monotonicMs()), lateMs) }
   }
-  return { clock, rounds, every, wakes: () => wakes }
+  return { clock, rounds: timers, every, wakes: () => wakes }
 }
 
 t.test('tasks with slack share the wakeups of other tasks', async (t) => {
-  const { clock, every, wakes } = world()
+  const { clock, every, wakes } = setUp()
   const tick = every(30, 0)
   const others = [50, 100, 1_000, 1_000].map((periodMs) => every(periodMs))
   clock.advance(60_000)
@@ -32,7 +32,7 @@ t.test('tasks with slack share the wakeups of other tasks', async (t) => {
 })
 
 t.test('no task runs early, or more than a quarter of its period late', async (t) => {
-  const { clock, every } = world()
+  const { clock, every } = setUp()
   for (const periodMs of [20, 30, 50, 70, 110, 300, 1_000, 15_000]) {
     const { at, stop } = every(periodMs)
     clock.advance(40 * periodMs)
@@ -45,31 +45,31 @@ t.test('no task runs early, or more than a quarter of its period late', async (t
 })
 
 t.test('due tasks run when another timer wakes the process', async (t) => {
-  const { clock, rounds, every, wakes } = world()
+  const { clock, rounds: timers, every, wakes } = setUp()
   const { at } = every(1_000)
   for (let i = 0; i < 40; i++) {
     clock.advance(250)
-    rounds.look()
+    timers.runDue()
   }
   t.strictSame([at.length, wakes()], [10, 0])
 })
 
 t.test('after a stall each task runs once, not once per missed period', async (t) => {
-  const { clock, every } = world()
-  const [tick, look] = [every(30, 0), every(100)]
+  const { clock, every } = setUp()
+  const [tick, check] = [every(30, 0), every(100)]
   clock.stall(10_000)
   clock.advance(0)
-  t.strictSame([tick.at, look.at], [[10_000], [10_000]])
+  t.strictSame([tick.at, check.at], [[10_000], [10_000]])
   clock.advance(29)
   t.equal(tick.at.length, 1)
 })
 
 t.test('a task that throws, cancels itself or adds another does not affect the others', async (t) => {
-  const { clock, rounds, every } = world()
+  const { clock, rounds: timers, every } = setUp()
   let begun = 0
-  const stop = rounds.every(100, () => {
+  const stop = timers.every(100, () => {
     stop()
-    rounds.every(100, () => begun++)
+    timers.every(100, () => begun++)
     throw new Error('once')
   })
   const { at } = every(100)

@@ -25,12 +25,12 @@ t.test(
     const server = await ServerProcess.start({ dataPath: t.testdir(), under })
     t.teardown(() => server.end('SIGKILL'))
     const port = Number(new URL(server.url).port)
-    const crowd: Socket[] = []
+    const sockets: Socket[] = []
     for (let i = 0; i < 300; i++) {
       const socket = connect(port, '127.0.0.1')
       socket.on('error', () => {})
       await once(socket, 'connect')
-      crowd.push(socket)
+      sockets.push(socket)
     }
     const put = () =>
       fetch(`${server.url}/v1/leases/a`, {
@@ -41,7 +41,7 @@ t.test(
     const refused = await put()
     t.match([refused.status, await refused.json()], [503, { code: 'LIMIT_REACHED', detail: /at most 87 connections/ }])
     t.equal((await fetch(`${server.url}/healthz`)).status, 200)
-    for (const socket of crowd) socket.destroy()
+    for (const socket of sockets) socket.destroy()
     let answer = await put()
     while (answer.status === 503) answer = await put()
     t.equal(answer.status, 200)

@@ -1,11 +1,11 @@
 import t from 'tap'
-import { type Monitor, StallWatch } from '#server/member/event-loop-stall.js'
+import { type DelayHistogram, EventLoopStallMonitor } from '#server/member/event-loop-stall.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const NS_PER_MS = 1e6
 
 /** A delay histogram whose readings the test sets. */
-class Played implements Monitor {
+class FakeHistogram implements DelayHistogram {
   readonly resolutionMs: number
   on = false
   max = 0
@@ -28,14 +28,14 @@ class Played implements Monitor {
   }
 }
 
-function watched() {
+function setUp() {
   const clock = new VirtualClock()
-  const monitors: Played[] = []
+  const monitors: FakeHistogram[] = []
   const loop = { load: 0 }
-  const watch = new StallWatch({
+  const watch = new EventLoopStallMonitor({
     clock,
     monitor: (resolutionMs) => {
-      const monitor = new Played(resolutionMs)
+      const monitor = new FakeHistogram(resolutionMs)
       monitors.push(monitor)
       return monitor
     },
@@ -46,7 +46,7 @@ function watched() {
 }
 
 t.test('the resolution is fine while the process is busy and coarse while it is idle', async (t) => {
-  const { clock, loop, watch, on } = watched()
+  const { clock, loop, watch, on } = setUp()
   const resolutions = () => on().map(({ resolutionMs }) => resolutionMs)
   t.strictSame(resolutions(), [10], 'startup counts as busy')
   clock.advance(1_000)
@@ -59,7 +59,7 @@ t.test('the resolution is fine while the process is busy and coarse while it is 
 })
 
 t.test('the longest stall is reported once, even across a change of resolution', async (t) => {
-  const { clock, loop, watch, on } = watched()
+  const { clock, loop, watch, on } = setUp()
   on()[0]!.stalled(80)
   clock.advance(1_000)
   on()[0]!.stalled(30)

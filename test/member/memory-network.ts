@@ -76,7 +76,7 @@ export class MemoryNetwork {
           ref() {},
           unref() {},
         }) as unknown as Server,
-      faultOf: () => null,
+      verifyPeer: () => null,
       explain: (error) => error,
     }
   }

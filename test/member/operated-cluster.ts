@@ -19,7 +19,7 @@ import {
 } from '@leasehold/server/storage'
 import { isEmpty } from '#server/member/bootstrap.js'
 import { type LifecycleSettings, MemberLifecycle } from '#server/member/member-lifecycle.js'
-import { PeeringError, peeringOf } from '#server/member/peering.js'
+import { PeeringError, parsePeering } from '#server/member/peering.js'
 import { ProcessClock, seeded } from '../replica/support/cluster.js'
 import { acquire, tokenOf } from '../replica/support/commands.js'
 import { Remembered } from '../support/real.js'
@@ -50,11 +50,11 @@ export class Host {
   process: Process | null = null
   readonly telemetry = new Remembered()
   /** Why the server is not serving: what it is waiting for, or why it exited. */
-  why = ''
+  status = ''
   readonly #cluster: OperatedCluster
 
-  constructor(world: OperatedCluster, name: string, ip: string) {
-    this.#cluster = world
+  constructor(sim: OperatedCluster, name: string, ip: string) {
+    this.#cluster = sim
     this.name = name
     this.ip = ip
   }
@@ -70,7 +70,7 @@ export class Host {
   start(flags: Flags = this.flags): void {
     if (this.process !== null) return
     this.flags = flags
-    this.why = ''
+    this.status = ''
     const process: Process = { clock: new ProcessClock(this.#cluster.clock), serving: null }
     this.process = process
     const exit = (error: Error): void => {
@@ -78,7 +78,7 @@ export class Host {
       const expected = error instanceof PeeringError || /another process runs as/.test(error.message)
       if (!expected) this.#cluster.failures.push(error)
       this.kill()
-      this.why = error.message
+      this.status = error.message
     }
     this.#serve(process, exit).catch(exit)
   }
@@ -112,45 +112,45 @@ export class Host {
     const random = this.#cluster.random
     const cluster = flags.cluster?.map(({ name, address }) => `${name}=${address}`).join()
     const peerListen = flags.alone === true ? undefined : this.address
-    const peering = peeringOf({ name: memberId, listen: '', 'peer-listen': peerListen, cluster, insecure: true })
+    const peering = parsePeering({ name: memberId, listen: '', 'peer-listen': peerListen, cluster, insecure: true })
     const sockets = this.#cluster.network.socketsOf(this.ip)
-    const door = peering.listen && new PeerListener({ listen: peering.listen, clock, telemetry, sockets })
-    await door?.open()
+    const peerListener = peering.listen && new PeerListener({ listen: peering.listen, clock, telemetry, sockets })
+    await peerListener?.open()
     const disk = this.disk.mount()
-    const say = (why: string): void => {
-      this.why = why
+    const setStatus = (status: string): void => {
+      this.status = status
     }
-    const lobby = { say, open: async () => {} }
-    const parts = { disk, door, memberId, peering, random, lobby, fatal }
-    const lifecycle = new MemberLifecycle({ authenticated: false, ...flags, ...parts })
+    const responder = { setStatus, open: async () => {} }
+    const deps = { disk, peerListener, memberId, peering, random, responder, fatal }
+    const lifecycle = new MemberLifecycle({ authenticated: false, ...flags, ...deps })
     if (await isEmpty(disk)) await lifecycle.bootstrapOrJoin()
     const machine = new Machine()
     const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
     const shared = { store, clock, random, telemetry, fatal }
-    const log = new RaftLog({ ...shared, ...(await lifecycle.links(store, machine)) })
-    const peerUrl = door === null ? '' : peering.advertised
+    const log = new RaftLog({ ...shared, ...(await lifecycle.createTransport(store, machine)) })
+    const peerUrl = peerListener === null ? '' : peering.advertised
     // The log is short, so that most new members need a snapshot.
     const replica = new ReplicaLifecycle({ ...shared, log, machine, memberId, peerUrl, tailEntries: 8 })
     await lifecycle.start(replica)
     process.serving = { replica, lifecycle, store }
-    this.why = ''
+    this.status = ''
   }
 }
 
 /** Gives each cluster its own seed, and so its own cluster id. */
-let worlds = 0
+let lastSeed = 0
 
 const CLIENT_MS = 400
 const SLICE_MS = 25
 const STEP_MS = 50
 /** Long enough for an election, a catch-up and the 3 s that a new directory listens. */
-const PATIENCE_MS = 5_000
+const TIMEOUT_MS = 5_000
 const HOUR_MS = 3_600_000
 
 export class OperatedCluster {
   readonly clock = new VirtualClock()
   readonly network = new MemoryNetwork()
-  readonly random = seeded(++worlds)
+  readonly random = seeded(++lastSeed)
   readonly hosts: Host[] = []
   readonly failures: Error[] = []
   /** The acknowledged grants: token by lease. */
@@ -172,20 +172,20 @@ export class OperatedCluster {
 
   /** Starts `size` members with the same `--cluster`, and waits until they serve. */
   static async listed(size: number, flags: Flags = {}): Promise<OperatedCluster> {
-    const world = new OperatedCluster()
-    const cluster = Array.from({ length: size }, (_, i) => world.host(`n${i + 1}`))
+    const sim = new OperatedCluster()
+    const cluster = Array.from({ length: size }, (_, i) => sim.host(`n${i + 1}`))
     for (const host of cluster) host.start({ ...flags, cluster })
-    await world.expectService()
-    await world.allReady()
-    return world
+    await sim.expectService()
+    await sim.allReady()
+    return sim
   }
 
   /** Grows a cluster to `size` from `first` members that were started together, or from one with `--peer-listen`. */
   static async grown(size: number, first = 1, flags: Flags = {}): Promise<OperatedCluster> {
-    const world = await OperatedCluster.listed(first, flags)
-    if (first === 1) world.hosts[0]!.flags = flags
-    while (world.hosts.length < size) await world.grow(world.host(`n${world.hosts.length + 1}`), flags)
-    return world
+    const sim = await OperatedCluster.listed(first, flags)
+    if (first === 1) sim.hosts[0]!.flags = flags
+    while (sim.hosts.length < size) await sim.grow(sim.host(`n${sim.hosts.length + 1}`), flags)
+    return sim
   }
 
   host(name: string): Host {
@@ -217,7 +217,7 @@ export class OperatedCluster {
   }
 
   /** Whether there is a leader, every voter is running, and there is no learner. */
-  get isWhole(): boolean {
+  get isHealthy(): boolean {
     return /^[n\d ]+$/.test(this.members)
   }
 
@@ -239,7 +239,7 @@ export class OperatedCluster {
   }
 
   /** Whether the condition came true in time. */
-  async until(holds: () => boolean, msMax = PATIENCE_MS): Promise<boolean> {
+  async until(holds: () => boolean, msMax = TIMEOUT_MS): Promise<boolean> {
     await this.run(0)
     for (let ms = 0; !holds() && ms < msMax; ms += STEP_MS) await this.run(STEP_MS)
     return holds()
@@ -295,13 +295,13 @@ export class OperatedCluster {
   async restore(host: Host): Promise<void> {
     const backup = this.#backup
     if (backup === null || host.process !== null) return
-    const beginning = this.#newClusterOptions(host)
+    const options = this.#newClusterOptions(host)
     host.wipe()
     const bytes = async function* () {
       yield* backup.chunks
     }
-    await restoreBackup(host.disk.mount(), bytes(), beginning)
-    this.#restored.set(beginning.identity.clusterId, backup.leases)
+    await restoreBackup(host.disk.mount(), bytes(), options)
+    this.#restored.set(options.identity.clusterId, backup.leases)
   }
 
   /** `recover quorum`, if the host's server is stopped. */

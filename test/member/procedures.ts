@@ -9,43 +9,43 @@ interface Procedure {
   readonly sizes: readonly number[]
   /** Default: members that were started with the same `--cluster`. */
   readonly setUp?: (size: number) => Promise<OperatedCluster>
-  readonly steps: (world: OperatedCluster) => Steps
+  readonly steps: (sim: OperatedCluster) => Steps
   /** The change in the number of voters. Default: 0. */
   readonly growth?: number
 }
 
 const NEVER = { mayBootstrap: false } as const
 
-const replace = (world: OperatedCluster, { name }: Host, address?: string) =>
-  world.change({ kind: 'replace', member: name, address }, 4_000)
+const replace = (sim: OperatedCluster, { name }: Host, address?: string) =>
+  sim.change({ kind: 'replace', member: name, address }, 4_000)
 
 /** Wipes a member, restarts it with `flags` (by default its original ones) and replaces it. */
-function wipedSteps(world: OperatedCluster, host: Host, flags = host.flags): Steps {
+function wipedSteps(sim: OperatedCluster, host: Host, flags = host.flags): Steps {
   return {
     wipe: () => host.wipe(),
     start: () => host.start(flags),
     // Long enough for it to bootstrap, if it would.
-    wait: () => world.run(3_500),
-    replace: () => replace(world, host),
+    wait: () => sim.run(3_500),
+    replace: () => replace(sim, host),
   }
 }
 
 /** Adds the other hosts to a restored or recovered cluster of one. */
-async function regrow(world: OperatedCluster): Promise<void> {
-  for (const host of world.hosts.slice(1)) {
-    if (world.members.split(' ').includes(host.name) && world.leader?.replica?.status.clusterId.startsWith('restored'))
+async function regrow(sim: OperatedCluster): Promise<void> {
+  for (const host of sim.hosts.slice(1)) {
+    if (sim.members.split(' ').includes(host.name) && sim.leader?.replica?.status.clusterId.startsWith('restored'))
       continue
     host.wipe()
-    host.start({ ...NEVER, cluster: world.hosts })
-    if ((await world.change({ kind: 'add', member: host.name, address: host.address })) !== 'done') return
-    if ((await world.change({ kind: 'promote', member: host.name })) !== 'done') return
+    host.start({ ...NEVER, cluster: sim.hosts })
+    if ((await sim.change({ kind: 'add', member: host.name, address: host.address })) !== 'done') return
+    if ((await sim.change({ kind: 'promote', member: host.name })) !== 'done') return
   }
 }
 
-async function startFirst(world: OperatedCluster): Promise<void> {
-  const first = world.hosts[0]!
+async function startFirst(sim: OperatedCluster): Promise<void> {
+  const first = sim.hosts[0]!
   first.start()
-  await world.until(() => first.process === null || first.replica !== null)
+  await sim.until(() => first.process === null || first.replica !== null)
 }
 
 const PROCEDURES: readonly Procedure[] = [
@@ -53,12 +53,12 @@ const PROCEDURES: readonly Procedure[] = [
     name: 'add a member',
     sizes: [1, 3, 5],
     growth: 1,
-    steps(world) {
-      const host = world.host(`n${world.hosts.length + 1}`)
+    steps(sim) {
+      const host = sim.host(`n${sim.hosts.length + 1}`)
       return {
-        start: () => host.start({ ...NEVER, cluster: world.hosts }),
-        add: () => world.change({ kind: 'add', member: host.name, address: host.address }),
-        promote: () => world.change({ kind: 'promote', member: host.name }),
+        start: () => host.start({ ...NEVER, cluster: sim.hosts }),
+        add: () => sim.change({ kind: 'add', member: host.name, address: host.address }),
+        promote: () => sim.change({ kind: 'promote', member: host.name }),
       }
     },
   },
@@ -67,19 +67,19 @@ const PROCEDURES: readonly Procedure[] = [
     sizes: [1],
     growth: 1,
     async setUp() {
-      const world = new OperatedCluster()
-      world.host('n1').start({ alone: true })
-      await world.expectService()
-      return world
+      const sim = new OperatedCluster()
+      sim.host('n1').start({ alone: true })
+      await sim.expectService()
+      return sim
     },
-    steps(world) {
-      const [first, second] = [world.hosts[0]!, world.host('n2')]
+    steps(sim) {
+      const [first, second] = [sim.hosts[0]!, sim.host('n2')]
       return {
         stop: () => first.stop(),
         'start with --peer-listen': () => first.start({}),
-        'start the new member': () => second.start({ ...NEVER, cluster: world.hosts }),
-        add: () => world.change({ kind: 'add', member: 'n2', address: second.address }),
-        promote: () => world.change({ kind: 'promote', member: 'n2' }),
+        'start the new member': () => second.start({ ...NEVER, cluster: sim.hosts }),
+        add: () => sim.change({ kind: 'add', member: 'n2', address: second.address }),
+        promote: () => sim.change({ kind: 'promote', member: 'n2' }),
       }
     },
   },
@@ -88,38 +88,38 @@ const PROCEDURES: readonly Procedure[] = [
       name: `remove ${whom}`,
       sizes: [3, 5],
       growth: -1,
-      steps(world) {
-        const host = world.hosts.find((one) => (one === world.leader) === (whom === 'the leader'))!
-        return { remove: () => world.change({ kind: 'remove', member: host.name }), stop: () => host.stop() }
+      steps(sim) {
+        const host = sim.hosts.find((one) => (one === sim.leader) === (whom === 'the leader'))!
+        return { remove: () => sim.change({ kind: 'remove', member: host.name }), stop: () => host.stop() }
       },
     }),
   ),
   {
     name: 'replace a wiped leader, restarted with --bootstrap never',
     sizes: [3, 5],
-    steps: (world) => wipedSteps(world, world.leader!, { ...NEVER, cluster: world.hosts }),
+    steps: (sim) => wipedSteps(sim, sim.leader!, { ...NEVER, cluster: sim.hosts }),
   },
   {
     name: 'replace the wiped founder, restarted with the original --cluster',
     sizes: [3, 5],
-    steps: (world) => wipedSteps(world, world.hosts[0]!),
+    steps: (sim) => wipedSteps(sim, sim.hosts[0]!),
   },
   {
     name: 'replace the wiped first server of a grown cluster, restarted with only --peer-listen',
     sizes: [3, 5],
     setUp: (size) => OperatedCluster.grown(size),
-    steps: (world) => wipedSteps(world, world.hosts[0]!),
+    steps: (sim) => wipedSteps(sim, sim.hosts[0]!),
   },
   {
     name: 'replace a member on another machine',
     sizes: [3, 5],
-    steps(world) {
-      const [first, old, ...others] = world.hosts as [Host, Host, ...Host[]]
-      const host = world.host(old.name)
+    steps(sim) {
+      const [first, old, ...others] = sim.hosts as [Host, Host, ...Host[]]
+      const host = sim.host(old.name)
       return {
         'stop the old one': () => old.kill(),
         start: () => host.start({ ...NEVER, cluster: [first, host, ...others] }),
-        replace: () => replace(world, host, host.address),
+        replace: () => replace(sim, host, host.address),
       }
     },
   },
@@ -127,21 +127,21 @@ const PROCEDURES: readonly Procedure[] = [
     name: 'auto-replace a wiped member',
     sizes: [3, 5],
     setUp: (size) => OperatedCluster.listed(size, { autoReplace: true }),
-    steps(world) {
-      const host = world.leader!
+    steps(sim) {
+      const host = sim.leader!
       return {
         wipe: () => host.wipe(),
         start: () => host.start(),
-        wait: () => world.until(() => world.isWhole, 35_000),
+        wait: () => sim.until(() => sim.isHealthy, 35_000),
       }
     },
   },
   {
     name: 'move a member',
     sizes: [1, 3],
-    steps(world) {
-      const [old, ...others] = world.hosts as [Host, ...Host[]]
-      const host = world.host(old.name)
+    steps(sim) {
+      const [old, ...others] = sim.hosts as [Host, ...Host[]]
+      const host = sim.host(old.name)
       return {
         stop: () => old.stop(),
         'move the directory'() {
@@ -154,11 +154,11 @@ const PROCEDURES: readonly Procedure[] = [
   {
     name: 'maintain the leader',
     sizes: [1, 3, 5],
-    steps(world) {
-      const host = world.leader!
-      const next = world.hosts.find((one) => one !== host) ?? host
+    steps(sim) {
+      const host = sim.leader!
+      const next = sim.hosts.find((one) => one !== host) ?? host
       return {
-        transfer: () => world.change({ kind: 'transfer', member: next.name }),
+        transfer: () => sim.change({ kind: 'transfer', member: next.name }),
         stop: () => host.stop(),
         start: () => host.start(),
       }
@@ -167,17 +167,17 @@ const PROCEDURES: readonly Procedure[] = [
   {
     name: 'restart one member after the other',
     sizes: [1, 3, 5],
-    steps(world) {
+    steps(sim) {
       const restart = (host: Host) => async () => {
         await host.stop()
         host.start()
-        await world.allReady()
+        await sim.allReady()
       }
-      const [first, ...others] = world.hosts as [Host, ...Host[]]
+      const [first, ...others] = sim.hosts as [Host, ...Host[]]
       return {
         stop: () => first.stop(),
         start: () => first.start(),
-        'wait for readiness': () => world.allReady(),
+        'wait for readiness': () => sim.allReady(),
         async 'restart the others'() {
           for (const host of others) await restart(host)()
         },
@@ -187,30 +187,30 @@ const PROCEDURES: readonly Procedure[] = [
   {
     name: 'restore a backup',
     sizes: [1, 3, 5],
-    steps(world) {
-      const [first, ...others] = world.hosts as [Host, ...Host[]]
+    steps(sim) {
+      const [first, ...others] = sim.hosts as [Host, ...Host[]]
       return {
-        backup: () => world.backup(),
+        backup: () => sim.backup(),
         'stop the first member': () => first.stop(),
         'stop the others': () => others.forEach((host) => void host.kill()),
-        restore: () => world.restore(first),
-        start: () => startFirst(world),
-        'add the others': () => regrow(world),
+        restore: () => sim.restore(first),
+        start: () => startFirst(sim),
+        'add the others': () => regrow(sim),
       }
     },
   },
   {
     name: 'recover from a lost majority',
     sizes: [3, 5],
-    steps(world) {
-      const [first, ...others] = world.hosts as [Host, ...Host[]]
+    steps(sim) {
+      const [first, ...others] = sim.hosts as [Host, ...Host[]]
       return {
         // Of five, one more survives and keeps dialing.
-        'lose the majority': () => others.slice(0, (world.hosts.length + 1) / 2).forEach((host) => void host.wipe()),
+        'lose the majority': () => others.slice(0, (sim.hosts.length + 1) / 2).forEach((host) => void host.wipe()),
         stop: () => first.kill(),
-        recover: () => world.recover(first),
-        start: () => startFirst(world),
-        'add the others': () => regrow(world),
+        recover: () => sim.recover(first),
+        start: () => startFirst(sim),
+        'add the others': () => regrow(sim),
       }
     },
   },
@@ -223,19 +223,19 @@ interface Mistake {
 
 /** Checks after every step that the client saw no conflict, and that a running majority serves and has lost nothing. */
 async function follow(t: Test, procedure: Procedure, size: number, mistake?: Mistake): Promise<readonly string[]> {
-  const world = await (procedure.setUp ?? OperatedCluster.listed)(size)
-  const steps = procedure.steps(world)
+  const sim = await (procedure.setUp ?? OperatedCluster.listed)(size)
+  const steps = procedure.steps(sim)
   for (const [name, step] of Object.entries(steps)) {
     const times = name !== mistake?.step ? 1 : mistake.kind === 'forgotten' ? 0 : 2
     for (let n = 0; n < times; n++) {
       await step()
-      await world.run(100)
-      if (world.hasMajority) await world.expectService()
+      await sim.run(100)
+      if (sim.hasMajority) await sim.expectService()
     }
   }
   const title = mistake === undefined ? 'as documented' : `"${mistake.step}" ${mistake.kind}`
   if (mistake?.kind === 'forgotten') t.pass(title)
-  else t.match(world.members, new RegExp(`^n\\d( n\\d){${size + (procedure.growth ?? 0) - 1}}$`), title)
+  else t.match(sim.members, new RegExp(`^n\\d( n\\d){${size + (procedure.growth ?? 0) - 1}}$`), title)
   return Object.keys(steps)
 }
 

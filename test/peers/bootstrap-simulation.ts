@@ -3,21 +3,21 @@
  * it was sent, and an answer only the process that queried; both may arrive any time after their sender has died. Only
  * durable state survives a crash.
  */
-import { type Answer, type Facts, Forming, type Poll } from '@leasehold/server/peers'
+import { type BootstrapAnswer, BootstrapProtocol, type ClusterFacts, type Poll } from '@leasehold/server/peers'
 
 interface Directory {
   readonly peer: string
-  facts: Facts | null
+  facts: ClusterFacts | null
 }
 interface Process {
-  readonly forming: Forming
+  readonly protocol: BootstrapProtocol
   readonly directory: Directory
 }
 type InFlight =
   | { readonly kind: 'ask'; readonly poll: Poll; readonly from: Process; readonly to: Process }
-  | { readonly kind: 'answer'; readonly poll: Poll; readonly answer: Answer; readonly to: Process }
+  | { readonly kind: 'answer'; readonly poll: Poll; readonly answer: BootstrapAnswer; readonly to: Process }
 
-export class FormingWorld {
+export class BootstrapSimulation {
   /** Directories that were replaced by empty ones. */
   wiped = 0
   readonly #members: readonly string[]
@@ -41,10 +41,10 @@ export class FormingWorld {
   }
 
   /** The running processes whose directory is not bootstrapped. */
-  get waiting(): readonly Forming[] {
+  get waiting(): readonly BootstrapProtocol[] {
     return [...this.#processes.values()]
       .filter(({ directory }) => directory.facts === null)
-      .map(({ forming }) => forming)
+      .map(({ protocol }) => protocol)
   }
 
   /** Performs the one action that `choice` selects. */
@@ -81,8 +81,8 @@ export class FormingWorld {
   #start(member: string): void {
     if (this.#processes.has(member)) return
     const directory = this.#directories.get(member)!
-    const forming = new Forming({ self: directory.peer, members: this.#members })
-    this.#processes.set(member, { forming, directory })
+    const protocol = new BootstrapProtocol({ self: directory.peer, members: this.#members })
+    this.#processes.set(member, { protocol, directory })
   }
 
   #wipe(member: string): void {
@@ -94,9 +94,9 @@ export class FormingWorld {
   #sendQueries(member: string): void {
     const from = this.#processes.get(member)
     if (from === undefined || from.directory.facts !== null) return
-    for (const poll of from.forming.round()) {
+    for (const poll of from.protocol.startRound()) {
       const to = this.#processes.get(poll.to)
-      if (to === undefined) from.forming.unanswered(poll, 'refused')
+      if (to === undefined) from.protocol.onQueryFailed(poll, 'refused')
       else this.#inFlight.push({ kind: 'ask', poll, from, to })
     }
   }
@@ -104,21 +104,21 @@ export class FormingWorld {
   #deliver(which: number): void {
     const [one] = this.#inFlight.splice(Math.max(0, which) % (this.#inFlight.length + 1), 1)
     if (one === undefined || ![...this.#processes.values()].includes(one.to)) return
-    if (one.kind === 'answer') one.to.forming.answered(one.poll, one.answer)
+    if (one.kind === 'answer') one.to.protocol.onAnswer(one.poll, one.answer)
     else this.#inFlight.push({ kind: 'answer', poll: one.poll, answer: this.#answer(one.to, one.poll), to: one.from })
   }
 
-  #answer({ forming, directory }: Process, { ask }: Poll): Answer {
+  #answer({ protocol, directory }: Process, { query }: Poll): BootstrapAnswer {
     // A member that was bootstrapped before it started answers from its directory.
     return directory.facts === null
-      ? forming.asked(ask)
+      ? protocol.onQuery(query)
       : { kind: 'formed', peer: directory.peer, facts: directory.facts }
   }
 
   /** Makes the decision durable, or crashes the process just before that. */
   #write(member: string, durable: boolean): void {
     const process = this.#processes.get(member)
-    const decision = process?.forming.decision
+    const decision = process?.protocol.decision
     if (process === undefined || process.directory.facts !== null || decision == null) return
     if (!durable) {
       this.#processes.delete(member)
@@ -127,6 +127,6 @@ export class FormingWorld {
     const clusterId = `cluster ${++this.#lastId}`
     const facts = decision.kind === 'join' ? decision.facts : { clusterId, names: decision.peers, founding: null }
     process.directory.facts = facts
-    process.forming.formed(facts)
+    process.protocol.onDurable(facts)
   }
 }

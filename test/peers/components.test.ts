@@ -3,25 +3,25 @@
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import {
-  type Answer,
-  answerFields,
-  answerOf,
-  askOf,
   assertPeerLimits,
+  Backoff,
+  type BootstrapAnswer,
   commonVersion,
   decodeGreeting,
   encodeGreeting,
   FrameError,
   FrameReader,
-  type Greeting,
-  greetingBytes,
+  type Handshake,
   HandshakeError,
-  Outbox,
+  handshakeLength,
+  LinkOutbox,
   PEER_LIMITS,
-  putHead,
+  parseAnswer,
+  parseQuery,
   RateLimitedLog,
   REFUSED,
-  Retries,
+  serializeAnswer,
+  writeFrameHeader,
 } from '@leasehold/server/peers'
 import { CHANNEL, type Channel } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
@@ -38,13 +38,13 @@ const versions = fc.record({ min: version, max: version })
 const peer = fc
   .tuple(fc.stringMatching(/^[a-z0-9]{1,9}$/), fc.stringMatching(/^[a-z0-9]{1,9}$/))
   .map((both) => both.join('@'))
-const greetings: fc.Arbitrary<Greeting> = fc.oneof(
+const handshakes: fc.Arbitrary<Handshake> = fc.oneof(
   fc.record({ kind: fc.constant('hello'), versions, clusterId: name, from: name, to: name, nonce: name }),
   fc.record({ kind: fc.constant('welcome'), version, clusterId: name, from: name, nonce: name }),
   fc.record({ kind: fc.constant('refused'), code: fc.constantFrom(...Object.values(REFUSED)), detail: name }),
   fc.record({ kind: fc.constant('ask'), ask: fc.jsonValue() }),
 )
-const answers: fc.Arbitrary<Answer> = fc.oneof(
+const answers: fc.Arbitrary<BootstrapAnswer> = fc.oneof(
   fc.record({ kind: fc.constantFrom('empty', 'busy'), peer }),
   fc.record({ kind: fc.constant('differs'), peer, detail: name }),
   fc.record({
@@ -59,7 +59,7 @@ const answers: fc.Arbitrary<Answer> = fc.oneof(
 )
 
 /** Returns true if `act` succeeds or throws an error of this class. Any other error fails the test. */
-function tame(act: () => unknown, kind: new (word: string) => Error): boolean {
+function throwsOnly(act: () => unknown, kind: new (message: string) => Error): boolean {
   try {
     act()
   } catch (error) {
@@ -71,19 +71,22 @@ function tame(act: () => unknown, kind: new (word: string) => Error): boolean {
 t.test('a handshake round-trips, whatever bytes follow it', async (t) => {
   holds(
     t,
-    fc.property(greetings, fc.uint8Array(), (greeting, rest) => {
-      const bytes = encodeGreeting(greeting)
-      const count = greetingBytes(Uint8Array.of(...bytes, ...rest))
+    fc.property(handshakes, fc.uint8Array(), (handshake, rest) => {
+      const bytes = encodeGreeting(handshake)
+      const count = handshakeLength(Uint8Array.of(...bytes, ...rest))
       return (
         count === bytes.length &&
-        same(JSON.parse(JSON.stringify(decodeGreeting(bytes))), JSON.parse(JSON.stringify(greeting)))
+        same(JSON.parse(JSON.stringify(decodeGreeting(bytes))), JSON.parse(JSON.stringify(handshake)))
       )
     }),
   )
   const hello = encodeGreeting({ kind: 'refused', code: 'VERSION', detail: 'x' })
-  for (let end = 0; end < 8; end++) t.equal(greetingBytes(hello.subarray(0, end)), null)
-  t.throws(() => greetingBytes(Uint8Array.of(0x4c, 0x48, 0x48)), HandshakeError)
-  t.throws(() => greetingBytes(Buffer.from('HTTP/1.1 400 Bad Request')), /sent HTTP: peers use the --peer-listen address/)
+  for (let end = 0; end < 8; end++) t.equal(handshakeLength(hello.subarray(0, end)), null)
+  t.throws(() => handshakeLength(Uint8Array.of(0x4c, 0x48, 0x48)), HandshakeError)
+  t.throws(
+    () => handshakeLength(Buffer.from('HTTP/1.1 400 Bad Request')),
+    /sent HTTP: peers use the --peer-listen address/,
+  )
   t.throws(() => encodeGreeting({ kind: 'ask', ask: 'x'.repeat(70_000) }), RangeError)
 })
 
@@ -97,7 +100,7 @@ t.test('unknown handshake fields are ignored, and the newest common format is ch
     nonce: 'n',
     mood: 'good',
   }
-  const bytes = encodeGreeting(hello as unknown as Greeting)
+  const bytes = encodeGreeting(hello as unknown as Handshake)
   const { mood, ...known } = hello
   t.same(decodeGreeting(bytes), { ...known, versions: { min: 1, max: 2 } }, `not ${mood}`)
   t.equal(commonVersion({ min: 1, max: 1 }, { min: 1, max: 2 }), 1)
@@ -123,12 +126,12 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
   )
   holds(
     t,
-    fc.property(fc.uint8Array(), (bytes) => tame(() => decodeGreeting(framed(bytes)), HandshakeError)),
+    fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => decodeGreeting(framed(bytes)), HandshakeError)),
     1_000,
   )
   holds(
     t,
-    fc.property(fc.uint8Array(), (bytes) => tame(() => greetingBytes(bytes), HandshakeError)),
+    fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => handshakeLength(bytes), HandshakeError)),
     1_000,
   )
   const text = new TextEncoder()
@@ -136,8 +139,8 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
     t,
     fc.property(fc.oneof(near, fc.jsonValue()), (value) => {
       const bytes = framed(text.encode(JSON.stringify(value)))
-      for (const read of [() => decodeGreeting(bytes), () => askOf(value), () => answerOf(value)])
-        tame(read, HandshakeError)
+      for (const read of [() => decodeGreeting(bytes), () => parseQuery(value), () => parseAnswer(value)])
+        throwsOnly(read, HandshakeError)
     }),
     2_000,
   )
@@ -147,18 +150,18 @@ t.test('answers round-trip, and invalid queries and answers are rejected', async
   holds(
     t,
     fc.property(answers, (answer) => {
-      const back = answerOf(JSON.parse(JSON.stringify(answerFields(answer))))
+      const back = parseAnswer(JSON.parse(JSON.stringify(serializeAnswer(answer))))
       if (back.kind !== 'formed' || answer.kind !== 'formed') return same(back, answer)
       const plain = (one: typeof back) => ({ ...one.facts, founding: one.facts.founding && [...one.facts.founding] })
       return same(plain(back), plain(answer))
     }),
   )
   const facts = { clusterId: 'c', names: ['a@1'], founding: 'no base64!' }
-  t.throws(() => answerOf({ kind: 'formed', peer: 'a@1', facts }), /base64/)
-  t.throws(() => answerOf({ kind: 'empty', peer: 'nobody' }), /MEMBER@DIRECTORY/)
-  t.throws(() => askOf({ versions: { min: 1, max: 1 }, peer: 'a@1', members: ['a'], founds: 'yes' }), /founds/)
+  t.throws(() => parseAnswer({ kind: 'formed', peer: 'a@1', facts }), /base64/)
+  t.throws(() => parseAnswer({ kind: 'empty', peer: 'nobody' }), /MEMBER@DIRECTORY/)
+  t.throws(() => parseQuery({ versions: { min: 1, max: 1 }, peer: 'a@1', members: ['a'], founds: 'yes' }), /founds/)
   t.throws(
-    () => askOf({ versions: { min: 1, max: 1 }, peer: 'a@1', members: new Array(99).fill('a'), founds: true }),
+    () => parseQuery({ versions: { min: 1, max: 1 }, peer: 'a@1', members: new Array(99).fill('a'), founds: true }),
     /short list/,
   )
 })
@@ -175,7 +178,7 @@ function framesOf(messages: readonly Sent[]): Uint8Array {
   return Buffer.concat(
     messages.flatMap(({ kind, body }) => {
       const head = new Uint8Array(5)
-      putHead(head, 0, body.length, kind)
+      writeFrameHeader(head, 0, body.length, kind)
       return [head, body]
     }),
   )
@@ -185,9 +188,9 @@ t.test('frames round-trip, however they are split into chunks', async (t) => {
   holds(
     t,
     fc.property(sent, fc.array(fc.integer({ min: 1, max: 40 })), (messages, sizes) => {
-      const came: Sent[] = []
+      const received: Sent[] = []
       const reader = new FrameReader(64, (kind, body) =>
-        came.push({ kind: kind as Channel, body: Uint8Array.from(body) }),
+        received.push({ kind: kind as Channel, body: Uint8Array.from(body) }),
       )
       const bytes = framesOf(messages)
       for (let at = 0, i = 0; at < bytes.length; i++) {
@@ -195,7 +198,7 @@ t.test('frames round-trip, however they are split into chunks', async (t) => {
         reader.push(bytes.subarray(at, at + size))
         at += size
       }
-      return same(came, messages)
+      return same(received, messages)
     }),
     1_000,
   )
@@ -206,14 +209,14 @@ t.test('a reader stopped from its callback delivers no more frames from the same
     [0, 100],
     [0, 3, 8, 100],
   ]) {
-    const came: number[] = []
+    const received: number[] = []
     const reader = new FrameReader(64, (_, body) => {
-      came.push(body[0]!)
+      received.push(body[0]!)
       reader.stop()
     })
     const bytes = framesOf([1, 2, 3].map((n) => ({ kind: CHANNEL.raft, body: Uint8Array.of(n) })))
     for (let i = 1; i < pieces.length; i++) reader.push(bytes.subarray(pieces[i - 1], pieces[i]))
-    t.same(came, [1])
+    t.same(received, [1])
   }
 })
 
@@ -222,7 +225,7 @@ t.test('garbage makes a reader throw a descriptive FrameError', async (t) => {
     t,
     fc.property(fc.array(fc.uint8Array({ minLength: 1, maxLength: 30 })), (pieces) => {
       const reader = new FrameReader(64, () => {})
-      return tame(() => {
+      return throwsOnly(() => {
         for (const piece of pieces) reader.push(piece)
       }, FrameError)
     }),
@@ -249,7 +252,7 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
   holds(
     t,
     fc.property(steps, (all) => {
-      const outbox = new Outbox(bounded)
+      const outbox = new LinkOutbox(bounded)
       const waiting = new Map<Channel, number[]>(Object.values(CHANNEL).map((channel) => [channel, []]))
       const refused = new Set<Channel>()
       const out = new FrameReader(50, (kind, body) => {
@@ -260,7 +263,8 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
       })
       const flush = () => {
         for (const piece of outbox.take()) out.push(piece)
-        for (const channel of outbox.settle()) if (!refused.delete(channel)) throw new Error('writable without a rejected send')
+        for (const channel of outbox.settle())
+          if (!refused.delete(channel)) throw new Error('writable without a rejected send')
       }
       for (const step of all) {
         if (step === 'flush') flush()
@@ -280,38 +284,35 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
     }),
     1_000,
   )
-  t.throws(() => new Outbox(bounded).add(CHANNEL.bulk, new Uint8Array(51)), RangeError)
+  t.throws(() => new LinkOutbox(bounded).add(CHANNEL.bulk, new Uint8Array(51)), RangeError)
 })
 
-t.test(
-  'the backoff doubles up to a cap, is jittered, and can be reset',
-  async (t) => {
-    let drawn = 1
-    const retries = new Retries(() => drawn)
-    const bounds = Array.from({ length: 8 }, () => retries.pauseMs(false))
-    t.same(bounds, [20, 40, 80, 160, 320, 400, 400, 400])
-    drawn = 0
-    t.equal(retries.pauseMs(false), 200)
-    t.equal(retries.pauseMs(true), 500, 'after a permanent rejection')
-    retries.settled()
-    t.equal(retries.pauseMs(false), 10)
-  },
-)
+t.test('the backoff doubles up to a cap, is jittered, and can be reset', async (t) => {
+  let roll = 1
+  const backoff = new Backoff(() => roll)
+  const bounds = Array.from({ length: 8 }, () => backoff.nextDelayMs(false))
+  t.same(bounds, [20, 40, 80, 160, 320, 400, 400, 400])
+  roll = 0
+  t.equal(backoff.nextDelayMs(false), 200)
+  t.equal(backoff.nextDelayMs(true), 500, 'after a permanent rejection')
+  backoff.reset()
+  t.equal(backoff.nextDelayMs(false), 10)
+})
 
 t.test('a warning is repeated after an interval, with the number of suppressed ones', async (t) => {
   const clock = new VirtualClock()
   const telemetry = new Remembered()
-  const complaints = new RateLimitedLog(clock, telemetry)
-  for (let i = 0; i < 5; i++) complaints.say('refused', 'n1', { code: 'X' })
-  complaints.say('refused', 'n2', { code: 'Y' })
-  clock.advance(PEER_LIMITS.complaintEveryMs)
-  complaints.say('refused', 'n1', { code: 'X' })
+  const warnings = new RateLimitedLog(clock, telemetry)
+  for (let i = 0; i < 5; i++) warnings.warn('refused', 'n1', { code: 'X' })
+  warnings.warn('refused', 'n2', { code: 'Y' })
+  clock.advance(PEER_LIMITS.warningIntervalMs)
+  warnings.warn('refused', 'n1', { code: 'X' })
   t.same(
     telemetry.logs.map(({ fields }) => fields),
     [{ code: 'X' }, { code: 'Y' }, { code: 'X', unsaid: 4 }],
   )
-  for (let i = 0; i < 3 * PEER_LIMITS.complaintsMax; i++) complaints.say('refused', `m${i}`, {})
-  complaints.say('refused', 'n1', { code: 'X' })
+  for (let i = 0; i < 3 * PEER_LIMITS.warningKeysMax; i++) warnings.warn('refused', `m${i}`, {})
+  warnings.warn('refused', 'n1', { code: 'X' })
   t.equal(telemetry.logs.at(-1)!.fields.unsaid, undefined, 'a flood of other warnings evicts the entry')
 })
 
@@ -323,10 +324,10 @@ t.test('inconsistent limits are rejected', async (t) => {
     [{ nameBytesMax: 10_000 }, /handshake must fit/],
     [{ pingMs: 200 }, /late pings/],
     [{ silenceMsMax: 2_000 }, /cover the silence timeout/],
-    [{ strangersMax: PEER_LIMITS.peersMax }, /connect at once/],
+    [{ pendingConnectionsMax: PEER_LIMITS.peersMax }, /connect at once/],
     [{ retryMsMin: 60 }, /redialed/],
     [{ retryMsMax: 10 }, /delays must grow/],
-    [{ formingRoundMs: 5_000 }, /waiting to be added/],
+    [{ bootstrapRoundMs: 5_000 }, /waiting to be added/],
   ]
   t.doesNotThrow(() => assertPeerLimits(PEER_LIMITS))
   for (const [change, relation] of broken) {

@@ -4,7 +4,7 @@ import { dial, plainSockets } from '@leasehold/server/peers'
 import t, { type Test } from 'tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
-const ASK = { kind: 'ask', ask: {} } as const
+const QUERY = { kind: 'ask', ask: {} } as const
 
 /** Dials the host over a socket that never connects. */
 function attempt(t: Test, host: string) {
@@ -12,8 +12,8 @@ function attempt(t: Test, host: string) {
   const socket = new Socket()
   const outcomes: string[] = []
   const sockets = { ...plainSockets, dial: () => socket }
-  const asked = { address: { host, port: 7421 }, greeting: ASK, member: null }
-  const stop = dial({ ...asked, sockets, clock, withinMs: 600 }, (outcome) => outcomes.push(String(outcome)))
+  const target = { address: { host, port: 7421 }, handshake: QUERY, member: null }
+  const stop = dial({ ...target, sockets, clock, timeoutMs: 600 }, (outcome) => outcomes.push(String(outcome)))
   t.teardown(stop)
   return { clock, socket, outcomes }
 }

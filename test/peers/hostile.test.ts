@@ -8,44 +8,48 @@ import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { type Member, Recorder } from './compliance.js'
 
-const limits = { ...PEER_LIMITS, greetingMsMax: 150, silenceMsMax: 150, pingMs: 25, strangersMax: 40 }
+const limits = { ...PEER_LIMITS, handshakeMsMax: 150, silenceMsMax: 150, pingMs: 25, pendingConnectionsMax: 40 }
 const A = 'n1@d1'
 const B = 'n2@d2'
 
 interface Served extends Member {
   readonly transport: TcpTransport
-  readonly door: PeerListener
+  readonly peerListener: PeerListener
   readonly telemetry: Remembered
 }
 
 async function serve(t: Test, self = A, over: Partial<PeerLimits> = {}): Promise<Served> {
   const telemetry = new Remembered()
-  const door = new PeerListener({
+  const peerListener = new PeerListener({
     listen: { host: '127.0.0.1', port: 0 },
     clock: realClock,
     telemetry,
     limits: { ...limits, ...over },
   })
-  const transport = new TcpTransport({ self, clusterId: 'c', door, random: realRandom })
+  const transport = new TcpTransport({ self, clusterId: 'c', peerListener, random: realRandom })
   const seen = new Recorder()
   await transport.start(seen)
   t.teardown(() => transport.close())
-  return { peer: self, address: `127.0.0.1:${door.port}`, transport, door, telemetry, seen }
+  return { peer: self, address: `127.0.0.1:${peerListener.port}`, transport, peerListener, telemetry, seen }
 }
 
 /** Opens a connection that sends only these bytes. */
-function say(t: Test, served: Served, bytes: Uint8Array): { socket: Socket; heard: Buffer[]; closed: Promise<void> } {
-  const socket = connect({ host: '127.0.0.1', port: served.door.port })
-  const heard: Buffer[] = []
-  socket.on('data', (chunk) => heard.push(chunk))
+function sendRaw(
+  t: Test,
+  served: Served,
+  bytes: Uint8Array,
+): { socket: Socket; heard: Buffer[]; closed: Promise<void> } {
+  const socket = connect({ host: '127.0.0.1', port: served.peerListener.port })
+  const received: Buffer[] = []
+  socket.on('data', (chunk) => received.push(chunk))
   socket.on('error', () => {})
   const closed = new Promise<void>((resolve) => socket.on('close', () => resolve()))
   socket.write(bytes)
   t.teardown(() => socket.destroy())
-  return { socket, heard, closed }
+  return { socket, heard: received, closed }
 }
 
-function greeting(value: unknown, length?: number): Buffer {
+function handshake(value: unknown, length?: number): Buffer {
   const body = Buffer.from(typeof value === 'string' ? value : JSON.stringify(value))
   const head = Buffer.alloc(8)
   head.write('LHG1')
@@ -74,7 +78,7 @@ const GO = frame(16, new Uint8Array(0))
 const warnings = ({ telemetry }: Served) => telemetry.logs.filter(({ level }) => level === 'warn')
 
 /** Checks that a well-behaved peer can still connect and deliver a message. */
-async function serves(t: Test, served: Served): Promise<void> {
+async function assertStillServes(t: Test, served: Served): Promise<void> {
   const good = await serve(t, 'n3@d3')
   // A dead address, so that the link has to come in through the listener.
   served.transport.peers([{ peer: good.peer, address: '127.0.0.1:1' }])
@@ -89,55 +93,55 @@ async function serves(t: Test, served: Served): Promise<void> {
 
 t.test('a connection with an invalid handshake is closed at once', async (t) => {
   // Far longer than the test's timeout.
-  const served = await serve(t, A, { greetingMsMax: 600_000 })
+  const served = await serve(t, A, { handshakeMsMax: 600_000 })
   const cases: readonly [string, Uint8Array][] = [
     ['another protocol', Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n')],
     ['random bytes', new SeededRandom(1).bytes(100_000)],
     ['zeroes', new Uint8Array(1_000)],
-    ['a handshake of 4 GiB', greeting('{}', 0xffff_ffff)],
-    ['a handshake one byte too long', greeting('{}', PEER_LIMITS.greetingBytesMax + 1)],
-    ['invalid JSON', greeting('{"kind":')],
-    ['JSON that is not an object', greeting([1, 2])],
-    ['an unknown kind', greeting({ kind: 'dance' })],
-    ['a hello without fields', greeting({ kind: 'hello' })],
-    ['an empty name', greeting(hello({ from: '' }))],
-    ['a name of 50 KB', greeting(hello({ from: 'x'.repeat(50_000) }))],
-    ['invalid versions', greeting(hello({ versions: { min: 0, max: '1' } }))],
+    ['a handshake of 4 GiB', handshake('{}', 0xffff_ffff)],
+    ['a handshake one byte too long', handshake('{}', PEER_LIMITS.handshakeBytesMax + 1)],
+    ['invalid JSON', handshake('{"kind":')],
+    ['JSON that is not an object', handshake([1, 2])],
+    ['an unknown kind', handshake({ kind: 'dance' })],
+    ['a hello without fields', handshake({ kind: 'hello' })],
+    ['an empty name', handshake(hello({ from: '' }))],
+    ['a name of 50 KB', handshake(hello({ from: 'x'.repeat(50_000) }))],
+    ['invalid versions', handshake(hello({ versions: { min: 0, max: '1' } }))],
   ]
   for (const [name, bytes] of cases) {
-    const { closed, heard } = say(t, served, bytes)
+    const { closed, heard: received } = sendRaw(t, served, bytes)
     await closed
-    t.same(heard, [], name)
+    t.same(received, [], name)
   }
   t.equal(warnings(served).length, 1, 'a flood from one address is logged once')
-  await serves(t, served)
+  await assertStillServes(t, served)
 })
 
 t.test('a connection that closes without sending anything is not logged', async (t) => {
   const served = await serve(t)
   for (const leave of ['end', 'resetAndDestroy'] as const) {
-    const { socket, closed } = say(t, served, new Uint8Array(0))
+    const { socket, closed } = sendRaw(t, served, new Uint8Array(0))
     socket.once('connect', () => socket[leave]())
     await closed
   }
-  await serves(t, served)
+  await assertStillServes(t, served)
   t.same(warnings(served), [])
 })
 
 t.test('partial, slow and missing handshakes time out', async (t) => {
   const served = await serve(t)
-  const whole = greeting(hello())
-  const slow = say(t, served, whole.subarray(0, 1))
+  const whole = handshake(hello())
+  const slow = sendRaw(t, served, whole.subarray(0, 1))
   let at = 1
   const drip = setInterval(() => slow.socket.write(whole.subarray(at, ++at)), 25)
   t.teardown(() => clearInterval(drip))
   await Promise.all([
     slow.closed,
-    say(t, served, whole.subarray(0, 50)).closed,
-    say(t, served, new Uint8Array(0)).closed,
+    sendRaw(t, served, whole.subarray(0, 50)).closed,
+    sendRaw(t, served, new Uint8Array(0)).closed,
   ])
   t.ok(at < whole.length, 'the slow handshake was cut off')
-  await until(() => served.door.strangers === 0)
+  await until(() => served.peerListener.pendingCount === 0)
 })
 
 t.test('a rejected peer receives the reason, and repeated rejections are logged once', async (t) => {
@@ -149,11 +153,11 @@ t.test('a rejected peer receives the reason, and repeated rejections are logged 
     [{ from: 'n7@d7' }, /UNKNOWN_PEER.*n7@d7 is in no configuration known to n1@d1/],
     [{ versions: { min: 8, max: 9 } }, /VERSION.*n1@d1 speaks formats 1 to \d, n2@d2 speaks 8 to 9/],
   ]
-  for (const [over, word] of cases) {
+  for (const [over, pattern] of cases) {
     for (let again = 0; again < 3; again++) {
-      const { heard, closed } = say(t, served, greeting(hello(over)))
+      const { heard: received, closed } = sendRaw(t, served, handshake(hello(over)))
       await closed
-      t.match(Buffer.concat(heard).toString(), word)
+      t.match(Buffer.concat(received).toString(), pattern)
     }
   }
   t.equal(warnings(served).length, cases.length, 'each is logged once')
@@ -162,15 +166,15 @@ t.test('a rejected peer receives the reason, and repeated rejections are logged 
 
 t.test('a flood of silent connections is bounded and does not lock out members', async (t) => {
   // No connection times out during the test.
-  const served = await serve(t, A, { greetingMsMax: 600_000 })
-  const crowd = Array.from({ length: 300 }, () => say(t, served, new Uint8Array(0)))
-  let most = 0
-  const watch = setInterval(() => (most = Math.max(most, served.door.strangers)), 5)
-  await serves(t, served)
+  const served = await serve(t, A, { handshakeMsMax: 600_000 })
+  const flood = Array.from({ length: 300 }, () => sendRaw(t, served, new Uint8Array(0)))
+  let peak = 0
+  const watch = setInterval(() => (peak = Math.max(peak, served.peerListener.pendingCount)), 5)
+  await assertStillServes(t, served)
   clearInterval(watch)
-  t.ok(most <= limits.strangersMax, `${most} pending connections at most`)
-  for (const { socket } of crowd) socket.destroy()
-  await until(() => served.door.strangers === 0)
+  t.ok(peak <= limits.pendingConnectionsMax, `${peak} pending connections at most`)
+  for (const { socket } of flood) socket.destroy()
+  await until(() => served.peerListener.pendingCount === 0)
 })
 
 t.test('a framing violation or silence after the handshake closes the link', async (t) => {
@@ -196,7 +200,7 @@ t.test('a framing violation or silence after the handshake closes the link', asy
   ]
   for (const [name, bytes, expected] of cases) {
     const from = events.length
-    await say(t, served, Buffer.concat([greeting(hello()), bytes])).closed
+    await sendRaw(t, served, Buffer.concat([handshake(hello()), bytes])).closed
     await until(() => !served.transport.isLinked(peer))
     t.same(
       events.slice(from).map(({ kind }) => kind),
@@ -204,13 +208,13 @@ t.test('a framing violation or silence after the handshake closes the link', asy
       name,
     )
   }
-  await serves(t, served)
+  await assertStillServes(t, served)
 })
 
 t.test('a peer that reads nothing costs bounded memory, and its link times out', async (t) => {
   const served = await serve(t)
   served.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
-  const { socket, closed } = say(t, served, Buffer.concat([greeting(hello()), GO]))
+  const { socket, closed } = sendRaw(t, served, Buffer.concat([handshake(hello()), GO]))
   await until(() => served.transport.isLinked(B))
   socket.pause()
   const pings = setInterval(() => socket.write(frame(17, new Uint8Array(0))), 20)
@@ -223,7 +227,7 @@ t.test('a peer that reads nothing costs bounded memory, and its link times out',
     if (taken === 0) refused++
     await new Promise((resolve) => setTimeout(resolve, 2))
   }
-  const waiting = served.transport.views.map(({ waitingBytes }) => waitingBytes)
+  const waiting = served.transport.views.map(({ bufferedBytes: waitingBytes }) => waitingBytes)
   t.ok(
     waiting[0]! <= limits.bulkBytesMax && waiting[0]! > limits.bulkBytesMax - 2 * chunk.length,
     `${waiting} bytes are buffered`,
@@ -236,23 +240,20 @@ t.test('a peer that reads nothing costs bounded memory, and its link times out',
   await closed
 })
 
-t.test(
-  'a query is answered by the handler, and rejected if there is none or it throws',
-  async (t) => {
-    const served = await serve(t)
-    const ask = greeting({ kind: 'ask', ask: 5 })
-    const none = say(t, served, ask)
-    await none.closed
-    t.match(Buffer.concat(none.heard).toString(), /FORMING/)
-    served.door.answerAsk = () => {
-      throw new Error('invalid query')
-    }
-    const bad = say(t, served, ask)
-    await bad.closed
-    t.match(Buffer.concat(bad.heard).toString(), /MALFORMED.*invalid query/)
-    served.door.answerAsk = (ask) => ({ got: ask })
-    const good = say(t, served, ask)
-    await good.closed
-    t.match(Buffer.concat(good.heard).toString(), /"answer":\{"got":5\}/)
-  },
-)
+t.test('a query is answered by the handler, and rejected if there is none or it throws', async (t) => {
+  const served = await serve(t)
+  const ask = handshake({ kind: 'ask', ask: 5 })
+  const none = sendRaw(t, served, ask)
+  await none.closed
+  t.match(Buffer.concat(none.heard).toString(), /FORMING/)
+  served.peerListener.onQuery = () => {
+    throw new Error('invalid query')
+  }
+  const bad = sendRaw(t, served, ask)
+  await bad.closed
+  t.match(Buffer.concat(bad.heard).toString(), /MALFORMED.*invalid query/)
+  served.peerListener.onQuery = (ask) => ({ got: ask })
+  const good = sendRaw(t, served, ask)
+  await good.closed
+  t.match(Buffer.concat(good.heard).toString(), /"answer":\{"got":5\}/)
+})

@@ -2,11 +2,11 @@ import { Duplex } from 'node:stream'
 import { PEER_LIMITS } from '@leasehold/server/peers'
 import { CHANNEL } from '@leasehold/server/ports'
 import t from 'tap'
-import { CONTROL, FRAME_HEAD_BYTES, FrameReader } from '#server/peers/frames.js'
+import { CONTROL, FRAME_HEADER_BYTES, FrameReader } from '#server/peers/frames.js'
 import { Link } from '#server/peers/link.js'
 
 /** A link that the test ticks by hand, and the frames that it has written. */
-function linked() {
+function setUp() {
   const frames: number[] = []
   const downs: string[] = []
   const reader = new FrameReader(PEER_LIMITS.frameBytesMax, (kind) => frames.push(kind))
@@ -21,10 +21,16 @@ function linked() {
     Object.assign(socket, { setNoDelay() {} }) as never,
     { peer: 'b@1', nonce: 'n', version: 1 },
     true,
-    { stands() {}, message() {}, room() {}, dirty: (dirty) => dirty.flush(), down: (_, reason) => downs.push(reason) },
+    {
+      established() {},
+      message() {},
+      writable() {},
+      dirty: (dirty) => dirty.flush(),
+      down: (_, reason) => downs.push(reason),
+    },
     PEER_LIMITS,
   )
-  const look = async (times: number, between: () => void = () => {}) => {
+  const tick = async (times: number, between: () => void = () => {}) => {
     for (let i = 0; i < times; i++) {
       between()
       // A write completes in a later event-loop iteration.
@@ -32,33 +38,33 @@ function linked() {
       link.tick(PEER_LIMITS.pingMs)
     }
   }
-  const hear = () => link.receive(Buffer.from([0, 0, 0, 0, CONTROL.ping].slice(0, FRAME_HEAD_BYTES)))
-  return { link, frames, downs, look, hear }
+  const receivePing = () => link.receive(Buffer.from([0, 0, 0, 0, CONTROL.ping].slice(0, FRAME_HEADER_BYTES)))
+  return { link, frames, downs, look: tick, hear: receivePing }
 }
 
 t.test('an idle link sends a ping on every second tick', async (t) => {
-  const { frames, look, hear } = linked()
-  await look(8, hear)
+  const { frames, look: tick, hear: receivePing } = setUp()
+  await tick(8, receivePing)
   t.strictSame(frames, [CONTROL.go, ...new Array(4).fill(CONTROL.ping)])
 })
 
 t.test('a busy link sends no pings', async (t) => {
-  const { link, frames, look, hear } = linked()
-  await look(8, () => {
-    hear()
+  const { link, frames, look: tick, hear: receivePing } = setUp()
+  await tick(8, () => {
+    receivePing()
     link.send(CHANNEL.raft, new Uint8Array(1))
   })
   t.strictSame(frames, [CONTROL.go, ...new Array(8).fill(CHANNEL.raft)])
 })
 
 t.test('500 ms of silence closes a link, and less does not', async (t) => {
-  const { downs, look, hear } = linked()
-  const looks = PEER_LIMITS.silenceMsMax / PEER_LIMITS.pingMs
-  await look(looks)
+  const { downs, look: tick, hear: receivePing } = setUp()
+  const ticks = PEER_LIMITS.silenceMsMax / PEER_LIMITS.pingMs
+  await tick(ticks)
   t.strictSame(downs, [])
-  hear()
-  await look(looks)
+  receivePing()
+  await tick(ticks)
   t.strictSame(downs, [])
-  await look(1)
+  await tick(1)
   t.strictSame(downs, [`nothing received for ${PEER_LIMITS.silenceMsMax} ms`])
 })

@@ -14,10 +14,10 @@ import {
 import { silent, type Telemetry } from '@leasehold/server/ports'
 import { realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
-import { type Member, type PeersWorld, Recorder } from './compliance.js'
+import { type Member, Recorder, type TransportFixture } from './compliance.js'
 
 /** One relayed connection. */
-interface Passage {
+interface Tunnel {
   readonly from: Socket
   readonly to: Socket
 }
@@ -25,15 +25,15 @@ interface Passage {
 /** A TCP proxy in front of one member's listener, for one dialing member. */
 class Relay {
   readonly #server: Server
-  readonly #tunnels = new Set<Passage>()
+  readonly #tunnels = new Set<Tunnel>()
   #held = false
   port = 0
 
   constructor(targetPort: () => number) {
     this.#server = createServer({ noDelay: true }, (from) => {
       const to = connect({ host: '127.0.0.1', port: targetPort(), noDelay: true })
-      const passage = { from, to }
-      this.#tunnels.add(passage)
+      const tunnel = { from, to }
+      this.#tunnels.add(tunnel)
       for (const [one, other] of [
         [from, to],
         [to, from],
@@ -44,8 +44,8 @@ class Relay {
         other.on('drain', () => {
           if (!this.#held) one.resume()
         })
-        one.on('error', () => this.#end(passage))
-        one.on('close', () => this.#end(passage))
+        one.on('error', () => this.#end(tunnel))
+        one.on('close', () => this.#end(tunnel))
         if (this.#held) one.pause()
       }
     })
@@ -60,36 +60,36 @@ class Relay {
     for (const { from, to } of this.#tunnels) for (const one of [from, to]) held ? one.pause() : one.resume()
   }
   sever(): void {
-    for (const passage of this.#tunnels) this.#end(passage)
+    for (const tunnel of this.#tunnels) this.#end(tunnel)
   }
   async close(): Promise<void> {
     this.sever()
     await new Promise((resolve) => this.#server.close(resolve))
   }
-  #end(passage: Passage): void {
-    this.#tunnels.delete(passage)
-    passage.from.destroy()
-    passage.to.destroy()
+  #end(tunnel: Tunnel): void {
+    this.#tunnels.delete(tunnel)
+    tunnel.from.destroy()
+    tunnel.to.destroy()
   }
 }
 
-export interface TcpWorldOptions {
+export interface TcpFixtureOptions {
   readonly limits?: PeerLimits
   readonly telemetry?: Telemetry
   /** Returns a member's socket factory. Default: plain TCP. */
   readonly sockets?: (member: string) => Sockets
 }
 
-export class TcpWorld implements PeersWorld {
+export class TcpFixture implements TransportFixture {
   readonly limits: PeerLimits
   readonly #telemetry: Telemetry
-  readonly #sockets: TcpWorldOptions['sockets']
+  readonly #sockets: TcpFixtureOptions['sockets']
   readonly #ports = new Map<PeerId, number>()
   /** Keyed by `dialer>listener`. A relay cannot tell who dials, so each pair has its own. */
   readonly #relays = new Map<string, Relay>()
   readonly #transports: TcpTransport[] = []
 
-  constructor(options: TcpWorldOptions = {}) {
+  constructor(options: TcpFixtureOptions = {}) {
     this.limits = options.limits ?? PEER_LIMITS
     this.#telemetry = options.telemetry ?? silent
     this.#sockets = options.sockets
@@ -101,7 +101,7 @@ export class TcpWorld implements PeersWorld {
     return this.limits.silenceMsMax
   }
 
-  door(peer = ''): PeerListener {
+  createListener(peer = ''): PeerListener {
     const { limits } = this
     const shared = { clock: realClock, telemetry: this.#telemetry, limits }
     const sockets = this.#sockets?.(memberOf(peer)) ?? plainSockets
@@ -112,14 +112,14 @@ export class TcpWorld implements PeersWorld {
     peer: PeerId,
     options: Partial<TcpTransportOptions> = {},
   ): Promise<Member & { transport: TcpTransport }> {
-    const door = options.door ?? this.door(peer)
-    const transport = new TcpTransport({ self: peer, clusterId: 'c', random: realRandom, ...options, door })
+    const peerListener = options.peerListener ?? this.createListener(peer)
+    const transport = new TcpTransport({ self: peer, clusterId: 'c', random: realRandom, ...options, peerListener })
     const seen = new Recorder()
     await transport.start(seen)
     this.#transports.push(transport)
-    this.#ports.set(peer, door.port)
-    for (const dialler of ['n1@d1', 'n2@d2', 'n3@d3', 'n2@d3']) {
-      const key = `${dialler}>${peer}`
+    this.#ports.set(peer, peerListener.port)
+    for (const dialer of ['n1@d1', 'n2@d2', 'n3@d3', 'n2@d3']) {
+      const key = `${dialer}>${peer}`
       if (!this.#relays.has(key)) {
         const relay = new Relay(() => this.#ports.get(peer)!)
         await relay.open()
@@ -135,13 +135,13 @@ export class TcpWorld implements PeersWorld {
           return relay === undefined ? one : { peer: one.peer, address: `127.0.0.1:${relay.port}` }
         }),
       )
-    return { peer, address: `127.0.0.1:${door.port}`, transport, seen }
+    return { peer, address: `127.0.0.1:${peerListener.port}`, transport, seen }
   }
 
   until(holds: () => boolean): Promise<void> {
     return until(holds)
   }
-  pass(ms: number): Promise<void> {
+  wait(ms: number): Promise<void> {
     return new Promise((resolve) => setTimeout(resolve, ms))
   }
   hold(a: PeerId, b: PeerId): void {

@@ -16,7 +16,7 @@ import { until } from '../support/until.js'
 import { introduce, type Member, numbered, Recorder } from './compliance.js'
 
 /** A clock whose one-shot timers never fire, so that any link results from the first dial. */
-const patient: Clock = { ...realClock, after: () => () => {} }
+const noRedialClock: Clock = { ...realClock, after: () => () => {} }
 
 const A = 'n1@d1'
 const B = 'n2@d2'
@@ -31,13 +31,13 @@ interface Setup {
 
 async function member(t: Test, peer: string, setup: Setup = {}): Promise<Member & { transport: TcpTransport }> {
   const { versions, sockets = plainSockets, clock = realClock, telemetry = new Remembered(), port = 0 } = setup
-  const door = new PeerListener({ listen: { host: '127.0.0.1', port }, clock, telemetry, sockets })
-  const options = { self: peer, clusterId: 'c', door, random: realRandom }
+  const peerListener = new PeerListener({ listen: { host: '127.0.0.1', port }, clock, telemetry, sockets })
+  const options = { self: peer, clusterId: 'c', peerListener, random: realRandom }
   const transport = new TcpTransport(versions === undefined ? options : { ...options, versions })
   const seen = new Recorder()
   await transport.start(seen)
   t.teardown(() => transport.close())
-  return { peer, address: `127.0.0.1:${door.port}`, transport, seen }
+  return { peer, address: `127.0.0.1:${peerListener.port}`, transport, seen }
 }
 
 t.test('adjacent versions negotiate a common format, and others are rejected with a reason', async (t) => {
@@ -62,61 +62,55 @@ t.test('adjacent versions negotiate a common format, and others are rejected wit
   t.notOk(left.transport.isLinked('n3@d3'))
 })
 
-t.test(
-  'members that have all moved connect through their listed addresses, and log unreachable peers',
-  async (t) => {
-    const gone = '127.0.0.1:1'
-    const telemetry = new Remembered()
-    const doors = [A, B].map(
-      () => new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry }),
-    )
-    await Promise.all(doors.map((door) => door.open()))
-    const listed = new Map([A, B].map((peer, at) => [peer.slice(0, 2), `127.0.0.1:${doors[at]!.port}`]))
-    const transports = [A, B].map(
-      (self, at) => new TcpTransport({ self, clusterId: 'c', door: doors[at]!, random: realRandom, listed }),
-    )
-    for (const transport of transports) {
-      await transport.start(new Recorder())
-      t.teardown(() => transport.close())
-      transport.peers([A, B, 'n3@d3'].map((peer) => ({ peer, address: gone })))
-    }
-    await until(() => transports[0]!.isLinked(B) && transports[1]!.isLinked(A))
-    await until(() => telemetry.logs.some(({ event }) => event === 'peer not reached'))
-    const { fields } = telemetry.logs.find(({ event }) => event === 'peer not reached')!
-    t.match(fields, { peer: 'n3@d3', at: gone, reason: /ECONNREFUSED/ })
-  },
-)
+t.test('members that have all moved connect through their listed addresses, and log unreachable peers', async (t) => {
+  const gone = '127.0.0.1:1'
+  const telemetry = new Remembered()
+  const listeners = [A, B].map(
+    () => new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry }),
+  )
+  await Promise.all(listeners.map((peerListener) => peerListener.open()))
+  const listed = new Map([A, B].map((peer, at) => [peer.slice(0, 2), `127.0.0.1:${listeners[at]!.port}`]))
+  const transports = [A, B].map(
+    (self, at) => new TcpTransport({ self, clusterId: 'c', peerListener: listeners[at]!, random: realRandom, listed }),
+  )
+  for (const transport of transports) {
+    await transport.start(new Recorder())
+    t.teardown(() => transport.close())
+    transport.peers([A, B, 'n3@d3'].map((peer) => ({ peer, address: gone })))
+  }
+  await until(() => transports[0]!.isLinked(B) && transports[1]!.isLinked(A))
+  await until(() => telemetry.logs.some(({ event }) => event === 'peer not reached'))
+  const { fields } = telemetry.logs.find(({ event }) => event === 'peer not reached')!
+  t.match(fields, { peer: 'n3@d3', at: gone, reason: /ECONNREFUSED/ })
+})
 
-t.test(
-  'raising the minimum format closes links to older peers, and rejects them with a reason',
-  async (t) => {
-    const telemetry = new Remembered()
-    const old = await member(t, A, { versions: { min: 1, max: 1 }, telemetry })
-    const next = await member(t, B, { versions: { min: 1, max: 2 } })
-    const other = await member(t, 'n3@d3', { versions: { min: 1, max: 2 } })
-    introduce(old, next)
-    introduce(old, other)
-    introduce(next, other)
-    next.transport.peers([old, other])
-    other.transport.peers([old, next])
-    old.transport.peers([next, other])
-    await until(() => [A, 'n3@d3'].every((peer) => next.transport.isLinked(peer)))
-    next.seen.events.length = 0
-    next.transport.setMinFormat(2)
-    next.transport.setMinFormat(2)
-    t.notOk(next.transport.isLinked(A))
-    t.ok(next.transport.isLinked('n3@d3'), 'a peer that supports the format keeps its link')
-    await until(() =>
-      telemetry.logs.some(({ fields }) => /speaks formats 2 to 2, .* speaks 1 to 1/.test(String(fields.reason))),
-    )
-    await until(() => !old.transport.isLinked(B))
-    t.notOk(next.transport.isLinked(A))
-    t.match(old.transport.rejection, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
-    t.equal(other.transport.rejection, null)
-    t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'link down is reported once')
-    t.ok(old.transport.isLinked('n3@d3'), 'links between the other peers are unaffected')
-  },
-)
+t.test('raising the minimum format closes links to older peers, and rejects them with a reason', async (t) => {
+  const telemetry = new Remembered()
+  const old = await member(t, A, { versions: { min: 1, max: 1 }, telemetry })
+  const next = await member(t, B, { versions: { min: 1, max: 2 } })
+  const other = await member(t, 'n3@d3', { versions: { min: 1, max: 2 } })
+  introduce(old, next)
+  introduce(old, other)
+  introduce(next, other)
+  next.transport.peers([old, other])
+  other.transport.peers([old, next])
+  old.transport.peers([next, other])
+  await until(() => [A, 'n3@d3'].every((peer) => next.transport.isLinked(peer)))
+  next.seen.events.length = 0
+  next.transport.setMinFormat(2)
+  next.transport.setMinFormat(2)
+  t.notOk(next.transport.isLinked(A))
+  t.ok(next.transport.isLinked('n3@d3'), 'a peer that supports the format keeps its link')
+  await until(() =>
+    telemetry.logs.some(({ fields }) => /speaks formats 2 to 2, .* speaks 1 to 1/.test(String(fields.reason))),
+  )
+  await until(() => !old.transport.isLinked(B))
+  t.notOk(next.transport.isLinked(A))
+  t.match(old.transport.rejection, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
+  t.equal(other.transport.rejection, null)
+  t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'link down is reported once')
+  t.ok(old.transport.isLinked('n3@d3'), 'links between the other peers are unaffected')
+})
 
 t.test('simultaneous dials yield one link and one event, without a retry', async (t) => {
   const rounds = 60
@@ -127,8 +121,8 @@ t.test('simultaneous dials yield one link and one event, without a retry', async
   }
   const sockets = { ...plainSockets, dial }
   for (let round = 0; round < rounds; round++) {
-    const a = await member(t, A, { sockets, clock: patient })
-    const b = await member(t, B, { sockets, clock: patient })
+    const a = await member(t, A, { sockets, clock: noRedialClock })
+    const b = await member(t, B, { sockets, clock: noRedialClock })
     introduce(a, b)
     await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
     a.transport.send(B, CHANNEL.raft, numbered(round, 4))
@@ -145,7 +139,7 @@ t.test('simultaneous dials yield one link and one event, without a retry', async
 t.test('a restarted peer reconnects at once by dialing, even if the other side does not redial', async (t) => {
   const b = await member(t, B)
   const port = Number(b.address.split(':')[1])
-  const a = await member(t, A, { clock: patient })
+  const a = await member(t, A, { clock: noRedialClock })
   introduce(a, b)
   await until(() => a.transport.isLinked(B))
   await b.transport.close()
@@ -252,10 +246,10 @@ t.test('links and redial timers do not keep the process alive', async (t) => {
     console.log('linked')`
   const child = spawn(process.execPath, ['--input-type=module', '-e', script], { stdio: ['ignore', 'pipe', 'inherit'] })
   t.teardown(() => child.kill('SIGKILL'))
-  let said = ''
-  child.stdout.on('data', (chunk) => (said += chunk))
+  let output = ''
+  child.stdout.on('data', (chunk) => (output += chunk))
   const [code] = await once(child, 'exit')
-  t.same([code, said], [0, 'linked\n'])
+  t.same([code, output], [0, 'linked\n'])
 })
 
 t.test('a port in use, an invalid address, too many peers and a second start fail at once', async (t) => {
@@ -263,10 +257,10 @@ t.test('a port in use, an invalid address, too many peers and a second start fai
   const port = Number(a.address.split(':')[1])
   await t.rejects(member(t, B, { port }), { code: 'EADDRINUSE' })
   t.throws(() => a.transport.peers([{ peer: B, address: 'nowhere' }]), /HOST:PORT/)
-  const crowd = Array.from({ length: PEER_LIMITS.peersMax + 1 }, (_, i) => ({
+  const tooMany = Array.from({ length: PEER_LIMITS.peersMax + 1 }, (_, i) => ({
     peer: `m${i}@d`,
     address: '127.0.0.1:1',
   }))
-  t.throws(() => a.transport.peers(crowd), RangeError)
+  t.throws(() => a.transport.peers(tooMany), RangeError)
   await t.rejects(async () => a.transport.start(new Recorder()), /once/)
 })

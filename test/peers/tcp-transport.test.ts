@@ -1,4 +1,4 @@
-import { complies } from './compliance.js'
-import { TcpWorld } from './tcp-fixture.js'
+import { testTransportContract } from './compliance.js'
+import { TcpFixture } from './tcp-fixture.js'
 
-complies('tcp', async () => new TcpWorld())
+testTransportContract('tcp', async () => new TcpFixture())

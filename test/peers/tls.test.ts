@@ -2,61 +2,68 @@
 import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/server/peers'
 import { Credentials } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
-import { checkMember } from '#server/member/certificates.js'
+import { checkMemberCertificate } from '#server/member/certificates.js'
 import { Authority, type Made } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered, realClock } from '../support/real.js'
-import { complies } from './compliance.js'
-import { TcpWorld } from './tcp-fixture.js'
+import { testTransportContract } from './compliance.js'
+import { TcpFixture } from './tcp-fixture.js'
 
 const A = 'n1@d1'
 const B = 'n2@d2'
 const authority = new Authority('members')
 /** TLS handshakes need CPU, and the test machine may be busy. */
-const limits = { ...PEER_LIMITS, dialMsMax: 3_000, greetingMsMax: 3_000 }
+const limits = { ...PEER_LIMITS, dialMsMax: 3_000, handshakeMsMax: 3_000 }
 
 /** The tests reload the files explicitly. */
 const NEVER_MS = 3_600_000
 
-async function credentialsOf(files: CertificateFiles, name: string, made: Made, authorities = [authority]) {
-  const paths = files.write(name, made, authorities)
-  const watching = { clock: realClock, telemetry: new Remembered(), everyMs: NEVER_MS }
+async function credentialsOf(files: CertificateFiles, name: string, issued: Made, authorities = [authority]) {
+  const paths = files.write(name, issued, authorities)
+  const watching = { clock: realClock, telemetry: new Remembered(), reloadMs: NEVER_MS }
   return Credentials.read({ paths, uses: ['server', 'client'], ...watching })
 }
 
 const ofAll = authority.issue('all', { names: ['n1', 'n2.example', 'n3'] })
 const all = await credentialsOf(new CertificateFiles(t), 'all', ofAll)
-complies('tls', async () => new TcpWorld({ sockets: () => tlsSockets(all, realClock) }))
+testTransportContract('tls', async () => new TcpFixture({ sockets: () => tlsSockets(all, realClock) }))
 
 /** Starts two members that dial each other with these socket factories. */
-async function meeting(t: Test, a: Sockets, b: Sockets) {
+async function startPair(t: Test, a: Sockets, b: Sockets) {
   const telemetry = new Remembered()
-  const world = new TcpWorld({ telemetry, limits, sockets: (member) => (member === 'n1' ? a : b) })
-  t.teardown(() => world.close())
-  const [one, two] = [await world.member(A), await world.member(B)]
+  const fixture = new TcpFixture({ telemetry, limits, sockets: (member) => (member === 'n1' ? a : b) })
+  t.teardown(() => fixture.close())
+  const [one, two] = [await fixture.member(A), await fixture.member(B)]
   for (const { transport } of [one, two]) transport.peers([one, two])
-  const said = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
-  return { world, one, two, said, linked: () => one.transport.isLinked(B) && two.transport.isLinked(A) }
+  const logged = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
+  return {
+    world: fixture,
+    one,
+    two,
+    said: logged,
+    linked: () => one.transport.isLinked(B) && two.transport.isLinked(A),
+  }
 }
 
 t.test('a member with a wrong or untrusted certificate is rejected, whichever side dials', async (t) => {
   const files = new CertificateFiles(t)
   const good = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
-  const odd: readonly [RegExp, Made][] = [
+  const cases: readonly [RegExp, Made][] = [
     [/the certificate of CN=n2 was issued for n3, n20, not n2/, authority.issue('n2', { names: ['n3', 'n20'] })],
     [/was issued for \*.example, not n2/, authority.issue('n2', { names: ['*.example'] })],
     [/was issued by an unknown CA/, new Authority('unknown').issue('n2')],
   ]
-  for (const [why, made] of odd) {
-    const { world, one, said, linked } = await meeting(
-      t,
-      good,
-      tlsSockets(await credentialsOf(files, 'n2', made), realClock),
-    )
+  for (const [why, issued] of cases) {
+    const {
+      world: fixture,
+      one,
+      said: logged,
+      linked,
+    } = await startPair(t, good, tlsSockets(await credentialsOf(files, 'n2', issued), realClock))
     // The listener logs the rejection that it sent, and the dialer the one that it received.
-    await world.until(() => said('peer refused').length > 0 && said('refused by peer').length > 0)
-    t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: why })
-    t.match(said('refused by peer')[0], { peer: A, code: 'UNTRUSTED', reason: why })
+    await fixture.until(() => logged('peer refused').length > 0 && logged('refused by peer').length > 0)
+    t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason: why })
+    t.match(logged('refused by peer')[0], { peer: A, code: 'UNTRUSTED', reason: why })
     t.notOk(linked())
     t.same(one.seen.events, [])
   }
@@ -70,28 +77,28 @@ t.test('with an intermediate CA as the anchor, a member from a sibling CA is rej
     const credentials = await credentialsOf(files, name, { cert: cert + issuer.cert + authority.cert, key }, [trusted])
     return tlsSockets(credentials, realClock)
   }
-  const together = await meeting(t, await member('n1', ours, ours), await member('n2', ours, ours))
+  const together = await startPair(t, await member('n1', ours, ours), await member('n2', ours, ours))
   await together.world.until(together.linked)
-  const { world, said, linked } = await meeting(
-    t,
-    await member('n1', ours, ours),
-    await member('n2', theirs, authority),
-  )
-  await world.until(() => said('peer refused').length > 0 && said('refused by peer').length > 0)
-  t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: /unknown CA/ })
+  const {
+    world: fixture,
+    said: logged,
+    linked,
+  } = await startPair(t, await member('n1', ours, ours), await member('n2', theirs, authority))
+  await fixture.until(() => logged('peer refused').length > 0 && logged('refused by peer').length > 0)
+  t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason: /unknown CA/ })
   t.notOk(linked())
 })
 
 t.test('members with and without TLS cannot connect, and both log why', async (t) => {
   const files = new CertificateFiles(t)
   const secure = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
-  const { world, said, linked } = await meeting(t, secure, plainSockets)
-  const reasons = () => said('peer refused').map(({ reason }) => String(reason))
-  await world.until(() => reasons().length >= 2 && said('refused by peer').length > 0)
+  const { world: fixture, said: logged, linked } = await startPair(t, secure, plainSockets)
+  const reasons = () => logged('peer refused').map(({ reason }) => String(reason))
+  await fixture.until(() => reasons().length >= 2 && logged('refused by peer').length > 0)
   t.match(reasons().sort(), [/^members with and without TLS .* do not mix/, /^uses TLS, but this member does not/])
-  t.match(said('refused by peer')[0], { peer: A, reason: /do not mix/ })
-  await world.until(() => said('peer not reached').length > 0)
-  t.match(said('peer not reached')[0], { peer: B, reason: /do not mix/ })
+  t.match(logged('refused by peer')[0], { peer: A, reason: /do not mix/ })
+  await fixture.until(() => logged('peer not reached').length > 0)
+  t.match(logged('peer not reached')[0], { peer: B, reason: /do not mix/ })
   t.notOk(linked())
 })
 
@@ -102,32 +109,39 @@ t.test('CAs rotate without a restart, and removing a CA closes its links', async
     await credentialsOf(files, 'n1', authority.issue('n1')),
     await credentialsOf(files, 'n2', authority.issue('n2')),
   ]
-  const { world, linked, said } = await meeting(t, tlsSockets(a, realClock), tlsSockets(b, realClock))
-  const change = async (made: Authority, trusted: Authority[]) => {
-    files.write('n1', made.issue('n1'), trusted)
-    files.write('n2', made.issue('n2'), trusted)
-    await Promise.all([a.look(), b.look()])
+  const {
+    world: fixture,
+    linked,
+    said: logged,
+  } = await startPair(t, tlsSockets(a, realClock), tlsSockets(b, realClock))
+  const change = async (issued: Authority, trusted: Authority[]) => {
+    files.write('n1', issued.issue('n1'), trusted)
+    files.write('n2', issued.issue('n2'), trusted)
+    await Promise.all([a.reload(), b.reload()])
   }
-  await world.until(linked)
+  await fixture.until(linked)
   await change(authority, [authority, next])
   await change(next, [authority, next])
-  await world.pass(100)
-  t.same([linked(), said('peer link lost')], [true, []], 'the established link is unaffected')
+  await fixture.wait(100)
+  t.same([linked(), logged('peer link lost')], [true, []], 'the established link is unaffected')
   await change(next, [next])
-  await world.until(() => said('peer link lost').length > 0)
-  t.match(said('peer link lost')[0], { reason: /CA .* was removed|closed/ })
-  await world.until(linked)
+  await fixture.until(() => logged('peer link lost').length > 0)
+  t.match(logged('peer link lost')[0], { reason: /CA .* was removed|closed/ })
+  await fixture.until(linked)
 })
 
 t.test('a member validates its own certificate before presenting it', async (t) => {
   const files = new CertificateFiles(t)
-  const judge = async (made: Made) => {
-    const { identity, authorities } = await credentialsOf(files, 'own', made)
-    checkMember('n1', identity, authorities)
+  const validate = async (issued: Made) => {
+    const { identity, authorities } = await credentialsOf(files, 'own', issued)
+    checkMemberCertificate('n1', identity, authorities)
   }
-  await t.resolves(judge(authority.issue('all', { names: ['n1.cluster.local', 'n2'] })))
-  await t.rejects(judge(authority.issue('n2')), /own.crt: was issued for n2, not n1: it needs a DNS name/)
-  await t.rejects(judge(new Authority('other').issue('n1')), /own.crt: does not chain to a currently valid CA in .*own.ca.crt/)
+  await t.resolves(validate(authority.issue('all', { names: ['n1.cluster.local', 'n2'] })))
+  await t.rejects(validate(authority.issue('n2')), /own.crt: was issued for n2, not n1: it needs a DNS name/)
+  await t.rejects(
+    validate(new Authority('other').issue('n1')),
+    /own.crt: does not chain to a currently valid CA in .*own.ca.crt/,
+  )
   const oneWay = authority.issue('n1', { uses: ['server'] })
-  await t.rejects(judge(oneWay), /own.crt: does not allow client use: its extended key usage lacks clientAuth/)
+  await t.rejects(validate(oneWay), /own.crt: does not allow client use: its extended key usage lacks clientAuth/)
 })

@@ -5,9 +5,17 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { memberIn, type NetworkSettings, VirtualNetwork, type VirtualTransport } from '../support/virtual-network.js'
-import { complies, introduce, type Member, numbered, numberOf, type PeersWorld, Recorder } from './compliance.js'
+import {
+  introduce,
+  type Member,
+  numbered,
+  numberOf,
+  Recorder,
+  type TransportFixture,
+  testTransportContract,
+} from './compliance.js'
 
-class VirtualWorld implements PeersWorld {
+class VirtualFixture implements TransportFixture {
   readonly clock = new VirtualClock()
   readonly network: VirtualNetwork
 
@@ -33,7 +41,7 @@ class VirtualWorld implements PeersWorld {
       this.clock.advance(1)
     }
   }
-  async pass(ms: number): Promise<void> {
+  async wait(ms: number): Promise<void> {
     this.clock.advance(ms)
   }
   hold(a: PeerId, b: PeerId): void {
@@ -54,91 +62,91 @@ class VirtualWorld implements PeersWorld {
 }
 
 let seed = 1
-complies('virtual', async () => new VirtualWorld(seed++))
+testTransportContract('virtual', async () => new VirtualFixture(seed++))
 
 const NAMES = ['n1@d1', 'n2@d2', 'n3@d3']
 
-async function three(seed: number, settings: Partial<NetworkSettings> = {}): Promise<[VirtualWorld, Member[]]> {
-  const world = new VirtualWorld(seed, settings)
+async function three(seed: number, settings: Partial<NetworkSettings> = {}): Promise<[VirtualFixture, Member[]]> {
+  const fixture = new VirtualFixture(seed, settings)
   const members: Member[] = []
-  for (const name of NAMES) members.push(await world.member(name))
+  for (const name of NAMES) members.push(await fixture.member(name))
   introduce(...members)
-  return [world, members]
+  return [fixture, members]
 }
 
 const linked = (members: readonly Member[]) =>
   members.map((one) => members.map((other) => (one.transport.isLinked(other.peer) ? 1 : 0)).join('')).join(' ')
 
 t.test('a one-way partition takes the link down on both sides', async (t) => {
-  const [world, members] = await three(7)
-  await world.until(() => linked(members) === '011 101 110')
-  world.network.block('n1', 'n2')
-  world.clock.advance(world.silenceMsMax * 2)
+  const [fixture, members] = await three(7)
+  await fixture.until(() => linked(members) === '011 101 110')
+  fixture.network.block('n1', 'n2')
+  fixture.clock.advance(fixture.silenceMsMax * 2)
   t.equal(linked(members), '001 001 110', 'the third one is a bridge')
-  world.network.heal()
-  await world.until(() => linked(members) === '011 101 110')
+  fixture.network.heal()
+  await fixture.until(() => linked(members) === '011 101 110')
 })
 
 t.test('a short partition delays messages and loses none', async (t) => {
-  const [world, members] = await three(8)
+  const [fixture, members] = await three(8)
   const [a, b] = members as [Member, Member, Member]
-  await world.until(() => linked(members) === '011 101 110')
-  world.network.part('n1', 'n2')
+  await fixture.until(() => linked(members) === '011 101 110')
+  fixture.network.part('n1', 'n2')
   for (let n = 0; n < 20; n++) a.transport.send(b.peer, CHANNEL.raft, numbered(n, 10))
-  world.clock.advance(world.silenceMsMax * 0.9)
+  fixture.clock.advance(fixture.silenceMsMax * 0.9)
   t.same(b.seen.numbers(CHANNEL.raft), [])
-  world.network.heal()
-  world.clock.advance(200)
+  fixture.network.heal()
+  fixture.clock.advance(200)
   t.equal(b.seen.numbers(CHANNEL.raft).length, 20)
   t.equal(b.seen.count('down'), 0)
 })
 
 t.test('a frozen member receives its pending events when it thaws: messages, then link down', async (t) => {
-  const [world, members] = await three(9)
+  const [fixture, members] = await three(9)
   const [a, b] = members as [Member, Member, Member]
-  await world.until(() => linked(members) === '011 101 110')
+  await fixture.until(() => linked(members) === '011 101 110')
   a.transport.send(b.peer, CHANNEL.raft, numbered(1, 10))
-  world.network.freeze('n2')
-  world.clock.advance(world.silenceMsMax * 2)
+  fixture.network.freeze('n2')
+  fixture.clock.advance(fixture.silenceMsMax * 2)
   t.equal(a.seen.count('down'), 1, 'the link timed out')
   t.same(
     b.seen.events.filter(({ kind }) => kind !== 'up'),
     [],
   )
-  world.network.thaw('n2')
-  await world.until(() => linked(members) === '011 101 110')
+  fixture.network.thaw('n2')
+  await fixture.until(() => linked(members) === '011 101 110')
   const kinds = b.seen.events.flatMap((e) => (e.peer === a.peer ? [e.kind] : []))
   t.match(kinds.join(), /^up,(message,)?down,up$/)
 })
 
 t.test('peers notice a killed process at once, and a dead machine after the silence timeout', async (t) => {
-  const [world, members] = await three(10)
-  await world.until(() => linked(members) === '011 101 110')
-  world.network.crash('n1')
-  world.clock.advance(30)
+  const [fixture, members] = await three(10)
+  await fixture.until(() => linked(members) === '011 101 110')
+  fixture.network.crash('n1')
+  fixture.clock.advance(30)
   t.equal(linked(members.slice(1)), '01 10')
   t.equal(members[1]!.seen.count('down'), 1)
-  world.network.crash('n2', { silent: true })
-  world.clock.advance(world.silenceMsMax * 0.9)
+  fixture.network.crash('n2', { silent: true })
+  fixture.clock.advance(fixture.silenceMsMax * 0.9)
   t.equal(members[2]!.seen.count('down', 'n2@d2'), 0)
-  world.clock.advance(world.silenceMsMax)
+  fixture.clock.advance(fixture.silenceMsMax)
   t.equal(members[2]!.seen.count('down', 'n2@d2'), 1)
   t.same(members[0]!.seen.count('down'), 0)
-  await world.close()
+  await fixture.close()
 })
 
 t.test('if a process dies as its link comes up, the other end sees both up and down, or neither', async (t) => {
   for (let seed = 1; seed <= 40; seed++) {
     const silent = seed % 2 === 0
-    const world = new VirtualWorld(seed)
-    const a = await world.member('n1@d1')
-    const b = world.network.transport('n2@d2')
+    const fixture = new VirtualFixture(seed)
+    const a = await fixture.member('n1@d1')
+    const b = fixture.network.transport('n2@d2')
     const seen = new Recorder()
     await b.start({
       linkUp(peer) {
         seen.linkUp(peer)
         b.send(peer, CHANNEL.raft, numbered(1, 10))
-        world.network.crash('n2', { silent })
+        fixture.network.crash('n2', { silent })
       },
       linkDown: (peer) => seen.linkDown(peer),
       message: () => {},
@@ -146,13 +154,13 @@ t.test('if a process dies as its link comes up, the other end sees both up and d
     })
     b.peers([a])
     a.transport.peers([{ peer: 'n2@d2', address: 'n2:7421' }])
-    await world.until(() => seen.count('up') === 1)
-    world.clock.advance(2 * world.silenceMsMax)
+    await fixture.until(() => seen.count('up') === 1)
+    fixture.clock.advance(2 * fixture.silenceMsMax)
     t.match(a.seen.events.map(({ kind }) => kind).join(), /^(up,(message,)?down)?$/, `seed ${seed}`)
-    const again = await world.member('n2@d2')
+    const again = await fixture.member('n2@d2')
     introduce(a, again)
-    await world.until(() => a.transport.isLinked('n2@d2') && again.transport.isLinked('n1@d1'))
-    await world.close()
+    await fixture.until(() => a.transport.isLinked('n2@d2') && again.transport.isLinked('n1@d1'))
+    await fixture.close()
   }
 })
 
@@ -161,30 +169,30 @@ t.test("a dead process's link goes down despite intermittent partitions, and its
   const bothEnds = (members: readonly Member[]) => linked(members) === '011 101 110'
   for (const begun of [oneEnd, bothEnds]) {
     for (const silent of [false, true]) {
-      const [world, members] = await three(12, { delayMs: { usual: 5, most: 5 } })
-      await world.until(() => begun(members))
+      const [fixture, members] = await three(12, { delayMs: { usual: 5, most: 5 } })
+      await fixture.until(() => begun(members))
       const [gone, other] = members[0]!.transport.isLinked(members[1]!.peer) ? members : [members[1]!, members[0]!]
-      world.network.crash(gone!.peer, { silent })
+      fixture.network.crash(gone!.peer, { silent })
       for (let n = 0; n < 4; n++) {
-        world.network.block(gone!.peer, other!.peer)
-        world.clock.advance(world.silenceMsMax / 8)
-        world.network.unblock(gone!.peer, other!.peer)
+        fixture.network.block(gone!.peer, other!.peer)
+        fixture.clock.advance(fixture.silenceMsMax / 8)
+        fixture.network.unblock(gone!.peer, other!.peer)
       }
-      world.clock.advance(2 * world.silenceMsMax)
+      fixture.clock.advance(2 * fixture.silenceMsMax)
       t.equal(other!.seen.count('up', gone!.peer), other!.seen.count('down', gone!.peer), `silent: ${silent}`)
-      const again = await world.member(gone!.peer)
+      const again = await fixture.member(gone!.peer)
       introduce(again, ...members.filter((member) => member !== gone))
-      await world.until(() => again.transport.isLinked(other!.peer) && other!.transport.isLinked(again.peer))
+      await fixture.until(() => again.transport.isLinked(other!.peer) && other!.transport.isLinked(again.peer))
     }
   }
 })
 
 /** Runs a random sequence of faults, and returns the events that each process saw. */
-async function troubled(seed: number, steps: readonly number[]): Promise<readonly Recorder[]> {
+async function runWithFaults(seed: number, steps: readonly number[]): Promise<readonly Recorder[]> {
   const bounds = { messagesMax: 8, bytesMax: 400_000 }
-  const [world, members] = await three(seed, { breakChance: 0.01, bounds: { 1: bounds, 2: bounds, 3: bounds } })
-  const { network, clock } = world
-  const seens = members.map(({ seen }) => seen)
+  const [fixture, members] = await three(seed, { breakChance: 0.01, bounds: { 1: bounds, 2: bounds, 3: bounds } })
+  const { network, clock } = fixture
+  const recorders = members.map(({ seen }) => seen)
   let sent = 0
   for (const step of steps) {
     const [a, b] = [NAMES[step % 3]!, NAMES[(step + 1 + (step >> 4)) % 3]!]
@@ -197,37 +205,37 @@ async function troubled(seed: number, steps: readonly number[]): Promise<readonl
     else if (kind === 5) network.sever(a, b)
     else if (kind === 6) {
       network.crash(a, { silent: step % 2 === 0 })
-      const again = await world.member(a)
+      const again = await fixture.member(a)
       members[members.indexOf(from)] = again
-      seens.push(again.seen)
+      recorders.push(again.seen)
       introduce(...members)
     } else if (!network.world.frozen(a)) {
       for (let i = 0; i < 5; i++) from.transport.send(b, CHANNEL.forward, numbered(++sent, 20 + (step % 5) * 10_000))
     }
     const frozen = members.filter(({ peer }) => network.world.frozen(peer)).map(({ seen }) => seen)
-    const heard = frozen.map(({ events }) => events.length)
+    const eventCounts = frozen.map(({ events }) => events.length)
     clock.advance(step % 97)
-    if (frozen.some(({ events }, i) => events.length !== heard[i]))
+    if (frozen.some(({ events }, i) => events.length !== eventCounts[i]))
       throw new Error('a frozen member received an event')
   }
   for (const name of NAMES) network.thaw(name)
   network.heal()
   network.settings.breakChance = 0
   // Let links that are already broken time out first.
-  clock.advance(2 * world.silenceMsMax)
-  await world.until(() => linked(members) === '011 101 110')
+  clock.advance(2 * fixture.silenceMsMax)
+  await fixture.until(() => linked(members) === '011 101 110')
   for (const one of members) {
     for (const to of NAMES.filter((name) => name !== one.peer)) {
-      await world.until(() => one.transport.send(to, CHANNEL.raft, numbered(1, 4)))
+      await fixture.until(() => one.transport.send(to, CHANNEL.raft, numbered(1, 4)))
     }
   }
-  await world.until(() => members.every(({ seen }) => seen.numbers(CHANNEL.raft).length >= 2))
-  await world.close()
-  return seens
+  await fixture.until(() => members.every(({ seen }) => seen.numbers(CHANNEL.raft).length >= 2))
+  await fixture.close()
+  return recorders
 }
 
 /** Checks that up and down alternate, and that messages arrive only while up, in order and once. */
-function sound(seen: Recorder): boolean {
+function isConsistent(seen: Recorder): boolean {
   return NAMES.every((peer) => {
     let up = false
     let last = 0
@@ -249,25 +257,28 @@ function sound(seen: Recorder): boolean {
 
 const runs = fc.tuple(fc.nat(), fc.array(fc.nat(1_000_000), { minLength: 20, maxLength: 80 }))
 
-t.test('under random faults, messages arrive in order and once, up and down alternate, and links recover', async (t) => {
-  let downs = 0
-  let rooms = 0
-  await fc.assert(
-    fc.asyncProperty(runs, async ([seed, steps]) => {
-      const seens = await troubled(seed, steps)
-      downs += seens.reduce((sum, seen) => sum + seen.count('down'), 0)
-      rooms += seens.reduce((sum, seen) => sum + seen.count('writable'), 0)
-      return seens.every(sound)
-    }),
-    { numRuns: 150 },
-  )
-  t.ok(downs > 0 && rooms > 0, `${downs} links went down, ${rooms} writable events`)
-})
+t.test(
+  'under random faults, messages arrive in order and once, up and down alternate, and links recover',
+  async (t) => {
+    let downs = 0
+    let writables = 0
+    await fc.assert(
+      fc.asyncProperty(runs, async ([seed, steps]) => {
+        const recorders = await runWithFaults(seed, steps)
+        downs += recorders.reduce((sum, seen) => sum + seen.count('down'), 0)
+        writables += recorders.reduce((sum, seen) => sum + seen.count('writable'), 0)
+        return recorders.every(isConsistent)
+      }),
+      { numRuns: 150 },
+    )
+    t.ok(downs > 0 && writables > 0, `${downs} links went down, ${writables} writable events`)
+  },
+)
 
 t.test('the same seed gives the same run', async (t) => {
   const steps = fc.sample(runs, { numRuns: 3, seed: 5 })
   for (const [seed, all] of steps) {
-    const [once, twice] = [await troubled(seed, all), await troubled(seed, all)]
+    const [once, twice] = [await runWithFaults(seed, all), await runWithFaults(seed, all)]
     t.same(
       once.map(({ events }) => events),
       twice.map(({ events }) => events),

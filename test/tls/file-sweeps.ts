@@ -39,11 +39,11 @@ function write(texts: Partial<Record<keyof typeof paths, string | Buffer>>): voi
 /** Loads the files. Resolves to a function that checks them again and returns the TLS options then in use. */
 type Consumer = () => Promise<() => Promise<TlsOptions & ConnectionOptions>>
 
-const watching = { paths, uses: ['server', 'client'], clock: realClock, everyMs: HOUR_MS } as const
+const watching = { paths, uses: ['server', 'client'], clock: realClock, reloadMs: HOUR_MS } as const
 const server: Consumer = async () => {
   const credentials = await Credentials.read({ ...watching, telemetry: new Remembered() })
   credentials.close()
-  return () => credentials.look().then(() => credentials.context)
+  return () => credentials.reload().then(() => credentials.context)
 }
 const CONSUMERS: Readonly<Record<string, Consumer>> = {
   server,
@@ -170,8 +170,8 @@ function sweepAnchors(consumers: readonly string[]): void {
         write({ ...plainPeer, ca })
         const options = await (await CONSUMERS[name]!())()
         const accepted: string[] = []
-        for (const [peer, made] of Object.entries(peers))
-          if ((await handshake(name, options, made)).trusts) accepted.push(peer)
+        for (const [peer, issued] of Object.entries(peers))
+          if ((await handshake(name, options, issued)).trusts) accepted.push(peer)
         t.equal(accepted.join(' '), name === 'server' ? ofClients : ofServers, `${what}: ${name}`)
       }
   })
@@ -233,7 +233,7 @@ export function sweepExpiry(): void {
       write({ cert: cert + rest, key, ca })
       const credentials = await Credentials.read({ ...watching, clock, telemetry: new Remembered() })
       credentials.close()
-      return { credentials, hours: () => (credentials.endMs - baseMs) / HOUR_MS }
+      return { credentials, hours: () => (credentials.expiryMs - baseMs) / HOUR_MS }
     }
     const [middle, top] = [ours.certify(ends(8), root), root.certify(ends(9))]
     const cases: [what: string, leafHours: number, rest: string, ca: string, hours: number][] = [
@@ -249,7 +249,7 @@ export function sweepExpiry(): void {
       t.equal((await load(leafHours, rest, ca)).hours(), hours, what)
 
     const { credentials, hours } = await load(10, middle, unrelated.certify(ends(1)) + top)
-    const closed = credentials.opened([new X509Certificate(unrelated.issue('client').cert)])
+    const closed = credentials.trackConnection([new X509Certificate(unrelated.issue('client').cert)])
     elapsedMs += 100 * HOUR_MS
     t.equal(hours(), 1, 'a CA that a connected client uses')
     closed()

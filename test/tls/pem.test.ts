@@ -9,7 +9,7 @@ const HOUR_MS = 3_600_000
 const authority = new Authority('authority')
 const own = authority.issue('n1', { names: ['n1', 'n1.example'] })
 
-const judge = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', 'client']) =>
+const readIdentity = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', 'client']) =>
   certificateReader.identity(
     { path: 'own.crt', text: cert },
     { path: 'own.key', text: key },
@@ -17,10 +17,10 @@ const judge = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', '
   )
 
 t.test('a valid certificate is accepted with its chain', async (t) => {
-  const { chain } = judge({ cert: own.cert + authority.cert, key: own.key })
+  const { chain } = readIdentity({ cert: own.cert + authority.cert, key: own.key })
   t.same([chain.length, dnsNamesOf(chain[0])], [2, ['n1', 'n1.example']])
   t.equal(certificateReader.authorities({ path: 'ca.crt', text: authority.cert }, Date.now()).certificates.length, 1)
-  t.ok(judge(authority.issue('n1', { uses: [] })), 'without an extended key usage, every use is allowed')
+  t.ok(readIdentity(authority.issue('n1', { uses: [] })), 'without an extended key usage, every use is allowed')
 })
 
 t.test('each certificate or key error names the file', async (t) => {
@@ -32,7 +32,7 @@ t.test('each certificate or key error names the file', async (t) => {
   } as never) as unknown as string
   const at = (fromMs: number, toMs: number) =>
     authority.issue('n1', { fromMs: Date.now() + fromMs, toMs: Date.now() + toMs })
-  const faults: readonly [RegExp, Made][] = [
+  const cases: readonly [RegExp, Made][] = [
     [/^own.crt: CN=n1 expired at .* GMT, by this machine's clock/, at(-2 * HOUR_MS, -HOUR_MS)],
     [/^own.crt: CN=n1 is not valid before .* GMT, by this/, at(HOUR_MS, 2 * HOUR_MS)],
     [
@@ -59,15 +59,15 @@ t.test('each certificate or key error names the file', async (t) => {
     [/^own.crt: holds a private key, and no certificate/, { ...own, cert: own.key }],
     [/^own.crt: holds nothing in PEM form .*-inform der/, { ...own, cert: '0\x82\x01\x02' }],
   ]
-  for (const [message, made] of faults) t.throws(() => judge(made), { name: TlsFault.name, message })
+  for (const [message, issued] of cases) t.throws(() => readIdentity(issued), { name: TlsFault.name, message })
 })
 
 t.test('a CA file must contain CAs, at least one of them currently valid', async (t) => {
   const authorities = (text: string) =>
     certificateReader.authorities({ path: 'ca.crt', text }, Date.now()).certificates.length
-  const over = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
-  t.throws(() => authorities(over.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
-  t.equal(authorities(over.cert + authority.cert), 2)
+  const expired = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
+  t.throws(() => authorities(expired.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
+  t.equal(authorities(expired.cert + authority.cert), 2)
   t.throws(() => authorities(own.cert), /CN=n1 is no authority/)
   t.throws(() => authorities(authority.cert.slice(0, 200)), /ca.crt: is cut off/)
 })
@@ -81,7 +81,10 @@ t.test('unusable bundles and keys are explained', async (t) => {
   ]
   for (const [text, message] of bundles)
     t.throws(() => certificateReader.authorities({ path: 'ca.crt', text }, Date.now()), message)
-  t.throws(() => judge({ ...own, key: own.key.replace(/\n.{64}\n/, '\n') }), /own.key: .* its key cannot be read/)
+  t.throws(
+    () => readIdentity({ ...own, key: own.key.replace(/\n.{64}\n/, '\n') }),
+    /own.key: .* its key cannot be read/,
+  )
   const createSecureContext = () => {
     throw new Error('ee key too small')
   }

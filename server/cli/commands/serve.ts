@@ -2,7 +2,7 @@
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
 import { parseAddress } from '../../member/address.js'
-import { PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
+import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
@@ -122,7 +122,7 @@ export const serve = command({
   validate: (settings) => [
     ...validateTlsSettings(settings),
     ...validateAccessSettings(settings),
-    ...peeringFaults(settings),
+    ...validatePeering(settings),
   ],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
@@ -170,7 +170,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       memberId: settings.name,
       dataPath: settings.data,
       address: parseAddress(settings.listen),
-      peering: peeringOf(settings),
+      peering: parsePeering(settings),
       ...toTlsOptions(settings),
       ...toAuthOptions(settings),
       insecure: settings.insecure,

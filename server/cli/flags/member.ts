@@ -1,7 +1,7 @@
 /** Flags of the commands that serve, create or recover a member's data directory. */
 import { parseAddress } from '../../member/address.js'
-import { addressText } from '../../member/cluster-list.js'
-import { ALONE } from '../../member/peering.js'
+import { formatAddress } from '../../member/cluster-list.js'
+import { STANDALONE } from '../../member/peering.js'
 import type { Flags } from '../framework/command.js'
 
 /** `--name` and `--data`, with the given help texts. */
@@ -52,7 +52,7 @@ export const bootstrapFlag = {
   'peer-listen': {
     type: 'string',
     format: 'address',
-    default: ALONE.advertised,
+    default: STANDALONE.advertised,
     help: 'peer address at which members added later will reach this one',
   },
 } as const satisfies Flags
@@ -66,4 +66,4 @@ export function validateBootstrapAddress(settings: { readonly 'peer-listen': str
 
 /** The peer address in the canonical form that is stored in the cluster's configuration. */
 export const bootstrapAddress = ({ 'peer-listen': at }: { readonly 'peer-listen': string }): string =>
-  addressText(parseAddress(at))
+  formatAddress(parseAddress(at))

@@ -23,7 +23,7 @@ declare module 'fastify' {
 }
 
 export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest): Caller {
-  return { address: socket.remoteAddress ?? 'unknown', visitor: port?.visitorOf(socket) ?? null }
+  return { address: socket.remoteAddress ?? 'unknown', visitor: port?.peerOf(socket) ?? null }
 }
 
 /** Call before registering routes, after the hook that creates the span. No body is read before authorization. */
@@ -53,9 +53,9 @@ export function addAuthHooks(app: App, context: Context): void {
 
 /** Whether the request depends on a client certificate that is bad, near its expiry, or possibly replaced by now. */
 function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): boolean {
-  const visitor = port?.visitorOf(raw.socket)
-  if (!visitor || (replica.state.access.enabled && headers.authorization !== undefined)) return false
-  return clock.wallMs() >= visitor.reconnectMs
+  const tlsPeer = port?.peerOf(raw.socket)
+  if (!tlsPeer || (replica.state.access.enabled && headers.authorization !== undefined)) return false
+  return clock.wallMs() >= tlsPeer.reconnectMs
 }
 
 function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {

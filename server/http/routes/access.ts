@@ -16,7 +16,7 @@ import {
   Rights,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { hashOf, newKey, principalOfCertificate } from '../../access/index.js'
+import { hashKey, newKey, principalOfCertificate } from '../../access/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { requesterOf } from '../dispatch/mutation.js'
@@ -74,10 +74,10 @@ function initRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const { visitor } = callerOf(context, request)
+      const { visitor: tlsPeer } = callerOf(context, request)
       // Authentication is not enabled yet, but a valid client certificate still identifies the caller.
-      if (request.span.auth.authentication === null && visitor?.fault === null)
-        request.span.principal = principalOfCertificate(visitor.certificate!)
+      if (request.span.auth.authentication === null && tlsPeer?.error === null)
+        request.span.principal = principalOfCertificate(tlsPeer.certificate!)
       const { hash, shown: toBody } = prepareKey(request.body)
       return submitChange(context, request, reply, { kind: 'init', hash }, toBody)
     },
@@ -253,7 +253,7 @@ function introspectionRoutes(app: App, context: Context): void {
 function prepareKey({ hash }: { readonly hash?: string }) {
   if (hash !== undefined) return { hash, shown: keyBody }
   const key = newKey()
-  return { hash: hashOf(key), shown: (stored: AccessKey) => ({ ...keyBody(stored), key }) }
+  return { hash: hashKey(key), shown: (stored: AccessKey) => ({ ...keyBody(stored), key }) }
 }
 
 function keyBody({ id, principal, createdBy, createdMs }: AccessKey): object {

@@ -32,7 +32,7 @@ export function checkReadiness(
   mayNameMembers = false,
 ): Unready | null {
   const cause = intake.draining ? 'stopping' : replica.unreadyCause
-  if (cause === null) return guard.shut === null ? null : { code: 'NO_QUORUM', detail: guard.shut }
+  if (cause === null) return guard.lockedReason === null ? null : { code: 'NO_QUORUM', detail: guard.lockedReason }
   const hint = cause === 'noLeader' && mayNameMembers ? quorumHint(replica.status) : ''
   return { code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM', detail: `${DETAILS[cause]}${hint}` }
 }
@@ -70,7 +70,7 @@ export function healthRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const open = !context.replica.state.access.enabled && context.authenticator.shut === null
+      const open = !context.replica.state.access.enabled && context.authenticator.lockedReason === null
       const unready = checkReadiness(context, open && !request.span.foreignHost)
       if (unready === null) sendBody(reply, 'json', 200, { ready: true })
       else sendProblem(request, reply, unready.code, unready.detail)

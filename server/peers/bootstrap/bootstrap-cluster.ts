@@ -5,23 +5,23 @@
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
 import { dial } from '../dial.js'
-import type { Greeting, Versions } from '../handshake.js'
-import type { AnswerAsk, PeerListener } from '../peer-listener.js'
-import { answerFields, answerOf, askOf, type Facts } from './messages.js'
-import { type Decision, Forming, type Poll } from './protocol.js'
+import type { Handshake, Versions } from '../handshake.js'
+import type { PeerListener, QueryHandler } from '../peer-listener.js'
+import { type ClusterFacts, parseAnswer, parseQuery, serializeAnswer } from './messages.js'
+import { BootstrapProtocol, type Decision, type Poll } from './protocol.js'
 
-export interface FormClusterOptions {
+export interface BootstrapClusterOptions {
   /** Opened here if necessary. It stays open, and answers later queries with the result of the bootstrap. */
-  readonly door: PeerListener
+  readonly peerListener: PeerListener
   readonly self: PeerId
   /** Peer addresses by member id, including this member's. */
   readonly members: ReadonlyMap<string, string>
   /** Called only on the founder. Returns a new cluster id and the first entry for a configuration of these peers. */
-  readonly found: (peers: readonly PeerId[]) => { readonly clusterId: string; readonly founding: Uint8Array }
+  readonly createCluster: (peers: readonly PeerId[]) => { readonly clusterId: string; readonly founding: Uint8Array }
   /** Makes the directory durable with these facts. */
-  readonly write: (facts: Facts) => Promise<void>
+  readonly write: (facts: ClusterFacts) => Promise<void>
   /** Called after each undecided round, with a human-readable description of what it is waiting for. */
-  readonly waiting?: (what: string) => void
+  readonly onWaiting?: (what: string) => void
   readonly signal?: AbortSignal
   readonly versions?: Versions
   /** False: it only joins an existing cluster. Default: true. */
@@ -35,35 +35,35 @@ const QUIET_MS = 2_000
  * Resolves with the cluster's facts once the directory is durable. Waits indefinitely for unreachable members or, if a
  * cluster exists without this directory, to be added. Rejects with the signal's reason, or if `write` fails.
  */
-export async function formCluster(options: FormClusterOptions): Promise<Facts> {
-  const { door, self, members, found, write, signal, versions, mayBootstrap = true } = options
+export async function bootstrapCluster(options: BootstrapClusterOptions): Promise<ClusterFacts> {
+  const { peerListener, self, members, createCluster, write, signal, versions, mayBootstrap = true } = options
   signal?.throwIfAborted()
   const address = members.get(memberOf(self))
-  const forming = new Forming({
+  const protocol = new BootstrapProtocol({
     self,
     members: [...members.keys()],
     mayBootstrap,
     ...(address !== undefined && { address }),
     ...(versions !== undefined && { versions }),
   })
-  door.answerAsk = (ask) => answerFields(forming.asked(askOf(ask)))
-  await door.open()
-  door.keepAlive(true)
-  const { clock, limits } = door
+  peerListener.onQuery = (query) => serializeAnswer(protocol.onQuery(parseQuery(query)))
+  await peerListener.open()
+  peerListener.keepAlive(true)
+  const { clock, limits } = peerListener
   let listenUntilMs = clock.monotonicMs() + (members.size === 1 ? limits.bootstrapListenMs : limits.listedListenMs)
-  const stopObserving = door.observeHellos((hello) => {
-    forming.dialed(hello)
+  const stopObserving = peerListener.observeHellos((hello) => {
+    protocol.onHello(hello)
     // A listed member's name may answer as empty at a new address while its old process still dials.
     if (memberOf(hello.to) === memberOf(self)) listenUntilMs = clock.monotonicMs() + limits.bootstrapListenMs
   })
-  const decision = await decide(options, forming, () => clock.monotonicMs() < listenUntilMs).finally(() => {
+  const decision = await decide(options, protocol, () => clock.monotonicMs() < listenUntilMs).finally(() => {
     stopObserving()
-    door.keepAlive(false)
+    peerListener.keepAlive(false)
   })
-  const facts = decision.kind === 'join' ? decision.facts : { ...found(decision.peers), names: decision.peers }
+  const facts = decision.kind === 'join' ? decision.facts : { ...createCluster(decision.peers), names: decision.peers }
   await write(facts)
-  forming.formed(facts)
-  door.telemetry.log('info', 'directory formed', {
+  protocol.onDurable(facts)
+  peerListener.telemetry.log('info', 'directory formed', {
     clusterId: facts.clusterId,
     peer: self,
     founder: decision.kind === 'found',
@@ -71,41 +71,54 @@ export async function formCluster(options: FormClusterOptions): Promise<Facts> {
   return facts
 }
 
-async function decide(options: FormClusterOptions, forming: Forming, isListening: () => boolean): Promise<Decision> {
-  const { door, self, members, waiting, signal } = options
-  const { clock, limits } = door
+async function decide(
+  options: BootstrapClusterOptions,
+  protocol: BootstrapProtocol,
+  isListening: () => boolean,
+): Promise<Decision> {
+  const { peerListener, self, members, onWaiting, signal } = options
+  const { clock, limits } = peerListener
   const startMs = clock.monotonicMs()
   while (true) {
     const listening = isListening()
-    await round(options, forming, listening)
+    await runRound(options, protocol, listening)
     signal?.throwIfAborted()
-    if (forming.decision !== null) return forming.decision
-    waiting?.(waitsFor(forming, members))
-    if (forming.stranger || (!listening && clock.monotonicMs() - startMs > QUIET_MS)) {
-      const reason = forming.waitingFor
-      door.complaints.say('waiting to form', reason, { peer: self, reason })
+    if (protocol.decision !== null) return protocol.decision
+    onWaiting?.(describeWait(protocol, members))
+    if (protocol.isExcluded || (!listening && clock.monotonicMs() - startMs > QUIET_MS)) {
+      const reason = protocol.waitingFor
+      peerListener.warnings.warn('waiting to form', reason, { peer: self, reason })
     }
-    await pause(door, forming.stranger ? limits.strangerRoundMs : limits.formingRoundMs, signal)
+    await sleep(peerListener, protocol.isExcluded ? limits.excludedRoundMs : limits.bootstrapRoundMs, signal)
   }
 }
 
-function waitsFor({ missing, waitingFor, stranger }: Forming, members: ReadonlyMap<string, string>): string {
+function describeWait(
+  { missing, waitingFor, isExcluded }: BootstrapProtocol,
+  members: ReadonlyMap<string, string>,
+): string {
   if (missing.length === 0)
-    return stranger || members.size === 1 ? waitingFor : 'all members have answered; listening for an existing cluster'
+    return isExcluded || members.size === 1
+      ? waitingFor
+      : 'all members have answered; listening for an existing cluster'
   const places = missing.map((member) => `${member} at ${members.get(member)}`)
   return `waiting for ${places.join(' and ')}: ${waitingFor}`
 }
 
 /** The query handler of a bootstrapped member. `facts` is called for each query, because configurations change. */
-export function answerAsFormed(peer: PeerId, facts: () => Facts): AnswerAsk {
-  return (ask) => {
-    askOf(ask)
-    return answerFields({ kind: 'formed', peer, facts: facts() })
+export function bootstrappedQueryHandler(peer: PeerId, facts: () => ClusterFacts): QueryHandler {
+  return (query) => {
+    parseQuery(query)
+    return serializeAnswer({ kind: 'formed', peer, facts: facts() })
   }
 }
 
 /** Queries every other member once. Resolves when all have answered or failed, on a decision, or on abort. */
-function round({ door, members, signal }: FormClusterOptions, forming: Forming, listening: boolean): Promise<void> {
+function runRound(
+  { peerListener, members, signal }: BootstrapClusterOptions,
+  protocol: BootstrapProtocol,
+  listening: boolean,
+): Promise<void> {
   return new Promise((resolve) => {
     const open = new Map<Poll, () => void>()
     const finish = (): void => {
@@ -115,24 +128,24 @@ function round({ door, members, signal }: FormClusterOptions, forming: Forming, 
       resolve()
     }
     signal?.addEventListener('abort', finish)
-    for (const poll of forming.round(listening)) {
+    for (const poll of protocol.startRound(listening)) {
       const stop = dial(
         {
           address: parseAddress(members.get(poll.to)!),
           member: poll.to,
-          greeting: { kind: 'ask', ask: poll.ask },
-          sockets: door.sockets,
-          clock: door.clock,
-          withinMs: door.limits.dialMsMax,
+          handshake: { kind: 'ask', ask: poll.query },
+          sockets: peerListener.sockets,
+          clock: peerListener.clock,
+          timeoutMs: peerListener.limits.dialMsMax,
         },
         (outcome) => {
           open.delete(poll)
-          if (outcome instanceof Error) forming.unanswered(poll, outcome.message)
+          if (outcome instanceof Error) protocol.onQueryFailed(poll, outcome.message)
           else {
             outcome.socket.destroy()
-            take(forming, poll, outcome.greeting)
+            take(protocol, poll, outcome.handshake)
           }
-          if (open.size === 0 || forming.decision !== null) finish()
+          if (open.size === 0 || protocol.decision !== null) finish()
         },
       )
       open.set(poll, stop)
@@ -141,23 +154,23 @@ function round({ door, members, signal }: FormClusterOptions, forming: Forming, 
   })
 }
 
-function take(forming: Forming, poll: Poll, greeting: Greeting): void {
+function take(protocol: BootstrapProtocol, poll: Poll, greeting: Handshake): void {
   try {
-    if (greeting.kind === 'answer') forming.answered(poll, answerOf(greeting.answer))
-    else forming.unanswered(poll, greeting.kind === 'refused' ? greeting.detail : `it sent a ${greeting.kind}`)
+    if (greeting.kind === 'answer') protocol.onAnswer(poll, parseAnswer(greeting.answer))
+    else protocol.onQueryFailed(poll, greeting.kind === 'refused' ? greeting.detail : `it sent a ${greeting.kind}`)
   } catch (error) {
-    forming.unanswered(poll, (error as Error).message)
+    protocol.onQueryFailed(poll, (error as Error).message)
   }
 }
 
 /** Rejects with the signal's reason if it aborts. */
-function pause({ clock }: PeerListener, ms: number, signal: AbortSignal | undefined): Promise<void> {
+function sleep({ clock }: PeerListener, ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {
-      disarm()
+      cancelTimer()
       reject(signal!.reason)
     }
-    const disarm = clock.after(ms, () => {
+    const cancelTimer = clock.after(ms, () => {
       signal?.removeEventListener('abort', aborted)
       resolve()
     })

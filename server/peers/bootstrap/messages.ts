@@ -6,7 +6,7 @@ import type { PeerId } from '@leasehold/protocol'
 import { checkName, checkObject, checkVersions, HandshakeError, type Versions } from '../handshake.js'
 import { PEER_LIMITS } from '../limits.js'
 
-export interface Ask {
+export interface BootstrapQuery {
   readonly versions: Versions
   readonly peer: PeerId
   /** The listed member ids, sorted. All members of a new cluster must have the same list. */
@@ -18,7 +18,7 @@ export interface Ask {
 }
 
 /** What a bootstrapped member reports: enough for another peer in its configuration to bootstrap identically. */
-export interface Facts {
+export interface ClusterFacts {
   readonly clusterId: string
   /** The peers in its configuration, including learners. */
   readonly names: readonly PeerId[]
@@ -28,24 +28,24 @@ export interface Facts {
   readonly hasLeader?: boolean
 }
 
-export type Answer =
+export type BootstrapAnswer =
   /** The directory is empty, and no bootstrap is in progress. */
   | { readonly kind: 'empty'; readonly peer: PeerId }
   /** The directory is being written. Query again. */
   | { readonly kind: 'busy'; readonly peer: PeerId }
   /** The two members cannot bootstrap together, for the reason in `detail`. */
   | { readonly kind: 'differs'; readonly peer: PeerId; readonly detail: string }
-  | { readonly kind: 'formed'; readonly peer: PeerId; readonly facts: Facts }
+  | { readonly kind: 'formed'; readonly peer: PeerId; readonly facts: ClusterFacts }
 
 /** Converts an answer to its JSON form. */
-export function answerFields(answer: Answer): unknown {
+export function serializeAnswer(answer: BootstrapAnswer): unknown {
   if (answer.kind !== 'formed') return answer
   const { founding } = answer.facts
   const text = founding === null ? null : Buffer.from(founding).toString('base64')
   return { kind: answer.kind, peer: answer.peer, facts: { ...answer.facts, founding: text } }
 }
 
-export function askOf(value: unknown): Ask {
+export function parseQuery(value: unknown): BootstrapQuery {
   const { versions, peer, members, founds, address } = checkObject(value, 'ask')
   if (typeof founds !== 'boolean') throw new HandshakeError('founds must be true or false')
   return {
@@ -57,7 +57,7 @@ export function askOf(value: unknown): Ask {
   }
 }
 
-export function answerOf(value: unknown): Answer {
+export function parseAnswer(value: unknown): BootstrapAnswer {
   const fields = checkObject(value, 'answer')
   const peer = checkPeer(fields.peer)
   switch (fields.kind) {

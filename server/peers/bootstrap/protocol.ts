@@ -18,9 +18,9 @@
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import { commonVersion, type Hello, VERSIONS, type Versions } from '../handshake.js'
-import type { Answer, Ask, Facts } from './messages.js'
+import type { BootstrapAnswer, BootstrapQuery, ClusterFacts } from './messages.js'
 
-export interface FormingOptions {
+export interface BootstrapProtocolOptions {
   readonly self: PeerId
   /** All listed member ids, including this one. */
   readonly members: readonly string[]
@@ -36,7 +36,7 @@ const NEVER = '--bootstrap never'
 /** One query in flight. */
 export interface Poll {
   readonly to: string
-  readonly ask: Ask
+  readonly query: BootstrapQuery
   readonly round: number
   /** How many times this member had answered `empty` to a founder when the query was sent. */
   readonly promises: number
@@ -46,9 +46,9 @@ export type Decision =
   /** Create a cluster of these peers, one for each listed member. */
   | { readonly kind: 'found'; readonly peers: readonly PeerId[] }
   /** Join the cluster that these facts describe. */
-  | { readonly kind: 'join'; readonly facts: Facts }
+  | { readonly kind: 'join'; readonly facts: ClusterFacts }
 
-export class Forming {
+export class BootstrapProtocol {
   readonly #self: PeerId
   readonly #members: readonly string[]
   readonly #others: readonly string[]
@@ -70,9 +70,9 @@ export class Forming {
   /** The `founds` flag of this round's queries. */
   #founds = false
   #decision: Decision | null = null
-  #facts: Facts | null = null
+  #facts: ClusterFacts | null = null
 
-  constructor({ self, members, versions = VERSIONS, mayBootstrap = true, address }: FormingOptions) {
+  constructor({ self, members, versions = VERSIONS, mayBootstrap = true, address }: BootstrapProtocolOptions) {
     this.#self = self
     this.#members = [...new Set(members)].sort()
     this.#others = this.#members.filter((member) => member !== memberOf(self))
@@ -89,7 +89,7 @@ export class Forming {
   }
 
   /** Whether a cluster exists without this directory, so that an operator must add it. */
-  get stranger(): boolean {
+  get isExcluded(): boolean {
     return this.#foreign.size > 0 || this.#unlisted !== null
   }
 
@@ -98,32 +98,32 @@ export class Forming {
    * `empty` answers do not. While `listening`, an existing cluster may not have had time to dial this member yet, so
    * the round creates no cluster.
    */
-  round(listening = false): readonly Poll[] {
+  startRound(listening = false): readonly Poll[] {
     if (this.#decision !== null) return []
     this.#round++
     this.#empty.clear()
-    this.#founds = this.#mayBootstrap && !listening && memberOf(this.#self) === this.#members[0] && !this.stranger
+    this.#founds = this.#mayBootstrap && !listening && memberOf(this.#self) === this.#members[0] && !this.isExcluded
     this.#decide()
-    const ask = {
+    const query = {
       versions: this.#versions,
       peer: this.#self,
       members: this.#members,
       founds: this.#founds,
       ...(this.#address !== undefined && { address: this.#address }),
     }
-    return this.#decision === null ? this.#others.map((to) => this.#poll(to, ask)) : []
+    return this.#decision === null ? this.#others.map((to) => this.#poll(to, query)) : []
   }
 
   /** Returns the answer to another member's query. */
-  asked(ask: Ask): Answer {
+  onQuery(query: BootstrapQuery): BootstrapAnswer {
     const peer = this.#self
     if (this.#facts !== null) return { kind: 'formed', peer, facts: this.#facts }
     if (this.#decision !== null) return { kind: 'busy', peer }
-    if (commonVersion(ask.versions, this.#versions) === null) {
-      return { kind: 'differs', peer, detail: `${peer} and ${ask.peer} support no common formats` }
+    if (commonVersion(query.versions, this.#versions) === null) {
+      return { kind: 'differs', peer, detail: `${peer} and ${query.peer} support no common formats` }
     }
-    if (ask.members.join() !== this.#members.join()) {
-      const detail = `${memberOf(peer)} lists the members ${this.#members.join(', ')}; ${memberOf(ask.peer)} lists ${ask.members.join(', ')}`
+    if (query.members.join() !== this.#members.join()) {
+      const detail = `${memberOf(peer)} lists the members ${this.#members.join(', ')}; ${memberOf(query.peer)} lists ${query.members.join(', ')}`
       return { kind: 'differs', peer, detail: detail.slice(0, 500) }
     }
     if (!this.#mayBootstrap)
@@ -132,13 +132,14 @@ export class Forming {
         peer,
         detail: `${memberOf(peer)} runs with ${NEVER} and only joins an existing cluster`,
       }
-    if (this.#unlisted !== null) return { kind: 'differs', peer, detail: listedBy(this.#unlisted).slice(0, 500) }
-    if (ask.founds) this.#promises++
+    if (this.#unlisted !== null)
+      return { kind: 'differs', peer, detail: describeExistingCluster(this.#unlisted).slice(0, 500) }
+    if (query.founds) this.#promises++
     return { kind: 'empty', peer }
   }
 
   /** A member of an existing cluster has dialed this one. */
-  dialed(hello: Hello): void {
+  onHello(hello: Hello): void {
     // A listed member is queried in every round, and its answer is more informative than its hello.
     if (this.#decision !== null || this.#others.includes(memberOf(hello.from))) return
     if (hello.to === this.#self) {
@@ -150,7 +151,7 @@ export class Forming {
     }
   }
 
-  answered(poll: Poll, answer: Answer): void {
+  onAnswer(poll: Poll, answer: BootstrapAnswer): void {
     if (this.#decision !== null) return
     const { to, round } = poll
     this.#foreign.delete(to)
@@ -168,13 +169,13 @@ export class Forming {
     this.#decide()
   }
 
-  unanswered(poll: Poll, reason: string): void {
+  onQueryFailed(poll: Poll, reason: string): void {
     this.#ready.delete(poll.to)
     this.#statuses.set(poll.to, `${poll.to} does not answer (${reason})`)
   }
 
   /** Records that the decision is durable. From now on, queries are answered with `formed`. */
-  formed(facts: Facts): void {
+  onDurable(facts: ClusterFacts): void {
     if (this.#decision === null) throw new Error('cannot complete the bootstrap before a decision')
     this.#facts = facts
   }
@@ -186,17 +187,17 @@ export class Forming {
 
   /** A human-readable description of what the bootstrap is waiting for. */
   get waitingFor(): string {
-    if (this.#unlisted !== null) return listedBy(this.#unlisted)
+    if (this.#unlisted !== null) return describeExistingCluster(this.#unlisted)
     if (this.#others.length === 0)
       return this.#mayBootstrap ? 'listening for an existing cluster' : `waiting to be added to a cluster (${NEVER})`
     return this.#others.map((member) => this.#statuses.get(member) ?? `${member} was not reached yet`).join('; ')
   }
 
-  #poll(to: string, ask: Ask): Poll {
-    return { to, ask, round: this.#round, promises: this.#promises }
+  #poll(to: string, query: BootstrapQuery): Poll {
+    return { to, query, round: this.#round, promises: this.#promises }
   }
 
-  #onFormed(poll: Poll, peer: PeerId, facts: Facts): void {
+  #onFormed(poll: Poll, peer: PeerId, facts: ClusterFacts): void {
     if (!facts.names.includes(this.#self)) {
       this.#foreign.add(poll.to)
       this.#statuses.set(
@@ -218,7 +219,7 @@ export class Forming {
   }
 }
 
-function listedBy({ from, to, clusterId }: Hello): string {
+function describeExistingCluster({ from, to, clusterId }: Hello): string {
   const member = memberOf(to)
   return (
     `the cluster ${clusterId} lists ${to} at this address (${memberOf(from)} connected), and this directory is empty: ` +

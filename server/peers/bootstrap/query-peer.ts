@@ -3,30 +3,30 @@ import { memberOf } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
 import { dial } from '../dial.js'
 import type { PeerListener } from '../peer-listener.js'
-import { type Answer, type Ask, answerOf } from './messages.js'
+import { type BootstrapAnswer, type BootstrapQuery, parseAnswer } from './messages.js'
 
 /** Rejects on a timeout, or if the answer does not match the peer's certificate. The listener need not be open. */
-export function askPeer(
+export function queryPeer(
   { sockets, clock, limits }: Pick<PeerListener, 'sockets' | 'clock' | 'limits'>,
   address: string,
-  ask: Ask,
-): Promise<Answer> {
+  query: BootstrapQuery,
+): Promise<BootstrapAnswer> {
   return new Promise((resolve, reject) => {
-    const greeting = { kind: 'ask', ask } as const
-    const options = { greeting, member: null, sockets, clock, withinMs: limits.dialMsMax }
+    const handshake = { kind: 'ask', ask: query } as const
+    const options = { handshake, member: null, sockets, clock, timeoutMs: limits.dialMsMax }
     dial({ address: parseAddress(address), ...options }, (outcome) => {
       if (outcome instanceof Error) {
         reject(outcome)
         return
       }
-      const { greeting: said, socket } = outcome
+      const { handshake: response, socket } = outcome
       try {
-        if (said.kind === 'answer') {
-          const answer = answerOf(said.answer)
-          const fault = sockets.faultOf(socket, memberOf(answer.peer))
-          if (fault === null) resolve(answer)
-          else reject(new Error(fault))
-        } else reject(new Error(said.kind === 'refused' ? said.detail : `it sent a ${said.kind}`))
+        if (response.kind === 'answer') {
+          const answer = parseAnswer(response.answer)
+          const mismatch = sockets.verifyPeer(socket, memberOf(answer.peer))
+          if (mismatch === null) resolve(answer)
+          else reject(new Error(mismatch))
+        } else reject(new Error(response.kind === 'refused' ? response.detail : `it sent a ${response.kind}`))
       } catch (error) {
         reject(error)
       }

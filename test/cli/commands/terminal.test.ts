@@ -3,21 +3,21 @@ import { withoutSecrets } from '@leasehold/protocol'
 import t from 'tap'
 import { printableOutput } from '#server/cli/io/output.js'
 import { prettyLogLine } from '#server/cli/process/pretty-log.js'
-import { AccessWorld, QUOTA } from '../../access/fixture.js'
+import { AccessFixture, QUOTA } from '../../access/fixture.js'
 import { inProcess } from '../support/process.js'
 
 const HOSTILE = 'a\nforged\r\x1b[31m\x07\x7f\x9b\u2028\u202ez'
 const UNSAFE = /(?!\n)[\p{Cc}\u2028\u202e]|^forged/mu
 
 t.test('every command escapes user text, in tables, in JSON and in errors', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const world = await AccessFixture.withAuth(t)
   const run = (...words: string[]) => inProcess(words, { LEASEHOLD_URL: world.url, LEASEHOLD_CREDENTIAL: world.admin })
   // Keys and tenants cannot contain ASCII control characters.
   const key = 'a\x9b\u2028\u202ez'
-  await world.must('PUT /v1/leases/a', { holder: 'h', ttlMs: 600_000, meta: HOSTILE })
-  await world.must('PUT /v1/quotas/plain', QUOTA)
-  await world.must('PUT /v1/quotas/q', { ...QUOTA, perKey: true, keys: [[key, 'plain']] })
-  await world.must('PUT /v1/pools/p', { shardSize: 1 })
+  await world.asAdmin('PUT /v1/leases/a', { holder: 'h', ttlMs: 600_000, meta: HOSTILE })
+  await world.asAdmin('PUT /v1/quotas/plain', QUOTA)
+  await world.asAdmin('PUT /v1/quotas/q', { ...QUOTA, perKey: true, keys: [[key, 'plain']] })
+  await world.asAdmin('PUT /v1/pools/p', { shardSize: 1 })
   const commands: [code: number, ...words: string[]][] = [
     [0, 'lease', 'get', 'a'],
     [0, 'lease', 'list'],
@@ -47,7 +47,7 @@ t.test('the text log has one line per event, and our own styles survive', async 
 })
 
 t.test('a single-valued flag given twice takes the last value, with a warning', async (t) => {
-  const world = await AccessWorld.guarded(t)
+  const world = await AccessFixture.withAuth(t)
   t.match(await world.cli('quota set q --rate 1/s --rate 9/h --burst 1 --burst 2 --json'), {
     code: 0,
     out: /"burst":2/,

@@ -20,7 +20,7 @@ t.test('a starting member is live but not ready, and reports why', async (t) => 
   t.equal((await fetch(`${urlOf(responder)}/healthz`, { method: 'HEAD' })).status, 200)
   t.equal((await fetch(`${urlOf(responder)}/healthz`, { method: 'POST', body: 'x' })).status, 503)
   for (const why of ['forming: waiting for n2', 'starting']) {
-    responder.say(why)
+    responder.setStatus(why)
     const ready = await fetch(`${urlOf(responder)}/readyz`)
     t.equal(ready.headers.get('retry-after'), '1')
     t.match(await ready.json(), { status: 503, code: 'NO_QUORUM', detail: why, executed: false, retryable: true })

@@ -1,6 +1,6 @@
 /** A member that serves clients over TLS, with certificate files that a test can replace. */
 import { type RequestOptions, request } from 'node:https'
-import { ClientPort, Credentials, type TlsPaths } from '@leasehold/server/tls'
+import { Credentials, TlsClientPort, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
 import { Authority, type Made } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
@@ -29,10 +29,10 @@ export class TlsFixture {
   static async open(t: Test, clients: readonly Authority[] = []): Promise<TlsFixture> {
     const fixture = new TlsFixture(t, clients)
     const { ca, ...own } = fixture.#write()
-    const watching = { clock: realClock, telemetry: fixture.telemetry, everyMs: NEVER_MS }
+    const watching = { clock: realClock, telemetry: fixture.telemetry, reloadMs: NEVER_MS }
     const paths: TlsPaths = clients.length > 0 ? { ...own, ca } : own
     fixture.credentials = await Credentials.read({ paths, uses: ['server'], ...watching })
-    fixture.served = await serve({ port: new ClientPort(fixture.credentials, realClock) })
+    fixture.served = await serve({ port: new TlsClientPort(fixture.credentials, realClock) })
     t.teardown(async () => {
       fixture.credentials.close()
       await fixture.served.close()

@@ -4,7 +4,7 @@
  */
 import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf } from '@leasehold/protocol'
-import { hashOf, newKey } from '../../../access/keys.js'
+import { hashKey, newKey } from '../../../access/keys.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -120,7 +120,7 @@ async function registerKey(
   const key = readCredential(from, {}) ?? newKey()
   if (isToken(key)) throw new CliError(EXIT.usage, `${from}: contains a JWT, not an API key`)
   const path = from ?? out
-  const hash = hashOf(key)
+  const hash = hashKey(key)
   if (out !== undefined) saveKey(out, key)
   const show = (fields: object) => {
     if (json) io.out(`${JSON.stringify({ ...fields, ...(path === undefined ? { key } : { file: path }) })}\n`)
