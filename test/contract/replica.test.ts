@@ -2,14 +2,14 @@
 import { auditSeq, parseCommand } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
-import { Inbox, World } from '../support/replica-fixture.js'
+import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
 import { leaseContract } from './leases.js'
 import type { Connection, ContractTarget } from './target.js'
 
 class ReplicaTarget implements ContractTarget {
-  readonly #fixture: World
+  readonly #fixture: ReplicaFixture
 
-  constructor(fixture: World) {
+  constructor(fixture: ReplicaFixture) {
     this.#fixture = fixture
   }
 
@@ -47,7 +47,7 @@ class ReplicaTarget implements ContractTarget {
 
 t.test('a replica in memory satisfies the lease contract', async (t) => {
   await leaseContract(t, async () => {
-    const fixture = await World.serving()
+    const fixture = await ReplicaFixture.serving()
     await fixture.clock.run(1_500)
     return new ReplicaTarget(fixture)
   })

@@ -11,12 +11,12 @@ import {
   OP,
   type Reply,
 } from '@leasehold/protocol'
-import { RawSession, type Shown } from '../support/raw-session.js'
+import { RawSession, type SessionCredentials } from '../support/raw-session.js'
 import type { Connection, ContractTarget } from './target.js'
 
 const ADVANCE_STEP_MS = 40
 
-type CredentialsFor = (clientName: string) => Promise<Shown>
+type CredentialsFor = (clientName: string) => Promise<SessionCredentials>
 
 export class WireTarget implements ContractTarget {
   readonly #urls: readonly string[]

@@ -1,7 +1,7 @@
 import { encode } from '@msgpack/msgpack'
 import t, { type Test } from 'tap'
 import { type Served, serve } from '../support/member.js'
-import { exchange, type RawAnswer, request } from '../support/raw-http.js'
+import { exchange, type RawResponse, request } from '../support/raw-http.js'
 
 const SHORT_TIMEOUTS = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50 }
 const VALID_BODY = '{"holder":"h"}'
@@ -9,7 +9,7 @@ const VALID_BODY = '{"holder":"h"}'
 /** Asserts that the response is a problem document with this status and code, and a matching detail. */
 function assertProblem(
   t: Test,
-  answer: RawAnswer,
+  answer: RawResponse,
   status: number,
   code: string,
   pattern: RegExp,

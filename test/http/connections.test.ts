@@ -42,7 +42,7 @@ t.test('at the connection limit, probes succeed and other requests get LIMIT_REA
     if (status === 503) t.match(text, /at most 2 connections.*LIMIT_REACHED/s)
   }
   await t.rejects(RawSession.connect(url, 'billing', '3'.repeat(32)), /503/)
-  t.same(telemetry.connectionsRefused, ['connections', 'connections'])
+  t.same(telemetry.connectionRejections, ['connections', 'connections'])
   sessions[0]!.terminate()
   while ((await fetch(`${url}/v1/leases/a`)).status !== 404) await new Promise((resolve) => setTimeout(resolve, 5))
 })
@@ -53,7 +53,7 @@ t.test('the oldest idle connection over the limit is closed first', async (t) =>
   const ended: number[] = []
   silent.forEach((socket, i) => void readUntilClosed(socket).then(() => ended.push(i)))
   await until(() => ended.length > 0)
-  t.same([ended, telemetry.connectionsRefused], [[0], ['connections']])
+  t.same([ended, telemetry.connectionRejections], [[0], ['connections']])
   for (const socket of silent) socket.destroy()
 })
 

@@ -29,14 +29,14 @@ async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   t.teardown(() => app.close())
-  const { requests, refusals } = telemetry
+  const { requests, rejections: refusals } = telemetry
   let receivedBefore = 0
   /** Waits until nothing is in flight, then asserts that exactly these requests ran since the previous call. */
   const ended = async (outcomes: string[], causes: string[] = []) => {
     await until(() => requests.length >= outcomes.length && intake.inFlight + intake.waiting === 0)
     const finished = requests.splice(0).map(([op, outcome, reason]) => [op, outcome, reason].filter(Boolean).join(' '))
     t.same(finished.sort(), outcomes.sort())
-    t.equal(telemetry.came - receivedBefore, outcomes.length, 'received equals finished')
+    t.equal(telemetry.receivedCount - receivedBefore, outcomes.length, 'received equals finished')
     t.same(
       refusals
         .splice(0)
@@ -44,7 +44,7 @@ async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
         .sort(),
       causes.sort(),
     )
-    receivedBefore = telemetry.came
+    receivedBefore = telemetry.receivedCount
   }
   const put = (body: object, init: RequestInit = {}) =>
     fetch(`${url}/v1/leases/a`, {
@@ -58,7 +58,7 @@ async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
     )
   const session = (n = 1) => RawSession.connect(url, 'billing', `${n}`.repeat(32))
   const submitted = (count: number) => until(() => replica.submitted.length === count)
-  const arrived = (count: number) => until(() => telemetry.came - receivedBefore === count)
+  const arrived = (count: number) => until(() => telemetry.receivedCount - receivedBefore === count)
   return { replica, telemetry, intake, url, port: Number(new URL(url).port), ended, arrived, put, session, submitted }
 }
 

@@ -109,8 +109,8 @@ t.test('a client that stops reading is disconnected', async (t) => {
     replica.publish(...Array.from({ length: 100 }, (_, i) => event(seq + i, 'n'.repeat(250))))
     await new Promise((resolve) => setImmediate(resolve))
   }
-  await until(() => served.telemetry.connectionsRefused.length > 0)
-  t.same(served.telemetry.connectionsRefused, ['slow'])
+  await until(() => served.telemetry.connectionRejections.length > 0)
+  t.same(served.telemetry.connectionRejections, ['slow'])
   await until(() => served.telemetry.requests.some(([op]) => op === 'watch'))
   socket.destroy()
 })

@@ -3,23 +3,23 @@ import { type ClientCommand, ERRORS, fencingToken, OFFERED, OK, QUEUED, type Rep
 import { ChainVerifier } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { Inbox, World } from '../support/replica-fixture.js'
+import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
 import { acquire, history, release, renew, request, tokenOf } from './support/commands.js'
 
-async function submit(fixture: World, command: ClientCommand): Promise<Reply> {
+async function submit(fixture: ReplicaFixture, command: ClientCommand): Promise<Reply> {
   const { last } = new Inbox().ask(fixture.replica, command)
   await fixture.clock.settle()
   return last
 }
 
-async function verifyChain(fixture: World): Promise<string | null> {
+async function verifyChain(fixture: ReplicaFixture): Promise<string | null> {
   const check = new ChainVerifier()
   for (const event of await history(fixture)) check.add({ ...event, at: new Date(event.wallMs).toISOString() })
   return check.broken === null ? null : `event ${check.broken.seq}: ${check.broken.why}`
 }
 
 t.test('after a crash, acknowledged writes survive, fencing tokens increase and the history verifies', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   let highest = 0
   const held = new Map<string, number>()
   for (let round = 0; round < 5; round++) {
@@ -55,7 +55,7 @@ t.test('after a crash, acknowledged writes survive, fencing tokens increase and 
 t.test('a crash at any disk operation loses no acknowledged grant (generated)', async (t) => {
   await fc.assert(
     fc.asyncProperty(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 60 }), async (crashAt, commands) => {
-      const fixture = await World.serving()
+      const fixture = await ReplicaFixture.serving()
       const inbox = new Inbox()
       let steps = 0
       let crashed = false
@@ -83,7 +83,7 @@ t.test('a crash at any disk operation loses no acknowledged grant (generated)', 
 })
 
 t.test('a reply waits for the commit of its own batch, which began after it was submitted', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   await fixture.clock.run(500)
   const began: number[] = []
   let open: (() => void) | null = null
@@ -119,7 +119,7 @@ t.test('a reply waits for the commit of its own batch, which began after it was 
 })
 
 t.test('a failed commit is fatal, and no reply is sent', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   fixture.disk.before = (step) => {
     if (step.kind === 'commit') throw new Error('EIO')
   }
@@ -136,7 +136,7 @@ t.test('a failed commit is fatal, and no reply is sent', async (t) => {
 })
 
 t.test('a retry after a crash returns the original outcome', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   const first = await submit(fixture, acquire('a', 'h', { request: request(1) }))
   await fixture.restart()
   const again = await submit(fixture, acquire('a', 'h', { request: request(1) }))
@@ -144,7 +144,7 @@ t.test('a retry after a crash returns the original outcome', async (t) => {
 })
 
 t.test('waiters survive a crash: one that retries keeps its place, and one that does not expires', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   const token = tokenOf(await submit(fixture, acquire('a', 'h')))
   const wait = { waitMs: 3_600_000 }
   const before = new Inbox()
@@ -170,7 +170,7 @@ t.test('waiters survive a crash: one that retries keeps its place, and one that 
 })
 
 t.test('a lease is extended by the length of an outage, and then expires', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   await fixture.clock.run(1_500)
   await submit(fixture, acquire('a', 'h', { ttlMs: 2_000 }))
   await fixture.clock.run(1_000)
@@ -187,7 +187,7 @@ t.test('a lease is extended by the length of an outage, and then expires', async
 })
 
 t.test('the event feed matches the stored history under load', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   await fixture.clock.run(1_500)
   const fed: number[] = []
   fixture.replica.subscribe({ events: (events) => fed.push(...events.map(({ seq }) => seq)) })
@@ -204,7 +204,7 @@ t.test('the event feed matches the stored history under load', async (t) => {
 })
 
 t.test('a shutdown under load completes accepted commands and rejects new ones', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   const inbox = new Inbox()
   const submitted = Array.from({ length: 500 }, (_, i) => inbox.ask(fixture.replica, acquire(`n/${i}`, 'h')))
   const closing = fixture.replica.close()
@@ -222,7 +222,7 @@ t.test('a shutdown under load completes accepted commands and rejects new ones',
 })
 
 t.test('12,000 leases that expire together are swept over several entries', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   await fixture.clock.run(1_500)
   const inbox = new Inbox()
   for (let i = 0; i < 12_000; i++) fixture.replica.submit(acquire(`n/${i}`, 'h', { ttlMs: 5_000 }), inbox, i, 1, 1e12)

@@ -91,10 +91,10 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
       intake.close()
     })
     const [first, second] = ['1', '2'].map((n) => new Peer(sessions, hello({ clientName: n, sessionId: n.repeat(32) })))
-    first!.ask(op, 1, fields).go()
+    first!.addRequest(op, 1, fields).sendFrame()
     await turns()
     t.ok((first!.replyTo(1)?.[2] ?? OK) <= QUEUED, 'the first request is admitted')
-    second!.ask(op, 1, fields).go()
+    second!.addRequest(op, 1, fields).sendFrame()
     await turns()
     const [, , wire, [message, retryAfterMs]] = second!.replyTo(1)!
     t.equal(errorOfWire(wire), code)
@@ -113,7 +113,7 @@ t.test(
     const peer = new Peer(createSessions({ ...shared, intake, info: { leaderUrl: null } }))
     const writes = async () => {
       peer.frames.length = 0
-      for (const id of [1, 2, 3]) peer.ask(OP.acquire, id, acquire, { remainingMs: 0 }).go()
+      for (const id of [1, 2, 3]) peer.addRequest(OP.acquire, id, acquire, { remainingMs: 0 }).sendFrame()
       await clock.settle()
       return peer.frames.length
     }
@@ -125,7 +125,7 @@ t.test(
       intake.limiter.heavyRejected++
       return 'share'
     }
-    peer.ask(OP.acquire, 4, acquire).go()
+    peer.addRequest(OP.acquire, 4, acquire).sendFrame()
     await clock.settle()
     t.same(
       [peer.replies.length, peer.paused],
@@ -152,8 +152,8 @@ t.test('a stalled member resumes flooding sessions round-robin, and does not pau
   const paused = () => peers.filter((peer) => peer.paused).length
   const flood = async () => {
     for (const peer of peers) {
-      for (let id = 1; id <= (peer === peers[0] ? 3 : 50); id++) peer.ask(OP.acquire, id, acquire)
-      peer.go()
+      for (let id = 1; id <= (peer === peers[0] ? 3 : 50); id++) peer.addRequest(OP.acquire, id, acquire)
+      peer.sendFrame()
     }
     await clock.settle()
   }

@@ -37,20 +37,20 @@ const published = (peer: Peer) => kinds(peer).filter((kind) => kind === FRAME_KI
 
 t.test('a pool watch lasts until the unwatch or the end of the session', async (t) => {
   const { clock, peer } = setup(t)
-  peer.ask(OP.poolWatch, 1, ['ingest']).go()
+  peer.addRequest(OP.poolWatch, 1, ['ingest']).sendFrame()
   t.same(peer.replyTo(1), [1, 1, OK, [7]])
   t.same(published(peer), [FRAME_KIND.map, FRAME_KIND.states])
   peer.read()
   clock.advance(1_000)
   t.equal(published(peer).length, 3)
-  peer.ask(OP.poolWatch, 1, ['ingest'], { attempt: 2 }).go()
+  peer.addRequest(OP.poolWatch, 1, ['ingest'], { attempt: 2 }).sendFrame()
   t.equal(published(peer).length, 5, 'a retry restarts the watch')
   peer.read()
-  peer.ask(OP.poolUnwatch, 2, [1]).ask(OP.poolUnwatch, 3, [77]).go()
+  peer.addRequest(OP.poolUnwatch, 2, [1]).addRequest(OP.poolUnwatch, 3, [77]).sendFrame()
   t.same([peer.replyTo(2)?.[2], peer.replyTo(3)?.[2]], [OK, OK])
   clock.advance(20_000)
   t.equal(published(peer).length, 5)
-  peer.ask(OP.poolWatch, 4, ['ingest']).go()
+  peer.addRequest(OP.poolWatch, 4, ['ingest']).sendFrame()
   peer.handle.closed()
   const timers = clock.timers
   clock.advance(20_000)
@@ -64,22 +64,22 @@ t.test('an unknown pool is looked up again after a read barrier', async (t) => {
   replica.barrier = async () => {
     exists.pool = true
   }
-  peer.ask(OP.poolWatch, 1, ['ingest']).go()
+  peer.addRequest(OP.poolWatch, 1, ['ingest']).sendFrame()
   t.equal(peer.replyTo(1), undefined)
   await turns()
   t.equal(peer.replyTo(1)?.[2], OK)
   exists.pool = false
   replica.barrier = async () => {}
-  peer.ask(OP.poolWatch, 2, ['gone']).go()
+  peer.addRequest(OP.poolWatch, 2, ['gone']).sendFrame()
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'alone'))
-  peer.ask(OP.poolWatch, 3, ['gone']).go()
+  peer.addRequest(OP.poolWatch, 3, ['gone']).sendFrame()
   await turns()
   t.same([peer.replyTo(2)?.[2], peer.replyTo(3)?.[2]], [ERRORS.POOL_NOT_FOUND.wire, ERRORS.NO_QUORUM.wire])
 })
 
 t.test('deleting a pool ends its watch with an error', async (t) => {
   const { clock, exists, peer } = setup(t)
-  peer.ask(OP.poolWatch, 1, ['ingest']).go()
+  peer.addRequest(OP.poolWatch, 1, ['ingest']).sendFrame()
   exists.pool = false
   clock.advance(1_000)
   t.match(peer.pushes, [['watchEnd', 1, ERRORS.POOL_NOT_FOUND.wire, /deleted/]])
@@ -89,7 +89,7 @@ t.test(
   'a session that does not read its pool maps is closed with a reason, and nothing is queued for it',
   async (t) => {
     const { clock, peer } = setup(t)
-    peer.ask(OP.poolWatch, 1, ['ingest']).go()
+    peer.addRequest(OP.poolWatch, 1, ['ingest']).sendFrame()
     clock.advance(9_000)
     t.equal(peer.closedWith, null)
     clock.advance(1_000)
@@ -102,6 +102,6 @@ t.test(
 t.test('a draining member rejects new watches', async (t) => {
   const { intake, peer } = setup(t)
   intake.drain()
-  peer.ask(OP.poolWatch, 1, ['ingest']).go()
+  peer.addRequest(OP.poolWatch, 1, ['ingest']).sendFrame()
   t.equal(peer.replyTo(1)?.[2], ERRORS.SHUTTING_DOWN.wire)
 })

@@ -35,7 +35,11 @@ const received = (peer: Peer, watch: number): number[] =>
 t.test('a watch starts now or after its cursor, and receives the events under its prefix', async (t) => {
   const { replica, peer } = setup(t)
   for (let seq = 1; seq <= 700; seq++) replica.events.push(event(seq))
-  peer.ask(OP.watch, 1, ['', null]).ask(OP.watch, 2, ['', 'c1.5']).ask(OP.watch, 3, ['n70', 'c1.690']).go()
+  peer
+    .addRequest(OP.watch, 1, ['', null])
+    .addRequest(OP.watch, 2, ['', 'c1.5'])
+    .addRequest(OP.watch, 3, ['n70', 'c1.690'])
+    .sendFrame()
   t.same(peer.replyTo(1), [1, 1, OK, ['c1.700']])
   t.same(peer.replyTo(2), [2, 1, OK, ['c1.5']])
   await turns()
@@ -49,7 +53,7 @@ t.test('a watch starts now or after its cursor, and receives the events under it
   t.same(received(peer, 3), [700, 701])
   t.match(peer.pushes.at(-1), ['event', Number, /^c1\.70[12]$/, Array])
   t.same(chainedFromFields(peer.pushes[0]![3] as unknown[]), event(Number(String(peer.pushes[0]![2]).slice(3))))
-  peer.ask(OP.unwatch, 4, [1]).ask(OP.unwatch, 5, [77]).go()
+  peer.addRequest(OP.unwatch, 4, [1]).addRequest(OP.unwatch, 5, [77]).sendFrame()
   t.same([peer.replyTo(4)?.[2], peer.replyTo(5)?.[2]], [OK, OK])
   replica.publish(event(703))
   t.same(received(peer, 1), [701, 702])
@@ -59,13 +63,19 @@ t.test('an invalid watch is rejected, and a retry replaces its own watch', async
   const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
   replica.first = 10
   for (let seq = 10; seq <= 20; seq++) replica.events.push(event(seq))
-  peer.ask(OP.watch, 1, ['', 'c1.3']).ask(OP.watch, 2, ['', 'c2.15']).ask(OP.watch, 3, ['', 'c1.21'])
-  peer.ask(OP.watch, 4, ['a b', null]).go()
+  peer
+    .addRequest(OP.watch, 1, ['', 'c1.3'])
+    .addRequest(OP.watch, 2, ['', 'c2.15'])
+    .addRequest(OP.watch, 3, ['', 'c1.21'])
+  peer.addRequest(OP.watch, 4, ['a b', null]).sendFrame()
   await turns()
   for (const id of [1, 2, 3]) t.equal(peer.replyTo(id)?.[2], ERRORS.CURSOR_COMPACTED.wire)
   t.equal(peer.replyTo(4)?.[2], ERRORS.INVALID_ARGUMENT.wire)
-  peer.ask(OP.watch, 5, ['', null]).ask(OP.watch, 5, ['', null], { attempt: 2 }).ask(OP.watch, 6, ['', null])
-  peer.ask(OP.watch, 7, ['', null]).go()
+  peer
+    .addRequest(OP.watch, 5, ['', null])
+    .addRequest(OP.watch, 5, ['', null], { attempt: 2 })
+    .addRequest(OP.watch, 6, ['', null])
+  peer.addRequest(OP.watch, 7, ['', null]).sendFrame()
   t.equal(peer.replyTo(7)?.[2], ERRORS.LIMIT_REACHED.wire)
   replica.publish(event(21))
   t.same(received(peer, 5), [21], 'once')
@@ -76,7 +86,7 @@ t.test('a watch whose cursor is ahead of this member waits until the member has 
   for (let seq = 1; seq <= 3; seq++) replica.events.push(event(seq))
   let caughtUp = (): void => {}
   replica.barrier = () => new Promise((resolve) => (caughtUp = resolve))
-  peer.ask(OP.watch, 1, ['', 'c1.5']).go()
+  peer.addRequest(OP.watch, 1, ['', 'c1.5']).sendFrame()
   await turns()
   t.equal(peer.replyTo(1), undefined)
   replica.publish(event(4), event(5), event(6))
@@ -86,14 +96,14 @@ t.test('a watch whose cursor is ahead of this member waits until the member has 
   replica.publish(event(7))
   t.same(received(peer, 1), [6, 7], 'no gap and no duplicate')
 
-  peer.ask(OP.watch, 2, ['', 'c1.99']).go()
+  peer.addRequest(OP.watch, 2, ['', 'c1.99']).sendFrame()
   caughtUp()
   await turns()
   t.equal(peer.replyTo(2)?.[2], ERRORS.CURSOR_COMPACTED.wire, 'a cursor ahead of the cluster fails after one barrier')
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'alone'))
-  peer.ask(OP.watch, 3, ['', 'c1.99']).go()
+  peer.addRequest(OP.watch, 3, ['', 'c1.99']).sendFrame()
   replica.barrier = () => Promise.reject(new TypeError('internal detail'))
-  peer.ask(OP.watch, 4, ['', 'c1.99']).go()
+  peer.addRequest(OP.watch, 4, ['', 'c1.99']).sendFrame()
   await turns()
   t.same([peer.replyTo(3)?.[2], peer.replyTo(4)?.[2]], [ERRORS.NO_QUORUM.wire, ERRORS.INTERNAL.wire])
 })
@@ -102,9 +112,13 @@ t.test('a pending watch counts toward the limit, is replaced by its retry, and e
   const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
   const waiting: (() => void)[] = []
   replica.barrier = () => new Promise((resolve) => waiting.push(resolve))
-  peer.ask(OP.watch, 1, ['', 'c1.2']).ask(OP.watch, 2, ['', 'c1.2']).ask(OP.watch, 3, ['', 'c1.2']).go()
+  peer
+    .addRequest(OP.watch, 1, ['', 'c1.2'])
+    .addRequest(OP.watch, 2, ['', 'c1.2'])
+    .addRequest(OP.watch, 3, ['', 'c1.2'])
+    .sendFrame()
   t.equal(peer.replyTo(3)?.[2], ERRORS.LIMIT_REACHED.wire)
-  peer.ask(OP.watch, 1, ['', 'c1.2'], { attempt: 2 }).ask(OP.unwatch, 4, [2]).go()
+  peer.addRequest(OP.watch, 1, ['', 'c1.2'], { attempt: 2 }).addRequest(OP.unwatch, 4, [2]).sendFrame()
   replica.publish(event(1), event(2))
   for (const resolve of waiting) resolve()
   await turns()
@@ -118,7 +132,7 @@ t.test('a pending watch counts toward the limit, is replaced by its retry, and e
   )
   replica.publish(event(3))
   t.same([received(peer, 1), received(peer, 2)], [[3], []])
-  peer.ask(OP.watch, 5, ['', 'c1.9']).go()
+  peer.addRequest(OP.watch, 5, ['', 'c1.9']).sendFrame()
   peer.handle.closed()
   for (const resolve of waiting) resolve()
   await turns()
@@ -129,7 +143,11 @@ t.test('pool events go only to readers that declare support for them, live and f
   const { replica, peer } = setup(t)
   const joined = (seq: number) => ({ ...event(seq), type: 'workerJoined' as const, cause: 'pool' as const })
   replica.events.push(event(1), joined(2), event(3))
-  peer.ask(OP.watch, 1, ['', 'c1.0']).ask(OP.watch, 2, ['', 'c1.0', true]).ask(OP.watch, 3, ['', null, false]).go()
+  peer
+    .addRequest(OP.watch, 1, ['', 'c1.0'])
+    .addRequest(OP.watch, 2, ['', 'c1.0', true])
+    .addRequest(OP.watch, 3, ['', null, false])
+    .sendFrame()
   await turns()
   replica.publish(joined(4), event(5))
   replica.publish(joined(6))
@@ -143,7 +161,10 @@ t.test('pool events go only to readers that declare support for them, live and f
       [5, 7],
     ],
   )
-  peer.ask(OP.history, 4, [null, null, null, 10]).ask(OP.history, 5, [null, null, null, 10, true]).go()
+  peer
+    .addRequest(OP.history, 4, [null, null, null, 10])
+    .addRequest(OP.history, 5, [null, null, null, 10, true])
+    .sendFrame()
   await turns()
   const seen = (id: number) => (peer.replyTo(id)![3][0] as unknown[][]).map((fields) => chainedFromFields(fields).seq)
   t.same(
@@ -157,13 +178,13 @@ t.test('pool events go only to readers that declare support for them, live and f
 
 t.test('a watch that falls behind the retained history ends with CURSOR_COMPACTED', async (t) => {
   const { replica, peer } = setup(t)
-  peer.ask(OP.watch, 1, ['', null]).go()
+  peer.addRequest(OP.watch, 1, ['', null]).sendFrame()
   peer.bufferedBytes = 3 * MIB
   replica.publish(event(1))
   replica.publish(event(2))
   replica.first = 2
   peer.bufferedBytes = 0
-  peer.ask(OP.time, 2, []).go()
+  peer.addRequest(OP.time, 2, []).sendFrame()
   await turns()
   t.match(peer.pushes, [['watchEnd', 1, ERRORS.CURSOR_COMPACTED.wire, String]])
   replica.publish(event(3))
@@ -181,7 +202,7 @@ t.test('under any backpressure, a watch skips, repeats and queues nothing', asyn
     fc.asyncProperty(fc.array(step, { maxLength: 30 }), fc.nat(50), async (steps, from) => {
       const { replica, peer, sessions } = setup(t)
       for (let seq = 1; seq <= 50; seq++) replica.events.push(event(seq))
-      peer.ask(OP.watch, 1, ['', `c1.${from}`]).go()
+      peer.addRequest(OP.watch, 1, ['', `c1.${from}`]).sendFrame()
       let seq = 50
       for (const each of steps) {
         if (each === 'full') peer.bufferedBytes = 3 * MIB
@@ -197,7 +218,7 @@ t.test('under any backpressure, a watch skips, repeats and queues nothing', asyn
         }
       }
       peer.bufferedBytes = 0
-      peer.ask(OP.time, 2, []).go()
+      peer.addRequest(OP.time, 2, []).sendFrame()
       await turns()
       const seen = received(peer, 1)
       if (seen.length !== seq - from || seen.some((each, i) => each !== from + 1 + i)) throw new Error(`saw ${seen}`)
@@ -222,7 +243,7 @@ t.test('a sink that throws ends only its own watch', async (t) => {
       end: () => t.fail('a sink that threw must not be called again'),
     },
   )
-  peer.ask(OP.watch, 1, ['', null]).go()
+  peer.addRequest(OP.watch, 1, ['', null]).sendFrame()
   replica.publish(event(1))
   replica.publish(event(2))
   t.equal(seen, 1)

@@ -13,7 +13,7 @@ export interface ReplicaSetup {
   readonly disk?: MemoryDisk
   readonly machine?: Partial<MachineLimits>
   /** Bootstraps a one-member cluster, which uses the newest format. By default there are no members and format 1. */
-  readonly formed?: boolean
+  readonly bootstrapped?: boolean
 }
 
 /** Bootstraps a new disk unless one is given, and resolves once the replica is serving. */
@@ -26,7 +26,8 @@ export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> 
   }
   const identity = { clusterId: 'c0ffee', memberId, directoryId: 'd1' }
   const alone = { voters: ['m1@d1'], outgoing: [], learners: [], addresses: { 'm1@d1': '127.0.0.1:7421' } }
-  if (setup.disk === undefined) await bootstrapDirectory(disk, identity, setup.formed ? bootstrapEntry(alone) : null)
+  if (setup.disk === undefined)
+    await bootstrapDirectory(disk, identity, setup.bootstrapped ? bootstrapEntry(alone) : null)
   const machine = new Machine(setup.machine)
   const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
   const random = realRandom

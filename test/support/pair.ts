@@ -78,7 +78,7 @@ export class Peer implements Socket {
   }
 
   /** Adds a request to the next frame. */
-  ask(
+  addRequest(
     op: number,
     id: number,
     fields: readonly unknown[],
@@ -88,7 +88,7 @@ export class Peer implements Socket {
     return this
   }
   /** Sends the frame. */
-  go(): void {
+  sendFrame(): void {
     this.handle.message(this.#writer.take())
   }
   replyTo(id: number): WireReply | undefined {

@@ -1,7 +1,7 @@
 /** Raw HTTP over a socket, for requests that no client library would send. */
 import { connect } from 'node:net'
 
-export interface RawAnswer {
+export interface RawResponse {
   /** 0 if no status line was received. */
   readonly status: number
   readonly head: string
@@ -9,7 +9,7 @@ export interface RawAnswer {
 }
 
 /** Sends the bytes and returns the response, once the server closes the connection or `timeoutMs` passes. */
-export function exchange(port: number, bytes: string | Buffer, timeoutMs = 10_000): Promise<RawAnswer> {
+export function exchange(port: number, bytes: string | Buffer, timeoutMs = 10_000): Promise<RawResponse> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1')
     const chunks: Buffer[] = []

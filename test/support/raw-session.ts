@@ -30,7 +30,7 @@ export interface RawRequest {
 }
 
 /** A session's credential, and the CA that it trusts for TLS. */
-export interface Shown {
+export interface SessionCredentials {
   readonly credential?: string | null
   readonly ca?: string
 }
@@ -60,7 +60,7 @@ export class RawSession {
     url: string,
     clientName: string,
     sessionId: string,
-    { credential = null, ca }: Shown = {},
+    { credential = null, ca }: SessionCredentials = {},
   ): Promise<RawSession> {
     return new Promise((resolve, reject) => {
       const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, { ca })

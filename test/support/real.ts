@@ -27,10 +27,10 @@ export const realRandom: Random = {
 export class Remembered implements Telemetry {
   readonly logs: { level: string; event: string; fields: Readonly<Record<string, unknown>> }[] = []
   readonly requests: [op: string, outcome: string, reason: string][] = []
-  readonly refusals: [workClass: string, cause: string][] = []
-  readonly connectionsRefused: string[] = []
+  readonly rejections: [workClass: string, cause: string][] = []
+  readonly connectionRejections: string[] = []
   /** Number of requests received. */
-  came = 0
+  receivedCount = 0
   readonly gauges = new Map<string, number>()
   readonly stages: string[] = []
 
@@ -41,13 +41,13 @@ export class Remembered implements Telemetry {
     this.requests.push([op, outcome, reason])
   }
   received(count: number): void {
-    this.came += count
+    this.receivedCount += count
   }
   rejected(workClass: string, cause: string): void {
-    this.refusals.push([workClass, cause])
+    this.rejections.push([workClass, cause])
   }
   connectionRejected(reason: string): void {
-    this.connectionsRefused.push(reason)
+    this.connectionRejections.push(reason)
   }
   stage(stage: string): void {
     this.stages.push(stage)

@@ -38,26 +38,27 @@ export class Inbox implements Recipient {
   }
 }
 
-export interface WorldOptions extends Partial<Omit<ReplicaOptions, 'log' | 'store' | 'machine' | 'clock' | 'random'>> {
+export interface ReplicaFixtureOptions
+  extends Partial<Omit<ReplicaOptions, 'log' | 'store' | 'machine' | 'clock' | 'random'>> {
   readonly telemetry?: Telemetry
 }
 
 /** One member. Its disk and clock survive restarts. */
-export class World {
+export class ReplicaFixture {
   readonly disk = new MemoryDisk()
   readonly clock = new VirtualClock()
   readonly fatals: Error[] = []
   replica!: Replica
   machine!: Machine
   store!: Store
-  readonly #options: WorldOptions
+  readonly #options: ReplicaFixtureOptions
 
-  constructor(options: WorldOptions = {}) {
+  constructor(options: ReplicaFixtureOptions = {}) {
     this.#options = options
   }
 
-  static async serving(options: WorldOptions = {}): Promise<World> {
-    const fixture = new World(options)
+  static async serving(options: ReplicaFixtureOptions = {}): Promise<ReplicaFixture> {
+    const fixture = new ReplicaFixture(options)
     await bootstrapDirectory(fixture.disk, { clusterId: 'cluster', memberId: 'n1', directoryId: 'd1' })
     await fixture.start()
     return fixture

@@ -114,7 +114,7 @@ export class VirtualNetwork {
   }
 
   /** Whether the link between two processes is up and unblocked in both directions. */
-  joined(a: PeerId, b: PeerId): boolean {
+  isConnected(a: PeerId, b: PeerId): boolean {
     if (this.world.blocked(a, b) || this.world.blocked(b, a)) return false
     return this.find(a)?.isLinked(b) === true && this.find(b)?.isLinked(a) === true
   }
@@ -256,14 +256,14 @@ export class VirtualTransport implements Transport, EndOwner {
   setMinFormat(): void {}
 
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean {
-    const { settings, counts, world } = this.#network
+    const { settings, counts, world: env } = this.#network
     if (bytes.length > settings.frameBytesMax) throw new RangeError(`message too large: ${bytes.length} bytes`)
     const end = this.#ends.get(to)
     if (end?.state !== 'up') return false
     const taken = end.send(channel, bytes)
     if (taken) counts.messages++
     else counts.refused++
-    if (settings.breakChance > 0 && world.random() < settings.breakChance) {
+    if (settings.breakChance > 0 && env.random() < settings.breakChance) {
       this.#network.sever(this.self, to)
       this.#network.onLinkBroken(memberIn(this.self))
     }
@@ -333,8 +333,8 @@ export class VirtualTransport implements Transport, EndOwner {
 
   #scheduleDial(peer: PeerId, delayMs: number): void {
     if (this.#closed || !this.#peers.has(peer) || this.#retries.has(peer)) return
-    const { world } = this.#network
-    const stop = world.after(delayMs + world.delayMs(1), () => {
+    const { world: env } = this.#network
+    const stop = env.after(delayMs + env.delayMs(1), () => {
       this.#retries.delete(peer)
       if (!this.#ends.has(peer) && !this.#dial(peer)) this.#scheduleDial(peer, this.#retryMs())
     })
@@ -342,15 +342,15 @@ export class VirtualTransport implements Transport, EndOwner {
   }
 
   #dial(peer: PeerId): boolean {
-    const { world, settings } = this.#network
+    const { world: env, settings } = this.#network
     const remote = this.#network.find(peer)
-    if (remote === null || !remote.#knows(this.self) || world.frozen(this.self) || world.frozen(peer)) return false
-    if (world.blocked(this.self, peer) || world.blocked(peer, this.self)) return false
+    if (remote === null || !remote.#knows(this.self) || env.frozen(this.self) || env.frozen(peer)) return false
+    if (env.blocked(this.self, peer) || env.blocked(peer, this.self)) return false
     // If both sides dial at once, the first attempt wins.
     if (this.#isAccepting(peer) || remote.#isAccepting(this.self)) return false
     const bounds = (channel: Channel): LinkBounds => settings.bounds[channel]
-    const local = new LinkEnd(this, peer, world, bounds)
-    local.other = new LinkEnd(remote, this.self, world, bounds)
+    const local = new LinkEnd(this, peer, env, bounds)
+    local.other = new LinkEnd(remote, this.self, env, bounds)
     local.other.other = local
     remote.#accepting.set(this.self, local.other)
     local.markDialed()

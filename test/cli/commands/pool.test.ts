@@ -8,7 +8,7 @@ import { memoryReplica, serve } from '../../support/member.js'
 import { inProcess, MAIN, scratch } from '../support/process.js'
 
 async function setup(t: Test) {
-  const served = await serve({ replica: await memoryReplica({ formed: true }) })
+  const served = await serve({ replica: await memoryReplica({ bootstrapped: true }) })
   t.teardown(() => served.close())
   const text = (...args: string[]) => inProcess(['pool', ...args, '--url', served.url])
   const json = async (...args: string[]) => {

@@ -1,7 +1,7 @@
 /** Invalid pools, workers and tenants are rejected with an error that names the field, and nothing is executed. */
 import t, { type Test } from 'tap'
 import { serve } from '../../support/member.js'
-import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
+import { exchange, type RawResponse, request } from '../../support/raw-http.js'
 import { FakeReplica } from '../support/fake-replica.js'
 import { poolFixture } from '../support/pool-fixture.js'
 
@@ -16,7 +16,7 @@ async function startWithFakeReplica(t: Test) {
   return { replica, send }
 }
 
-function assertRejected(t: Test, answer: RawAnswer, pattern: RegExp, message: string, status = 400): void {
+function assertRejected(t: Test, answer: RawResponse, pattern: RegExp, message: string, status = 400): void {
   t.equal(answer.status, status, message)
   t.match(
     JSON.parse(answer.body),

@@ -1,9 +1,9 @@
 import t, { type Test } from 'tap'
-import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
+import { exchange, type RawResponse, request } from '../../support/raw-http.js'
 import { BODY, quotaFixture, QUOTA_URL as URL } from '../support/quota-fixture.js'
 
 /** Asserts that the response is a problem document with this status and a matching detail. */
-function assertRejected(t: Test, answer: RawAnswer, status: number, pattern: RegExp, message: string): void {
+function assertRejected(t: Test, answer: RawResponse, status: number, pattern: RegExp, message: string): void {
   t.equal(answer.status, status, message)
   t.match(
     JSON.parse(answer.body),

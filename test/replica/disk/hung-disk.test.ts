@@ -2,7 +2,7 @@
 import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protocol'
 import type { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { World } from '../../support/replica-fixture.js'
+import { ReplicaFixture } from '../../support/replica-fixture.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, request } from '../support/commands.js'
 
@@ -81,7 +81,7 @@ t.test('when the disk recovers, the member serves again and nothing was executed
 })
 
 t.test('a single server whose disk hangs keeps serving reads, and fails writes within 2 s', async (t) => {
-  const fixture = await World.serving()
+  const fixture = await ReplicaFixture.serving()
   const resume = hang(fixture)
   const codes: number[] = []
   const to = { reply: (_id: number, _attempt: number, code: number) => codes.push(code), flush: () => {} }

@@ -1,13 +1,13 @@
 /** The cluster-wide limit on idempotency records, which each member enforces on submission. */
 import { type ClientCommand, ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
 import t from 'tap'
-import { Inbox, World } from '../../support/replica-fixture.js'
+import { Inbox, ReplicaFixture } from '../../support/replica-fixture.js'
 import { acquire, release, renew, tokenOf } from '../support/commands.js'
 
 const FULL = ERRORS.LIMIT_REACHED.wire
 
 t.test('at the limit on idempotency records, only commands that add none are accepted', async (t) => {
-  const fixture = await World.serving({ dedupRecordsMax: 4 })
+  const fixture = await ReplicaFixture.serving({ dedupRecordsMax: 4 })
   const submit = async (command: ClientCommand) => {
     const { last } = new Inbox().ask(fixture.replica, command)
     await fixture.clock.settle()
@@ -32,7 +32,7 @@ t.test('at the limit on idempotency records, only commands that add none are acc
 })
 
 t.test('records expire even if no lease is held and nothing else is written', async (t) => {
-  const fixture = await World.serving({ dedupRecordsMax: 1 })
+  const fixture = await ReplicaFixture.serving({ dedupRecordsMax: 1 })
   new Inbox().ask(fixture.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
   await fixture.clock.settle()
   t.equal(fixture.replica.state.recordCount, 1)

@@ -124,7 +124,7 @@ export class LivenessTracker {
     const reached = new Set<PeerId>([leader.peer])
     for (const other of members) {
       if (other === leader) continue
-      const linked = this.#isStable(`${leader.peer} ${other.peer}`, network.joined(leader.peer, other.peer))
+      const linked = this.#isStable(`${leader.peer} ${other.peer}`, network.isConnected(leader.peer, other.peer))
       if (linked && stable.includes(other)) reached.add(other.peer)
     }
     return hasQuorum(this.#configuration!, (peer) => reached.has(peer)) ? leader.log : null
