@@ -1,26 +1,26 @@
 /**
- * Branded numbers, so that a term is never passed where an index belongs.
- * A brand costs nothing at run time. Never cast outside the place where such a number is born.
+ * Branded number types, so that the compiler rejects a term passed as an index. Brands have no runtime cost. Cast only
+ * where a value is created or decoded.
  */
 
 declare const brand: unique symbol
 type Branded<Name extends string> = number & { readonly [brand]: Name }
 
-/** Names one grant, for ever. Only grows: 1, 2, 3 ... below 2^53. */
+/** Identifies one grant. Strictly increasing from 1, below 2^53, and never reused. */
 export type FencingToken = Branded<'FencingToken'>
-/** A leader's reign. Starts at 1. */
+/** A Raft term. Starts at 1. */
 export type Term = Branded<'Term'>
-/** Position of an entry in the replicated log. The first entry has index 1; 0 stands for "before the first". */
+/** Position of an entry in the replicated log. The first entry has index 1; 0 means "before the first". */
 export type LogIndex = Branded<'LogIndex'>
-/** Cluster time: whole milliseconds since the cluster was born, as stamped by its leaders. */
+/** Cluster time: integer milliseconds since bootstrap, as assigned by the leaders. */
 export type ClusterMs = Branded<'ClusterMs'>
-/** A wall clock's reading (ms since 1970). For people only: nothing is decided by it. */
+/** Unix time in milliseconds. Informational only: no decision depends on it. */
 export type WallMs = Branded<'WallMs'>
-/** Position of an event in the audit. The first event has 1; 0 stands for "before the first". */
+/** Sequence number of a history event. The first event is 1; 0 means "before the first". */
 export type AuditSeq = Branded<'AuditSeq'>
-/** Numbers each start of a member's process, cluster-wide: 1, 2, 3 ... */
+/** An incarnation number: identifies one process lifetime of a member. Assigned cluster-wide, starting at 1. */
 export type Run = Branded<'Run'>
-/** Names one queued acquire inside the machine. */
+/** Identifies a queued acquire in the state machine. */
 export type WaiterId = Branded<'WaiterId'>
 
 export const fencingToken = (n: number) => n as FencingToken

@@ -1,6 +1,6 @@
 /**
- * The commands that the log carries and the machine applies. In memory they are objects of fixed shape; on the wire
- * and in the log they are MessagePack arrays (see wire/bodies.ts for the clients' part).
+ * The commands that the replicated log stores and the state machine applies. In memory they are objects of fixed shape.
+ * On the wire (wire/bodies.ts) and in the log (log/records.ts) they are MessagePack arrays.
  */
 
 import type { AccessCommand } from './access/records.js'
@@ -11,23 +11,27 @@ import type { PoolCommand } from './pool/commands.js'
 import type { QuotaSpec } from './quota/spec.js'
 
 /**
- * Names one request, whatever the attempt.
- * Library: scope is `s:` and the session id in hex, key is the sequence number (1, 2, 3 ... below 2^53).
- * HTTP with Idempotency-Key: scope is `p:` and the principal, key is the header; lowest is 0.
- * HTTP without one, for a wait: scope is `m:` and a random hex of the member's process, key is the process's own sequence
- * number, lowest is that of the principal.
+ * Identifies a request across retries, so that it is executed at most once.
+ *
+ * - Client library: `scope` is `s:` and the session ID in hex; `key` is a sequence number from 1.
+ * - HTTP with Idempotency-Key: `scope` is `p:` and the principal; `key` is the header; `lowest` is 0.
+ * - HTTP wait without that header: `scope` is `m:` and a random hex ID of the server process; `key` is that process's
+ *   sequence number; `lowest` is tracked per principal.
  */
 export interface RequestToken {
   readonly scope: string
   readonly key: number | string
-  /** Lowest sequence number that the session still waits for; all of its principal's records below it may go. */
+  /** The lowest sequence number still awaiting a reply. The principal's lower records in this scope may go. */
   readonly lowest: number
-  /** Cluster time that the client knew when it made its first attempt (HTTP: the member's applied time). */
+  /** The latest cluster time known to the client at its first attempt. For HTTP, the member's applied time. */
   readonly knownMs: ClusterMs
 }
 
 interface Asked {
-  /** On whose behalf: whom its credential names; with access off the client's name, else its address. Goes to the audit, and bounds the records. */
+  /**
+   * The authenticated caller; without authentication, the client's name or else its address. It is recorded in the
+   * history, and idempotency records are capped per principal.
+   */
   readonly principal: string
 }
 
@@ -36,12 +40,12 @@ export interface Acquire extends Asked {
   readonly name: string
   readonly holder: string
   readonly ttlMs: number
-  /** 0: answer at once. */
+  /** How long to wait in the queue. 0 replies immediately. */
   readonly waitMs: number
-  /** Higher goes first; equal ones in order of arrival. */
+  /** Waiters with a higher priority are served first, and equal ones in order of arrival. */
   readonly priority: number
   readonly lockDelayMs: number
-  /** Up to 1 KiB of UTF-8 that travels with the grant. */
+  /** Up to 1 KiB of UTF-8, stored with the grant. */
   readonly meta: string | null
   readonly request: RequestToken | null
 }
@@ -62,7 +66,7 @@ export interface Transfer extends Asked {
   readonly op: typeof OP.transfer
   readonly name: string
   readonly token: FencingToken
-  /** Holder name of the waiter that shall have it. */
+  /** Holder name of the waiter that receives the lease. */
   readonly to: string
 }
 
@@ -72,20 +76,20 @@ export interface Revoke extends Asked {
   readonly request: RequestToken | null
 }
 
-/** Gives up a queued acquire, and gives back a grant or an offer that raced it. Answers OK also when nothing was there. */
+/** Cancels a queued acquire, and releases any grant or offer that raced with it. Succeeds even if there is none. */
 export interface CancelWait extends Asked {
   readonly op: typeof OP.cancelWait
   readonly scope: string
   readonly key: number | string
 }
 
-/** What a change of a quota was made for. */
+/** The precondition of a quota change. */
 interface Conditional {
-  /** Executed only where the quota has this version; 0: where there is none. Left out: whatever it has. */
+  /** Apply only if the quota has this version, or for 0, if it does not exist. If absent, apply unconditionally. */
   readonly ifVersion?: number
 }
 
-/** Makes a quota, or changes its specification as a whole. A change never adds tokens. */
+/** Creates a quota or replaces its spec. An update never adds tokens. */
 export interface QuotaSet extends Asked, Conditional {
   readonly op: typeof OP.quotaSet
   readonly name: string
@@ -99,10 +103,10 @@ export interface QuotaDelete extends Asked, Conditional {
   readonly request: RequestToken | null
 }
 
-/** Gives a key of a perKey quota a plan of its own; null: it has none any more. */
+/** Assigns a plan to one key of a per-key quota. A null plan removes the assignment. */
 export interface KeyPlanSet extends Asked {
   readonly op: typeof OP.keyPlanSet
-  /** The quota's. */
+  /** Name of the quota. */
   readonly name: string
   readonly key: string
   readonly plan: string | null
@@ -122,27 +126,27 @@ export type ClientCommand =
   | PoolCommand
   | AccessCommand
 
-/** Moves time on; carries nothing. */
+/** A time entry: a no-op that advances cluster time. It is not a Raft heartbeat. */
 export interface Beat {
   readonly op: typeof INTERNAL_OP.beat
 }
-/** Goes on with a sweep that an earlier entry left unfinished. */
+/** Continues an expiry sweep that an earlier entry left unfinished. */
 export interface Sweep {
   readonly op: typeof INTERNAL_OP.sweep
 }
 /**
- * A member's process has started: it gets the next run number, and waiters of that member's earlier runs count as lost.
- * The same nonce again is the same run: it may be asked for until the answer is seen.
+ * Registers a new incarnation ("run") of a member. It gets the next incarnation number, and the waiters of the member's
+ * earlier incarnations are marked lost. Idempotent by nonce, so it can be retried until the reply arrives.
  */
 export interface AdmitRun extends MemberFields {
   readonly op: typeof INTERNAL_OP.admitRun
 }
-/** The connection of a waiter is gone: it is kept for a while for the same request to come back. */
+/** A waiter's connection closed. The waiter is kept for a while, so that a retry of the request can resume it. */
 export interface WaiterLost {
   readonly op: typeof INTERNAL_OP.waiterLost
   readonly waiter: WaiterId
 }
-/** The audit up to and including this event is forgotten by every member. */
+/** Deletes the history up to and including this event, on every member. */
 export interface TrimAudit {
   readonly op: typeof INTERNAL_OP.trimAudit
   readonly through: AuditSeq
@@ -152,81 +156,86 @@ export interface TrimEndings {
   readonly op: typeof INTERNAL_OP.trimEndings
   readonly keepRows: number
 }
-/** After a restore or an accepted loss: no token below this floor is ever granted again. */
+/** After a restore or an accepted data loss, ensures that no fencing token below `floor` is issued again. */
 export interface RaiseTokens {
   readonly op: typeof INTERNAL_OP.raiseTokens
   readonly floor: FencingToken
 }
 
-/** From here on this is the cluster: who votes, who learns, where each is reached. Replaces the one before as a whole. */
+/** Replaces the cluster configuration: voters, learners and their addresses. */
 export interface Configure {
   readonly op: typeof INTERNAL_OP.configure
   readonly configuration: Configuration
 }
 
 /**
- * What became of the tokens that a member has drawn from a quota: cumulative since the tab was opened, so that a report may come
- * twice or be left out. `spent`: admitted somewhere. `returned`: nobody can spend them any more. What is in neither may still be spent.
+ * A member's usage report for a tab: an allotment of quota tokens granted to it in advance. The counts are cumulative
+ * over the allotment, so a report may be duplicated or lost. `spent` tokens were admitted, and `returned` tokens can no
+ * longer be spent. The rest may still be spent.
  */
 export interface TabReport {
   readonly quota: string
-  /** The draw that opened the tab. */
+  /** Identifies the allotment, by the draw that opened it. */
   readonly tab: number
   readonly spent: number
   readonly returned: number
 }
 
 /**
- * Tokens wanted, by one that counts so much where there is not enough for all. Fewer than `least` are of no use to it yet: whoever asks for
- * five needs five. 1: any will do.
+ * A request for `tokens`. `weight` determines its share when tokens are scarce. `least` is the smallest useful grant: a
+ * take that costs five needs five, and 1 accepts any amount.
  */
 export type Claim = readonly [tokens: number, weight: number, least: number]
-/** In the place of `least`: nobody waits for them. Whoever leads lets it have what is left beside those who do; the machine takes it for 1. */
+/**
+ * A `least` that marks a claim as a pure prefetch, which no request is waiting for. The leader gives it only what the
+ * other claims leave over. The state machine treats it as 1.
+ */
 export const IN_ADVANCE = 0
 
+/** One member's claims on one quota. */
 export interface Want {
   readonly quota: string
   readonly claims: readonly Claim[]
-  /** Present if the first claims are queued takes: how long each has waited. Only the leader reads it; it is not logged. */
+  /** If the first claims are queued takes, how long each has waited. Read only by the leader, and not logged. */
   readonly waitedMs?: readonly number[]
 }
 
-/** All that a member asks for, and reports, at one moment. */
+/** A prefetch of quota tokens: all of one member's current claims and usage reports. */
 export interface Draw {
   readonly member: string
   readonly run: Run
-  /** 1, 2, 3 ... within the run: executed once, and never after a later one. */
+  /** Counts from 1 within the incarnation. A draw is applied at most once, and never after a later one. */
   readonly seq: number
   readonly reports: readonly TabReport[]
   readonly wants: readonly Want[]
 }
 
-/** Tokens of a quota, and so of all above it. */
+/** Tokens held back in a quota, and therefore in its ancestors. */
 export interface Reserved {
   readonly quota: string
   readonly tokens: number
 }
 
 /**
- * A member's oldest queued take of a quota: its first claim, if it draws now. That member's claims on the quota are met whole or not
- * at all, because a queued take keeps its place and has no use for a part.
+ * A member's oldest queued take on a quota, which is its first claim if it draws now. That member's claims on the quota
+ * are granted in full or not at all, because a queued take keeps its place and cannot use a partial grant.
  */
 export interface Priority {
   readonly member: string
   readonly quota: string
-  /** What the take needs. */
+  /** Tokens that the take needs. */
   readonly cost: number
-  /** How much of that is set aside for it: no other claim may have these tokens. */
+  /** The part of `cost` that is set aside for the take. No other claim may use these tokens. */
   readonly credit: number
 }
 
-/** The draws of several members, to be judged together. */
+/** Divides tokens among the draws of several members in one step. */
 export interface Allocate {
   readonly op: typeof INTERNAL_OP.allocate
   readonly draws: readonly Draw[]
-  /** For others, who are likely to draw soon: it is left where it is. */
+  /** Tokens to leave in the buckets for other members that are likely to draw soon. */
   readonly reserved: readonly Reserved[]
-  /** Oldest first. From PRIORITY_FORMAT on. */
+  /** Oldest first. Requires PRIORITY_FORMAT. */
   readonly priorities?: readonly Priority[]
 }
 

@@ -1,14 +1,14 @@
 /**
- * The one table of errors: code, number on the wire, HTTP status, whether a retry can help, and what to tell a person.
- * Documentation and types are held to it by a test. Numbers are never reused.
+ * The error table: each code's wire number, HTTP status, retryability and default message. docs/errors.md is generated
+ * from it by `npm run docs`. Wire numbers are never reused.
  */
 
 interface ErrorRow {
-  /** The `code` of a reply on the session's wire. */
+  /** The reply code in the session protocol; 0 for client-side errors. */
   readonly wire: number
-  /** HTTP status; 0 for codes that only exist inside the client. */
+  /** The HTTP status; 0 for client-side errors. */
   readonly status: number
-  /** Whether the same request may succeed later without change. */
+  /** Whether the same request may succeed later. */
   readonly retryable: boolean
   readonly title: string
   readonly help: string
@@ -167,24 +167,40 @@ export const ERRORS = {
   CLOSED: row(0, 0, false, 'The client is closed', 'Create a new client.'),
 } as const satisfies Record<string, ErrorRow>
 
+/** A stable, machine-readable error code. Match on this, not on the message. */
 export type ErrorCode = keyof typeof ERRORS
 
-/** Codes of replies that are not errors, on the session's wire. */
+/** Reply code for success. */
 export const OK = 0
-/** An acquire that waited, or a transfer's taker, has an offer: claim it by a renew within the window. */
+/** Reply code: the lease is offered to a waiter or a transfer target, which must claim it in time by renewing. */
 export const OFFERED = 1
-/** An acquire has joined the queue; its answer follows under the same id. */
+/** Reply code: the acquire is queued. The final reply follows with the same request ID. */
 export const QUEUED = 2
 
 const byWire = new Map<number, ErrorCode>()
 for (const code of Object.keys(ERRORS) as ErrorCode[]) if (ERRORS[code].wire > 0) byWire.set(ERRORS[code].wire, code)
 
-/** The error's code for its number on the wire; INTERNAL for a number that this version does not know. */
+/** Maps a wire number to its error code. Returns INTERNAL for a number unknown to this version. */
 export function errorOfWire(wire: number): ErrorCode {
   return byWire.get(wire) ?? 'INTERNAL'
 }
 
-/** Why a grant is no longer its holder's. `deleted`: a worker's pool is gone. `suspended` and `unreachable` are judged by the client alone. */
+/**
+ * Why a holder lost its lease.
+ *
+ * Reported by the cluster:
+ * - `expired`: the TTL elapsed without a renewal. The client may also detect this itself.
+ * - `released`: the lease was released with this fencing token.
+ * - `revoked`: the lease was forcibly ended, typically by an operator.
+ * - `transferred`: the holder transferred the lease to a waiter.
+ * - `superseded`: the name now has a newer fencing token, and the original reason is no longer recorded.
+ * - `deleted`: the worker's pool was deleted.
+ * - `unknown`: the cluster has no record of this fencing token for the name.
+ *
+ * Detected only by the client:
+ * - `suspended`: the lease ran out while the process or machine was suspended.
+ * - `unreachable`: the client tried to renew, but no renewal succeeded in time.
+ */
 export type LossReason =
   | 'expired'
   | 'released'

@@ -1,53 +1,53 @@
 /**
- * The format: one number for all that members share, so that a cluster can go from one version of Leasehold to the next member by
- * member: commands in the log, rows of the state, what is said on links. A version may change it by one step, and knows the
- * one before as well. What is new in a format must never be written before every member has said that it knows it.
+ * Format numbers for rolling upgrades. One number versions everything that members share: log commands, state rows and
+ * peer messages. A release may raise it by one, and must still support the previous format. A feature of a new format
+ * must not be written until every member has announced support for it. See formats.md.
  */
 
-/** First and last format that a version knows. */
+/** The oldest and the newest format that a release supports. */
 export interface Formats {
   readonly min: number
   readonly max: number
 }
 
-/** Of this version. */
+/** The formats that this release supports. */
 export const FORMATS: Formats = { min: 1, max: 4 }
 
-/** The first that has quotas. */
+/** Adds quotas. */
 export const QUOTA_FORMAT = 2
 
-/** The first in which offers pass over those whose connection is lost, while somebody else waits. */
+/** Makes lease offers skip disconnected waiters while a connected one is queued. */
 export const PRESENCE_FORMAT = 3
 
-/** The first in which a change of a quota may name the version that it was made for. */
+/** Adds `ifVersion` to quota changes. */
 export const CONDITION_FORMAT = 3
 
-/** The first in which buckets are refilled at the rate that was written, instead of 0.995 of it. */
+/** Refills buckets at the full configured rate instead of 99.5% of it. */
 export const RATE_FORMAT = 3
 
-/** The first in which what was counted under a key can be put right. */
+/** Adds settling and resetting a key of a per-key quota. */
 export const KEY_FORMAT = 3
 
-/** The first that has pools. */
+/** Adds pools. */
 export const POOL_FORMAT = 3
 
-/** The first that has keys and roles. */
+/** Adds API keys and roles. */
 export const ACCESS_FORMAT = 3
 
-/** The first in which the state machine checks rights on a quota's parent, and drops waiters that lose access. */
+/** Makes the state machine check permissions on a quota's parent, and drop waiters that lose access. */
 export const RIGHTS_FORMAT = 4
 
-/** The first in which pools track which lost workers were replaced, admit scale-ups in one window, and keep a history for lookback. */
+/** Makes pools track which lost workers were replaced, admit scale-ups in one window, and keep a lookback history. */
 export const POOL_REPLACEMENT_FORMAT = 4
 
-/** The first in which an allocation sets tokens aside for the take that has waited longest. */
+/** Lets an allocation set tokens aside for the take that has waited longest. */
 export const PRIORITY_FORMAT = 4
 
-/** The first in which the leader can drop old tombstones of grants to stay within the memory budget. */
+/** Lets the leader drop old tombstones of grants to stay within the memory budget. */
 export const TRIM_ENDINGS_FORMAT = 4
 
-/** The first in which a follower can forward a membership change to the leader. */
+/** Lets a follower forward a membership change to the leader. */
 export const FORWARDED_CHANGE_FORMAT = 4
 
-/** In use in every cluster until all of its members know more. */
+/** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

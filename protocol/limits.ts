@@ -1,6 +1,6 @@
 /**
- * Every limit that both sides know, with its unit in its name, and the relations between limits, asserted at import.
- * A limit that only one room needs stands in that room's own `limits.ts`.
+ * Limits shared by servers and clients. Each name includes its unit, and the invariants between limits are asserted at
+ * import. A limit that only one module needs belongs in that module's `limits.ts`.
  */
 
 const SECOND_MS = 1_000
@@ -26,7 +26,7 @@ export const LIMITS = {
   lostWaiterKeptMs: 5 * SECOND_MS,
   handoverDrainMsMax: HOUR_MS,
 
-  // what became of ended grants
+  // tombstones of ended grants
   endingKeptMs: HOUR_MS,
   endingsMax: 131_072,
 
@@ -35,7 +35,7 @@ export const LIMITS = {
   recordsPerPrincipalMax: 100_000,
   tokenMax: Number.MAX_SAFE_INTEGER,
   restoredTokenGap: 2 ** 40,
-  /** More than any cluster grants: as fast runs the floor of the tokens that a restore begins with. */
+  /** Growth rate of the fencing token floor that a restore starts from. Higher than any cluster's grant rate. */
   restoredTokensPerSecond: 2 ** 20,
 
   // quotas
@@ -45,33 +45,34 @@ export const LIMITS = {
   quotaWeightMax: 1_000,
   quotaKeysMax: 256,
   quotaPlansMax: 100,
-  /** Keys that have a plan of their own, of all quotas. */
+  /** Keys with an assigned plan, across all quotas. */
   keyPlansMax: 100_000,
   quotaKeyBytesMax: 255,
-  /** Who asks, and how he calls his request. */
+  /** The ID of a settle or reset request: the caller and its idempotency key. */
   changeNameBytesMax: 520,
-  /** A quota, its parent, its parent's parent ... */
+  /** Levels of a quota hierarchy, including the quota itself. */
   quotaDepthMax: 4,
   quotasMax: 10_000,
-  /** Levels of bandwidths that were removed, of one quota: kept until they would be full. */
+  /** Removed bandwidths per quota whose level is remembered until they would have refilled. */
   quotaRetiredMax: 8,
-  /** For so long a member may spend what it has drawn, and clients what it has passed on, without drawing again. */
+  /** How long drawn tokens stay valid, on the member and on the clients that it passes them to. */
   quotaGrantMs: 5 * SECOND_MS,
-  /** Quotas of one draw, and claims on one quota in it. */
+  /** Quotas in one draw. */
   drawQuotasMax: 1_024,
+  /** Claims on one quota in one draw. */
   drawClaimsMax: 64,
-  /** Reports, wants and claims of one draw together. */
+  /** Reports, wants and claims in one draw, combined. */
   drawRowsMax: 8_192,
-  /** Quotas of one take, all or nothing. */
+  /** Quotas in one atomic take. */
   takeItemsMax: 8,
 
   // pools
   poolsMax: 1_000,
   poolWorkersMax: 2_000,
   shardSizeMax: 64,
-  /** Of the isolated class: the sets of workers that two tenants must not share are kept, and there are more of them with each worker. */
+  /** Shard size in isolated pools. They store the worker subsets that tenants must not share, which grow with it. */
   isolatedShardMax: 8,
-  /** Tenants with a shard of their own, of all pools of the isolated class. */
+  /** Assigned shards, across all isolated pools. */
   assignmentsMax: 100_000,
   tenantBytesMax: 255,
   zoneBytesMax: 32,
@@ -80,7 +81,7 @@ export const LIMITS = {
   /** The longest settle window, and the longest delay before a worker is forgotten. */
   poolPaceMsMax: HOUR_MS,
   lookbackMsMax: 31 * 24 * HOUR_MS,
-  /** A worker that was forgotten keeps its place in the deal for so long. */
+  /** How long a forgotten worker keeps its position in the deal, as a tombstone. */
   forgottenKeptMs: HOUR_MS,
   /** Former workers that one pool remembers for lookback, if its workersMax is not lower. */
   departuresMax: 1_000,
@@ -90,37 +91,41 @@ export const LIMITS = {
   rolesMax: 1_000,
   roleRulesMax: 100,
   rolePrincipalsMax: 200,
-  /** Roles that are given along with a new key. */
+  /** Roles that can be assigned while creating a key. */
   keyRolesMax: 16,
 
   // time
-  // Small enough that a renewal which arrives in the midst of a mass expiry waits for a few milliseconds of it.
+  /** Expirations per entry. Small enough that a mass expiry delays a renewal by only a few milliseconds. */
   sweepPerEntryMax: 256,
+  /** How long the expiry watermark is frozen after an election. */
   holdMs: SECOND_MS,
+  /** Minimum interval between two freezes of the expiry watermark. */
   holdEveryMs: 10 * SECOND_MS,
+  /** Interval between time entries. */
   beatMs: 250,
+  /** The smallest clock drift that clients allow for, as a fraction of elapsed time. */
   driftMin: 0.015,
 
   // the cluster
   votersMax: 9,
-  /** Voters, those before a change, and learners together. */
+  /** Voters, outgoing voters and learners, combined. */
   peersMax: 32,
-  /** `member@directory`. */
+  /** Length of a peer ID, `member@directory`. */
   peerBytesMax: 320,
   addressBytesMax: 300,
   nonceBytesMax: 64,
-  /** Rows of members: of those that are configured, and of those that ask before any configuration. */
+  /** Member rows: configured members, and those that registered before there was a configuration. */
   membersMax: 64,
 
   // the wire
   frameBytesMax: 1_048_576,
   frameRequestsMax: 1_024,
-  /** One reply may be a full page, and then fills a frame of its own. */
+  /** A single reply may hold a full page, and is then sent in a frame of its own. */
   replyBytesMax: 4_194_304,
   repliesMax: 65_535,
   requestItemsMax: 1_024,
   cursorBytesMax: 300,
-  /** Tokens of a company's login list their owner's groups. */
+  /** Large, because JWTs from corporate identity providers list the user's groups. */
   credentialBytesMax: 12_288,
   urlBytesMax: 2_048,
   detailBytesMax: 4_096,
@@ -130,7 +135,7 @@ export const LIMITS = {
   pageDefault: 100,
 } as const
 
-/** The relations that hold between limits; the test of this file also plants a broken one. Throws RangeError. */
+/** Throws RangeError if an invariant between limits is violated. Takes the limits so that tests can violate one. */
 export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number }): void {
   const relations: [boolean, string][] = [
     [l.ttlMsMin <= l.ttlMsDefault && l.ttlMsDefault <= l.ttlMsMax, 'the default ttl lies within its bounds'],

@@ -1,6 +1,9 @@
-/** Operation and class numbers of the wire and the log. Numbers are never reused. */
+/**
+ * Operation and work class numbers, as used on the wire and in the log. Numbers are never reused. The keys of OP and
+ * CLASS are metric label values, so they must not be renamed.
+ */
 
-/** What a client may ask for. */
+/** Operations that clients can request. */
 export const OP = {
   acquire: 1,
   renew: 2,
@@ -35,11 +38,11 @@ export const OP = {
   poolUnwatch: 31,
   keyChange: 32,
   keyPlanSet: 33,
-  /** Over HTTP alone. */
+  /** Available only over HTTP. */
   accessChange: 34,
 } as const
 
-/** What only members put into the log. */
+/** Operations that only members append to the log. */
 export const INTERNAL_OP = {
   beat: 64,
   sweep: 65,
@@ -55,19 +58,23 @@ export const INTERNAL_OP = {
 export type Op = (typeof OP)[keyof typeof OP]
 export type InternalOp = (typeof INTERNAL_OP)[keyof typeof INTERNAL_OP]
 
-/** Whether it goes through the log. */
+/** Whether the operation is a write that goes through the log. */
 export const isChange = (op: number): boolean => op < OP.get || op === OP.keyPlanSet || op === OP.accessChange
 
-/** Classes of work, the most urgent first (the order in which a busy member serves them). */
+/** Work classes, in the order in which an overloaded member serves them. */
 export const CLASS = { renew: 1, release: 2, retried: 3, acquire: 4, read: 5, staleRead: 6, audit: 7 } as const
 export type WorkClass = (typeof CLASS)[keyof typeof CLASS]
 
-/** How much its caller would miss a request: where not all can be served, the sheddable are let go first, and the critical last. */
+/** Wire values of request criticality. */
 export const CRITICALITY = { default: 0, critical: 1, sheddable: 2 } as const
+/**
+ * How important a request is. Under overload, servers drop `sheddable` requests first, then `default` requests, and
+ * `critical` requests last.
+ */
 export type CriticalityName = keyof typeof CRITICALITY
 export type Criticality = (typeof CRITICALITY)[CriticalityName]
 
-/** The class that a request of this kind belongs to. */
+/** The work class of a request. `attempt` counts from 1. */
 export function classOf(op: Op, attempt: number): WorkClass {
   switch (op) {
     case OP.renew:
@@ -77,7 +84,7 @@ export function classOf(op: Op, attempt: number): WorkClass {
     case OP.transfer:
     case OP.cancelWait:
     case OP.workerLeave:
-    // Whoever floods a member must not keep his key by it.
+    // A client must not be able to delay the revocation of its key by flooding the member.
     case OP.accessChange:
       return CLASS.release
     case OP.acquire:

@@ -1,9 +1,8 @@
 /**
- * Names of peers, and the configuration of a cluster: who votes, who only learns, and where each one is reached. What a
- * configuration says is part of the replicated state, so it is checked before it goes into the log, and again where it
- * comes out; one that is not well formed is refused, never mended.
+ * Peer IDs and the cluster configuration: voters, learners and their addresses. A configuration is replicated state, so
+ * it is validated both when it is encoded and when it is decoded. A malformed one is rejected, never repaired.
  *
- * On the wire and in a row: [peer, address, roles] of each peer, in the order of their names, without arrays within.
+ * Encoding, on the wire and in a row: a flat array of (peer, address, roles), sorted by peer ID.
  */
 
 import { FIRST_FORMAT } from './formats.js'
@@ -13,18 +12,18 @@ import { checkInteger, checkString, checkText, checkVisible } from './validate/c
 import { checkName } from './validate/names.js'
 
 /**
- * `memberId@directoryId`: a wiped directory is another peer, so it neither votes nor counts before a configuration names
- * it.
+ * `memberId@directoryId`. A member with a wiped data directory is a new peer, so it does not vote or count toward a
+ * quorum until a configuration includes it.
  */
 export type PeerId = string
 
-/** A majority of `voters`, and of `outgoing` while there are any (joint consensus), decides. All lists are sorted. */
+/** A quorum is a majority of `voters` and, during joint consensus, also of `outgoing`. All lists are sorted. */
 export interface Configuration {
   readonly voters: readonly PeerId[]
-  /** The voters before the change that is under way; empty outside of one. */
+  /** The previous voters during a membership change; otherwise empty. */
   readonly outgoing: readonly PeerId[]
   readonly learners: readonly PeerId[]
-  /** HOST:PORT of every peer that a list names, and of no other. */
+  /** HOST:PORT of exactly the peers in the three lists. */
   readonly addresses: Readonly<Record<PeerId, string>>
 }
 
@@ -33,7 +32,7 @@ const FIELDS_PER_PEER = 3
 
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 
-/** A name without `@`, which stands between the parts of a peer's name. */
+/** Validates a member ID: a name without `@`, which is the separator in peer IDs. */
 export function checkMemberId(value: unknown, field = 'member'): string {
   const member = checkName(value, field)
   if (member.includes('@')) throw refuse(`${field} must not have an '@'`)
@@ -44,7 +43,7 @@ export function peerIdOf(memberId: string, directoryId: string): PeerId {
   return `${memberId}@${directoryId}`
 }
 
-/** The part of the name that people see. */
+/** The member ID within a peer ID. */
 export function memberOf(peer: PeerId): string {
   return peer.slice(0, peer.indexOf('@'))
 }
@@ -59,12 +58,12 @@ export function checkPeerId(value: unknown, field = 'peer'): PeerId {
   return peer
 }
 
-/** Every peer that a configuration names, once each, sorted. */
+/** All peers of a configuration, sorted and without duplicates. */
 export function peersOf({ voters, outgoing, learners }: Omit<Configuration, 'addresses'>): readonly PeerId[] {
   return [...new Set([...voters, ...outgoing, ...learners])].sort()
 }
 
-/** Returns the configuration, or throws ProtocolError that names what is wrong with it. */
+/** Returns the configuration, or throws a ProtocolError that describes the violation. */
 export function checkConfiguration(c: Configuration): Configuration {
   checkList(c.voters, 'voters', LIMITS.votersMax)
   checkList(c.outgoing, 'outgoing', LIMITS.votersMax)
@@ -93,7 +92,7 @@ function checkList(peers: readonly PeerId[], field: string, countMax: number): v
   }
 }
 
-/** Throws ProtocolError for a configuration that is not well formed. */
+/** Encodes a configuration. Throws ProtocolError if it is malformed. */
 export function configurationFields(c: Configuration): readonly (string | number)[] {
   checkConfiguration(c)
   return peersOf(c).flatMap((peer) => [peer, c.addresses[peer]!, rolesOf(c, peer)])
@@ -107,7 +106,7 @@ function rolesOf(c: Configuration, peer: PeerId): number {
   )
 }
 
-/** Of the fields from `from` on. Throws ProtocolError. */
+/** Decodes the configuration that starts at index `from`. Throws ProtocolError. */
 export function configurationOfFields(fields: readonly unknown[], from = 0): Configuration {
   if ((fields.length - from) % FIELDS_PER_PEER !== 0) throw refuse('a configuration takes three fields a peer')
   const found = { voters: [] as PeerId[], outgoing: [] as PeerId[], learners: [] as PeerId[] }
@@ -126,26 +125,26 @@ export function configurationOfFields(fields: readonly unknown[], from = 0): Con
   return checkConfiguration({ ...found, addresses })
 }
 
-/** A member as the state knows it: its process's run, and where it is reached. */
+/** What a member registers about its current process. */
 export interface MemberFields {
   readonly member: string
-  /** Tells one start of the process from another: 1 to 64 bytes of visible ASCII. */
+  /** Distinguishes one start of the process from another: 1 to 64 bytes of visible ASCII. */
   readonly nonce: string
-  /** Where clients reach it; '' where it says nothing. */
+  /** The advertised client URL, or '' if there is none. */
   readonly url: string
-  /** Where members reach it; '' where it says nothing. */
+  /** The advertised peer address, or '' if there is none. */
   readonly peerUrl: string
-  /** The newest format that the process knows. */
+  /** The newest format that the process supports. */
   readonly formatMax: number
 }
 
-/** The last field stands only where it says more than the first format: who knows that one alone writes what it always wrote. */
+/** Encodes a member. `formatMax` is omitted for the first format, whose encoding predates that field. */
 export function memberFields({ member, nonce, url, peerUrl, formatMax }: MemberFields): readonly (string | number)[] {
   const fields = [member, nonce, url, peerUrl]
   return formatMax > FIRST_FORMAT ? [...fields, formatMax] : fields
 }
 
-/** Of the four or five fields from `from` on. Throws ProtocolError. */
+/** Decodes the four or five fields that start at index `from`. Throws ProtocolError. */
 export function memberOfFields(fields: readonly unknown[], from: number): MemberFields {
   return {
     member: checkMemberId(fields[from]),
@@ -156,7 +155,7 @@ export function memberOfFields(fields: readonly unknown[], from: number): Member
   }
 }
 
-/** Of a format that is written down only where it is not the first one. */
+/** Validates an encoded format number, which must be above the first format because that one is never written. */
 export function checkLaterFormat(value: unknown, field = 'formatMax'): number {
   return checkInteger(value, field, FIRST_FORMAT + 1, Number.MAX_SAFE_INTEGER)
 }

@@ -1,7 +1,7 @@
-/** The one way in which protocol/ refuses input. */
+/** The error that this package throws for invalid input. */
 import { ERRORS, type ErrorCode } from './errors.js'
 
-/** Thrown for input that breaks the contract. `detail` names the field and what would be right. */
+/** Input violates the protocol. The message names the field and what was expected. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
   readonly code: ErrorCode

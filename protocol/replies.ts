@@ -1,15 +1,14 @@
 /**
- * Replies as the machine makes them and the session's wire carries them: a code and an array of fields.
- * `[id, attempt, code, fields]` on the wire. The fields of each kind of reply stand here and nowhere else.
- * `remainingMs` is always of the stamp of the attempt that is answered, never of an earlier one.
+ * The fields of every reply in the session protocol. A reply is `[id, attempt, code, fields]` on the wire.
+ * `remainingMs` is always measured at the timestamp of the attempt being answered, never of an earlier attempt.
  */
 import type { ClusterMs, FencingToken, WaiterId } from './brands.js'
 import type { LossReason } from './errors.js'
 import type { WhenUnavailable } from './quota/spec.js'
 
 /**
- * acquire and renew, code OK. ttlMs and remainingMs in milliseconds. `holder` is the grant's. `stampMs`: the cluster time at which it was
- * executed; clients hold their clocks against it. Older members leave it out.
+ * acquire and renew, code OK. `stampMs` is the cluster time of execution, which clients use to check their clock rate.
+ * Older members omit it.
  */
 export type GrantedFields = readonly [
   token: FencingToken,
@@ -21,7 +20,7 @@ export type GrantedFields = readonly [
 ]
 /** acquire, code OFFERED. */
 export type OfferedFields = readonly [token: FencingToken, claimWithinMs: number, ttlMs: number, replayed: boolean]
-/** acquire, code QUEUED: the final answer follows under the same id. */
+/** acquire, code QUEUED. The final reply follows with the same request ID. */
 export type QueuedFields = readonly [waiter: WaiterId]
 /** release, code OK. */
 export type ReleasedFields = readonly [replayed: boolean]
@@ -29,16 +28,16 @@ export type ReleasedFields = readonly [replayed: boolean]
 export type TransferredFields = readonly [replayed: boolean]
 /** revoke, code OK: the grant that was ended. */
 export type RevokedFields = readonly [token: FencingToken, replayed: boolean]
-/** Code LEASE_HELD. During a lock-delay `holder` is the last one and remainingMs lasts until the delay is over. */
+/** Code LEASE_HELD. During a lock-delay, `holder` is the last holder and `remainingMs` is the rest of the delay. */
 export type HeldFields = readonly [holder: string, remainingMs: number, meta: string | null, replayed: boolean]
 /** Code LEASE_LOST. */
 export type LostFields = readonly [token: FencingToken, reason: LossReason]
-/** Every other error code. `detail` is a sentence for people; retryAfterMs 0 where there is no hint. */
+/** Every other error code. `detail` is a human-readable message. `retryAfterMs` is 0 if there is no hint. */
 export type ErrorFields = readonly [detail: string, retryAfterMs: number]
 /** time, code OK. */
 export type TimeFields = readonly [clusterMs: ClusterMs]
 
-/** One lease as readers see it. `state`: offered ones have no owner yet, delayed ones have none any more. */
+/** A lease in a read reply. An `offered` lease is not claimed yet, and a `delayed` one is in its lock-delay. */
 export type LeaseView = readonly [
   name: string,
   holder: string,
@@ -51,18 +50,18 @@ export type LeaseView = readonly [
 ]
 /** get, code OK. */
 export type GetFields = readonly [lease: LeaseView]
-/** list, code OK; next is the last name of the page, or null where the listing ends. */
+/** list, code OK. `next` is the last name on the page, or null on the last page. */
 export type ListFields = readonly [leases: readonly LeaseView[], next: string | null]
-/** history, code OK. Events as chainedFields has them; next is a cursor, or null at the end of what is there now. */
+/** history, code OK. Events are encoded by chainedFields. `next` is a cursor, or null at the current end. */
 export type HistoryFields = readonly [events: readonly (readonly unknown[])[], next: string | null]
-/** watch, code OK: pushes follow under the request's id. The cursor is where it begins: what happened after it is pushed. */
+/** watch, code OK. Events after `cursor` follow as pushes with the request's ID. */
 export type WatchFields = readonly [cursor: string]
-/** quotaSet and quotaDelete, code OK. `version`: of the specification that stands, or that was deleted. */
+/** quotaSet and quotaDelete, code OK. `version` is that of the resulting or deleted spec. */
 export type QuotaChangedFields = readonly [version: number, replayed: boolean]
 /**
- * take, code OK. `taken`: tokens that were taken, which is the cost unless it was a take up to a number. `remaining` and `resetMs` (until
- * the bucket is full again) are as good as the member knows. `how`: by which right it was admitted. `nextMs`: until one more token is there;
- * `windowMs`: in which an empty bucket fills. Members of earlier versions say neither.
+ * take, code OK. `taken` equals the cost, except in `upTo` mode. `remaining` and `resetMs` (time until the bucket is
+ * full) are the member's estimates. `nextMs` is the time until one more token is available, and `windowMs` is the time
+ * that an empty bucket takes to fill; older members omit both.
  */
 export type TakenFields = readonly [
   taken: number,
@@ -73,9 +72,16 @@ export type TakenFields = readonly [
   nextMs?: number,
   windowMs?: number,
 ]
-/** `exact`: from tokens. `key`: by a keyed bucket, or below what deserves one. `shadow`: it would have been denied. `unavailable`: nobody could say. */
+/**
+ * Why a take was admitted.
+ *
+ * - `exact`: the quota had enough tokens.
+ * - `key`: the key's bucket had enough tokens, or the key's usage is too low to need a bucket.
+ * - `shadow`: the take would have been denied, but the quota is in shadow mode.
+ * - `unavailable`: the cluster could not decide, and `whenUnavailable` is `allow`.
+ */
 export type TakenHow = 'exact' | 'key' | 'shadow' | 'unavailable'
-/** Code QUOTA_EXCEEDED. `quota`: the one that is used up, of those that were asked for. `windowMs`: as above. Members of earlier versions say neither. */
+/** Code QUOTA_EXCEEDED. `quota` is the requested quota that is exhausted. Older members omit it and `windowMs`. */
 export type ExceededFields = readonly [
   detail: string,
   retryAfterMs: number,
@@ -85,14 +91,18 @@ export type ExceededFields = readonly [
   quota?: string,
   windowMs?: number,
 ]
-/** take, code INVALID_ARGUMENT, where the cost is more than can ever be taken at once. */
+/** take, code INVALID_ARGUMENT, if the cost exceeds `most`, the largest cost that the quota can ever admit. */
 export type NeverFields = readonly [detail: string, retryAfterMs: number, cost: number, most: number]
 /**
- * draw, code OK: what the client has of this quota from this member. `granted` is cumulative since the tab was opened; all of it
- * may be spent for `validMs` from before the request was sent, less drift. `retryAfterMs`: more is not to be had before. `limit`: the most that can
- * ever be had at once. `ahead`: so many it may ask for in advance; members of earlier versions do not say.
- * `pollMs`: when a queued client should ask again. Members up to 0.2.0 omit it, and reject DrawRequest.waitMs. `stock`: in reply to
- * DRAW_STOCK, how many tokens the client may keep; it returns the rest.
+ * draw, code OK: the client's allotment ("tab") of this quota from this member.
+ *
+ * - `granted`: cumulative over the allotment. All of it is valid for `validMs` from when the request was sent, less the
+ *   allowance for clock drift.
+ * - `retryAfterMs`: no more tokens are available before then.
+ * - `limit`: the most that can ever be taken at once.
+ * - `ahead`: how many tokens the client may prefetch. Older members omit it.
+ * - `pollMs`: when a queued client should ask again. Members up to 0.2.0 omit it, and reject DrawRequest.waitMs.
+ * - `stock`: in reply to DRAW_STOCK, how many tokens the client may keep. It returns the rest.
  */
 export type DrawnFields = readonly [
   tab: number,
@@ -106,9 +116,12 @@ export type DrawnFields = readonly [
   pollMs?: number,
   stock?: number,
 ]
-/** poolSet and poolDelete, code OK. `version`: of the pool that stands, or that was deleted. */
+/** poolSet and poolDelete, code OK. `version` is that of the resulting or deleted pool. */
 export type PoolChangedFields = readonly [version: number, replayed: boolean]
-/** workerJoin and workerCheckIn, code OK. Times as in GrantedFields. Another process that has the id: LEASE_HELD; one that was lost: LEASE_LOST. */
+/**
+ * workerJoin and workerCheckIn, code OK. Times are as in GrantedFields. These requests fail with LEASE_HELD if another
+ * process holds the ID, and with LEASE_LOST if the worker's grant has ended.
+ */
 export type WorkerFields = readonly [
   token: FencingToken,
   ttlMs: number,
@@ -117,11 +130,17 @@ export type WorkerFields = readonly [
   worker: string,
   stampMs: ClusterMs,
 ]
-/** shardAssign and shardGet, code OK. `workers`: their ids; of the isolated class in the order of its places, '' where nobody has one. */
+/** shardAssign and shardGet, code OK. In an isolated pool, the worker IDs are in slot order, with '' for a vacancy. */
 export type ShardFields = readonly [workers: readonly string[], version: number, flags: readonly ShardFlag[]]
-/** `short`: fewer workers than the shard should have. `uneven`: a zone had too few. `vacant`: a place of it has no worker now. */
+/**
+ * A way in which a shard is degraded.
+ *
+ * - `short`: it has fewer workers than the shard size.
+ * - `uneven`: it is not balanced across zones, because a zone has too few workers.
+ * - `vacant`: in an isolated pool, one of its slots currently has no worker.
+ */
 export type ShardFlag = 'short' | 'uneven' | 'vacant'
-/** One pool as readers see it: its specification as poolFields has it. */
+/** A pool in a read reply. `spec` is encoded by poolFields. */
 export type PoolRow = readonly [
   name: string,
   epoch: number,
@@ -134,14 +153,14 @@ export type PoolRow = readonly [
   tenants: number,
   spec: readonly (string | number | null)[],
 ]
-/** poolList, code OK; next is the last name of the page, or null where the listing ends. */
+/** poolList, code OK. `next` is the last name on the page, or null on the last page. */
 export type PoolListFields = readonly [pools: readonly PoolRow[], next: string | null]
-/** shardFree, code OK: whether there was one. */
+/** shardFree, code OK: whether the tenant had a shard. */
 export type FreedFields = readonly [freed: boolean]
-/** poolWatch, code OK: maps follow as frames of their own (pool/frames.ts), which name the pool by this epoch. */
+/** poolWatch, code OK. Maps follow in separate frames (pool/frames.ts), which identify the pool by this epoch. */
 export type PoolWatchFields = readonly [epoch: number]
 
-/** One quota as readers see it: its specification as quotaFields has it. */
+/** A quota in a read reply. `spec` is encoded by quotaFields. */
 export type QuotaRow = readonly [
   name: string,
   version: number,
@@ -151,16 +170,16 @@ export type QuotaRow = readonly [
 ]
 /** quotaGet, code OK. */
 export type QuotaGetFields = readonly [quota: QuotaRow]
-/** quotaList, code OK; next is the last name of the page, or null where the listing ends. */
+/** quotaList, code OK. `next` is the last name on the page, or null on the last page. */
 export type QuotaListFields = readonly [quotas: readonly QuotaRow[], next: string | null]
-/** quotaTop, code OK: the keys that take most, with the most by which each rate may be too high, per second. */
+/** quotaTop, code OK: the busiest keys. Each `ratePerS` may be overestimated by up to `errorPerS`. */
 export type QuotaTopFields = readonly [
   keys: readonly (readonly [key: string, ratePerS: number, errorPerS: number])[],
   totalPerS: number,
 ]
-/** keyChange, code OK: what is there under the key now, and whether the request had been executed before. */
+/** keyChange, code OK: the key's bucket after the change. `replayed` is true if the request was a duplicate. */
 export type KeyChangedFields = readonly [remaining: number, limit: number, resetMs: number, replayed: boolean]
-/** unwatch, code OK, also when there was no such watch. */
+/** unwatch, code OK, even if there was no such watch. */
 export type UnwatchedFields = readonly []
 
 export interface Reply {

@@ -1,5 +1,6 @@
 /**
- * Who may do what: verbs, rules, principals, and the checks of each. No check here may repeat a value that could be a secret.
+ * Role-based access control: verbs, rules, roles and principals, and their validation. Error messages must never echo a
+ * value that could be a secret.
  */
 
 import { LIMITS } from '../limits.js'
@@ -9,7 +10,7 @@ import { checkName, checkPrefix } from '../validate/names.js'
 import { describe } from '../validate/text.js'
 import { isOwnKey } from './credentials.js'
 
-/** No verb includes another. The place of each is its bit in the log and on disk: new ones go to the end. */
+/** No verb implies another. A verb's index is its bit in the log and on disk, so new verbs must be appended. */
 export const VERBS = [
   'lease:read',
   'lease:hold',
@@ -27,10 +28,10 @@ export const VERBS = [
 ] as const
 export type Verb = (typeof VERBS)[number]
 
-/** These verbs are about the cluster as a whole. Their name, and the prefix of their rules, is the empty one. */
+/** Whether the verb applies to the whole cluster instead of to a name. Its rules must have the empty prefix. */
 export const isNameless = (verb: Verb): boolean => verb.startsWith('cluster:') || verb === 'access:manage'
 
-/** Allows the verbs on every name that begins with the prefix. */
+/** Grants the verbs on every name that starts with the prefix. */
 export interface Rule {
   readonly prefix: string
   readonly verbs: readonly Verb[]
@@ -38,28 +39,31 @@ export interface Rule {
 
 export interface Role {
   readonly name: string
-  /** The place of its last change in the log. */
+  /** Log index of the role's last change. */
   readonly version: number
   readonly rules: readonly Rule[]
-  /** Who has it. One that ends in `*` stands for all that begin so. */
+  /** Principals that have this role. A trailing `*` matches any suffix. */
   readonly principals: readonly string[]
 }
 
-/** What the cluster keeps of a bearer key. */
+/** The stored record of an API key. The key itself is never stored. */
 export interface AccessKey {
   readonly id: string
   /** SHA-256 of the key, in lower-case hex. */
   readonly hash: string
   readonly principal: string
   readonly createdBy: string
-  /** The leader's wall clock, for people. */
+  /** The leader's wall clock at creation. Informational only. */
   readonly createdMs: number
 }
 
-/** The role that may do everything, and the principal of the first key. */
+/** Name of the role with every permission, and of the first key's principal. */
 export const ADMIN = 'admin'
 
-/** Principals of certificates and of tokens begin so. Thus no authority and no issuer can name the owner of a key, or each other's. */
+/**
+ * Prefixes of principals that authenticate with a certificate or a JWT. They keep a CA or an issuer from impersonating
+ * the owner of an API key, or each other's principals.
+ */
 export const REALM = { certificate: 'cert:', token: 'jwt:' } as const
 
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
@@ -69,7 +73,7 @@ export function checkVerb(value: unknown): Verb {
   throw refuse(`verb must be one of ${VERBS.join(', ')}, not ${describe(value)}`)
 }
 
-/** Returns the rule with each verb once, in the order of VERBS. */
+/** Validates a rule, and returns it with its verbs deduplicated and in the order of VERBS. */
 export function checkRule(rule: { readonly prefix: unknown; readonly verbs: readonly unknown[] }): Rule {
   if (checkText(rule.prefix, 'prefix').endsWith('*'))
     throw refuse('prefix needs no *: it stands for every name that begins with it, and the empty one for all')
@@ -81,14 +85,14 @@ export function checkRule(rule: { readonly prefix: unknown; readonly verbs: read
   return { prefix, verbs: VERBS.filter((verb) => verbs.includes(verb)) }
 }
 
-/** A principal as a role names it: visible ASCII, and a `*` at the end alone. */
+/** Validates a principal pattern of a role: visible ASCII, with `*` allowed only as the last character. */
 export function checkPrincipal(value: unknown): string {
   const text = checkText(value, 'principal')
   if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return noKey(text)
   throw refuse(`principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with a * at the end alone`)
 }
 
-/** The principal of a key. */
+/** Validates the principal that owns an API key. */
 export function checkOwner(value: unknown): string {
   const name = noKey(checkName(value, 'principal'))
   const realm = Object.values(REALM).find((one) => name.startsWith(one))
@@ -96,13 +100,13 @@ export function checkOwner(value: unknown): string {
   return name
 }
 
-/** A key that was pasted into the wrong place would stand in the history for good. */
+/** An API key pasted in place of a principal would be recorded in the history, which cannot be edited. */
 function noKey(principal: string): string {
   if (isOwnKey(principal)) throw refuse('principal must be a name, and this looks like a key')
   return principal
 }
 
-/** Keys are told apart by the beginning of their hash. */
+/** A key's ID is the start of its hash. */
 export const keyIdOf = (hash: string): string => hash.slice(0, 16)
 
 export function checkKeyId(value: unknown): string {

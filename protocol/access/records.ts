@@ -1,9 +1,9 @@
 /**
- * Changes of keys and roles, and how the log holds them. Each is safe to repeat, so none has a request token.
+ * Commands that change API keys and roles, and their log encoding. All are idempotent, so none has a request token.
  *
- *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, then its roles]
+ *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, ...roles]
  *   [34, principal, 'keyRevoke', id]                 [34, principal, 'roleDelete', name]
- *   [34, principal, 'roleSet', name, principals with spaces between or null, then prefix and bits of each rule, or null]
+ *   [34, principal, 'roleSet', name, space-separated principals or null, ...(prefix, verb bits) or null]
  */
 
 import { OP } from '../ops.js'
@@ -13,17 +13,17 @@ import { describe } from '../validate/text.js'
 import { type Rule, VERBS } from './access.js'
 
 export type AccessChange =
-  /** Gives `admin` this key and every right: `init` only while access is off, `rescue` at any time. */
+  /** Gives `admin` this key and all permissions: `init` only while authentication is disabled, `rescue` at any time. */
   | { readonly kind: 'init' | 'rescue'; readonly hash: string }
-  /** The owner gets these roles beside those that he has. */
+  /** `roles` are added to the owner's existing roles. */
   | { readonly kind: 'keyCreate'; readonly hash: string; readonly owner: string; readonly roles: readonly string[] }
   | { readonly kind: 'keyRevoke'; readonly id: string }
   | {
       readonly kind: 'roleSet'
       readonly name: string
-      /** Null: they stay. */
+      /** Null keeps the current rules. */
       readonly rules: readonly Rule[] | null
-      /** Null: those who have it keep it. */
+      /** Null keeps the current principals. */
       readonly principals: readonly string[] | null
     }
   | { readonly kind: 'roleDelete'; readonly name: string }
@@ -56,7 +56,7 @@ export function accessFields({ op, principal, change }: AccessCommand): readonly
   }
 }
 
-/** Throws ProtocolError for what is no change of this version. */
+/** Decodes an access command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function accessOfFields(f: readonly unknown[]): AccessCommand {
   return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change: changeOf(f) }
 }
@@ -79,7 +79,7 @@ function changeOf(f: readonly unknown[]): AccessChange {
   throw new ProtocolError('INVALID_ARGUMENT', `a change of access that this version does not know: ${describe(kind)}`)
 }
 
-/** Of a text with spaces between them. */
+/** Splits a space-separated list of principals. */
 export const principalsOf = (text: string): string[] => (text === '' ? [] : text.split(' '))
 
 export function ruleFields(rules: readonly Rule[]): readonly unknown[] {
@@ -89,7 +89,7 @@ export function ruleFields(rules: readonly Rule[]): readonly unknown[] {
   ])
 }
 
-/** Throws ProtocolError, also for a verb that this version does not know. */
+/** Decodes rules. Throws ProtocolError if they are malformed or use a verb unknown to this version. */
 export function rulesOfFields(f: readonly unknown[]): Rule[] {
   const rules: Rule[] = []
   for (let at = 0; at < f.length; at += 2) {

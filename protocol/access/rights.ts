@@ -1,4 +1,4 @@
-/** What one principal may do, by all roles that he has. Whatever no rule allows is denied. */
+/** A principal's permissions: the union of the rules of its roles. Anything that no rule allows is denied. */
 
 import type { QuotaSpec } from '../quota/spec.js'
 import type { Role, Verb } from './access.js'
@@ -10,7 +10,7 @@ export const hasRole = (principal: string, { principals }: Pick<Role, 'principal
 
 export class Rights {
   readonly roles: readonly Role[]
-  /** In order, and none begins with another. */
+  /** Allowed prefixes for each verb: sorted, and none is a prefix of another. */
   readonly #prefixes = new Map<Verb, string[]>()
 
   constructor(roles: readonly Role[]) {
@@ -26,7 +26,7 @@ export class Rights {
 
   may(verb: Verb, name: string): boolean {
     const prefixes = this.#prefixes.get(verb) ?? NONE
-    // Only the last prefix that does not stand behind the name can begin it.
+    // Only the last prefix that sorts at or before the name can match it.
     let low = 0
     for (let high = prefixes.length; low < high; ) {
       const middle = (low + high) >> 1
@@ -36,7 +36,7 @@ export class Rights {
     return low > 0 && name.startsWith(prefixes[low - 1]!)
   }
 
-  /** The allowed ones of the names that begin with `prefix`: as prefixes in order, of which no two share a name. */
+  /** The allowed subset of the names that start with `prefix`, as sorted, disjoint prefixes. */
   within(verb: Verb, prefix: string): readonly string[] {
     if (this.may(verb, prefix)) return [prefix]
     return (this.#prefixes.get(verb) ?? NONE).filter((one) => one.startsWith(prefix))
@@ -44,8 +44,8 @@ export class Rights {
 }
 
 /**
- * Checks the rights that a quota change needs on other quotas. `after` is null for a deletion. Returns the missing right
- * as the rest of a sentence about the principal, or null. The text names a quota only if the caller named it or may read it.
+ * Checks the permissions that a quota change needs on other quotas. `after` is null for a deletion. Returns null, or a
+ * message to append to the principal's name. It mentions a quota only if the caller named it or may read it.
  */
 export function missingQuotaRight(
   rights: Rights,

@@ -1,6 +1,6 @@
 /**
- * The general decoder of MessagePack, with one correction. The library drops a byte order mark at the beginning of a text of more than 200 bytes, so
- * that a key or a `meta` would be another one after a restart, or at another member.
+ * The general MessagePack decoder, patched to keep a leading byte order mark. The library drops it from strings longer
+ * than 200 bytes, which would change a key or a `meta` after a restart or on another member.
  */
 import { Decoder } from '@msgpack/msgpack'
 import { utf8Bytes } from '../validate/text.js'
@@ -9,7 +9,7 @@ export interface ExactDecoder {
   decode(bytes: Uint8Array): unknown
 }
 
-/** What the library keeps to itself. It has no option for this; a test tells when these names change. */
+/** Private members of the library, which has no option for this. A test fails if they are renamed. */
 interface Inner extends ExactDecoder {
   readonly bytes: Uint8Array
   readonly pos: number

@@ -1,23 +1,24 @@
 /**
- * Reads what fast-writer.ts writes, in one pass and without garbage. Must never return anything but what the general decoder would, nor pass what scan.ts
- * refuses: at any other value, and at anything wrong, it gives up, and leaves the word to those two.
+ * Fast path for decoding MessagePack: reads the subset that fast-writer.ts writes, in one pass and without temporary
+ * objects. It must return exactly what the general decoder would, and must never accept what scan.ts rejects. On any
+ * other value or any error it bails out, and the caller falls back to those two.
  */
 import { type Bounds, OBJECTS_MAX } from './scan.js'
 
 const U32 = 2 ** 32
 const NOTHING = new Uint8Array(0)
-/** For each length of a text up to 255, the list that it is made from. */
+/** Reusable buffers of character codes, one for each string length up to 255. */
 const UNITS = new Array<number[] | undefined>(256)
 
 export class PlainReader {
   #bytes: Uint8Array = NOTHING
   #at = 0
   #end = 0
-  /** Values that may still be announced. Each takes a byte at least. */
+  /** How many more values array headers may declare. Each value takes at least one byte. */
   #itemsLeft = 0
   #arraysLeft = 0
 
-  /** The array in bytes[start, end); null where it is not plain, or not within `bounds`. */
+  /** Decodes the array in bytes[start, end). Returns null if it is outside the supported subset or `bounds`. */
   read(bytes: Uint8Array, start: number, end: number, bounds: Bounds): readonly unknown[] | null {
     this.#bytes = bytes
     this.#at = start
@@ -29,7 +30,7 @@ export class PlainReader {
     return this.#at === end && Array.isArray(value) ? value : null
   }
 
-  /** Undefined gives up. A value that reaches past the end is found out by whoever reads on. */
+  /** Returns undefined to bail out. A value that overruns the end is detected by the next read, or by read(). */
   #value(depthLeft: number): unknown {
     if (this.#at >= this.#end) return undefined
     const head = this.#bytes[this.#at++]!

@@ -1,30 +1,30 @@
 /**
- * MessagePack, but only of what nearly every frame, entry and event is made of: nested arrays of ASCII text, whole numbers
- * from 0 to 2^53 - 1, true, false and null, each in its shortest form. Several times as fast as a general encoder.
- * Must never write anything but the bytes that the general encoder would: for any other value it gives up.
+ * Fast path for encoding MessagePack, several times faster than the general encoder. It supports what nearly every
+ * frame, entry and event consists of: nested arrays of ASCII strings, integers from 0 to 2^53 - 1, booleans and null,
+ * each in its shortest form. It must write exactly the bytes that the general encoder would, or bail out.
  */
 
 const START_BYTES = 16_384
-/** Given back once a large frame has gone out. */
+/** A buffer that grew beyond this size is released on the next write. */
 const KEPT_BYTES = 2_097_152
-/** The longest head: 0xcf and eight bytes. */
+/** The longest header: 0xcf and eight bytes. */
 const HEAD_BYTES_MAX = 9
-/** From this length on, a text that comes again is copied: the same refusal, a thousand times. */
+/** Repeats of a string this long are copied, not re-encoded: a frame may hold the same rejection 1,000 times. */
 const LONG_TEXT = 48
 const U32 = 2 ** 32
 
 export class PlainWriter {
   #bytes = new Uint8Array(START_BYTES)
   #length = 0
-  /** The last long text of this write, and where it stands. */
-  #long = ''
-  #longAt = 0
+  /** The last long string of the current write, and its offset. */
+  #lastLong = ''
+  #lastLongAt = 0
 
-  /** The bytes, valid until the next call; null where a value is not plain. */
+  /** Returns the encoding, valid until the next call, or null if a value is outside the supported subset. */
   write(fields: readonly unknown[]): Uint8Array | null {
     if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(START_BYTES)
     this.#length = 0
-    this.#long = ''
+    this.#lastLong = ''
     return this.#array(fields) ? this.#bytes.subarray(0, this.#length) : null
   }
 
@@ -61,13 +61,13 @@ export class PlainWriter {
     const bytes = this.#bytes
     let at = this.#length
     if (count >= LONG_TEXT) {
-      if (text === this.#long) {
-        bytes.copyWithin(at, this.#longAt, this.#longAt + count)
+      if (text === this.#lastLong) {
+        bytes.copyWithin(at, this.#lastLongAt, this.#lastLongAt + count)
         this.#length += count
         return true
       }
-      this.#long = text
-      this.#longAt = at
+      this.#lastLong = text
+      this.#lastLongAt = at
     }
     for (let i = 0; i < count; i++) {
       const unit = text.charCodeAt(i)

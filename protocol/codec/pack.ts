@@ -1,6 +1,7 @@
 /**
- * MessagePack for the frames and records: one encoder and one decoder for the whole process, since a codec's warm
- * buffer is most of its speed. What is plain (nearly everything is) never reaches them. The decoder gets nothing that scan.ts has not looked over.
+ * MessagePack encoding and decoding of frames and records. The process shares one encoder and one decoder, because
+ * reusing their buffers accounts for most of their speed. Nearly all values take the fast paths instead. The general
+ * decoder only receives input that scan.ts has validated.
  */
 import { Encoder } from '@msgpack/msgpack'
 import { LIMITS } from '../limits.js'
@@ -15,25 +16,25 @@ const plain = new PlainWriter()
 const plainReader = new PlainReader()
 const decoder = exactDecoder()
 
-/** Within a request's body. */
+/** Bounds of a request body. */
 export const BODY_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax, itemsMax: LIMITS.requestItemsMax }
 /**
- * Of a frame of replies or pushes, whose own arrays surround the fields. Only a frame with a single page exceeds
+ * Bounds of a frame of replies or pushes, which adds two levels of arrays. Only a frame with a single page exceeds
  * frameBytesMax, and a page has far fewer values than that.
  */
 export const FRAME_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax + 2, itemsMax: LIMITS.frameBytesMax }
 
-/** The encoder's own buffer: valid until the next call, to be copied at once. */
+/** Encodes into a shared buffer. The result is valid until the next call, so copy it immediately. */
 export function packShared(fields: readonly unknown[]): Uint8Array {
   return plain.write(fields) ?? encoder.encodeSharedRef(fields)
 }
 
-/** Bytes of their own. */
+/** Encodes into a new buffer. */
 export function pack(fields: readonly unknown[]): Uint8Array {
   return plain.write(fields)?.slice() ?? encoder.encode(fields)
 }
 
-/** The array in bytes[start, end). Throws ProtocolError INVALID_ARGUMENT. */
+/** Validates and decodes the array in bytes[start, end). Throws ProtocolError INVALID_ARGUMENT. */
 export function unpack(bytes: Uint8Array, start: number, end: number, bounds: Bounds): readonly unknown[] {
   const fields = plainReader.read(bytes, start, end, bounds)
   if (fields !== null) return fields
@@ -42,8 +43,8 @@ export function unpack(bytes: Uint8Array, start: number, end: number, bounds: Bo
 }
 
 /**
- * Any one value, maps included, as in an HTTP body. Throws ProtocolError INVALID_ARGUMENT, also if a map has the same
- * key twice.
+ * Validates and decodes one value of any type, including maps, such as an HTTP body. Throws ProtocolError
+ * INVALID_ARGUMENT if it is malformed or a map has a duplicate key.
  */
 export function unpackDocument(bytes: Uint8Array, depthMax: number): unknown {
   const items = scanValue(bytes, 0, bytes.length, { depthMax, itemsMax: bytes.length, maps: true })
@@ -53,12 +54,12 @@ export function unpackDocument(bytes: Uint8Array, depthMax: number): unknown {
   } catch {
     throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key that is "__proto__", or neither a string nor a number')
   }
-  // The decoder keeps the last of two equal keys, so only the count shows that there were two.
+  // The decoder silently keeps the last of two equal keys, so only the item count reveals a duplicate.
   if (countItems(value) !== items) throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key twice')
   return value
 }
 
-/** Counts as scanValue does. */
+/** Counts values the same way as scanValue. */
 function countItems(value: unknown): number {
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return 1
   const keyItems = Array.isArray(value) ? 0 : 1

@@ -1,6 +1,6 @@
 /**
- * Validates untrusted JSON before it is parsed: nesting is bounded, no object has a key twice, and no key is
- * `__proto__`. The syntax is left to the parser.
+ * Validates untrusted JSON before it is parsed: nesting is bounded, no object has a duplicate key, and no key is
+ * `__proto__`. Syntax errors are left to the parser.
  */
 import { ProtocolError } from '../protocol-error.js'
 

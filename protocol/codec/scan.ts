@@ -1,6 +1,6 @@
 /**
- * Validates untrusted MessagePack before it is decoded: every announced length lies within the input, and nesting and
- * the number of values are bounded. Input that passes decodes into memory proportional to its size. Extension types are
+ * Validates untrusted MessagePack before it is decoded: every declared length lies within the input, and nesting and
+ * the number of values are bounded. Valid input decodes into memory proportional to its size. Extension types are
  * rejected. Must never recurse or allocate.
  */
 import { ProtocolError } from '../protocol-error.js'
@@ -8,20 +8,20 @@ import { ProtocolError } from '../protocol-error.js'
 export interface Bounds {
   /** An array within an array has depth 2. At most 15. */
   readonly depthMax: number
-  /** Values in all, including arrays, maps and the keys of maps. */
+  /** Total number of values, including arrays, maps and map keys. */
   readonly itemsMax: number
   /** Whether maps are accepted. Only HTTP bodies have them. */
   readonly maps?: boolean
 }
 
 /**
- * Arrays, maps and byte strings in one input. Each takes a byte or two on the wire and about 100 bytes of heap, so the
- * input's size alone does not bound them well enough.
+ * Maximum number of arrays, maps and byte strings in one input. Each takes a byte or two on the wire but about 100
+ * bytes of heap, so the input's size alone is too weak a bound.
  */
 export const OBJECTS_MAX = 262_144
 
 const DEPTH_MAX = 15
-/** Values still to come at each open level; shared, since a scan never yields. */
+/** Values remaining at each open nesting level. Shared, because a scan never yields. */
 const open = new Uint32Array(DEPTH_MAX + 1)
 
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', `malformed MessagePack: ${detail}`)
@@ -76,14 +76,14 @@ export function scanValue(bytes: Uint8Array, start: number, end: number, bounds:
   return items
 }
 
-/** Bytes of an array's head; 0 for all else. */
+/** Size of an array header, or 0 if `head` does not start an array. */
 function arrayHeadBytes(head: number): number {
   if ((head & 0xf0) === 0x90) return 1
   if (head === 0xdc) return 3
   return head === 0xdd ? 5 : 0
 }
 
-/** Bytes of a map's head; 0 for all else. */
+/** Size of a map header, or 0 if `head` does not start a map. */
 function mapHeadBytes(head: number): number {
   if ((head & 0xf0) === 0x80) return 1
   if (head === 0xde) return 3
@@ -92,17 +92,17 @@ function mapHeadBytes(head: number): number {
 
 const isBinary = (head: number): boolean => head >= 0xc4 && head <= 0xc6
 
-/** Big-endian, 1, 2 or 4 bytes, which must be there. */
+/** Reads a big-endian length of 1, 2 or 4 bytes. The caller has checked the bounds. */
 function readSize(bytes: Uint8Array, at: number, sizeBytes: number): number {
   if (sizeBytes === 1) return bytes[at]!
   const high = (bytes[at]! << 8) | bytes[at + 1]!
   return sizeBytes === 2 ? high : high * 0x10000 + ((bytes[at + 2]! << 8) | bytes[at + 3]!)
 }
 
-/** Bytes of a number behind its head 0xca to 0xd3: floats, unsigned, signed. */
+/** Payload sizes of the number types 0xca to 0xd3: floats, unsigned, signed. */
 const NUMBER_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]
 
-/** Where the scalar at `at` ends. */
+/** The offset just past the scalar at `at`. */
 function scalarEnd(bytes: Uint8Array, at: number, end: number, maps: boolean): number {
   const head = bytes[at]!
   if (head < 0x80 || head >= 0xe0) return at + 1
@@ -127,7 +127,7 @@ function sizedEnd(bytes: Uint8Array, at: number, sizeBytes: number, end: number,
   return body + size
 }
 
-/** Text must be UTF-8: a decoder would put something else in the place of what is not. */
+/** Rejects invalid UTF-8, which a decoder would silently replace. */
 function textEnd(bytes: Uint8Array, at: number, size: number, end: number): number {
   const stop = at + size
   if (stop > end) throw half()
@@ -135,7 +135,7 @@ function textEnd(bytes: Uint8Array, at: number, size: number, end: number): numb
   return stop
 }
 
-/** The well-formed sequences of the Unicode Standard, table 3-7: no overlong form, no surrogate, nothing past U+10FFFF. */
+/** Accepts the sequences in table 3-7 of the Unicode Standard: no overlong forms or surrogates, at most U+10FFFF. */
 function checkUtf8(bytes: Uint8Array, from: number, stop: number): number {
   let at = from
   while (at < stop) {

@@ -1,10 +1,10 @@
 /**
- * Audit events as bytes, and cursors into the audit. The canonical form must never change for events of this version:
- * the hash chain of every directory covers it.
+ * Encodings of history events and history cursors. The canonical encoding of this event version must never change,
+ * because the hash chain in every data directory covers it:
  *
  *   [1, seq, type, name, holder, token, reason, cause, principal, wallMs, clusterMs, member, term, renewals, vacant]
  *
- * in MessagePack with every number and head in its shortest form, which makes the bytes the same in every language.
+ * It is MessagePack with every number and header in its shortest form, so any language produces the same bytes.
  */
 import { auditSeq, clusterMs, fencingToken, term, wallMs } from '../brands.js'
 import { pack, packShared } from '../codec/pack.js'
@@ -67,7 +67,7 @@ const REASONS: Record<LossReason, true> = {
   unreachable: true,
 }
 
-/** The canonical form of an event: what the audit's hash chain covers, byte for byte, in every language. */
+/** The canonical fields of an event, which the hash chain covers. */
 export function eventFields(event: AuditEvent): readonly unknown[] {
   return [
     EVENT_VERSION,
@@ -88,7 +88,7 @@ export function eventFields(event: AuditEvent): readonly unknown[] {
   ]
 }
 
-/** Throws ProtocolError for what is no event of this version. */
+/** Decodes canonical fields. Throws ProtocolError if they are malformed or unknown to this version. */
 export function eventFromFields(fields: readonly unknown[]): AuditEvent {
   checkCount(fields, EVENT_FIELDS, 'event')
   if (fields[0] !== EVENT_VERSION) {
@@ -112,12 +112,12 @@ export function eventFromFields(fields: readonly unknown[]): AuditEvent {
   }
 }
 
-/** MessagePack of eventFields. */
+/** The canonical encoding of an event, in a new buffer. */
 export function eventBytes(event: AuditEvent): Uint8Array {
   return pack(eventFields(event))
 }
 
-/** The same, without bytes of its own: valid until anything else is packed or encoded here, to be copied at once. */
+/** Like eventBytes, but in the shared buffer: valid until anything else is encoded, so copy it immediately. */
 export function sharedEventBytes(event: AuditEvent): Uint8Array {
   return packShared(eventFields(event))
 }
@@ -127,14 +127,17 @@ function word<Word extends string>(words: Record<Word, true>, value: unknown, fi
   throw new ProtocolError('INVALID_ARGUMENT', `${field} must be a word of this version, not ${describe(value)}`)
 }
 
-/** `clusterId.seq`. */
+/** A cursor has the form `clusterId.seq`. */
 export function encodeCursor(clusterId: string, seq: number): string {
   return `${clusterId}.${seq}`
 }
 
-/** The sequence number. Throws ProtocolError INVALID_ARGUMENT (no cursor at all) or CURSOR_COMPACTED (of another cluster). */
+/**
+ * Returns the cursor's sequence number. Throws ProtocolError: INVALID_ARGUMENT if the cursor is malformed, or
+ * CURSOR_COMPACTED if it belongs to another cluster.
+ */
 export function decodeCursor(cursor: string, clusterId: string): number {
-  // The last dot parts them, whatever a cluster's id looks like.
+  // Split at the last dot, because a cluster ID may contain dots.
   const parts = /^([!-~]+)\.(0|[1-9]\d{0,15})$/.exec(cursor)
   const seq = Number(parts?.[2])
   if (parts === null || cursor.length > LIMITS.cursorBytesMax || !Number.isSafeInteger(seq)) {

@@ -1,11 +1,11 @@
 /**
- * Audit events: every change of a lease, of a quota's specification, of a pool and who works in it, in the order of the log. The machine emits them without hash; storage chains
- * them (hash = SHA-256 over the previous hash and the event's canonical bytes, see eventBytes).
+ * History ("audit") events: every change to a lease, quota spec, pool, API key or role, in log order. The state machine
+ * emits them, and storage chains them: hash = SHA-256(previous hash, canonical bytes). See eventBytes.
  */
 import type { AuditSeq, ClusterMs, FencingToken, Term, WallMs } from '../brands.js'
 import type { LossReason } from '../errors.js'
 
-/** What happens to a pool, the workers in it, and the shards that are kept of it. */
+/** Events about a pool, its workers and its assigned shards. */
 const POOL_EVENTS = [
   'poolSet',
   'poolDeleted',
@@ -20,12 +20,13 @@ export type PoolEvent = (typeof POOL_EVENTS)[number]
 
 const OF_POOLS: ReadonlySet<AuditType> = new Set(POOL_EVENTS)
 
-/** Clients of before there were pools cannot read those events. */
+/** Whether this is a pool event. Clients that predate pools cannot parse those. */
 export const isOfPool = ({ type }: Pick<AuditEvent, 'type'>): boolean => OF_POOLS.has(type)
 
-/** What happens to keys and roles. The name is the key's principal, or the role; the holder is the key's id. Served over HTTP alone. */
+/** Events about API keys and roles, served only over HTTP. `name` is the principal or role; `holder` is the key ID. */
 export type AccessEvent = 'keyCreated' | 'keyRevoked' | 'roleSet' | 'roleDeleted'
 
+/** What happened in a history event. */
 export type AuditType =
   | 'granted'
   | 'offered'
@@ -38,7 +39,7 @@ export type AuditType =
   | PoolEvent
   | AccessEvent
 
-/** What brought the change about. */
+/** What triggered a history event. */
 export type AuditCause =
   | 'acquire'
   | 'claim'
@@ -53,30 +54,34 @@ export type AuditCause =
   | 'pool'
   | 'access'
 
+/** One entry of the cluster's history. */
 export interface AuditEvent {
+  /** Position in the history, starting at 1. */
   readonly seq: AuditSeq
   readonly type: AuditType
+  /** The lease, quota or pool that changed. For access events, the key's principal or the role. */
   readonly name: string
-  /** Empty for a quota and a pool; of a pool's events the worker, or the tenant. */
+  /** The lease holder, worker ID, tenant or key ID. Empty for changes to the spec of a quota or pool. */
   readonly holder: string
-  /** For a quota and a pool: the version of its specification. For a worker: its fencing token. */
+  /** The fencing token of the lease or worker. For a quota or pool, the version of its spec. */
   readonly token: FencingToken
-  /** For endings: what the holder of that token is told. Null for granted and offered. */
+  /** If a grant ended, the reason reported to its holder. Otherwise null. */
   readonly reason: LossReason | null
   readonly cause: AuditCause
-  /** Who asked for the change; for what ended by itself, whose grant it was. */
+  /** The principal that requested the change. For an automatic change such as expiry, the owner of the grant. */
   readonly principal: string
+  /** Unix time in milliseconds. Informational only: order events by `seq`. */
   readonly wallMs: WallMs
   readonly clusterMs: ClusterMs
   readonly member: string
   readonly term: Term
-  /** Renewals of this grant so far. */
+  /** How many times the grant had been renewed. */
   readonly renewals: number
-  /** After this change nobody has the name or an offer of it. */
+  /** Whether the name is neither held nor offered after this event. */
   readonly vacant: boolean
 }
 
-/** An event as readers get it: with the chain's links, in lower-case hex. */
+/** A history event with its hash and its predecessor's, both SHA-256 in lower-case hex. */
 export interface ChainedEvent extends AuditEvent {
   readonly previousHash: string
   readonly hash: string

@@ -1,22 +1,24 @@
 /**
- * Commands and events as the log and the audit hold them: MessagePack arrays, op first. What is read back was checked
- * by storage (CRC, chain), yet a shape that this version does not know throws and never guesses.
+ * The log encoding of commands: MessagePack arrays that start with the op number. Storage has already verified the
+ * checksums, but decoding is still strict and throws on any shape unknown to this version.
  *
  *   acquire    [1, principal, name, holder, ttlMs, waitMs, priority, lockDelayMs, meta, scope, key, lowest, knownMs]
  *   renew      [2, principal, name, token]         release [3, principal, name, token]
  *   transfer   [4, principal, name, token, to]     revoke  [5, principal, name, scope, key, lowest, knownMs]
  *   cancelWait [6, principal, scope, key]
- *   quotaSet   [7, principal, name, then the specification (quota/spec.ts), scope, key, lowest, knownMs]
+ *   quotaSet   [7, principal, name, ...spec (quota/spec.ts), scope, key, lowest, knownMs]
  *   quotaDelete [8, principal, name, scope, key, lowest, knownMs]
- *   9 to 15    about pools: pool/bodies.ts
- *   34         about keys and roles: access/records.ts
+ *   9 to 15    pools: see pool/bodies.ts
+ *   keyPlanSet [33, principal, name, key, plan, scope, key, lowest, knownMs]
+ *   34         API keys and roles: see access/records.ts
  *   beat       [64]              sweep [65]        admitRun [66, member, nonce, url, peerUrl, formatMax]
  *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
- *   configure  [70, then peer, address, roles of each peer (peers.ts)]
- *   allocate   [71, then draws (quota/records.ts)]
+ *   configure  [70, ...(peer, address, roles)], see peers.ts
+ *   allocate   [71, ...draws], see quota/records.ts
  *   trimEndings [72, keepRows]
  *
- * A command without a request token ends before `scope`; a quotaSet or quotaDelete that was made for one version has that behind all else; and an admitRun of a process that knows the first format alone before `formatMax`.
+ * A command without a request token ends before `scope`. A conditional quotaSet or quotaDelete appends `ifVersion`.
+ * admitRun omits `formatMax` if the process supports only the first format.
  */
 
 import { accessFields, accessOfFields } from '../access/records.js'
@@ -33,7 +35,7 @@ import { quotaFields, quotaOfFields } from '../quota/spec.js'
 import { checkArray, checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
 
-/** A batch, its commands, and no array within. The items are bounded by the bytes that are there. */
+/** A batch is an array of flat arrays. The number of items is bounded only by the input's size. */
 const BATCH_BOUNDS = { depthMax: 2, itemsMax: Number.MAX_SAFE_INTEGER }
 
 /** One batch of commands, one byte string. */
@@ -43,7 +45,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   return pack(batch)
 }
 
-/** Throws ProtocolError for what is no batch of this version. */
+/** Decodes a batch. Throws ProtocolError if it is malformed or unknown to this version. */
 export function decodeCommands(bytes: Uint8Array): Command[] {
   const batch = unpack(bytes, 0, bytes.length, BATCH_BOUNDS)
   const commands = new Array<Command>(batch.length)
@@ -229,7 +231,7 @@ const askedAt = (f: readonly unknown[]) => ({
   name: checkText(f[2], 'name'),
 })
 
-/** The version that a change was made for, behind the request token that may begin at `at`; and the fields in front of it. */
+/** Splits off the optional `ifVersion`, which follows the optional request token at `at`. */
 function conditionAt(f: readonly unknown[], at: number) {
   const last = f.length - 1
   if (last !== at && last !== at + 4) return { condition: {}, rest: f }

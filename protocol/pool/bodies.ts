@@ -1,19 +1,19 @@
 /**
- * Commands about pools as arrays, in their two forms.
+ * Encodings of pool commands and queries, on the wire and in the log.
  *
- * Bodies of requests:
- *   poolSet       [seq, lowest, knownMs, name, the specification (spec.ts), ifVersion or null]
+ * Request bodies:
+ *   poolSet       [seq, lowest, knownMs, name, ...spec (spec.ts), ifVersion or null]
  *   poolDelete    [seq, lowest, knownMs, name, ifVersion or null]
  *   workerJoin    [seq, lowest, knownMs, name, worker, zone, weight, ttlMs, supersedes?]
  *   workerCheckIn [name, worker, token, probe?]          workerLeave [name, worker, token, disposed?]
  *   shardAssign   [seq, lowest, knownMs, name, tenant]   shardFree   [seq, lowest, knownMs, name, tenant]
  *   poolGet [name]    poolList [prefix, after, limit]    shardGet [name, tenant]
- *   poolWatch [name, history?]  (the request's id names the watch; frames follow, see frames.ts)    poolUnwatch [watchId]
+ *   poolWatch [name, history?]  (the request ID identifies the watch; see frames.ts)    poolUnwatch [watchId]
  *
- * The fields marked `?` are extensions. A cluster that cannot use one yet answers INVALID_ARGUMENT, and the client continues without it.
+ * Fields marked `?` are extensions. A cluster that does not support one yet replies INVALID_ARGUMENT, and the client
+ * continues without it.
  *
- * In the log: the operation, principal and name, then the fields behind `name` above, then scope, key, lowest, knownMs where there is a
- * request token.
+ * In the log: op, principal, name, the fields that follow `name` above, and the request token if there is one.
  */
 import { clusterMs } from '../brands.js'
 import type { RequestToken } from '../commands.js'
@@ -42,7 +42,7 @@ import {
 
 type PoolOp = PoolCommand['op']
 
-/** Fields behind the name. */
+/** Number of required fields after the name. */
 const OWN_FIELDS: Readonly<Record<PoolOp, number>> = {
   [OP.poolSet]: POOL_FIELDS + 1,
   [OP.poolDelete]: 1,
@@ -55,7 +55,7 @@ const OWN_FIELDS: Readonly<Record<PoolOp, number>> = {
 const REQUEST_FIELDS = 4
 const EXTENSIBLE: ReadonlySet<PoolOp> = new Set([OP.workerJoin, OP.workerCheckIn, OP.workerLeave])
 
-/** The number of fields behind the name, if `count` of them are present beside a request token. */
+/** The expected number of fields after the name, given that `count` are present, not counting a request token. */
 const ownCount = (op: PoolOp, count: number): number =>
   EXTENSIBLE.has(op) && count === OWN_FIELDS[op] + 1 ? count : OWN_FIELDS[op]
 
@@ -67,10 +67,10 @@ export function isPoolCommand(op: number): op is PoolOp {
   return Object.hasOwn(OWN_FIELDS, op)
 }
 
-/** Whether such a command is executed once, by its request token. The others are safe to repeat by their fencing token. */
+/** Whether the command is deduplicated by request token. The others are idempotent through their fencing token. */
 const hasRequest = (op: PoolOp): boolean => op !== OP.workerCheckIn && op !== OP.workerLeave
 
-/** From what a client sent. `request` makes its token out of the first three fields. Throws ProtocolError. */
+/** Parses a request body. `request` parses the request token in the first three fields. Throws ProtocolError. */
 export function parsePoolCommand(
   op: PoolOp,
   fields: readonly unknown[],
@@ -89,7 +89,7 @@ export function poolCommandFields(c: PoolCommand): readonly unknown[] {
   return [c.op, c.principal, c.name, ...ownFields(c), ...behind]
 }
 
-/** Throws ProtocolError for what is no command of this version. */
+/** Decodes a logged command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function poolCommandOfFields(op: PoolOp, f: readonly unknown[]): PoolCommand {
   const end = 3 + Math.max(ownCount(op, f.length - 3), ownCount(op, f.length - 3 - REQUEST_FIELDS))
   const withRequest = f.length !== end

@@ -1,11 +1,11 @@
-/** The commands about pools, their workers, and the shards that the cluster keeps. */
+/** Commands for pools, their workers and their assigned shards. */
 import type { RequestToken } from '../commands.js'
 import type { OP } from '../ops.js'
 import type { PoolSpec } from './spec.js'
 
 interface OfPool {
   readonly principal: string
-  /** The pool's. */
+  /** Name of the pool. */
   readonly name: string
 }
 
@@ -13,28 +13,31 @@ interface Once {
   readonly request: RequestToken | null
 }
 
-/** Makes a pool, or changes its specification as a whole. */
+/** Creates a pool or replaces its spec. */
 export interface PoolSet extends OfPool, Once {
   readonly op: typeof OP.poolSet
   readonly spec: PoolSpec
-  /** Executed only where the pool has this version; 0: where there is none. Left out: whatever it has. */
+  /** Apply only if the pool has this version, or for 0, if it does not exist. If absent, apply unconditionally. */
   readonly ifVersion?: number
 }
 
-/** With all its workers and shards. */
+/** Deletes a pool with all its workers and shards. */
 export interface PoolDelete extends OfPool, Once {
   readonly op: typeof OP.poolDelete
   readonly ifVersion?: number
 }
 
-/** A worker is a lease: it has a token, and checks in within its ttl. Who comes back under the id of a lost one takes its place. */
+/**
+ * Adds a worker. Membership is a lease: the worker gets a fencing token and must check in within its TTL. A worker that
+ * joins with the ID of a lost one takes its place.
+ */
 export interface WorkerJoin extends OfPool, Once {
   readonly op: typeof OP.workerJoin
   readonly worker: string
   readonly zone: string
   readonly weight: number
   readonly ttlMs: number
-  /** The caller's own earlier token: if that grant still holds the id, it ends and this one takes over. */
+  /** The caller's own earlier fencing token. If that grant still holds the ID, it ends and this one takes over. */
   readonly supersedes?: number
 }
 
@@ -46,7 +49,7 @@ export interface WorkerCheckIn extends OfPool {
   readonly probe?: true
 }
 
-/** It is in no shard from now on. Token 0: on behalf of an operator, whoever holds the id. */
+/** Removes a worker from all shards. An operator passes token 0 to remove the current holder of the ID. */
 export interface WorkerLeave extends OfPool {
   readonly op: typeof OP.workerLeave
   readonly worker: string
@@ -55,7 +58,7 @@ export interface WorkerLeave extends OfPool {
   readonly disposed?: true
 }
 
-/** Gives a tenant a shard in a pool of the isolated class. One that has one keeps it. */
+/** Assigns a shard to a tenant of an isolated pool. A tenant that already has one keeps it. */
 export interface ShardAssign extends OfPool, Once {
   readonly op: typeof OP.shardAssign
   readonly tenant: string

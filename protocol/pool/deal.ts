@@ -1,30 +1,34 @@
 /**
- * The deal: which workers a tenant gets, as a pure function of the map and the tenant, so that server and client agree without asking.
+ * Shuffle sharding: computes a tenant's workers as a pure function of the pool map and the tenant, so that servers and
+ * clients agree without communicating.
  *
- * A tenant has an order of the zones, and in each zone an order of its workers: rendezvous hashing (Thaler and Ravishankar, 1998), where the
- * worker with the least draw comes first, and a draw is exponential with the worker's weight as its rate. Workers are dealt as cards are: one from each
- * zone in turn, and a zone that is used up is passed over. So one worker that comes, goes or weighs something else changes one member of
- * a shard at most, zones differ by one at most while they last, and the shard for k stands within that for k + 1.
+ * Weighted rendezvous hashing (Thaler and Ravishankar, 1998) orders the zones, and the workers within each zone, for
+ * each tenant. The lowest score comes first, and a score is exponentially distributed with the worker's weight as its
+ * rate. Workers are then dealt like cards: one from each zone in turn, skipping exhausted zones. As a result:
  *
- * The shard is the first k that are not forgotten, among the first k + replacementsMax of the deal. Whatever a tenant does to its
- * workers, it never gets beyond those.
+ * - Adding, removing or reweighting one worker changes at most one member of a shard.
+ * - The counts per zone differ by at most one, unless a zone is exhausted.
+ * - The shard of size k is a prefix of the shard of size k + 1.
+ *
+ * The shard is the first k workers that are not forgotten among the first k + replacementsMax dealt. A tenant that
+ * crashes its workers can never reach beyond those.
  */
 import { Draws } from './rendezvous-hash.js'
 import { type PoolMap, type PoolWorker, WORKER } from './spec.js'
 
-/** Members are indexes into the workers of the map. */
+/** A tenant's shard, as indexes into the map's workers. */
 export interface Shard {
-  /** In the order of the deal. */
+  /** The shard's workers, in deal order. */
   readonly members: readonly number[]
-  /** Who follows them, of the first k + replacementsMax: to be used where every member is down. */
+  /** The remaining workers among the first k + replacementsMax. Used if every member is down. */
   readonly spares: readonly number[]
-  /** There are fewer workers than the shard should have. */
+  /** The shard has fewer workers than the shard size. */
   readonly short: boolean
   /** A zone had too few workers to take its turn. */
   readonly uneven: boolean
 }
 
-/** What deals need of a worker. */
+/** The fields of a worker that a deal depends on. */
 export type Card = Pick<PoolWorker, 'id' | 'zone' | 'weight' | 'state'>
 
 export interface Zone {
@@ -33,36 +37,36 @@ export interface Zone {
   readonly cards: Int32Array
 }
 
-/** Deals of one map. Made once for each of its versions: what does not depend on the tenant is computed here. */
+/** Computes shards for one version of a pool map. Precomputes everything that does not depend on the tenant. */
 export class Deck {
   readonly #cards: readonly Card[]
   readonly #size: number
   readonly #zones: readonly Zone[]
-  readonly #workerDraws: Draws
-  readonly #zoneDraws: Draws
-  // Reused from deal to deal.
-  readonly #draws: Float64Array
+  readonly #workerHash: Draws
+  readonly #zoneHash: Draws
+  // Scratch buffers, reused for every deal.
+  readonly #scores: Float64Array
   readonly #hands: readonly Int32Array[]
-  readonly #turns: Int32Array
+  readonly #zoneOrder: Int32Array
   readonly #dealt: Int32Array
 
-  /** `layer` gives a draw of its own: shards of other layers say nothing about it. */
+  /** `layer` salts the hash, so that a tenant's shards in different layers are independent. */
   constructor(cards: readonly Card[], shardSize: number, replacementsMax: number, layer = '') {
     this.#cards = cards
     this.#size = shardSize
     this.#zones = zonesOf(cards)
-    this.#workerDraws = new Draws(
+    this.#workerHash = new Draws(
       cards.map(({ id }) => id),
       layer,
     )
-    this.#zoneDraws = new Draws(
+    this.#zoneHash = new Draws(
       this.#zones.map(({ name }) => name),
       layer,
     )
     const hand = shardSize + replacementsMax
-    this.#draws = new Float64Array(cards.length)
+    this.#scores = new Float64Array(cards.length)
     this.#hands = this.#zones.map(({ cards: { length } }) => new Int32Array(Math.min(hand, length)))
-    this.#turns = new Int32Array(this.#zones.length)
+    this.#zoneOrder = new Int32Array(this.#zones.length)
     this.#dealt = new Int32Array(Math.min(hand, cards.length))
   }
 
@@ -75,39 +79,39 @@ export class Deck {
       if (members.length < this.#size) members.push(card)
       else spares.push(card)
     }
-    return { members, spares, short: members.length < this.#size, uneven: this.#uneven(members) }
+    return { members, spares, short: members.length < this.#size, uneven: this.#isUneven(members) }
   }
 
-  /** Whom the shard is chosen from, in the order of the deal, whatever their state: for those who want to know why. */
+  /** The candidates for the tenant's shard, in deal order and regardless of state. Used to explain a shard. */
   dealTo(tenant: string): readonly number[] {
     this.#deal(tenant)
     return [...this.#dealt]
   }
 
-  /** The first shardSize + replacementsMax workers, or all, whatever their state. */
+  /** Fills #dealt with the first shardSize + replacementsMax workers, regardless of state. */
   #deal(tenant: string): void {
-    this.#workerDraws.seat(tenant)
-    this.#zoneDraws.seat(tenant)
-    this.#zoneDraws.order(this.#turns)
+    this.#workerHash.seat(tenant)
+    this.#zoneHash.seat(tenant)
+    this.#zoneHash.order(this.#zoneOrder)
     for (let zone = 0; zone < this.#zones.length; zone++) this.#fillHand(zone)
     let count = 0
     for (let round = 0; count < this.#dealt.length; round++) {
-      for (let turn = 0; turn < this.#turns.length && count < this.#dealt.length; turn++) {
-        const hand = this.#hands[this.#turns[turn]!]!
+      for (let turn = 0; turn < this.#zoneOrder.length && count < this.#dealt.length; turn++) {
+        const hand = this.#hands[this.#zoneOrder[turn]!]!
         if (round < hand.length) this.#dealt[count++] = hand[round]!
       }
     }
   }
 
-  /** The zone's first workers in this tenant's order. Equal draws: in the order of the map. */
+  /** Selects the zone's lowest-scoring workers by insertion sort. Ties keep the map's order. */
   #fillHand(zone: number): void {
     const { cards } = this.#zones[zone]!
     const hand = this.#hands[zone]!
-    const draws = this.#draws
+    const draws = this.#scores
     let held = 0
     for (let i = 0; i < cards.length; i++) {
       const card = cards[i]!
-      const draw = this.#workerDraws.of(card) / this.#cards[card]!.weight
+      const draw = this.#workerHash.of(card) / this.#cards[card]!.weight
       draws[card] = draw
       let at = held
       if (held === hand.length) {
@@ -119,8 +123,8 @@ export class Deck {
     }
   }
 
-  /** Whether its zones differ by more than one: some of them were used up. */
-  #uneven(members: readonly number[]): boolean {
+  /** Whether the counts per zone differ by more than one. */
+  #isUneven(members: readonly number[]): boolean {
     if (this.#zones.length < 2 || members.length < 2) return false
     const counts = new Map<string, number>(this.#zones.map(({ name }) => [name, 0]))
     for (const member of members) {
@@ -132,8 +136,8 @@ export class Deck {
 }
 
 /**
- * The workers that a tenant's requests go to: the members of its shard or, if all of them are down, the spares that are up.
- * Spares are not used if the tenant would then reach more than half of the `serving` workers (those that are not forgotten).
+ * The workers that a tenant's requests go to: the members of its shard or, if all are down, the spares that are up.
+ * Spares are not used if the tenant would then reach more than half of the `serving` (not forgotten) workers.
  */
 export function targetsOf(
   { members, spares }: Shard,
@@ -147,11 +151,11 @@ export function targetsOf(
   return others.length > 0 ? others : members
 }
 
-/** Of the map as it stands. */
+/** Creates the deck for a pool map. */
 export const deckOf = ({ workers, spec }: Pick<PoolMap, 'workers' | 'spec'>, layer = ''): Deck =>
   new Deck(workers, spec.shardSize, spec.replacementsMax, layer)
 
-/** In the order of their names. */
+/** Groups workers by zone, sorted by zone name. */
 export function zonesOf(cards: readonly Card[]): Zone[] {
   const zones = new Map<string, number[]>()
   for (const [i, { zone }] of cards.entries()) {

@@ -1,20 +1,21 @@
 /**
- * What is published of a pool: constant work. A map has the size that its pool's limits give it, whoever is in it; so do the states, a few bytes
- * that come in between. Both are encoded once, and the same bytes go to every client. All numbers are big-endian.
+ * The binary frames that publish a pool: the map, and the much smaller worker states that are sent between maps. For
+ * constant work, the size of each depends only on the pool's spec, not on its workers. Each is encoded once, and every
+ * client receives the same bytes. Numbers are big-endian. A string is a u8 length and a field of the given width.
  *
- *   map     u8 version, u8 7, u16 0, then f64 epoch, f64 version, u64 digest, f64 clusterMs, u32 everyMs
- *           u8 bytes and name (255), the specification, u8 count and zones (32 x 33), u16 count and workers (workersMax x the size of one)
- *   worker  u8 bytes and id (workerBytesMax), u8 zone, u16 weight, u16 weightBefore, u32 since (in seconds)
- *   states  u8 version, u8 8, u16 0, then f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits for each of workersMax
+ *   map        u8 version, u8 7, u16 0, f64 epoch, f64 version, u64 digest, f64 clusterMs, u32 everyMs,
+ *              name (255), spec, u8 count, 32 slots for zones (32), u16 count, workersMax slots for workers
+ *   worker     id (workerBytesMax), u8 zone, u16 weight, u16 weightBefore, u32 since (seconds)
+ *   states     u8 version, u8 8, u16 0, f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits per worker slot
  *
- * For clients that ask for it, the map of a pool with a lookback is followed, in the same frame, by its history:
+ * If the client opts in and the pool has a lookback, the history follows the map in the same frame:
  *
- *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count and departures (departuresMax x the size of one); times in seconds
- *   departure  u8 bytes and id (workerBytesMax), u8 bytes and zone (32), u16 weight, u32 until
+ *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count, departuresMax slots; times in seconds
+ *   departure  id (workerBytesMax), zone (32), u16 weight, u32 until
  *
- * The same clients get the state REMOVED for a worker that is no longer in the pool's current map. The others get `forgotten`.
+ * Those clients get the state REMOVED for a worker that is no longer in the current map. Others get `forgotten`.
  *
- * The digest covers the map without its times and its history. States belong to the map that has the same digest.
+ * The digest covers the map except for its times and its history. States apply to the map with the same digest.
  */
 
 import { LIMITS } from '../limits.js'
@@ -44,27 +45,27 @@ const NO_OVERLAP = 255
 const SECOND_MS = 1_000
 
 /**
- * The published state of a worker that is no longer in the pool's current map. Unlike a tombstone, it has no position in the deal.
- * Maps never include waiting workers, so that value is free.
+ * The published state of a worker that is no longer in the pool's current map. Unlike a tombstone, it has no position
+ * in the deal. Maps never include waiting workers, so that value is free.
  */
 export const REMOVED = WORKER.waiting
 
 const workerBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + 1 + 2 + 2 + 4
 
-/** Of a map of this pool, whoever is in it. */
+/** Size of this pool's map frame, regardless of its workers. */
 export const mapBytesOf = (spec: PoolSpec): number => WORKERS_AT + 2 + spec.workersMax * workerBytes(spec)
 const HISTORY_AT = { shardSize: 0, spares: 5, count: 10, departures: 12 } as const
 const departureBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + ZONE_BYTES + 2 + 4
-/** What the history adds to a map of this pool. */
+/** Bytes that the history adds to this pool's map frame. */
 export const historyBytesOf = (spec: PoolSpec): number =>
   keepsHistory(spec) ? HISTORY_AT.departures + departuresMaxOf(spec) * departureBytes(spec) : 0
 export const statesBytesOf = ({ workersMax }: PoolSpec): number => AT.bits + Math.ceil(workersMax / 4)
 
-/** A map, with everybody up: who is not, the states say. */
+/** A decoded map frame. Every worker is marked up; the actual states arrive separately. */
 export interface PublishedMap {
   readonly map: PoolMap
   readonly digest: string
-  /** The next one comes after so long. */
+  /** Interval until the next map is published. */
   readonly everyMs: number
 }
 
@@ -73,11 +74,11 @@ export interface PublishedStates {
   readonly version: number
   readonly digest: string
   readonly clusterMs: number
-  /** Of the workers of the map that has this digest, in its order. */
+  /** The state of the worker at `index` in the map with the same digest. */
   stateAt(index: number): WorkerState
 }
 
-/** Throws RangeError for a map that is larger than its own limits: it was checked before it came into being. */
+/** Throws RangeError if the map exceeds its own spec, which the state machine should have prevented. */
 export function encodeMap(map: PoolMap, everyMs: number): Uint8Array {
   const { spec, workers } = map
   const bytes = new Uint8Array(mapBytesOf(spec))
@@ -150,7 +151,7 @@ function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
   return { shardSize: peakAt(HISTORY_AT.shardSize), spares: peakAt(HISTORY_AT.spares), departures }
 }
 
-/** `encoded`: the map as it was published. */
+/** Encodes the worker states. `encoded` is the published map frame, which supplies the digest. */
 export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(statesBytesOf(map.spec))
   begin(new DataView(bytes.buffer), FRAME_KIND.states, map)
@@ -159,13 +160,13 @@ export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
   return bytes
 }
 
-/** Of a map, read without a look at the rest: who has one of that digest needs no other. Throws ProtocolError. */
+/** Reads only a map frame's digest, so that a client can skip a map that it already has. Throws ProtocolError. */
 export function digestOfMap(frame: Uint8Array): string {
   opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
   return hexOf(frame)
 }
 
-/** Throws ProtocolError for what is no whole and sound map. */
+/** Throws ProtocolError if the frame is truncated or corrupt. */
 export function decodeMap(frame: Uint8Array): PublishedMap {
   const view = opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
   const spec = readSpec(view)
@@ -272,7 +273,7 @@ function readWorker(
   }
 }
 
-/** Names are ASCII: a byte each. */
+/** Names are ASCII, so each character takes one byte. */
 function writeText(bytes: Uint8Array, at: number, text: string): void {
   bytes[at] = text.length
   for (let i = 0; i < text.length; i++) bytes[at + 1 + i] = text.charCodeAt(i)
@@ -288,7 +289,7 @@ function hexOf(frame: Uint8Array): string {
   return hex
 }
 
-/** Two lanes over the epoch and all that stands behind the times: it finds what was mixed up or cut off, and is no signature. */
+/** A 64-bit checksum of the epoch, the version and everything from the name on. It is not cryptographic. */
 function digestOf(bytes: Uint8Array): readonly [high: number, low: number] {
   let a = 0x811c9dc5 | 0
   let b = 0x2545f491 | 0

@@ -1,9 +1,10 @@
 /**
- * Lookback: a superset of the workers that a tenant's requests could have gone to within the pool's lookback window.
+ * Lookback: a superset of the workers that a tenant's requests could have reached within the pool's lookback window.
  *
- * A worker is steady if it was in the map throughout the window with its present weight. Adding workers to a deal only moves the others back.
- * So a worker that was ever among the first n of the tenant's deal is also among the first n of a deal of just the steady workers and itself.
- * Here n is the largest shard size of the window, plus the spares if any worker was down or forgotten in it.
+ * A worker is steady if it was in the map throughout the window with its current weight. Adding workers to a deal only
+ * moves the others back. So a worker that was ever among the first n of the tenant's deal is also among the first n of
+ * a deal of just the steady workers and itself. Here n is the largest shard size in the window, plus the spares if any
+ * worker was down or forgotten during it.
  */
 import { type Card, zonesOf } from './deal.js'
 import { Draws } from './rendezvous-hash.js'
@@ -19,8 +20,8 @@ const roundedUp = (timeMs: number): number => Math.ceil(timeMs / 1_000) * 1_000
 const isAfter = (timeMs: number, fromMs: number): boolean => roundedUp(timeMs) > fromMs
 
 /**
- * The workers in the order of their ids. Those that are no longer in the pool have the state `forgotten`.
- * `size` replaces the pool's shard sizes, present and past.
+ * Returns the tenant's lookback workers, sorted by ID. Those that are no longer in the pool have the state `forgotten`.
+ * `size` overrides the pool's shard sizes, past and present.
  */
 export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: number): Card[] {
   const fromMs = map.clusterMs - map.spec.lookbackMs
@@ -37,12 +38,12 @@ export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: numb
     tenant,
     layer,
   )
-  /** Of each zone, those of the steady ones, the least first. */
+  /** The sorted scores of each zone's steady workers. */
   const steady = zones.map(({ cards: of }) => {
     const steadies = of.filter((card) => cards[card]!.steady)
     return Float64Array.from(steadies, (card) => draws[card]! / cards[card]!.weight).sort()
   })
-  /** Of the steady ones, so many are dealt before whoever has this draw in this zone. */
+  /** How many steady workers are dealt before a worker with this score in this zone. */
   const before = (draw: number, zone: number): number => {
     const round = countBelow(steady[zone]!, draw)
     let count = 0
@@ -70,7 +71,7 @@ function candidatesOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: 
   for (const { id, zone, state, weight, weightBefore, sinceMs } of workers) {
     const forgotten = state === WORKER.forgotten
     const changed = isAfter(sinceMs, fromMs)
-    // States are published more often than maps, so the history may not have a forgotten worker's latest departure yet.
+    // States are published more often than maps, so the history may lack a forgotten worker's latest departure.
     const recorded = isAfter(departedMs.get(id) ?? 0, roundedUp(sinceMs))
     if (forgotten && (recorded || spec.lookbackMs === 0)) continue
     const largest = changed ? Math.max(weight, weightBefore) : weight
@@ -89,14 +90,14 @@ function reachOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: numbe
   return (size ?? Math.max(spec.shardSize, inWindow(history.shardSize))) + Math.max(spares, inWindow(history.spares))
 }
 
-/** Of each name, for this tenant. */
+/** The tenant's score for each name. */
 function drawsOf(names: readonly string[], tenant: string, layer: string): readonly number[] {
   const draws = new Draws(names, layer)
   draws.seat(tenant)
   return names.map((_, i) => draws.of(i))
 }
 
-/** How many of these, in their order, are less. */
+/** Counts the elements less than `value`, by binary search. */
 function countBelow(sorted: Float64Array, value: number): number {
   let low = 0
   let high = sorted.length

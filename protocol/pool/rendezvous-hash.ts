@@ -1,13 +1,14 @@
 /**
- * The chance in a deal, which is none: what a tenant draws for a worker or a zone is a function of their names alone.
+ * Rendezvous hashing: a deterministic pseudo-random score for each pair of a tenant and a worker or zone name.
  *
- * Every engine must come to the same result, to the last bit: nothing here calls Math.log or its like, which may differ between engines.
+ * Every JavaScript engine must compute bit-identical scores, so this file avoids Math.log and other functions whose
+ * results are implementation-defined.
  */
 
 const LANE_A = 0x01000193
 const LANE_B = 0x5bd1e995
 
-/** Two 32-bit lanes over the UTF-16 units of a text, mixed at the end. */
+/** Hashes a string's UTF-16 code units into two 32-bit lanes, stored at `at` and `at + 1`. */
 function hashOf(text: string, lanes: Int32Array, at: number): void {
   let a = 0x811c9dc5 | 0
   let b = 0x2545f491 | 0
@@ -20,7 +21,7 @@ function hashOf(text: string, lanes: Int32Array, at: number): void {
   lanes[at + 1] = mixed(b ^ a)
 }
 
-/** The avalanche step of Appleby's MurmurHash3: every bit of the input counts for every bit of the output. */
+/** The MurmurHash3 finalizer (Appleby): every input bit affects every output bit. */
 function mixed(lane: number): number {
   let h = lane ^ (lane >>> 16)
   h = Math.imul(h, 0x85ebca6b)
@@ -30,7 +31,7 @@ function mixed(lane: number): number {
 }
 
 const KNOTS = 4_096
-/** -log2(1 - i / KNOTS) at the knots; the last one stands for the far end, which is infinite. */
+/** Interpolation table of -log2(1 - i / KNOTS). The last entry is a finite substitute for infinity. */
 const SURVIVAL = survivals()
 
 function survivals(): Float64Array {
@@ -40,7 +41,7 @@ function survivals(): Float64Array {
   return table
 }
 
-/** Bit by bit, with nothing but products: these are the same everywhere. */
+/** Computes log2 bit by bit, using only arithmetic that IEEE 754 defines exactly. */
 function log2(whole: number): number {
   let x = whole
   let result = 0
@@ -54,7 +55,7 @@ function log2(whole: number): number {
   return result
 }
 
-/** An exponential draw with rate 1 (in units of ln 2), out of 52 bits. */
+/** Converts 52 hash bits to an exponentially distributed score with rate 1, in units of ln 2. */
 function drawOf(high: number, low: number): number {
   const spot = ((high >>> 0) * 2 ** -32 + (low >>> 12) * 2 ** -52) * KNOTS
   const knot = spot | 0
@@ -62,34 +63,34 @@ function drawOf(high: number, low: number): number {
   return from + (spot - knot) * (SURVIVAL[knot + 1]! - from)
 }
 
-/** Of one list of names, tenant by tenant. */
+/** Rendezvous-hash scores ("draws") of a fixed list of names, for one tenant at a time. */
 export class Draws {
   readonly #lanes: Int32Array
   readonly #layer = new Int32Array(2)
   readonly #tenant = new Int32Array(2)
 
-  /** `layer` makes other draws of the same names. */
+  /** `layer` salts the hash. */
   constructor(names: readonly string[], layer: string) {
     hashOf(layer, this.#layer, 0)
     this.#lanes = new Int32Array(2 * names.length)
     for (let i = 0; i < names.length; i++) hashOf(names[i]!, this.#lanes, 2 * i)
   }
 
-  /** Draws are this tenant's from now on. */
+  /** Selects the tenant for subsequent calls. */
   seat(tenant: string): void {
     hashOf(tenant, this.#tenant, 0)
     this.#tenant[0]! ^= this.#layer[0]!
     this.#tenant[1]! ^= this.#layer[1]!
   }
 
-  /** For the name at `index`: exponential, with rate 1. The least comes first. */
+  /** The score of the name at `index`: exponentially distributed with rate 1. The lowest score ranks first. */
   of(index: number): number {
     const a = mixed(this.#tenant[0]! ^ this.#lanes[2 * index]!)
     const high = mixed((this.#tenant[1]! ^ this.#lanes[2 * index + 1]!) + a)
     return drawOf(high, Math.imul(a, 0x9e3779b1) ^ high)
   }
 
-  /** All names in this tenant's order. Equal draws: in the order of the list. */
+  /** Fills `into` with the indexes of the names, sorted by score. Ties keep the list's order. */
   order(into: Int32Array): void {
     for (let index = 0; index < into.length; index++) {
       const draw = this.of(index)

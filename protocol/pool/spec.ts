@@ -1,8 +1,8 @@
 /**
- * What a pool is: how large a tenant's shard of its workers is, and at which pace the map of workers changes. The shape, its limits, and
- * its two forms: an object where people write it (HTTP, the library), a flat array on the wire, in the log and in stored rows.
+ * Pool specs and maps: their types, defaults and validation. A spec is an object in the HTTP API and the client
+ * library, and a flat array on the wire, in the log and in stored rows:
  *
- *   fields   [shardSize, class, overlapMax, workersMax, workerBytesMax, replacementsMax, forgetMs, settleMs, lookbackMs]
+ *   [shardSize, class, overlapMax, workersMax, workerBytesMax, replacementsMax, forgetMs, settleMs, lookbackMs]
  */
 
 import { LIMITS } from '../limits.js'
@@ -12,32 +12,65 @@ import { checkName } from '../validate/names.js'
 import { describe, utf8Bytes } from '../validate/text.js'
 
 /**
- * `stateless`: a tenant's shard is computed from the map, by whoever has it. `isolated`: the cluster keeps each tenant's shard, and no two
- * tenants share more than `overlapMax` workers.
+ * How a pool chooses shards.
+ *
+ * - `stateless`: shards are computed from the pool map, so any client can compute any tenant's shard locally.
+ * - `isolated`: the cluster assigns and stores each shard, and no two tenants share more than `overlapMax` workers.
  */
 export type PoolClass = 'stateless' | 'isolated'
 
+/** The settings of a shuffle-sharded worker pool. */
 export interface PoolSpec {
-  /** Workers of one tenant. */
+  /**
+   * Workers per tenant: 1 to 64 (at most 8 in an isolated pool), and no more than `workersMax`.
+   * @defaultValue 4
+   */
   readonly shardSize: number
+  /**
+   * Whether shards are computed from the map or assigned by the cluster.
+   * @defaultValue `'stateless'`
+   */
   readonly class: PoolClass
-  /** Workers that two tenants may share. Of the isolated class alone; null in the other. */
+  /**
+   * In an isolated pool, the most workers that two tenants may share: 0 to `shardSize - 1`. Null in a stateless pool.
+   * @defaultValue half of `shardSize`, rounded down, in an isolated pool
+   */
   readonly overlapMax: number | null
-  /** So many workers the map has room for: its size on the wire is made for them. */
+  /**
+   * Capacity of the pool, up to 2,000 workers. The published map is always sized for this many.
+   * @defaultValue 100
+   */
   readonly workersMax: number
-  /** The longest id of a worker. */
+  /**
+   * Maximum length of a worker ID in bytes, up to 255.
+   * @defaultValue 48
+   */
   readonly workerBytesMax: number
-  /** So many of a shard's workers may be replaced by others within an hour: who kills his workers gets no further. */
+  /**
+   * How many of a shard's workers may be replaced within an hour, 0 to 64. This bounds the blast radius of a tenant that
+   * crashes its workers.
+   * @defaultValue 2
+   */
   readonly replacementsMax: number
-  /** A worker that does not check in any more stays in its shards, marked down, for so long. */
+  /**
+   * How long a worker that stopped checking in stays in its shards, marked down, before it is replaced. Up to 1 h.
+   * @defaultValue 60000
+   */
   readonly forgetMs: number
-  /** Workers that join enter the map together, once in so long; 0: at once. */
+  /**
+   * Workers that join within this window enter the map together. Up to one hour; 0 adds each worker immediately.
+   * @defaultValue 5000
+   */
   readonly settleMs: number
-  /** What was written under an older shard is found by readers for so long. */
+  /**
+   * How long a tenant's former workers stay in its lookback, so that readers can find data written to an earlier shard.
+   * Up to 31 days.
+   * @defaultValue 0
+   */
   readonly lookbackMs: number
 }
 
-/** What a specification has where it does not say. `overlapMax` of the isolated class is half of the shard, rounded down. */
+/** Defaults for omitted fields. In an isolated pool, `overlapMax` defaults to half of `shardSize`, rounded down. */
 export const POOL_DEFAULTS = {
   shardSize: 4,
   class: 'stateless',
@@ -50,28 +83,29 @@ export const POOL_DEFAULTS = {
   lookbackMs: 0,
 } as const satisfies PoolSpec
 
-/** Of a worker, as the map shows it. Two bits on the wire. */
+/** Worker states. Each takes two bits on the wire. */
 export const WORKER = {
-  /** Has joined, and is not in the map yet. */
+  /** Joined, but not in the map yet. */
   waiting: 0,
   up: 1,
-  /** Did not check in: still in its shards. */
+  /** Missed its check-in, but is still in its shards. */
   down: 2,
-  /** In no shard; it keeps its place in the order of the deal. */
+  /** A tombstone: in no shard, but it keeps its position in the deal. */
   forgotten: 3,
 } as const
 export type WorkerState = (typeof WORKER)[keyof typeof WORKER]
 
+/** A worker in a pool map. */
 export interface PoolWorker {
   readonly id: string
   readonly zone: string
   readonly weight: number
   readonly state: WorkerState
-  /** Of the isolated class: shards name places, whoever has them; -1 in the other. */
+  /** In an isolated pool, the slot that this worker occupies; shards refer to slots. -1 in a stateless pool. */
   readonly place: number
-  /** Cluster time since which it is in the map without a break, and with this weight. */
+  /** Cluster time since which the worker has been in the map continuously with this weight. */
   readonly sinceMs: number
-  /** What it weighed before `sinceMs`; 0: it was not there. */
+  /** The weight before `sinceMs`, or 0 if the worker was not in the map. */
   readonly weightBefore: number
 }
 
@@ -104,57 +138,62 @@ export const NO_HISTORY: PoolHistory = { shardSize: NO_PEAK, spares: NO_PEAK, de
 
 /** Whether a pool with these settings records a history. */
 export const keepsHistory = (spec: PoolSpec): boolean => spec.lookbackMs > 0 && spec.class === 'stateless'
-/** How many departures its history holds. */
+/** The most departures that the pool's history can hold. */
 export const departuresMaxOf = (spec: PoolSpec): number => Math.min(spec.workersMax, LIMITS.departuresMax)
 
-/** All that decides which tenant has which workers. */
+/** Everything that determines which workers a tenant gets. */
 export interface PoolMap {
   readonly name: string
-  /** Of this pool's life: one that was deleted and made anew has a later one. */
+  /** Identifies this incarnation of the pool. It increases if the pool is deleted and recreated. */
   readonly epoch: number
-  /** Of the table of workers and the specification: grows with each change of them or of the history, but not with states alone. */
+  /** Increases when the workers, the spec or the history change, but not when only worker states change. */
   readonly version: number
   readonly spec: PoolSpec
-  /** Cluster time as of which the states are. */
+  /** Cluster time at which the worker states were read. */
   readonly clusterMs: number
-  /** In the order of their ids; those that wait are left out. */
+  /** Sorted by ID. Excludes waiting workers. */
   readonly workers: readonly PoolWorker[]
   /** Absent if the pool keeps none, or the server is too old to send it. */
   readonly history?: PoolHistory
 }
 
-/** A pool as readers see it, without its workers. */
+/** A summary of a pool, without its list of workers. */
 export interface PoolView {
   readonly name: string
+  /** Identifies this incarnation of the pool. It increases if the pool is deleted and recreated. */
   readonly epoch: number
+  /** Increases when the spec or the map changes. */
   readonly version: number
   readonly spec: PoolSpec
-  /** Workers by their states. */
+  /** Number of workers that are checking in. */
   readonly up: number
+  /** Number of workers that missed their check-in but are still in their shards. */
   readonly down: number
+  /** Number of workers that joined but are not in the map yet. */
   readonly waiting: number
+  /** Number of tombstones: former workers that are in no shard. */
   readonly forgotten: number
-  /** Nobody is forgotten for the time being: too many are missing, and it may be the cluster that does not see them. */
+  /** Replacement is suspended because so many workers are down that the cluster itself may be partitioned from them. */
   readonly frozen: boolean
-  /** Of the isolated class: tenants with a shard. */
+  /** In an isolated pool, the number of tenants with a shard. */
   readonly tenants: number
 }
 
-/** A worker as readers see it, also one that waits. `zone` and `weight` are what it said last: they enter the map with the next window. */
+/** A worker's status. `zone` and `weight` are as last reported, and enter the map with the next settle window. */
 export interface WorkerView {
   readonly id: string
   readonly zone: string
   readonly weight: number
   readonly state: WorkerState
   readonly token: number
-  /** Who joined under this id last. */
+  /** The principal that last joined with this ID. */
   readonly principal: string
   readonly ttlMs: number
-  /** Until it has to check in; 0 where it has left, or did not. */
+  /** Time until the next check-in is due; 0 if the worker left or missed it. */
   readonly remainingMs: number
 }
 
-/** From what a person wrote; absent fields have their defaults. Throws ProtocolError INVALID_ARGUMENT, which names the field. */
+/** Validates a user-supplied spec and fills in defaults. Throws ProtocolError INVALID_ARGUMENT, naming the field. */
 export function checkPoolSpec(value: unknown): PoolSpec {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('pool', 'an object', value)
   const given = value as Record<string, unknown>
@@ -223,7 +262,7 @@ export function poolFields(spec: PoolSpec): (string | number | null)[] {
 
 export const POOL_FIELDS = 9
 
-/** The specification that begins at `from`. Throws ProtocolError for what is none. */
+/** Decodes the spec that starts at index `from`. Throws ProtocolError. */
 export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
   if (f.length < from + POOL_FIELDS) throw new ProtocolError('INVALID_ARGUMENT', 'pool ends too early')
   return checkPoolSpec({
@@ -239,26 +278,26 @@ export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
   })
 }
 
-/** A tenant: any text of 1 to 255 bytes of UTF-8. */
+/** Validates a tenant: any string of 1 to 255 bytes of UTF-8. */
 export function checkTenant(value: unknown, field = 'tenant'): string {
   const tenant = checkString(value, field, LIMITS.tenantBytesMax)
   if (tenant === '') throw new ProtocolError('INVALID_ARGUMENT', `${field} must not be empty`)
   return tenant
 }
 
-/** A worker's id. Whether it is short enough for the pool is judged where the pool is known. */
+/** Validates a worker ID. The pool's own `workerBytesMax` is checked by the state machine. */
 export function checkWorkerId(value: unknown, field = 'worker'): string {
   return checkName(value, field)
 }
 
-/** A name of 1 to 32 bytes. */
+/** Validates a zone: a name of 1 to 32 bytes. */
 export function checkZone(value: unknown, field = 'zone'): string {
   const zone = checkName(value, field)
   if (utf8Bytes(zone) <= LIMITS.zoneBytesMax) return zone
   throw new ProtocolError('INVALID_ARGUMENT', `${field} must be at most ${LIMITS.zoneBytesMax} bytes`)
 }
 
-/** Among the workers of its zone: twice the weight, twice as many tenants. */
+/** Validates a weight. Within a zone, a worker with twice the weight gets about twice as many tenants. */
 export function checkWorkerWeight(value: unknown, field = 'weight'): number {
   return checkInteger(value, field, 1, LIMITS.workerWeightMax)
 }

@@ -1,13 +1,13 @@
 /**
- * Bodies of requests about quotas: the MessagePack arrays behind the headers, and their check.
+ * Bodies of quota requests, and their validation. Each is the MessagePack array that follows the request header.
  *
- *   quotaSet    [seq, lowest, knownMs, name, then the fields of the specification (spec.ts)]
+ *   quotaSet    [seq, lowest, knownMs, name, ...spec (spec.ts)]
  *   quotaDelete [seq, lowest, knownMs, name]
- *   take        [mode, then quota, cost, key of each]    (mode as in TAKE; key is null but for a perKey quota)
- *               [mode + 4, then quota, cost, key, plan of each]    (where any of them names one)
- *   draw        [quota, wanted, least, tab, spent, returned]    (tab 0: the client has none yet; it reports nothing then)
- *               [the same, then waitMs]    (only to a member whose replies have `pollMs`, see DrawnFields)
- *   keyChange   [quota, key, tokens, request]    (tokens below 0 go back; null: the key begins anew)
+ *   take        [mode, ...(quota, cost, key)]                  see TAKE; key is null except for a per-key quota
+ *               [mode + 4, ...(quota, cost, key, plan)]        if any item has a plan
+ *   draw        [quota, wanted, least, tab, spent, returned]   tab 0: no allotment yet, so nothing to report
+ *               [...the same, waitMs]                          only if the member sends `pollMs`, see DrawnFields
+ *   keyChange   [quota, key, tokens, request]                  negative tokens are refunded; null resets the key
  *   quotaGet    [name]          quotaList [prefix, after, limit]          quotaTop [name, limit]
  */
 
@@ -17,7 +17,7 @@ import { checkCount, checkInteger, checkLimit, checkNatural, checkVisible } from
 import { checkName } from '../validate/names.js'
 import { checkCost, checkQuotaKey } from './spec.js'
 
-/** Numbers on the wire. `all`: every item or none. `upTo`: of the one item, as much as there is. `peek`: takes nothing. */
+/** Take modes. `all`: every item or none. `upTo`: as much of one item's cost as is available. `peek`: takes nothing. */
 export const TAKE = { all: 0, upTo: 1, peek: 2 } as const
 export type TakeMode = (typeof TAKE)[keyof typeof TAKE]
 
@@ -25,7 +25,7 @@ export interface TakeItem {
   readonly quota: string
   readonly cost: number
   readonly key: string | null
-  /** Under which the key has its limit; left out: the quota's own. */
+  /** The plan that limits the key. If absent, the request selects no plan. */
   readonly plan?: string
 }
 
@@ -34,34 +34,39 @@ export interface TakeRequest {
   readonly items: readonly TakeItem[]
 }
 
-/** What a client asks of its member: more tokens, and a report of what became of those that it has. Cumulative since the tab was opened. */
+/** A client's prefetch of quota tokens from its member, with a cumulative usage report for its allotment. */
 export interface DrawRequest {
   readonly quota: string
-  /** 0: it only reports. */
+  /** Tokens requested. 0 only reports usage. */
   readonly wanted: number
-  /** Fewer are of no use to it yet. At most what is wanted. */
+  /** The smallest useful grant. At most `wanted`. */
   readonly least: number
+  /** ID of the client's allotment, or 0 if it has none yet. */
   readonly tab: number
   readonly spent: number
   readonly returned: number
   /**
-   * Above 0: a take waits for `least` tokens, for this long at most, and the client joins the member's queue or keeps its place.
-   * 0: nothing waits, and the client leaves the queue. DRAW_STOCK: it asks for a stock. Absent: a report, a connection's first draw,
-   * or a client of 0.2.0 or earlier.
+   * - Positive: a take waits up to this long for `least` tokens. The client joins or stays in the member's queue.
+   * - 0: nothing is waiting, and the client leaves the queue.
+   * - DRAW_STOCK: the client asks for a stock.
+   * - Absent: a report, a connection's first draw, or a client of 0.2.0 or earlier.
    */
   readonly waitMs?: number
 }
 
-/** In place of `waitMs`: nothing waits. The client wants to hold `wanted` tokens in all for future tryTake calls that cost up to `least`. */
+/**
+ * A `waitMs` that means nothing is waiting: the client wants to hold `wanted` tokens in all for future tryTake calls
+ * that cost up to `least`.
+ */
 export const DRAW_STOCK = -1
 
-/** Puts right what was counted under a key of a perKey quota: once the cost of some work is known, or for a fresh start. */
+/** Adjusts one key of a per-key quota: settles the actual cost of some work, or resets the key. */
 export interface KeyChange {
   readonly quota: string
   readonly key: string
-  /** So many were used beyond those that were taken; below 0: so many of them were not. Null: the key begins anew, with a full bucket. */
+  /** Extra tokens to charge, or to refund if negative. Null resets the key to a full bucket. */
   readonly tokens: number | null
-  /** The name of the request: whatever comes under it again is not executed again. */
+  /** The request's ID. A repeat with the same ID is not applied again. */
   readonly request: string
 }
 
@@ -70,7 +75,7 @@ export interface TopQuery {
   readonly limit: number
 }
 
-/** Added to the mode where items have plans. */
+/** Added to the mode if the items include plans. */
 const PLANNED = 4
 
 export function takeFields({ mode, items }: TakeRequest): readonly unknown[] {
@@ -97,7 +102,7 @@ export function parseTake(fields: readonly unknown[]): TakeRequest {
   return { mode: mode as TakeMode, items }
 }
 
-/** `key` and `plan`: null where there is none. */
+/** Validates one item of a take. Pass null for an absent `key` or `plan`. */
 export function takeItem(quota: unknown, cost: unknown, key: unknown, plan: unknown = null): TakeItem {
   const item = {
     quota: checkName(quota, 'quota'),

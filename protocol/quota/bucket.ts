@@ -1,41 +1,41 @@
 /**
- * The arithmetic of token buckets, in whole numbers alone: the same in every engine, on every member, at every replay. Nothing is
- * rounded away: what flows in between two refills and is less than a micro-token is kept as a remainder. It must never overflow, and never
- * give more than the rate, however the time is cut into pieces.
+ * Token bucket arithmetic. It uses only integers, so every engine, member and replay gets the same result. Fractions of
+ * a micro-token are carried as a remainder instead of being rounded. It must never overflow, and never exceed the rate,
+ * however an interval is split into refills.
  */
 import type { Bandwidth } from './spec.js'
 
 /** Micro-tokens in a token. */
 export const MICRO = 1_000_000
-/** Of the written rate, in thousandths. */
+/** The share of the configured rate at which buckets refill, in thousandths. */
 export const SHARE = {
-  /** Before format 3: clocks may be so much too fast, and cluster time with them. */
+  /** Before format 3. The margin allowed for clocks, and thus cluster time, running up to 0.5% fast. */
   former: 995,
   whole: 1_000,
 } as const
 
-/** Micro-tokens per millisecond, as a reduced fraction of whole numbers. */
+/** Micro-tokens per millisecond, as a reduced fraction. */
 export interface Rate {
   readonly num: number
   readonly den: number
 }
 
-/** What a bucket holds. Changed in place. */
+/** The contents of a bucket. Mutated in place. */
 export interface Level {
   /** Whole micro-tokens. */
   micro: number
-  /** Of a micro-token, in parts of the rate's denominator: 0 <= rest < den. */
+  /** A fraction of a micro-token, over the rate's denominator: 0 <= rest < den. */
   rest: number
 }
 
-/** What flows in, by the cluster's clock. */
+/** The refill rate of a bandwidth, in cluster time. */
 export function rateOf({ tokens, perMs }: Pick<Bandwidth, 'tokens' | 'perMs'>, share: number = SHARE.whole): Rate {
   const num = tokens * ((MICRO * share) / 1_000)
   const common = greatest(num, perMs)
   return { num: num / common, den: perMs / common }
 }
 
-/** Lets flow in what comes in `elapsedMs` whole milliseconds; above `capMicro` nothing stays. */
+/** Adds the tokens that accrue in `elapsedMs`, an integer, up to `capMicro`. */
 export function refill(level: Level, { num, den }: Rate, elapsedMs: number, capMicro: number): void {
   const flow = num * elapsedMs + level.rest
   let micro: number
@@ -46,7 +46,7 @@ export function refill(level: Level, { num, den }: Rate, elapsedMs: number, capM
   } else {
     const exact = BigInt(num) * BigInt(elapsedMs) + BigInt(level.rest)
     const whole = exact / BigInt(den)
-    // More than any bucket holds is as much as any other such number.
+    // Clamp before converting, so that the result is exact.
     micro = level.micro + Number(whole < BigInt(capMicro) ? whole : BigInt(capMicro))
     level.rest = Number(exact % BigInt(den))
   }
@@ -56,7 +56,7 @@ export function refill(level: Level, { num, den }: Rate, elapsedMs: number, capM
   } else level.micro = micro
 }
 
-/** Whole milliseconds until there are `wantMicro`, if nothing is taken and the bucket is large enough. At most 2^53 - 1. */
+/** Milliseconds until the level reaches `wantMicro`, ignoring takes and the cap. Rounded up; at most 2^53 - 1. */
 export function waitMs(level: Level, { num, den }: Rate, wantMicro: number): number {
   if (level.micro >= wantMicro) return 0
   const lacking = BigInt(wantMicro - level.micro) * BigInt(den) - BigInt(level.rest)
@@ -64,12 +64,12 @@ export function waitMs(level: Level, { num, den }: Rate, wantMicro: number): num
   return Number(ms > BigInt(Number.MAX_SAFE_INTEGER) ? BigInt(Number.MAX_SAFE_INTEGER) : ms)
 }
 
-/** Whole tokens. */
+/** Converts micro-tokens to tokens, rounding down. */
 export function tokensIn(micro: number): number {
   return Math.floor(micro / MICRO)
 }
 
-/** Greatest common divisor (Euclid) of two positive whole numbers. */
+/** Greatest common divisor of two positive integers. */
 function greatest(a: number, b: number): number {
   return b === 0 ? a : greatest(b, a % b)
 }

@@ -1,10 +1,14 @@
 /**
- * Weighted max-min fairness over whole tokens: nobody has more than he wants, and whoever has less than that has as much per weight as
- * anybody has. By filling with water: those who want least per weight are served first, the rest share what is left (Bertsekas and
- * Gallager, Data Networks, 6.5.2). What does not divide goes one by one to the largest remainders, the first of equal ones.
+ * Weighted max-min fair division of whole tokens. No claimant gets more than it wants, and one that gets less has at
+ * least as much per weight as any other. Uses water-filling: the smallest demands per weight are met first, and the
+ * others share the rest (Bertsekas and Gallager, Data Networks, 6.5.2). Tokens left over by rounding go to the largest
+ * remainders, with ties broken by index.
  */
 
-/** `wants` and `weights` are whole numbers, weights from 1. The shares add up to what is available, or to all that is wanted where that is less. */
+/**
+ * Divides `available` tokens. `wants` and `weights` are integers, and weights are at least 1. The shares sum to the
+ * lesser of `available` and the total demand.
+ */
 export function share(available: number, wants: readonly number[], weights: readonly number[]): number[] {
   const shares = new Array<number>(wants.length).fill(0)
   const order = wants.map((_, at) => at).filter((at) => wants[at]! > 0)
@@ -15,7 +19,7 @@ export function share(available: number, wants: readonly number[], weights: read
   let served = 0
   for (; served < order.length; served++) {
     const at = order[served]!
-    // All of the rest want at least as much per weight: where this one cannot have all, none of them can.
+    // The remaining claimants want at least as much per weight, so if this one cannot be satisfied, none can.
     if (compared(wants[at]!, weight, left, weights[at]!) > 0) break
     shares[at] = wants[at]!
     left -= wants[at]!
@@ -25,7 +29,7 @@ export function share(available: number, wants: readonly number[], weights: read
   return shares
 }
 
-/** Nobody of these can have all: each as much as its weight. */
+/** Divides `left` in proportion to weight, among claimants that cannot be fully satisfied. */
 function divide(
   left: number,
   among: readonly number[],
@@ -45,7 +49,7 @@ function divide(
   for (const { at } of rests.slice(0, over)) shares[at]!++
 }
 
-/** left x own / all, whole, and what remains of the division. */
+/** The exact quotient and remainder of left * own / all. */
 function part(left: number, own: number, all: number): { readonly whole: number; readonly rest: number } {
   const product = left * own
   if (product <= Number.MAX_SAFE_INTEGER) {
@@ -56,7 +60,7 @@ function part(left: number, own: number, all: number): { readonly whole: number;
   return { whole: Number(exact / BigInt(all)), rest: Number(exact % BigInt(all)) }
 }
 
-/** a x b - c x d, or its sign where numbers are too large for it. */
+/** Returns a number with the sign of a * b - c * d. Exact even if the products exceed 2^53. */
 function compared(a: number, b: number, c: number, d: number): number {
   const one = a * b
   const other = c * d

@@ -1,20 +1,21 @@
 /**
- * What a quota says in the headers RateLimit and RateLimit-Policy (the IETF's draft, structured fields). Pure. Names of
- * quotas have no character that a quoted string would have to escape.
+ * Formats the RateLimit, RateLimit-Policy (IETF draft, structured fields) and Retry-After headers. Quota names contain
+ * no characters that need escaping in a quoted string.
  */
 
+/** The state of a bucket, as reported in rate limit headers. */
 export interface RateLimitState {
-  /** Tokens that are left. */
+  /** Tokens left in the bucket. */
   readonly remaining: number
-  /** Of a full bucket. */
+  /** Capacity of the bucket. */
   readonly limit: number
-  /** Until it is full again. */
+  /** Time until the bucket is full again. */
   readonly resetMs: number
-  /** Until there are more: after a denial, enough for whoever was denied. */
+  /** Time until more tokens are available; after a denial, enough for the denied request. */
   readonly nextMs?: number | undefined
 }
 
-/** `r`: whole tokens that are left. `t`: seconds until there are more; until all are there again where no more is known. */
+/** The RateLimit header. `r`: tokens left. `t`: seconds until more are available, or else until the bucket is full. */
 export function rateLimit(
   name: string,
   { remaining, resetMs, nextMs = resetMs }: Pick<RateLimitState, 'remaining' | 'resetMs' | 'nextMs'>,
@@ -28,7 +29,7 @@ const EPSILON = 1e-9
 const ACCURACY = 0.99
 
 /**
- * The sustained rate, as `q` tokens in `w` seconds: never overstated, and understated by 1% at most. Normally `q` is the
+ * The sustained rate, as `q` tokens in `w` seconds: never overstated, and at most 1% understated. Normally `q` is the
  * burst and `w` the time in which an empty bucket fills. Both must be integers, so a bucket that fills in a fraction of
  * a second gets a longer window, with all the tokens of that window. Without a rate, only the burst is stated.
  */
@@ -36,7 +37,7 @@ export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number
   if (tokensPerMs === null) return `"${name}";q=${limit}`
   const perSecond = tokensPerMs * 1_000
   let [tokens, q, w] = [limit, 0, 0]
-  // Ends by 100 tokens, when a lost fraction is less than 1%.
+  // Terminates by 100 tokens, where rounding loses less than 1%.
   do {
     w = Math.max(1, Math.ceil((tokens / perSecond) * (1 - EPSILON)))
     q = Math.max(tokens++, Math.floor(w * perSecond * (1 + EPSILON)))
@@ -44,7 +45,7 @@ export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number
   return `"${name}";q=${q};w=${w}`
 }
 
-/** Retry-After: whole seconds, one at least. */
+/** The Retry-After header: seconds, rounded up, and at least 1. */
 export function retryAfter(ms: number): string {
   return String(Math.max(1, wholeSeconds(ms)))
 }

@@ -1,11 +1,11 @@
 /**
- * Draws as the log and the links between members hold them: flat, so that an entry stays an array of plain values.
+ * Encoding of draws (token prefetches) in the log and between members. It is flat, so that a command stays an array of
+ * scalars. Below, `n × (...)` is a count followed by that many groups.
  *
- *   draw       [member, run, seq, reports, then quota, tab, spent, returned of each,
- *               wants, then quota, claims, then tokens, weight, least of each claim]
- *              between members, if takes are queued, then: [true, count, then the want's index, count, and waitedMs... of each]
- *   allocate   [71, draws, then each draw, then reserved, then quota, tokens of each]
- *              from format 4 on, if there are priorities, then: [count, then member, quota, cost, credit of each]
+ *   draw       [member, run, seq, n × (quota, tab, spent, returned), n × (quota, n × (tokens, weight, least))]
+ *              between members, if takes are queued, followed by [true, n × (index of the want, n × (waitedMs))]
+ *   allocate   [71, n × (draw), n × (quota, reserved tokens)]
+ *              from format 4, if there are priorities, followed by [n × (member, quota, cost, credit)]
  */
 import { run } from '../brands.js'
 import type { Allocate, Claim, Draw, Priority, Reserved, TabReport, Want } from '../commands.js'
@@ -26,7 +26,7 @@ export function allocateFields({ op, draws, reserved, priorities = [] }: Allocat
   return fields
 }
 
-/** Throws ProtocolError for what is no allocate of this version. */
+/** Decodes an allocate command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function allocateOfFields(f: readonly unknown[]): Allocate {
   const reader = new Reader(f, 1)
   const draws = reader.list(() => drawAt(reader))
@@ -51,7 +51,10 @@ export function drawFields(draw: Draw): readonly (Field | true)[] {
   return waits.length === 0 ? fields : [...fields, true, waits.length, ...waits.flat()]
 }
 
-/** Of another member: within its bounds; what a later version has behind it is passed over. Throws ProtocolError for what is no draw. */
+/**
+ * Decodes a draw from another member, ignoring trailing fields added by later versions. Throws ProtocolError if it is
+ * malformed or too large.
+ */
 export function drawOfFields(f: readonly unknown[]): Draw {
   const reader = new Reader(f, 0)
   const draw = drawAt(reader)
@@ -72,7 +75,7 @@ export function drawOfFields(f: readonly unknown[]): Draw {
   return { ...draw, wants }
 }
 
-/** Reports, wants and claims. */
+/** The size of a draw: its number of reports, wants and claims. */
 export function rowsOf({ reports, wants }: Draw): number {
   return wants.reduce((sum, { claims }) => sum + 1 + claims.length, reports.length)
 }

@@ -1,10 +1,11 @@
 /**
- * What a quota is: a list of bandwidths that must all admit, and how it shares with others. The shape, its limits, and its
- * two forms: an object where people write it (HTTP, the library), a flat array on the wire, in the log and in stored rows.
+ * Quota specs: their types, defaults and validation. A spec is an object in the HTTP API and the client library, and a
+ * flat array on the wire, in the log and in stored rows. Below, `n × (...)` is a count followed by that many groups.
  *
- *   fields   [parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable,
- *             bandwidths, then tokens, perMs, burst of each, keys, then key, quota of each]
- *   plans    where there are any, from format 3 on, behind that: [true, plans, then name, bandwidths and the fields of those of each]
+ *   [parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable,
+ *    n × (tokens, perMs, burst), n × (key, quota)]
+ *
+ * From format 3, if there are plans, this is followed by [true, n × (name, n × (tokens, perMs, burst))].
  */
 
 import { LIMITS } from '../limits.js'
@@ -13,68 +14,119 @@ import { checkArray, checkBoolean, checkInteger, checkNatural, checkString, chec
 import { checkName } from '../validate/names.js'
 import { describe } from '../validate/text.js'
 
-/** A token bucket: it holds `burst` tokens at most, and `tokens` flow in per `perMs` milliseconds. */
+/**
+ * One rate limit, enforced as a token bucket that refills continuously at `tokens` per `perMs` and holds up to `burst`.
+ *
+ * @example
+ * ```ts
+ * // 100 per second, with bursts of up to 200
+ * const bandwidth: Bandwidth = { tokens: 100, perMs: 1_000, burst: 200 }
+ * ```
+ */
 export interface Bandwidth {
+  /** Tokens added per period, from 1 to 1,000,000,000. */
   readonly tokens: number
+  /** Length of the period in milliseconds, from 1 ms to 31 days. */
   readonly perMs: number
+  /**
+   * Capacity of the bucket, from 1 to 1,000,000,000. No single take can cost more.
+   * @defaultValue the value of `tokens`
+   */
   readonly burst: number
 }
 
-/** What is answered where no tokens can be had because nobody leads. Either way the answer is marked. */
+/**
+ * What a take does if the cluster cannot decide, for example without a leader: `deny` fails closed and `allow` fails
+ * open. In both cases the result shows that the quota was unavailable.
+ */
 export type WhenUnavailable = 'deny' | 'allow'
 
+/** The settings of a quota: its rate limits, and how it shares a parent quota with its siblings. */
 export interface QuotaSpec {
-  /** One to four, none with the same perMs as another: whoever takes, takes from all of them. */
+  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
   readonly bandwidths: readonly Bandwidth[]
-  /** Whoever takes here takes there, too, and from its parent, and so on: all or nothing. */
+  /**
+   * The parent quota. A take is charged atomically to this quota and to all of its ancestors.
+   * @defaultValue `null`
+   */
   readonly parent: string | null
-  /** Among those of one parent, where there is not enough for all. */
+  /**
+   * This quota's share relative to its siblings when the parent's tokens are scarce, from 1 to 1,000.
+   * @defaultValue 1
+   */
   readonly weight: number
-  /** Of what the parent has, so much is this one's first. The sum over all children is at most 100. */
+  /**
+   * The percentage of the parent's tokens on which this quota has first claim. Siblings may total at most 100.
+   * @defaultValue 0
+   */
   readonly guaranteedPercent: number
-  /** Whether it may have more of the parent than it is guaranteed. */
+  /**
+   * Whether this quota may use more of the parent than `guaranteedPercent`. Must be true if that is 0.
+   * @defaultValue `true`
+   */
   readonly borrow: boolean
-  /** Tokens that a fresh bucket starts with; null: full, as those of keys always are. */
+  /**
+   * Tokens that a new bucket starts with, at most the smallest burst. Null starts full, as per-key buckets always do.
+   * @defaultValue `null`
+   */
   readonly initial: number | null
-  /** One bucket for each key. Kept in memory, with a bound of its own. It has no parent. */
+  /**
+   * Gives each key, such as a user or an IP address, its own bucket. These buckets are kept in memory instead of in the
+   * replicated log, and have their own accuracy bound. A per-key quota cannot have a parent.
+   * @defaultValue `false`
+   */
   readonly perKey: boolean
-  /** Counts, and never denies. */
+  /**
+   * Dry-run mode: takes are counted but never denied.
+   * @defaultValue `false`
+   */
   readonly shadow: boolean
+  /**
+   * Whether takes are denied or allowed while the cluster cannot decide.
+   * @defaultValue `'deny'`
+   */
   readonly whenUnavailable: WhenUnavailable
-  /** Keys with limits of their own: each names an ordinary quota. Of a perKey quota alone. */
+  /**
+   * Per-key quotas only: up to 256 overrides, each of which charges one key to an ordinary quota instead.
+   * @defaultValue `[]`
+   */
   readonly keys: readonly (readonly [key: string, quota: string])[]
-  /** Limits of which whoever takes under a key may name one; `bandwidths` is for those who name none. Of a perKey quota alone. */
+  /**
+   * Per-key quotas only: up to 100 named sets of limits, such as pricing tiers. Keys without a plan use `bandwidths`.
+   * @defaultValue `{}`
+   */
   readonly plans: Readonly<Record<string, QuotaPlan>>
 }
 
+/** A named set of limits for the keys of a per-key quota. */
 export interface QuotaPlan {
-  /** As those of a quota. */
+  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
   readonly bandwidths: readonly Bandwidth[]
 }
 
-/** A quota as readers see it. */
+/** A quota's spec and current usage. */
 export interface QuotaView {
   readonly name: string
-  /** Of this specification: changes with each of them, and only grows. */
+  /** Increases with every change of the spec. */
   readonly version: number
-  /** The version under which it was made: earlier ones are of a quota that was deleted. Left out: not known. */
+  /** The version at which the quota was created, if known. Earlier versions belong to a deleted quota of this name. */
   readonly made?: number
   readonly spec: QuotaSpec
-  /** Whole tokens of the emptiest bandwidth, by the time of the applied state; 0 for a perKey quota. */
+  /** Tokens in the emptiest bucket, as of the applied state. Always 0 for a per-key quota. */
   readonly available: number
-  /** Whole tokens that members and clients hold and have not reported as spent. */
+  /** Tokens that members and clients have prefetched and not yet reported as spent. */
   readonly outstanding: number
 }
 
-/** One of the buckets that a take comes out of: of the quota itself, or of one above it. */
+/** The level and refill rate of one bucket that a take is charged to, in the quota or in an ancestor. */
 export interface Flow {
-  /** That are there. */
+  /** Tokens in the bucket. */
   readonly tokens: number
-  /** That flow in, a millisecond. */
+  /** Tokens added per millisecond. */
   readonly perMs: number
 }
 
-/** What a specification has where it does not say. */
+/** Defaults for omitted fields. */
 export const QUOTA_DEFAULTS = {
   parent: null,
   weight: 1,
@@ -88,26 +140,26 @@ export const QUOTA_DEFAULTS = {
   plans: {},
 } as const satisfies Partial<QuotaSpec>
 
-/** The most that can ever be taken at once. */
+/** The smallest burst, which is the most that one take can cost. */
 export function burstOf({ bandwidths }: QuotaSpec): number {
   let least = Number.POSITIVE_INFINITY
   for (const { burst } of bandwidths) if (burst < least) least = burst
   return least
 }
 
-/** Tokens per millisecond that the slowest bandwidth admits in the long run. */
+/** The sustained rate of the slowest bandwidth, in tokens per millisecond. */
 export function tokensPerMsOf({ bandwidths }: QuotaSpec): number {
   let least = Number.POSITIVE_INFINITY
   for (const { tokens, perMs } of bandwidths) if (tokens / perMs < least) least = tokens / perMs
   return least
 }
 
-/** The limit of whoever names this plan; undefined where there is none of that name. */
+/** Looks up a plan by name, ignoring inherited properties such as `toString`. */
 export function planOf({ plans }: QuotaSpec, name: string): QuotaPlan | undefined {
   return Object.hasOwn(plans, name) ? plans[name] : undefined
 }
 
-/** From what a person wrote; absent fields have their defaults. Throws ProtocolError INVALID_ARGUMENT, which names the field. */
+/** Validates a user-supplied spec and fills in defaults. Throws ProtocolError INVALID_ARGUMENT, naming the field. */
 export function checkQuotaSpec(value: unknown): QuotaSpec {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('quota', 'an object', value)
   const given = value as Record<string, unknown>
@@ -133,14 +185,14 @@ export function checkQuotaSpec(value: unknown): QuotaSpec {
   })
 }
 
-/** A key of a perKey quota: any text of 1 to 255 bytes of UTF-8. */
+/** Validates a key of a per-key quota: any string of 1 to 255 bytes of UTF-8. */
 export function checkQuotaKey(value: unknown, field = 'key'): string {
   const key = checkString(value, field, LIMITS.quotaKeyBytesMax)
   if (key === '') throw new ProtocolError('INVALID_ARGUMENT', `${field} must not be empty`)
   return key
 }
 
-/** Tokens that a request costs. Whether the quota can ever admit so many is judged where the quota is known. */
+/** Validates the cost of a take. Whether it exceeds the quota's burst is checked later. */
 export function checkCost(value: unknown, field = 'cost'): number {
   return checkInteger(value, field, 1, LIMITS.quotaTokensMax)
 }
@@ -161,7 +213,7 @@ export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)
   return fields
 }
 
-/** The specification that begins at `from`, and where it ends. Throws ProtocolError for what is none. */
+/** Decodes the spec that starts at index `from`, and returns the index after it. Throws ProtocolError. */
 export function quotaOfFields(f: readonly unknown[], from: number): { readonly spec: QuotaSpec; readonly end: number } {
   let at = from + 8
   const bandwidthsAt = () => {
@@ -247,7 +299,7 @@ function checkWhenUnavailable(value: unknown): WhenUnavailable {
   throw wrong('whenUnavailable', 'deny or allow', value)
 }
 
-/** What no field says alone. */
+/** Checks the constraints that involve more than one field. */
 function related(spec: QuotaSpec): QuotaSpec {
   const { keys } = spec
   const burst = burstOf(spec)

@@ -1,6 +1,6 @@
 /**
- * Checks certificate, key and CA files for the server, the CLI and the library alike. TLS is given the certificates that were
- * checked, re-encoded, and never the file's own text: OpenSSL stops silently at the first block that it cannot read.
+ * Validates certificate, key and CA files for the server, the CLI and the client library. TLS receives the validated
+ * certificates re-encoded, never the raw file, because OpenSSL stops silently at the first block that it cannot read.
  */
 import {
   type Certificate,
@@ -14,7 +14,7 @@ import {
 } from './chain.js'
 import { type PemBlock, type PemFile, pemBlocks, pemText, TlsFault } from './pem.js'
 
-/** Node's functions, passed in because this package imports no platform. */
+/** Node's functions, injected because this package has no platform imports. */
 export interface TlsPlatform<C extends Certificate> {
   readonly X509Certificate: new (pem: string) => C
   createPrivateKey(pem: string): unknown
@@ -33,6 +33,7 @@ export interface Identity<C extends Certificate> {
   readonly pem: { readonly cert: string; readonly key: string }
 }
 
+/** The CA certificates of a trust file. */
 export interface Authorities<C extends Certificate> {
   readonly file: PemFile
   readonly certificates: readonly C[]
@@ -46,7 +47,7 @@ export type Use = 'server' | 'client'
 
 export interface IdentityCheck<C extends Certificate> {
   readonly uses: readonly Use[]
-  /** Since 1970. */
+  /** Unix time in milliseconds. */
   readonly nowMs: number
   readonly authorities?: Authorities<C> | undefined
   /** The identity in use. It is returned if the files are unchanged. */
@@ -68,7 +69,7 @@ export class CertificateReader<C extends Certificate> {
     this.#platform = platform
   }
 
-  /** Throws TlsFault. */
+  /** Reads and validates a certificate chain and its private key. Throws TlsFileError. */
   identity(cert: PemFile, key: PemFile, check: IdentityCheck<C>): Identity<C> {
     const { previous } = check
     if (previous?.cert.text === cert.text && previous.key.text === key.text) return previous
@@ -91,8 +92,8 @@ export class CertificateReader<C extends Certificate> {
   }
 
   /**
-   * Reads PEM or a SPIFFE bundle. Certificates that are not CAs, or not valid now, are tolerated if one valid CA remains.
-   * Returns `previous` if the file is unchanged. Throws TlsFault.
+   * Reads PEM or a SPIFFE bundle. Certificates that are not CAs, or not valid now, are tolerated if one valid CA
+   * remains. Returns `previous` if the file is unchanged. Throws TlsFileError.
    */
   authorities(file: PemFile, nowMs: number, previous?: Authorities<C>): Authorities<C> {
     if (previous?.file.text === file.text) return previous
@@ -139,9 +140,10 @@ export class CertificateReader<C extends Certificate> {
   }
 
   /**
-   * OpenSSL ends a chain at an intermediate CA only if that has explicit trust settings (`openssl x509 -addtrust`), which
+   * OpenSSL ends a chain at an intermediate CA only if it has explicit trust settings (`openssl x509 -addtrust`), which
    * follow the certificate as `SEQUENCE { trust SEQUENCE OF OID OPTIONAL, reject [0] OPTIONAL, ... }`. Unlike Node's
-   * `allowPartialTrustChain`, this works on Node 20.15. The settings override the CA's extended key usage, so they repeat it.
+   * `allowPartialTrustChain`, this works on Node 20.15. The settings override the CA's extended key usage, so they
+   * repeat it.
    */
   #asAnchor(certificate: C, block: PemBlock): PemBlock {
     const { atob, btoa } = this.#platform
@@ -161,19 +163,19 @@ export class CertificateReader<C extends Certificate> {
 
 const SEQUENCE = '\x30'
 
-/** With a two-byte length, which OpenSSL accepts for short contents too. */
+/** Encodes a DER sequence with a two-byte length, which OpenSSL accepts for short contents too. */
 const sequence = (content: string): string =>
   `${SEQUENCE}\x82${String.fromCharCode(content.length >> 8, content.length & 0xff)}${content}`
 
 /**
- * The `ca` option of a TLS context. It depends on the time: OpenSSL does not check the validity period of an anchor that is
- * not self-signed, so a CA has its trust settings only while it is valid.
+ * The `ca` option of a TLS context. It depends on the time: OpenSSL does not check the validity period of an anchor
+ * that is not self-signed, so a CA gets its trust settings only while it is valid.
  */
 export function trustStoreOf({ certificates, trusted }: Authorities<Certificate>, nowMs: number): string {
   return certificates.map((one, at) => (isCurrent(one, nowMs) ? trusted[at] : one.toString())).join('\n')
 }
 
-/** Checks the certificates that a peer will verify. Leftovers in the file, and roots, of which peers have their own copy, do not count. */
+/** Checks the certificates that a peer will verify. Ignores unrelated ones, and roots, which peers have themselves. */
 function checkChain(path: string, chain: Identity<Certificate>['chain'], check: IdentityCheck<Certificate>): void {
   const { uses, nowMs, authorities, previous } = check
   const [own] = chain

@@ -1,4 +1,4 @@
-/** Certificate chains: who issued whom, and for how long. OpenSSL verifies handshakes; this checks files and open connections. */
+/** X.509 path building and validity checks, for files and open connections. OpenSSL verifies the TLS handshakes. */
 
 /** The part of Node's X509Certificate that is used here. */
 export interface Certificate {
@@ -27,7 +27,7 @@ export const endMsOf = ({ validTo }: Certificate): number => parseTime(validTo)
 export const isCurrent = (certificate: Certificate, nowMs: number): boolean =>
   parseTime(certificate.validFrom) <= nowMs && nowMs <= endMsOf(certificate)
 
-/** Says why a certificate is not valid at this time. The text omits the time, so that a lasting fault is recognized as the same one. */
+/** Explains why a certificate is not valid now. Omits the current time, so that repeats produce the same message. */
 export function whyNotCurrent(certificate: Certificate, nowMs: number): string {
   const { validFrom, validTo } = certificate
   const what = nowMs > endMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
@@ -43,7 +43,7 @@ export const isAuthority = (certificate: Certificate): boolean => certificate.ca
 export const issued = (issuer: Certificate, certificate: Certificate): boolean =>
   certificate.checkIssued(issuer) && isAuthority(issuer) && certificate.verify(issuer.publicKey)
 
-/** The certificate, then its issuer, and so on. Of several issuers, takes a valid one, and of those the last to expire. */
+/** The certificate, its issuer, and so on. Among several issuers, prefers valid ones, then the last to expire. */
 export function pathOf<C extends Certificate>(certificate: C, candidates: readonly C[], nowMs: number): C[] {
   if (isSelfSigned(certificate)) return [certificate]
   const others = candidates.filter((one) => one.fingerprint256 !== certificate.fingerprint256)

@@ -1,4 +1,4 @@
-/** Finds the blocks of a PEM file, however a tool or an editor wrote it. Messages never repeat the file's content. */
+/** A lenient PEM parser. Error messages never echo the file's content. */
 
 /** A certificate, key or CA file that cannot be used. The message names the file. */
 export class TlsFault extends Error {
@@ -21,7 +21,8 @@ const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1----
 
 /**
  * Accepts what OpenSSL would skip or reject silently: indentation, any line ending, and no line break between blocks.
- * Ignores lines that start with `#` and text between blocks. Throws TlsFault unless there are blocks and all are complete.
+ * Ignores lines that start with `#` and text between blocks. Throws TlsFileError if there is no block, or one is
+ * incomplete.
  */
 export function pemBlocks({ path, text }: PemFile): PemBlock[] {
   if (text.trim() === '') throw new TlsFault(`${path}: is empty`)

@@ -1,16 +1,22 @@
-/**
- * Durations as people write them. Read as decimal digits, never as floating point: `1.1s` is 1100 ms, not 1101.
- */
+/** Parses durations such as `10s`. Uses decimal arithmetic, so that `1.1s` is 1100 ms and not 1101 ms. */
 import { ProtocolError } from '../protocol-error.js'
 import { describe } from './text.js'
 
-/** A bare number is milliseconds. */
+/**
+ * A length of time: a number of milliseconds, or a string with the unit `ms`, `s`, `m` (minutes), `h` or `d`. It must
+ * not be negative. Fractions of a millisecond are rounded up.
+ *
+ * @example
+ * ```ts
+ * const durations: Duration[] = [250, '250ms', '10s', '1.5m', '2h', '7d']
+ * ```
+ */
 export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`
 
 const UNIT_MS = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 } as const
 const WRITTEN = /^(\d{1,9})(?:\.(\d{1,6}))?(ms|s|m|h|d)$/
 
-/** Whole milliseconds, rounded up, or throws ProtocolError INVALID_ARGUMENT naming `field`. Takes '250ms', '10s', '1.5m', '2h', '7d', 250. */
+/** Converts a Duration to milliseconds, rounded up. Throws ProtocolError INVALID_ARGUMENT, naming `field`. */
 export function durationMs(value: unknown, field: string): number {
   if (typeof value === 'number' && value >= 0 && !Object.is(value, -0)) {
     const wholeMs = Math.ceil(value)

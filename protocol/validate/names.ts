@@ -1,6 +1,6 @@
 /**
- * Names of leases, holders and clients: 1 to 255 bytes of `A-Z a-z 0-9 . _ : @ / -`, no empty, `.` or `..` segment.
- * The last rule stands because URL parsers fold such segments away: another name would arrive than the one that was sent.
+ * Validates names of leases, holders and clients: 1 to 255 bytes of `A-Z a-z 0-9 . _ : @ / -`, with no empty, `.` or
+ * `..` segment. URL parsers normalize such segments away, so the server would receive a different name.
  */
 
 import { LIMITS } from '../limits.js'
@@ -9,7 +9,7 @@ import { checkText } from './checks.js'
 import { utf8Bytes } from './text.js'
 
 const ALLOWED = 'A-Z a-z 0-9 . _ : @ / -'
-// Segment and separator share no character, so both walk a name once, whatever it is.
+// Segments and separators have no character in common, so both patterns match in linear time.
 const NAME = /^[A-Za-z0-9._:@-]+(?:\/[A-Za-z0-9._:@-]+)*$/
 const PREFIX = /^(?:[A-Za-z0-9._:@-]+\/)*[A-Za-z0-9._:@-]*$/
 const DOT_SEGMENT = /(?:^|\/)\.\.?(?:\/|$)/
@@ -18,7 +18,7 @@ const BAD_CHARACTER = /[^A-Za-z0-9._:@/-]/u
 
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 
-/** Returns the name, or throws ProtocolError INVALID_ARGUMENT that names `field` and what is wrong. */
+/** Returns the name, or throws a ProtocolError INVALID_ARGUMENT that names `field` and the violation. */
 export function checkName(value: unknown, field: string): string {
   const name = checkSize(value, field)
   if (name === '') throw refuse(`${field} must not be empty`)
@@ -27,7 +27,7 @@ export function checkName(value: unknown, field: string): string {
   return name
 }
 
-/** Like checkName, for a prefix of names: may be empty, may end in `/` or within a segment. */
+/** Like checkName, but a prefix may be empty, and may end in `/` or in the middle of a segment. */
 export function checkPrefix(value: unknown, field: string): string {
   const prefix = checkSize(value, field)
   if (!PREFIX.test(prefix)) throw wrongCharacters(prefix, field)
@@ -37,7 +37,7 @@ export function checkPrefix(value: unknown, field: string): string {
 
 function checkSize(value: unknown, field: string): string {
   const text = checkText(value, field)
-  // Every allowed character is one byte; other ones are counted only to say the true size.
+  // Every allowed character is one byte. UTF-8 bytes are counted only for the error message.
   if (text.length > LIMITS.nameBytesMax) {
     throw refuse(`${field} must be at most ${LIMITS.nameBytesMax} bytes, not ${utf8Bytes(text)}`)
   }

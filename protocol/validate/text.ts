@@ -1,17 +1,17 @@
 /**
- * Sizes and pictures of values that arrived from outside. Needs no TextEncoder: protocol/ names nothing of a platform.
- * A value is never echoed at length, so that an error stays short however large its cause was.
+ * Measures strings and describes untrusted values for error messages. It avoids TextEncoder because this package uses
+ * no platform APIs. Descriptions are truncated, so that an error stays short however large the input was.
  */
 
 const ECHO_CHARS_MAX = 40
 
-/** Length in UTF-8. A lone surrogate counts three bytes, as encoders replace it. */
+/** Length in UTF-8 bytes. A lone surrogate counts as three, the size of the replacement character. */
 export function utf8Bytes(text: string): number {
   let bytes = text.length
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i)
     if (unit < 0x80) continue
-    // A pair is four bytes in two units: one more for each half. Any other unit above 0x7ff takes three.
+    // A surrogate pair is four bytes in two units. Any other unit above 0x7ff takes three bytes.
     if (unit < 0x800) bytes += 1
     else if (isPairAt(text, i)) {
       bytes += 2
@@ -25,12 +25,12 @@ function isPairAt(text: string, i: number): boolean {
   return (text.charCodeAt(i) & 0xfc00) === 0xd800 && (text.charCodeAt(i + 1) & 0xfc00) === 0xdc00
 }
 
-/** False where half of a surrogate pair stands alone: such text does not survive a trip through UTF-8. */
+/** False if the string has a lone surrogate, which would not survive a round trip through UTF-8. */
 export function isWellFormed(text: string): boolean {
   return !/\p{Surrogate}/u.test(text)
 }
 
-/** The value in a few words, for the end of "must be ..., not". */
+/** A short description of a value, to complete the message "must be ..., not". */
 export function describe(value: unknown): string {
   switch (typeof value) {
     case 'number':

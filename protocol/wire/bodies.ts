@@ -1,7 +1,6 @@
 /**
- * Bodies of requests: the MessagePack arrays behind the headers, and their check into commands and queries. The same
- * checks serve HTTP (which builds the arrays' fields by name). Every check names its field; an element too many is an
- * error, never ignored.
+ * Parses request bodies, the MessagePack arrays that follow the request headers, into commands and queries. HTTP builds
+ * the same arrays from named fields, and so shares this validation. Extra elements are rejected, never ignored.
  *
  *   acquire    [seq, lowest, knownMs, name, holder, ttlMs, waitMs, priority, lockDelayMs, meta]
  *   renew      [name, token]            release [name, token]            transfer [name, token, to]
@@ -9,8 +8,9 @@
  *   get        [name]                   list [prefix, after, limit]      time []
  *   history    [name, prefix, cursor, limit, pools?]       (name, prefix and cursor may be null)
  *   quotas: quota/bodies.ts              pools: pool/bodies.ts
- *   watch      [prefix, cursor, pools?]  (the request's id names the watch)      unwatch [watchId]
- *   pools: whether the client knows events of pools, and shall have them. Left out by those that do not.
+ *   watch      [prefix, cursor, pools?]  (the request ID identifies the watch)      unwatch [watchId]
+ *
+ * `pools` opts in to pool events. Clients that predate pools omit it.
  */
 import { clusterMs, fencingToken } from '../brands.js'
 import type { ClientCommand, RequestToken } from '../commands.js'
@@ -34,10 +34,10 @@ import {
 } from '../validate/checks.js'
 import { checkName, checkPrefix } from '../validate/names.js'
 
-/** Who sends it: gives the commands their principal and the scope of their request tokens. */
+/** The session that sent a request. It supplies the command's principal and the scope of its request token. */
 export interface Sender {
   readonly principal: string
-  /** `s:` and the session id in hex. */
+  /** `s:` and the session ID in hex. */
   readonly scope: string
 }
 
@@ -51,17 +51,17 @@ export interface HistoryQuery {
   readonly prefix: string | null
   readonly cursor: string | null
   readonly limit: number
-  /** With events of pools. */
+  /** Whether to include pool events. */
   readonly pools: boolean
 }
 export interface WatchQuery {
   readonly prefix: string
   readonly cursor: string | null
-  /** With events of pools. */
+  /** Whether to include pool events. */
   readonly pools: boolean
 }
 
-/** A change's body as a checked command. Throws ProtocolError INVALID_ARGUMENT (TOO_LARGE for meta). */
+/** Parses the body of a write. Throws ProtocolError INVALID_ARGUMENT, or TOO_LARGE for an oversized string. */
 export function parseCommand(op: Op, fields: readonly unknown[], sender: Sender): ClientCommand {
   switch (op) {
     case OP.acquire:
@@ -144,13 +144,13 @@ function parseSeq(value: unknown, field: string): number {
 function parseRequestToken(fields: readonly unknown[], sender: Sender): RequestToken {
   const key = parseSeq(fields[0], 'seq')
   const lowest = parseSeq(fields[1], 'lowest')
-  // The request itself still waits for its answer, so the lowest that does cannot be above it.
+  // This request is itself unanswered, so the lowest unanswered sequence number cannot be above it.
   if (lowest > key) throw new ProtocolError('INVALID_ARGUMENT', `lowest must be at most seq ${key}, not ${lowest}`)
   const knownMs = clusterMs(checkNatural(fields[2], 'knownMs'))
   return { scope: sender.scope, key, lowest, knownMs }
 }
 
-/** The name. */
+/** Returns the requested name. */
 export function parseGet(fields: readonly unknown[]): string {
   checkCount(fields, 1, 'get')
   return checkName(fields[0], 'name')
@@ -178,7 +178,7 @@ export function parseWatch(fields: readonly unknown[]): WatchQuery {
   return { prefix: checkPrefix(fields[0], 'prefix'), cursor: parseCursor(fields[1]), pools }
 }
 
-/** The one field that may stand behind the `count` others. */
+/** Parses the optional `pools` flag that follows the `count` required fields. */
 function parsePools(fields: readonly unknown[], count: number, what: string): boolean {
   const pools = fields[count]
   if (typeof pools === 'boolean' && fields.length === count + 1) return pools
@@ -186,18 +186,18 @@ function parsePools(fields: readonly unknown[], count: number, what: string): bo
   return false
 }
 
-/** Its size and characters alone: what it means is known where the cluster's id is. */
+/** Checks only the length and characters. decodeCursor, which needs the cluster ID, checks the rest. */
 function parseCursor(value: unknown): string | null {
   return value === null ? null : checkVisible(value, 'cursor', LIMITS.cursorBytesMax)
 }
 
-/** The watch's id. */
+/** Returns the watch ID. */
 export function parseUnwatch(fields: readonly unknown[]): number {
   checkCount(fields, 1, 'unwatch')
   return checkInteger(fields[0], 'watchId', 0, 0xffff_ffff)
 }
 
-/** `time` asks for nothing. */
+/** A `time` request has no fields. */
 export function parseTime(fields: readonly unknown[]): void {
   checkCount(fields, 0, 'time')
 }

@@ -1,8 +1,8 @@
 /**
- * Frames of the session's wire. `u8 version, u8 kind, u16 count` (big-endian), then for requests, each:
- * `u8 op, u8 class, u16 attempt, u32 id, u32 remainingMs, u32 bytes` and a MessagePack array; for every other kind one
- * MessagePack array for the whole frame. Decoding is bounded: sizes first, then depth, then shapes. Requests are in
- * request-frames.ts, maps of pools (binary, of fixed size) in pool/frames.ts. Whatever the bytes are, decoding throws ProtocolError and nothing else.
+ * Frames of the session protocol. Each starts with `u8 version, u8 kind, u16 count` (big-endian), and most continue
+ * with one MessagePack array. The exceptions are requests (request-frames.ts) and pool frames (pool/frames.ts).
+ *
+ * Decoding checks size first, then depth, then shape. For any input, it throws nothing but ProtocolError.
  */
 
 import { checkCredential } from '../access/credentials.js'
@@ -43,16 +43,20 @@ export interface Welcome {
   readonly term: number
   readonly leaderUrl: string | null
   readonly clusterMs: number
-  /** What the client must keep to: frame bytes, requests a frame, requests in flight a session. */
+  /** Limits that the client must respect: bytes per frame, requests per frame, and requests in flight per session. */
   readonly limits: { readonly frameBytesMax: number; readonly frameRequestsMax: number; readonly inFlightMax: number }
 }
 
-/** `fields` as replies.ts has them. */
+/** A reply on the wire. replies.ts defines `fields`. */
 export type WireReply = readonly [id: number, attempt: number, code: number, fields: readonly unknown[]]
 
 /**
- * A push: a lease of this client was ended by somebody else, an event of a watch, the end of a watch, or that this member is no
- * longer the one to ask (`code` says why: it shuts down, or has no quorum; the url is the leader's, where it is known).
+ * A server-initiated message.
+ *
+ * - `ended`: another party ended one of this client's leases.
+ * - `event`, `watchEnd`: a watch delivered an event, or ended.
+ * - `away`: like HTTP/2 GOAWAY, the client should use another member. `code` gives the reason (shutting down or no
+ *   quorum), and `leaderUrl` is set if the leader is known.
  */
 export type Push =
   | readonly [kind: 'ended', name: string, token: number, reason: string]
@@ -66,7 +70,7 @@ const KINDS = new Map<number, { kind: FrameKind; name: string }>(
   Object.entries(FRAME_KIND).map(([name, kind]) => [kind, { kind, name }]),
 )
 
-/** Kind and count of a frame. Throws ProtocolError (TOO_LARGE, INVALID_ARGUMENT) for anything that is no frame of this version. */
+/** Validates a frame's header and size. Throws ProtocolError INVALID_ARGUMENT or TOO_LARGE. */
 export function openFrame(frame: Uint8Array): { kind: FrameKind; count: number } {
   if (frame.length < HEAD_BYTES) throw refuse(`a frame has at least ${HEAD_BYTES} bytes, not ${frame.length}`)
   if (frame[0] !== WIRE_VERSION) throw refuse(`frame version ${frame[0]} is not spoken here (${WIRE_VERSION} is)`)
@@ -100,7 +104,7 @@ function encodeFrame(kind: FrameKind, count: number, fields: readonly unknown[])
   return frame
 }
 
-/** The fields of a frame that must be of this kind, and its count. */
+/** Decodes a frame that must be of the given kind. */
 function decodeFrame(
   frame: Uint8Array,
   kind: FrameKind,
@@ -113,7 +117,7 @@ function decodeFrame(
   return { count: head.count, fields: unpack(frame, HEAD_BYTES, frame.length, bounds) }
 }
 
-/** One message, `what`, of so many fields. */
+/** Decodes a frame that must hold one message of `fieldCount` fields. `what` names it in errors. */
 function decodeSingle(frame: Uint8Array, kind: FrameKind, fieldCount: number, what: string): readonly unknown[] {
   const { count, fields } = decodeFrame(frame, kind, BODY_BOUNDS)
   if (count !== 1) throw refuse(`a ${what} comes alone, not as one of ${count}`)
@@ -210,14 +214,14 @@ export function decodeWelcome(frame: Uint8Array): Welcome {
 }
 
 /**
- * The frame may be over frameBytesMax only if a single reply is: the caller splits by count. Throws RangeError for more
- * than LIMITS.repliesMax of them.
+ * The caller must split replies so that a frame exceeds frameBytesMax only if a single reply does. Throws RangeError
+ * for more than LIMITS.repliesMax replies.
  */
 export function encodeReplies(replies: readonly WireReply[]): Uint8Array {
   return encodeFrame(FRAME_KIND.replies, replies.length, replies)
 }
 
-/** Shapes of the replies are checked; what is in their fields is the matter of who asked. Throws ProtocolError. */
+/** Validates the envelope of each reply, but not the contents of its fields. Throws ProtocolError. */
 export function decodeReplies(frame: Uint8Array): readonly WireReply[] {
   const replies = decodeMany(frame, FRAME_KIND.replies)
   for (const reply of replies) {
@@ -270,7 +274,7 @@ function checkPush(push: readonly unknown[]): void {
   }
 }
 
-/** The last frame before the server closes a session that broke the contract or is turned away. */
+/** Encodes the last frame that the server sends before it closes a session for a protocol violation or a rejection. */
 export function encodeRefused(code: number, detail: string): Uint8Array {
   return encodeFrame(FRAME_KIND.refused, 1, [code, detail])
 }

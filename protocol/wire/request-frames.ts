@@ -1,6 +1,8 @@
 /**
- * Frames of requests, the busiest part of the wire: writing and walking one makes no object per request but its fields.
- * All that intake needs to turn a request away stands in front of its body, which is then never decoded.
+ * Writer and reader of request frames. This is the hot path, so neither allocates per request except for its fields.
+ *
+ * After the frame header, each request is `u8 op, u8 class, u16 attempt, u32 id, u32 remainingMs, u32 bytes` and a
+ * MessagePack array. That header is all that admission control needs, so a shed request's body is never decoded.
  */
 
 import { BODY_BOUNDS, packShared, unpack } from '../codec/pack.js'
@@ -12,13 +14,13 @@ import { FRAME_KIND, openFrame, WIRE_VERSION } from './frame.js'
 const FRAME_HEAD_BYTES = 4
 const REQUEST_HEAD_BYTES = 16
 const FIRST_BUFFER_BYTES = 16_384
-/** The byte of the class has the criticality in its upper half; members of 0.2.0 and before read neither. */
+/** Criticality is in the upper four bits of the class byte. Members up to 0.2.0 ignore that byte. */
 const CRITICALITY_SHIFT = 4
 const CLASS_BITS = 0x0f
 const U16_MAX = 0xffff
 const U32_MAX = 0xffff_ffff
 
-/** Gathers requests into one frame. Reused: take() starts the next frame. */
+/** Batches requests into a frame. Reusable: take() starts the next frame. */
 export class RequestFrameWriter {
   #buffer = new Uint8Array(FIRST_BUFFER_BYTES)
   #view = new DataView(this.#buffer.buffer)
@@ -35,8 +37,8 @@ export class RequestFrameWriter {
   }
 
   /**
-   * False, with nothing added, when the request does not fit the frame any more (a request that fits no frame throws
-   * TOO_LARGE). Attempts over 65,535 and times over 2^32 - 1 ms are written as these. An id that is no u32: RangeError.
+   * Appends a request, or returns false if the frame has no room for it. `attempt` and `remainingMs` are clamped to
+   * their fields. Throws TOO_LARGE if the request cannot fit any frame, and RangeError if `id` is not a u32.
    */
   add(
     op: number,
@@ -69,7 +71,7 @@ export class RequestFrameWriter {
     return true
   }
 
-  /** The frame, as bytes of its own, and a fresh start. */
+  /** Returns a copy of the frame and resets the writer. */
   take(): Uint8Array {
     this.#view.setUint8(0, WIRE_VERSION)
     this.#view.setUint8(1, FRAME_KIND.requests)
@@ -90,7 +92,7 @@ export class RequestFrameWriter {
 
 const NO_BYTES = new Uint8Array(0)
 
-/** Walks over the requests of one frame; headers are read without decoding a body. Reused for frame after frame. */
+/** Iterates over the requests of a frame, reading headers without decoding bodies. Reusable across frames. */
 export class RequestReader {
   op = 0
   workClass = 0
@@ -105,9 +107,9 @@ export class RequestReader {
   #next = 0
 
   /**
-   * Checks the whole frame's structure first: a half frame is refused before any of its requests is seen. Returns the
-   * count. The frame must not change while it is walked over. Throws ProtocolError TOO_LARGE or INVALID_ARGUMENT, and
-   * is then at its end.
+   * Starts a frame and returns its request count. The structure is validated first, so a truncated frame yields no
+   * requests. The frame must not be modified during iteration. Throws ProtocolError TOO_LARGE or INVALID_ARGUMENT,
+   * after which next() returns false.
    */
   open(frame: Uint8Array): number {
     this.#left = 0
@@ -146,13 +148,13 @@ export class RequestReader {
     return true
   }
 
-  /** Decodes the body of this request: a MessagePack array of bounded depth, or ProtocolError INVALID_ARGUMENT. */
+  /** Decodes the current request's body. Throws ProtocolError INVALID_ARGUMENT if it is malformed or too deep. */
   fields(): readonly unknown[] {
     return unpack(this.#frame, this.#body, this.#next, BODY_BOUNDS)
   }
 }
 
-/** What is not known is no reason to serve a request less, or more. */
+/** Treats unknown values, which a later version may send, as the default. */
 const criticalityOf = (value: number): Criticality =>
   value === CRITICALITY.critical || value === CRITICALITY.sheddable ? value : CRITICALITY.default
 

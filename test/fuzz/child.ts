@@ -1,5 +1,5 @@
 /**
- * Fuzzes one group of decoders: `node child.js GROUP SEED ROUNDS BYTES_MAX`. Prints each decoder's name before it begins, so that
+ * Fuzzes one group of decoders: `node child.js GROUP SEED ROUNDS BYTES_MAX`. Prints each decoder's name first, so that
  * a crash can be attributed. Exits 0 if every input was decoded or rejected with the decoder's own error.
  */
 import { writeSync } from 'node:fs'

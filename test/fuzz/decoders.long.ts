@@ -1,4 +1,4 @@
-/** The fuzz test of the decoders, with more inputs, inputs of the largest size, and a seed that changes with each commit. */
+/** The decoder fuzz test with more rounds, maximum-size inputs, and a seed that changes with each commit. */
 import t from 'tap'
 import { fuzzDecoders } from './fuzz-decoders.js'
 

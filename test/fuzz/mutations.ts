@@ -1,6 +1,6 @@
 /** Generates malformed inputs from valid ones: random mutations, and the shapes that are known to exhaust decoders. */
 
-/** Returns a whole number from 0 to `below` - 1. */
+/** Returns a random integer from 0 to `below` - 1. */
 export type Dice = (below: number) => number
 
 /** Mulberry32. */
@@ -16,7 +16,7 @@ export function diceOf(seed: number): Dice {
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
 
-/** Headers of arrays, maps, strings, byte strings and extensions that announce huge lengths, and huge counts. */
+/** Headers of arrays, maps, strings, byte strings and extensions that declare huge lengths, and huge counts. */
 const HUGE: readonly Buffer[] = [
   ...['dcffff', 'dd01ffffff', 'ddffffffff', 'deffff', 'df7fffffff', 'df80000000', 'dbffffffff', 'c6ffffffff'],
   ...['c9ffffffff00', 'ce01ffffff', 'ceffffffff', 'cf001fffffffffffff', 'cb7ff8000000000000', 'ffffffff', '0fffffff'],
@@ -57,7 +57,7 @@ export function mutated(sample: Uint8Array, dice: Dice): Buffer {
   return bytes
 }
 
-/** Inputs of up to `bytesMax` bytes: nested all the way, announcing what is not there, or well-formed and dense. */
+/** Inputs of up to `bytesMax` bytes: huge declared lengths, maximal nesting, and well-formed but dense arrays. */
 export function* extremes(bytesMax: number): Generator<Buffer> {
   yield* HUGE
   for (const level of NESTING) yield Buffer.alloc(bytesMax, level)

@@ -50,7 +50,7 @@ for await (const part of backupBytes(await store.snapshot())) parts.push(Uint8Ar
 const chunks = new ChunkReader()
 const [head, rows] = [chunks.open(parts[2]!).payload, chunks.open(parts[4]!).payload]
 
-/** A backup with correct checksums around this head and these rows, the rows cut into two chunks. */
+/** A backup with valid checksums around the given header and rows. The rows are split across two chunks. */
 const sealed = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
   const writer = new ChunkWriter()
   const cut = rowBytes.length >> 1

@@ -1,4 +1,4 @@
-/** Rules, principals and credentials: what they allow, and how they are written. */
+/** Access rules, principals and credentials: authorization, validation and encoding. */
 import {
   type AccessChange,
   accessOfFields,
@@ -23,7 +23,7 @@ import fc from '../support/fast-check.js'
 const KEY = `lh_${'k'.repeat(43)}`
 const TOKEN = `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.s`
 
-t.test('a name is allowed exactly where some rule begins it, and lies in one listed prefix then', async (t) => {
+t.test('a name is allowed if and only if a rule prefix matches, and is then under exactly one listed prefix', async (t) => {
   const texts = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 3 })
   const rules = fc.array(fc.record({ prefix: texts, verbs: fc.subarray(VERBS.slice(0, 2)) }))
   const property = fc.property(rules, texts, texts, (rules, asked, rest) => {
@@ -41,7 +41,7 @@ t.test('a name is allowed exactly where some rule begins it, and lies in one lis
   )
 })
 
-t.test('rules and principals are taken as they are meant, or refused with the cause', async (t) => {
+t.test('valid rules and principals are normalized, and invalid ones are rejected with the reason', async (t) => {
   t.same(checkRule({ prefix: '', verbs: ['access:manage', 'lease:read', 'lease:read'] }).verbs, [
     'lease:read',
     'access:manage',
@@ -56,7 +56,7 @@ t.test('rules and principals are taken as they are meant, or refused with the ca
   t.throws(() => checkKeyId(KEY), /not the key itself$/)
 })
 
-t.test('the log gives back each change of access, and guesses at none that it does not know', async (t) => {
+t.test('access changes round-trip through the log, and unknown ones are rejected', async (t) => {
   const changes: AccessChange[] = [
     { kind: 'init', hash: 'h' },
     { kind: 'rescue', hash: 'h' },
@@ -73,7 +73,7 @@ t.test('the log gives back each change of access, and guesses at none that it do
   t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
 })
 
-t.test('a credential is read however it was saved; half of one is refused, and none is repeated', async (t) => {
+t.test('credential files are read in any encoding, truncated ones are rejected, and secrets are never echoed', async (t) => {
   for (const secret of [KEY, TOKEN]) {
     const wide = () => Buffer.from(`\ufeff${secret}\r\n`, 'utf16le')
     for (const bytes of [Buffer.from(secret), Buffer.from(`\ufeff ${secret}\r\n\n`), wide(), wide().swap16()])

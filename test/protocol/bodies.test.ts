@@ -18,7 +18,7 @@ const sender = { principal: 'billing', scope: 's:00112233445566778899aabbccddeef
 const acquire: readonly unknown[] = [4, 2, 500, 'billing/leader', 'host-1', 10_000, 0, 0, 0, 'http://host-1']
 const parse = (op: Op, fields: readonly unknown[]) => parseCommand(op, fields, sender)
 
-t.test('bodies become commands on behalf of their sender', async (t) => {
+t.test("request bodies are parsed into commands with the sender's principal", async (t) => {
   const request = { scope: sender.scope, key: 4, lowest: 2, knownMs: 500 }
   const asked = { principal: 'billing', name: 'billing/leader' }
   t.same(parse(OP.acquire, acquire), {
@@ -39,7 +39,7 @@ t.test('bodies become commands on behalf of their sender', async (t) => {
   t.same(parse(OP.cancelWait, [4]), { op: OP.cancelWait, principal: 'billing', scope: sender.scope, key: 4 })
 })
 
-t.test('every wrong field of every change is refused by its name', async (t) => {
+t.test('every invalid command field is rejected with an error that names it', async (t) => {
   const shapes: [Op, readonly unknown[], readonly string[]][] = [
     [
       OP.acquire,
@@ -62,7 +62,7 @@ t.test('every wrong field of every change is refused by its name', async (t) => 
   }
 })
 
-t.test('a token of 0, -1, 1.5, 2^53 or a string names nothing', async (t) => {
+t.test('a fencing token of 0, -1, 1.5, 2^53 or a string is rejected', async (t) => {
   for (const token of [0, -1, 1.5, 2 ** 53, '17']) {
     for (const op of [OP.renew, OP.release]) {
       refused(
@@ -76,7 +76,7 @@ t.test('a token of 0, -1, 1.5, 2^53 or a string names nothing', async (t) => {
   }
 })
 
-t.test('a field too many or too few is refused, never ignored', async (t) => {
+t.test('extra and missing fields are rejected', async (t) => {
   const counted: [string, (fields: readonly unknown[]) => unknown, readonly unknown[]][] = [
     ['acquire', (f) => parse(OP.acquire, f), acquire],
     ['renew', (f) => parse(OP.renew, f), ['n', 1]],
@@ -99,7 +99,7 @@ t.test('a field too many or too few is refused, never ignored', async (t) => {
   }
 })
 
-t.test('a request cannot wait for what comes after it', async (t) => {
+t.test("lowest must not exceed the request's own sequence number", async (t) => {
   t.doesNotThrow(() => parse(OP.revoke, [4, 4, 0, 'n']))
   refused(t, () => parse(OP.revoke, [4, 5, 0, 'n']), 'INVALID_ARGUMENT', /^lowest must be at most seq 4, not 5$/)
   refused(t, () => parse(OP.acquire, acquire.with(1, 5)), 'INVALID_ARGUMENT', /^lowest must be at most seq 4/)
@@ -110,7 +110,7 @@ t.test('meta over 1 KiB is too large', async (t) => {
   t.equal(parse(OP.acquire, acquire.with(9, null)).op, OP.acquire)
 })
 
-t.test('queries are checked into their fields', async (t) => {
+t.test('queries are parsed and validated', async (t) => {
   t.equal(parseGet(['billing/leader']), 'billing/leader')
   t.same(parseList(['billing/', null, 100]), { prefix: 'billing/', after: null, limit: 100 })
   t.same(parseList(['', 'billing/a', 1]), { prefix: '', after: 'billing/a', limit: 1 })
@@ -130,13 +130,13 @@ t.test('queries are checked into their fields', async (t) => {
   refused(t, () => parseWatch(['', 7]), 'INVALID_ARGUMENT', /^cursor must be a string, not 7$/)
 })
 
-t.test('what changes nothing is no command', async (t) => {
+t.test('read operations are rejected as commands', async (t) => {
   for (const op of [OP.get, OP.list, OP.history, OP.watch, OP.unwatch, OP.time]) {
     refused(t, () => parse(op, []), 'INVALID_ARGUMENT', new RegExp(`^operation ${op} changes nothing$`))
   }
 })
 
-t.test('every operation has its class, and a retried change is more urgent than a new one', async (t) => {
+t.test('every operation has a work class, and a retried write outranks a new one', async (t) => {
   const classes: [Op, number][] = [
     [OP.renew, CLASS.renew],
     [OP.release, CLASS.release],
@@ -173,7 +173,7 @@ t.test('every operation has its class, and a retried change is more urgent than 
     [OP.poolWatch, CLASS.staleRead],
     [OP.poolUnwatch, CLASS.staleRead],
   ]
-  t.same(classes.map(([op]) => op).sort(), Object.values(OP).sort(), 'none is left out')
+  t.same(classes.map(([op]) => op).sort(), Object.values(OP).sort(), 'every operation is covered')
   for (const [op, workClass] of classes) t.equal(classOf(op, 1), workClass)
   t.equal(classOf(OP.acquire, 2), CLASS.retried)
   t.equal(classOf(OP.revoke, 2), CLASS.retried)

@@ -1,4 +1,4 @@
-/** Token buckets in whole numbers, against the same in numbers of any size; and shares, against handing tokens out one by one. */
+/** Token bucket arithmetic, checked against BigInt, and max-min fair division. */
 import {
   type Level,
   LIMITS,
@@ -23,13 +23,13 @@ const steps = fc.array(fc.oneof(fc.integer({ min: 0, max: 2_000 }), fc.integer({
   maxLength: 60,
 })
 
-/** What has flown in after so many milliseconds, exactly: micro-tokens, and what is left over in parts of the denominator. */
+/** The exact refill over `elapsedMs`: micro-tokens, and the remainder over the rate's denominator. */
 function flown({ num, den }: Rate, elapsedMs: bigint): [bigint, bigint] {
   const exact = BigInt(num) * elapsedMs
   return [exact / BigInt(den), exact % BigInt(den)]
 }
 
-t.test('however time is cut into pieces, the same flows in, and nothing is lost', async () => {
+t.test('the refill is exact however an interval is split', async () => {
   fc.assert(
     fc.property(bandwidth, steps, fc.constantFrom(SHARE.whole, SHARE.former), (given, pieces, share) => {
       const rate = rateOf(given, share)
@@ -61,7 +61,7 @@ t.test('a simulated year leaves no drift', async (t) => {
   t.equal(BigInt(level.micro), flown(rate, BigInt(elapsedMs))[0])
 })
 
-t.test('a bucket never holds more than its cap, and one whose cap has fallen is cut to it', async (t) => {
+t.test('a bucket never exceeds its cap, and is clamped when the cap is lowered', async (t) => {
   const rate = rateOf({ tokens: 10, perMs: 3 })
   const level: Level = { micro: 0, rest: 0 }
   refill(level, rate, 1, 50 * MICRO)
@@ -75,7 +75,7 @@ t.test('a bucket never holds more than its cap, and one whose cap has fallen is 
   t.equal(tokensIn(20 * MICRO - 1), 19)
 })
 
-t.test('the time to wait is the shortest after which it is there', async (t) => {
+t.test('waitMs is the shortest time after which the tokens are available', async (t) => {
   fc.assert(
     fc.property(bandwidth, fc.nat(1_000_000), fc.integer({ min: 1, max: 1_000 * MICRO }), (given, atMs, more) => {
       const rate = rateOf(given)
@@ -94,10 +94,10 @@ t.test('the time to wait is the shortest after which it is there', async (t) => 
   t.equal(waitMs({ micro: 0, rest: 0 }, slowest, Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER)
 })
 
-t.test('who wants less than his share has it, the others have as much as each other, by weight', async (t) => {
+t.test('demands below the fair share are met, and the rest is divided by weight', async (t) => {
   t.same(share(120, [1_000, 60, 10], [1, 1, 1]), [55, 55, 10])
-  t.same(share(120, [1_000, 1_000, 10], [3, 1, 1]), [83, 27, 10], 'what does not divide goes to the largest remainder')
-  t.same(share(7, [5, 5, 5], [1, 1, 1]), [3, 2, 2], 'or to the first of equal ones')
+  t.same(share(120, [1_000, 1_000, 10], [3, 1, 1]), [83, 27, 10], 'leftovers go to the largest remainder')
+  t.same(share(7, [5, 5, 5], [1, 1, 1]), [3, 2, 2], 'ties go to the first claimant')
   t.same(share(100, [10, 20], [1, 5]), [10, 20])
   t.same(share(0, [10, 0], [1, 1]), [0, 0])
   const most = LIMITS.quotaTokensMax
@@ -111,7 +111,7 @@ t.test('who wants less than his share has it, the others have as much as each ot
   t.same(share(huge, [huge, huge], [1_000, 1_000]), [(huge + 1) / 2, (huge - 1) / 2])
 })
 
-t.test('shares are max-min fair: nobody could have more but for somebody who has no more per weight', async () => {
+t.test('shares are weighted max-min fair', async () => {
   const claims = fc.array(fc.tuple(fc.nat(40), fc.integer({ min: 1, max: 5 })), { minLength: 1, maxLength: 8 })
   fc.assert(
     fc.property(fc.nat(150), claims, (available, all) => {
@@ -123,7 +123,7 @@ t.test('shares are max-min fair: nobody could have more but for somebody who has
       return shares.every((own, i) => {
         if (own > wants[i]!) return false
         if (own === wants[i]!) return true
-        // Whoever has more per weight than an unmet one has at most one token more than that.
+        // Allowing one token for rounding, no claimant has more per weight than an unsatisfied one.
         return shares.every((other, k) => (other - 1) * weights[i]! < (own + 1) * weights[k]!)
       })
     }),

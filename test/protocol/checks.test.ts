@@ -38,7 +38,7 @@ for (const [field, check, min, max] of numbers) {
   })
 }
 
-t.test('a refusal says what came instead', async (t) => {
+t.test('a validation error describes the value that was given', async (t) => {
   const said: [unknown, string][] = [
     [Number.NaN, 'NaN'],
     [Number('1e309'), 'Infinity'],
@@ -95,7 +95,7 @@ t.test('only true and false are booleans, only arrays are arrays', async (t) => 
   }
 })
 
-t.test('a refusal carries its code and the status of the one table', async (t) => {
+t.test('a ProtocolError has the HTTP status from the error table', async (t) => {
   const error = new ProtocolError('TOO_LARGE', 'meta is too large')
   t.equal(error.name, 'ProtocolError')
   t.equal(error.status, 413)

@@ -1,4 +1,4 @@
-/** The deal, held to what it promises: over generated fleets, one change at a time, and in the large by its formulas. */
+/** Shuffle sharding: properties over generated fleets, and statistics checked against their formulas. */
 import assert from 'node:assert/strict'
 import { type Card, Deck, WORKER } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
@@ -23,18 +23,18 @@ const aFleet = fc.uniqueArray(aCard, { selector: ({ id }) => id, maxLength: 40 }
 const aTenant = fc.string({ unit: 'grapheme', minLength: 1, maxLength: 12 })
 const size = fc.integer({ min: 1, max: 8 })
 
-/** Ids of the members. */
+/** The IDs of the tenant's workers. */
 function shard(cards: readonly Card[], tenant: string, k: number, replacementsMax = 2, layer = ''): string[] {
   return new Deck(cards, k, replacementsMax, layer).shardOf(tenant).members.map((at) => cards[at]!.id)
 }
 
-/** Members of `now` that were none before. */
+/** Members of `now` that are not in `before`. */
 const fresh = (before: readonly string[], now: readonly string[]) => now.filter((id) => !before.includes(id))
 
 /** Also counts as an assertion. */
 const holds = (t: Test, property: Parameters<typeof fc.assert>[0]) => t.doesNotThrow(() => fc.assert(property))
 
-t.test('a shard has k workers, or all there are, and says so', async (t) => {
+t.test('a shard has k workers, or all of them and the short flag', async (t) => {
   holds(
     t,
     fc.property(aFleet, aTenant, size, (cards, tenant, k) => {
@@ -45,23 +45,23 @@ t.test('a shard has k workers, or all there are, and says so', async (t) => {
   )
 })
 
-t.test('one worker that comes, goes or weighs something else changes one member at most', async (t) => {
+t.test('adding, removing or reweighting one worker changes at most one member of a shard', async (t) => {
   holds(
     t,
     fc.property(aFleet, aCard, fc.nat(), aTenant, size, (cards, other, pick, tenant, k) => {
       const before = shard(cards, tenant, k)
       const without = cards.filter(({ id }) => id !== other.id)
-      assert.ok(fresh(shard(without, tenant, k), shard([...without, other], tenant, k)).length <= 1, 'it comes')
+      assert.ok(fresh(shard(without, tenant, k), shard([...without, other], tenant, k)).length <= 1, 'added')
       if (cards.length === 0) return
       const at = pick % cards.length
-      assert.ok(fresh(before, shard(cards.toSpliced(at, 1), tenant, k)).length <= 1, 'it goes')
+      assert.ok(fresh(before, shard(cards.toSpliced(at, 1), tenant, k)).length <= 1, 'removed')
       const heavier = cards.map((one, i) => (i === at ? { ...one, weight: other.weight } : one))
-      assert.ok(fresh(before, shard(heavier, tenant, k)).length <= 1, 'it weighs something else')
+      assert.ok(fresh(before, shard(heavier, tenant, k)).length <= 1, 'reweighted')
     }),
   )
 })
 
-t.test('who is forgotten is replaced by one other, and never by one beyond the replacements', async (t) => {
+t.test('a forgotten worker is replaced by at most one other, from within replacementsMax', async (t) => {
   holds(
     t,
     fc.property(aFleet, aTenant, size, fc.integer({ min: 0, max: 3 }), (fleet, tenant, k, replacementsMax) => {
@@ -81,7 +81,7 @@ t.test('who is forgotten is replaced by one other, and never by one beyond the r
   )
 })
 
-t.test('a larger shard has the smaller one in it, and zones take turns while they last', async (t) => {
+t.test('a larger shard contains the smaller one, and zones are balanced until one is exhausted', async (t) => {
   holds(
     t,
     fc.property(aFleet, aTenant, size, (cards, tenant, k) => {
@@ -100,7 +100,7 @@ t.test('a larger shard has the smaller one in it, and zones take turns while the
   )
 })
 
-t.test('the order of the list, and who else asks, say nothing about a shard', async (t) => {
+t.test('a shard does not depend on the order of workers or on earlier lookups', async (t) => {
   holds(
     t,
     fc.property(aFleet, aTenant, aTenant, size, (cards, tenant, other, k) => {
@@ -112,7 +112,7 @@ t.test('the order of the list, and who else asks, say nothing about a shard', as
   )
 })
 
-t.test('shards are what they always were', async (t) => {
+t.test('shards match the golden values', async (t) => {
   const cards = fleet(12, 3).map((one, i) => ({ ...one, weight: 1 + (i % 4) }))
   t.same(
     ['tenant-42', 'ß', '👩‍🚀', 'a'.repeat(255)].map((tenant) => shard(cards, tenant, 4).join()),
@@ -121,14 +121,14 @@ t.test('shards are what they always were', async (t) => {
   t.same(shard(cards, 'tenant-42', 4, 2, 'checkout'), ['w11', 'w7', 'w6', 'w8'])
 })
 
-/** n over k. */
+/** The binomial coefficient. */
 function choose(n: number, k: number): number {
   let result = 1
   for (let i = 1; i <= k; i++) result = (result * (n - k + i)) / i
   return result
 }
 
-t.test('two tenants share as many workers as the formula says', async (t) => {
+t.test('the overlap of two tenants follows the hypergeometric distribution', async (t) => {
   const [n, k, pairs] = [20, 4, 20_000]
   const deck = new Deck(fleet(n), k, 0)
   const seen = new Array<number>(k + 1).fill(0)
@@ -144,7 +144,7 @@ t.test('two tenants share as many workers as the formula says', async (t) => {
   }
 })
 
-t.test('workers have as many tenants as their weights say', async (t) => {
+t.test('tenants are spread over workers in proportion to weight', async (t) => {
   const [n, k, tenants] = [20, 4, 10_000]
   const counts = (cards: readonly Card[], size: number) => {
     const deck = new Deck(cards, size, 2)

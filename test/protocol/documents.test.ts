@@ -1,4 +1,4 @@
-/** The checks that input passes before it is decoded. */
+/** Validation of untrusted input before it is decoded. */
 import { decodeCommands, decodeMap, encodeMap, scanJson, unpack, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
@@ -57,7 +57,7 @@ t.test('JSON is checked for depth and keys', async (t) => {
   for (const [text, message] of cases) refused(t, () => scanJson(text, 2), 'INVALID_ARGUMENT', message)
 })
 
-t.test('a pool map that announces more zones or workers than it holds is rejected', async (t) => {
+t.test('a pool map that declares more zones or workers than fit is rejected', async (t) => {
   const frame = encodeMap(poolMap({ spec: { workersMax: 12 } }), 1_000)
   const zoneCountAt = Buffer.from(frame).indexOf('\x03\x01a')
   const workerCountAt = Buffer.from(frame).indexOf('\x0c\x05w0000')

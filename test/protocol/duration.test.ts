@@ -3,7 +3,7 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 import { holds, refused } from './support.js'
 
-t.test('durations are whole milliseconds, rounded up, read as decimal digits', async (t) => {
+t.test('durations are parsed as decimals and rounded up to milliseconds', async (t) => {
   const written: [unknown, number][] = [
     [250, 250],
     [0, 0],
@@ -23,7 +23,7 @@ t.test('durations are whole milliseconds, rounded up, read as decimal digits', a
   for (const [value, ms] of written) t.equal(durationMs(value, 'ttl'), ms, String(value))
 })
 
-t.test('no decimal duration is rounded away from its exact value', async (t) => {
+t.test('decimal durations have no floating-point error', async (t) => {
   const unitMs = { ms: 1n, s: 1_000n, m: 60_000n, h: 3_600_000n, d: 86_400_000n }
   const digits = fc.record({
     whole: fc.nat({ max: 99_999_999 }),
@@ -40,7 +40,7 @@ t.test('no decimal duration is rounded away from its exact value', async (t) => 
   )
 })
 
-t.test('what is no duration is refused with the name of its field', async (t) => {
+t.test('an invalid duration is rejected with an error that names the field', async (t) => {
   const bad: unknown[] = [Number.NaN, Number.POSITIVE_INFINITY, -1, -0, 2 ** 53, null, undefined, true, 10n, [], {}]
   bad.push(
     '',

@@ -36,7 +36,7 @@ const { tree } = fc.letrec<{ tree: unknown[] }>((tie) => ({
   tree: fc.array(fc.oneof({ maxDepth: 4 }, plainLeaf, others, tie('tree')), { maxLength: 20 }),
 }))
 
-t.test('what the plain writer writes is what MessagePack is, and it gives up on everything else', async (t) => {
+t.test('the fast writer matches the general encoder or bails out', async (t) => {
   const writer = new PlainWriter()
   let written = 0
   holds(
@@ -48,7 +48,7 @@ t.test('what the plain writer writes is what MessagePack is, and it gives up on 
     }),
     400,
   )
-  t.ok(written > 0, `${written} were plain`)
+  t.ok(written > 0, `${written} took the fast path`)
   holds(
     t,
     fc.property(fc.array(plainLeaf, { maxLength: 40 }), (fields) => {
@@ -59,13 +59,13 @@ t.test('what the plain writer writes is what MessagePack is, and it gives up on 
   )
 })
 
-t.test('values that it must not write', async (t) => {
+t.test('the fast writer bails out on unsupported values', async (t) => {
   const writer = new PlainWriter()
   for (const value of [-1, -0, 0.5, 2 ** 53, Number.NaN, undefined, 'ü', new Uint8Array(1), {}, 1n])
     t.equal(writer.write(['a', [value]]), null, String(value))
 })
 
-t.test('large arrays and large frames, and small ones after them', async (t) => {
+t.test('the fast writer encodes large arrays and frames, and small ones afterward', async (t) => {
   const writer = new PlainWriter()
   for (const count of [15, 16, 65_535, 65_536]) {
     const fields = new Array(count).fill(7)
@@ -77,10 +77,10 @@ t.test('large arrays and large frames, and small ones after them', async (t) => 
   }
   const frame = new Array(50).fill('y'.repeat(65_536))
   t.equal(writer.write(frame)?.length, encode(frame).length)
-  t.equal(hex(writer.write(['z']) ?? new Uint8Array()), '91a17a', 'after the large buffer was given back')
+  t.equal(hex(writer.write(['z']) ?? new Uint8Array()), '91a17a', 'after the large buffer was released')
 })
 
-t.test('events have the same bytes on every way, whatever their texts hold', async (t) => {
+t.test('events encode to the same bytes on every path, for any strings', async (t) => {
   holds(
     t,
     fc.property(events, (event) => {
@@ -91,7 +91,7 @@ t.test('events have the same bytes on every way, whatever their texts hold', asy
   )
 })
 
-t.test('the plain reader reads what is plain, wherever it stands', async (t) => {
+t.test('the fast reader decodes supported values at any offset, within its bounds', async (t) => {
   const fields = [...edges, null, true, false, ['', ['x'.repeat(31)], 'y'.repeat(32)], 'z'.repeat(255), []]
   const bytes = Buffer.concat([Buffer.of(1), encode(fields), Buffer.of(1)])
   const read = (end: number, depthMax = 3, itemsMax = 21) =>
@@ -103,11 +103,11 @@ t.test('the plain reader reads what is plain, wherever it stands', async (t) => 
   t.equal(read(end + 1), null, 'a byte follows')
   t.ok(
     Array.from({ length: end }, (_, cut) => read(cut)).every((value) => value === null),
-    'cut anywhere',
+    'truncated at any offset',
   )
 })
 
-t.test('whatever the plain reader makes of damaged bytes, the scan passes and the decoder makes of them', async (t) => {
+t.test('corrupted input that the fast reader accepts also passes the scan and decodes identically', async (t) => {
   const reader = new PlainReader()
   const bounds = { depthMax: 2, itemsMax: 12 }
   const small = fc.array(fc.oneof(plainLeaf, fc.array(plainLeaf, { maxLength: 4 })), { maxLength: 5 })
@@ -129,7 +129,7 @@ t.test('whatever the plain reader makes of damaged bytes, the scan passes and th
   t.ok(seen.read > 100 && seen.left > 100, JSON.stringify(seen))
 })
 
-t.test('a text keeps the byte order mark that it begins with, however long it is', async (t) => {
+t.test('a string of any length keeps its leading byte order mark', async (t) => {
   const fields = [
     'ü',
     '',

@@ -42,13 +42,13 @@ function frameOf(kind: number, count: number, fields: unknown): Uint8Array {
 const helloFields: readonly unknown[] = [1, 'billing', new Uint8Array(16), 1, null]
 const welcomeFields: readonly unknown[] = [1, 'c-1', 'n1', 3, null, 0, [1, 1, 1]]
 
-t.test('a greeting looks as the format says, byte for byte', async (t) => {
+t.test('a hello frame matches the golden bytes', async (t) => {
   const bytes = Buffer.from(encodeHello(hello)).toString('hex')
   t.equal(bytes, `010100019501a762696c6c696e67c410${hello.sessionId}01c0`)
   t.same(openFrame(encodeHello(hello)), { kind: FRAME_KIND.hello, count: 1 })
 })
 
-t.test('greetings come back as they went', async (t) => {
+t.test('hello and welcome frames round-trip', async (t) => {
   holds(
     t,
     fc.property(
@@ -68,7 +68,7 @@ t.test('greetings come back as they went', async (t) => {
   }
 })
 
-t.test('a wrong field of a greeting is refused by its name', async (t) => {
+t.test('an invalid handshake field is rejected with an error that names it', async (t) => {
   const wrongHello: [number, unknown, RegExp][] = [
     [0, 2, /^version must be 1, the one spoken here, not 2$/],
     [0, null, /^version must be 1/],
@@ -114,7 +114,7 @@ t.test('a wrong field of a greeting is refused by its name', async (t) => {
   )
 })
 
-t.test('replies come back as they went, a page of leases among them', async (t) => {
+t.test('replies round-trip, including a full page of leases', async (t) => {
   const replies: fc.Arbitrary<WireReply> = fc.tuple(
     fc.integer({ min: 0, max: 0xffff_ffff }),
     fc.integer({ min: 0, max: 0xffff }),
@@ -128,11 +128,11 @@ t.test('replies come back as they went, a page of leases among them', async (t) 
   const lease = ['n'.repeat(255), 'h'.repeat(255), 1, 1, 1, 'held', 0, 'm'.repeat(1_024)]
   const page: WireReply = [1, 1, 0, [new Array(LIMITS.pageMax).fill(lease), 'n'.repeat(255)]]
   const frame = encodeReplies([page])
-  t.ok(frame.length > LIMITS.frameBytesMax, 'the largest page is more than a frame of requests may be')
+  t.ok(frame.length > LIMITS.frameBytesMax, 'the largest page exceeds the size limit of request frames')
   t.same(decodeReplies(frame), [page])
 })
 
-t.test('a reply of another shape is refused', async (t) => {
+t.test('malformed replies are rejected', async (t) => {
   const bad: [unknown, RegExp][] = [
     [[7], /^reply must be an array, not 7$/],
     [[[1, 1, 0]], /^reply takes 4 fields, not 3$/],
@@ -147,7 +147,7 @@ t.test('a reply of another shape is refused', async (t) => {
   refused(t, () => decodeReplies(frameOf(4, 2, [])), 'INVALID_ARGUMENT', /^the frame has 0 messages, but says 2$/)
 })
 
-t.test('what does not fit a frame is not encoded', async (t) => {
+t.test('frames over the count or size limit are rejected', async (t) => {
   const reply: WireReply = [1, 1, 0, []]
   t.equal(decodeReplies(encodeReplies(new Array(65_535).fill(reply))).length, 65_535)
   t.throws(() => encodeReplies(new Array(65_536).fill(reply)), { name: 'RangeError', message: /split them/ })
@@ -157,7 +157,7 @@ t.test('what does not fit a frame is not encoded', async (t) => {
   refused(t, () => decodeHello(largeHello), 'TOO_LARGE', /^a frame has at most 1048576 bytes/)
 })
 
-t.test('pushes come back as they went, and other shapes do not', async (t) => {
+t.test('pushes round-trip, and malformed ones are rejected', async (t) => {
   const pushes: Push[] = [
     ['ended', 'billing/leader', 17, 'revoked'],
     ['event', 3, 'c-1.99', [1, 2, ['x']]],
@@ -188,13 +188,13 @@ t.test('pushes come back as they went, and other shapes do not', async (t) => {
   }
 })
 
-t.test('a refusal is the last word, and is understood', async (t) => {
+t.test('a refused frame round-trips and is validated', async (t) => {
   t.same(decodeRefused(encodeRefused(28, 'shutting down')), { code: 28, detail: 'shutting down' })
   refused(t, () => decodeRefused(frameOf(6, 1, ['x', 'y'])), 'INVALID_ARGUMENT', /^code must be/)
   refused(t, () => decodeRefused(frameOf(6, 1, [1, 'x'.repeat(4_097)])), 'TOO_LARGE', /^detail must be at most 4096/)
 })
 
-t.test('frames of the other side nest no deeper than a body in a message in a frame', async (t) => {
+t.test('reply frames may nest only two levels deeper than a request body', async (t) => {
   const nested = (depth: number): unknown => (depth === 0 ? 5 : [nested(depth - 1)])
   t.same(decodeReplies(frameOf(4, 1, [[1, 1, 0, nested(4)]])), [[1, 1, 0, nested(4)]])
   refused(t, () => decodeReplies(frameOf(4, 1, [[1, 1, 0, nested(5)]])), 'INVALID_ARGUMENT', /nested deeper than 6/)

@@ -1,4 +1,4 @@
-/** Whatever arrives, decoding ends in a decoded message or in a ProtocolError: never in another error, never in a hang. */
+/** For any input, decoding returns a message or throws ProtocolError. It never hangs or throws another error. */
 import {
   decodeCommands,
   decodeHello,
@@ -30,13 +30,13 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 import { commands, holds } from './support.js'
 
-// Tens of thousands of refusals: nobody reads their stacks.
+// Capturing stacks for tens of thousands of errors would dominate the run time.
 Error.stackTraceLimit = 0
 
 const reader = new RequestReader()
 const sender = { principal: 'p', scope: 's:0' }
 
-/** True if `act` ended as it may. */
+/** Returns true if `act` succeeds or throws ProtocolError. Rethrows any other error. */
 function tame(act: () => unknown): boolean {
   try {
     act()
@@ -46,7 +46,7 @@ function tame(act: () => unknown): boolean {
   return true
 }
 
-/** Every reader of a body, on every body of the frame. */
+/** Runs every body parser on every request of the frame. */
 function readRequests(frame: Uint8Array): void {
   reader.open(frame)
   while (reader.next()) {
@@ -111,9 +111,9 @@ const samples: [string, (bytes: Uint8Array) => unknown, Uint8Array][] = [
 ]
 
 for (const [what, decode, sample] of samples) {
-  t.test(`${what}: every truncation, every flipped bit and every changed byte is tame`, async (t) => {
+  t.test(`${what}: every truncation, bit flip and byte change is decoded or rejected`, async (t) => {
     const tameHere = (bytes: Uint8Array) => tame(() => decode(bytes))
-    t.doesNotThrow(() => decode(sample), 'as it is, it is right')
+    t.doesNotThrow(() => decode(sample), 'the unmodified sample decodes')
     let judged = 0
     for (let at = 0; at < sample.length; at++) {
       if (tameHere(sample.subarray(0, at))) judged++
@@ -130,7 +130,7 @@ for (const [what, decode, sample] of samples) {
   })
 }
 
-t.test('random bytes, bare and behind a head that is right, are tame', async (t) => {
+t.test('random bytes, with or without a valid header, are decoded or rejected', async (t) => {
   const bytes = fc.uint8Array({ maxLength: 200 })
   const headed = fc
     .tuple(fc.integer({ min: 1, max: 6 }), fc.integer({ min: 0, max: 3 }), bytes)
@@ -143,7 +143,7 @@ t.test('random bytes, bare and behind a head that is right, are tame', async (t)
   holds(t, fc.property(fc.oneof(bytes, headed, bodied), allTame), 1_000)
 })
 
-t.test('large hostile bodies are judged quickly', async (t) => {
+t.test('large malicious bodies are handled quickly', async (t) => {
   const size = 1_000_000
   const shapes = [0x91, 0x90, 0x9f, 0xdd, 0xdc, 0x00, 0xc0, 0xa0, 0x80, 0xff].map((byte) => Buffer.alloc(size, byte))
   for (const shape of shapes) {

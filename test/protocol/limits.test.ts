@@ -1,7 +1,7 @@
 import { assertLimits, ERRORS, errorOfWire, LIMITS } from '@leasehold/protocol'
 import t from 'tap'
 
-t.test('limits that disagree are refused at import', async (t) => {
+t.test('assertLimits rejects inconsistent limits', async (t) => {
   const broken: [{ [K in keyof typeof LIMITS]?: number }, RegExp][] = [
     [{ ttlMsDefault: LIMITS.ttlMsMax + 1 }, /default ttl/],
     [{ ttlMsDefault: LIMITS.ttlMsMin - 1 }, /default ttl/],
@@ -27,11 +27,11 @@ t.test('limits that disagree are refused at import', async (t) => {
   }
 })
 
-t.test('every error has a wire number of its own, and finds its way back', async (t) => {
+t.test('wire numbers of errors are unique and map back to their codes', async (t) => {
   const seen = new Set<number>()
   for (const [code, row] of Object.entries(ERRORS)) {
     if (row.wire === 0) continue
-    t.notOk(seen.has(row.wire), `${code} has a number of its own`)
+    t.notOk(seen.has(row.wire), `${code} has a unique number`)
     seen.add(row.wire)
     t.equal(errorOfWire(row.wire), code)
   }

@@ -1,4 +1,4 @@
-/** Lookback as a function of one map. test/client/pool/lookback.test.ts checks it against the history that the machine records. */
+/** Lookback on a single map. test/client/pool/lookback.test.ts checks it against the state machine's history. */
 import assert from 'node:assert/strict'
 import {
   type Card,
@@ -35,7 +35,7 @@ t.test('every shard of the window is in the lookback', async (t) => {
       (changes, tenant, more) => {
         const k = 1 + more
         const workers = new Map<string, PoolWorker>()
-        /** Shards as they were, and until when. */
+        /** Past shards, and when each ended. */
         const past: { readonly members: readonly string[]; untilMs: number }[] = []
         let nowMs = 1_000_000
         const shard = () => {
@@ -59,17 +59,17 @@ t.test('every shard of the window is in the lookback', async (t) => {
         const now = [...workers.values()]
         const map = { name: 'p', epoch: 1, version: 1, spec, clusterMs: nowMs, workers: now }
         const found = lookbackOf(map, tenant).map(({ id }) => id)
-        for (const member of shard()) assert.ok(found.includes(member), 'the shard of now')
+        for (const member of shard()) assert.ok(found.includes(member), 'includes the current shard')
         for (const { members, untilMs } of past) {
           if (untilMs <= nowMs - LOOKBACK_MS) continue
-          for (const member of members) assert.ok(!workers.has(member) || found.includes(member), `${member} had it`)
+          for (const member of members) assert.ok(!workers.has(member) || found.includes(member), `includes former member ${member}`)
         }
       },
     ),
   )
 })
 
-t.test('where nothing has changed it is the shard', async (t) => {
+t.test('lookback equals the shard if nothing has changed', async (t) => {
   const workers = Array.from({ length: 9 }, (_, i): PoolWorker => {
     return { id: `w${i}`, zone: `z${i % 3}`, weight: 1, state: WORKER.up, place: -1, sinceMs: 0, weightBefore: 0 }
   })

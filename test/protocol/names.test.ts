@@ -3,7 +3,7 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 import { holds, names, refused } from './support.js'
 
-t.test('a name of allowed segments is taken as it is', async (t) => {
+t.test('valid names are returned unchanged', async (t) => {
   holds(
     t,
     fc.property(names, (name) => checkName(name, 'name') === name && checkPrefix(name, 'prefix') === name),
@@ -13,7 +13,7 @@ t.test('a name of allowed segments is taken as it is', async (t) => {
   }
 })
 
-t.test('a refused name hears which field and what is wrong with it', async (t) => {
+t.test('an invalid name is rejected with the field and the reason', async (t) => {
   const bad: [unknown, RegExp][] = [
     ['', /^holder must not be empty$/],
     ['n'.repeat(256), /^holder must be at most 255 bytes, not 256$/],
@@ -42,7 +42,7 @@ t.test('a refused name hears which field and what is wrong with it', async (t) =
   for (const [value, sentence] of bad) refused(t, () => checkName(value, 'holder'), 'INVALID_ARGUMENT', sentence)
 })
 
-t.test('every character outside the list is refused, every one inside is not', async (t) => {
+t.test('exactly the documented characters are accepted', async (t) => {
   for (let unit = 0; unit < 0x200; unit++) {
     const name = `a${String.fromCharCode(unit)}b`
     if (/^[A-Za-z0-9._:@/-]$/.test(name[1]!)) t.equal(checkName(name, 'name'), name)
@@ -69,13 +69,13 @@ t.test('a prefix may be empty or end anywhere within a name', async (t) => {
   refused(t, () => checkPrefix({}, 'prefix'), 'INVALID_ARGUMENT', /must be a string, not an object/)
 })
 
-t.test('a long hostile name is judged in no time', async (t) => {
+t.test('a long malicious name is rejected quickly', async (t) => {
   for (const text of [`${'a/'.repeat(500_000)}/`, '.'.repeat(1_000_000), `${'a.'.repeat(127)}\n`]) {
     refused(t, () => checkName(text, 'name'), 'INVALID_ARGUMENT', /^name/)
   }
 })
 
-t.test('the size in UTF-8 is what an encoder makes of the text', async (t) => {
+t.test('utf8Bytes and isWellFormed agree with TextEncoder', async (t) => {
   const units = fc.oneof(
     fc.constantFrom(
       'a',
@@ -104,7 +104,7 @@ t.test('the size in UTF-8 is what an encoder makes of the text', async (t) => {
   }
 })
 
-t.test('an error shows a value in a few words, whatever its size', async (t) => {
+t.test('describe is brief for values of any size', async (t) => {
   t.equal(describe('x'.repeat(1_000)), `the string "${'x'.repeat(40)}..."`)
   t.equal(describe(-0), '-0')
   t.equal(describe(new Uint8Array(9_999)), 'bytes')

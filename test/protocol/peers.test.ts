@@ -21,7 +21,7 @@ const three: Configuration = {
   addresses: { 'n1@a': 'h1:7421', 'n2@b': 'h2:7421', 'n3@c': 'h3:7421' },
 }
 
-t.test("a peer's name gives its member back", async (t) => {
+t.test('memberOf extracts the member from a peer ID', async (t) => {
   holds(
     t,
     fc.property(memberIds, (member) => memberOf(checkPeerId(peerIdOf(member, '0a1b'))) === member),
@@ -29,7 +29,7 @@ t.test("a peer's name gives its member back", async (t) => {
   t.equal(checkMemberId('eu/n1'), 'eu/n1')
 })
 
-t.test('what is no peer is refused', async (t) => {
+t.test('invalid member and peer IDs are rejected', async (t) => {
   refused(t, () => checkMemberId('n1@d'), 'INVALID_ARGUMENT', /^member must not have an '@'$/)
   refused(t, () => checkMemberId('', 'name'), 'INVALID_ARGUMENT', /^name must not be empty$/)
   for (const peer of ['n1', '@d', 'n1@', 'n1@d@e', '@'])
@@ -41,7 +41,7 @@ t.test('what is no peer is refused', async (t) => {
     refused(t, () => checkPeerId(value), 'INVALID_ARGUMENT', /^peer must be a string/)
 })
 
-t.test('a configuration comes back as it went, peers in the order of their names', async (t) => {
+t.test('a configuration round-trips, sorted by peer ID', async (t) => {
   holds(
     t,
     fc.property(configurations, (c) => {
@@ -59,7 +59,7 @@ t.test('a configuration comes back as it went, peers in the order of their names
 })
 
 t.test(
-  'a wiped directory may learn beside the one that it replaces, and two may not vote for one member',
+  "a member's new directory may be a learner alongside the old one, but both cannot be voters",
   async (t) => {
     const addresses = { ...three.addresses, 'n1@z': 'h1:7421' }
     t.ok(checkConfiguration({ ...three, learners: ['n1@z'], addresses }))
@@ -73,7 +73,7 @@ t.test(
   },
 )
 
-t.test('a configuration that is not well formed is refused, and says why', async (t) => {
+t.test('a malformed configuration is rejected with the reason', async (t) => {
   const many = (count: number, name: string) =>
     Array.from({ length: count }, (_, at) => `${name}${String(at).padStart(2, '0')}@d`)
   const at = (peers: readonly string[]) => Object.fromEntries(peers.map((peer) => [peer, 'h:1']))
@@ -94,6 +94,6 @@ t.test('a configuration that is not well formed is refused, and says why', async
   for (const [change, sentence] of bad) {
     const c = { ...three, ...change }
     refused(t, () => checkConfiguration(c), 'INVALID_ARGUMENT', sentence)
-    refused(t, () => configurationFields(c), 'INVALID_ARGUMENT', sentence, 'and never written')
+    refused(t, () => configurationFields(c), 'INVALID_ARGUMENT', sentence, 'encoding rejects it too')
   }
 })

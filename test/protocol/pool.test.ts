@@ -1,4 +1,4 @@
-/** What a pool may be, the two forms of its commands, and its maps on the wire. */
+/** Pool specs, the wire and log encodings of pool commands, and map frames. */
 import {
   appendHistory,
   type Command,
@@ -42,7 +42,7 @@ const sender = { principal: 'p', scope: 's:1' }
 const request = { scope: 's:1', key: 7, lowest: 5, knownMs: 100 } as never
 const first = [7, 5, 100, 'ingest']
 
-t.test('a pool has what it says, and defaults for the rest', async (t) => {
+t.test('a pool spec gets defaults for omitted fields, and round-trips', async (t) => {
   t.same(SPEC, POOL_DEFAULTS)
   t.match(checkPoolSpec({ class: 'isolated', shardSize: 5 }), { overlapMax: 2 }, 'half of the shard')
   t.match(checkPoolSpec({ class: 'isolated', overlapMax: 0 }), { overlapMax: 0 })
@@ -51,7 +51,7 @@ t.test('a pool has what it says, and defaults for the rest', async (t) => {
   }
 })
 
-t.test('what is no pool is refused by the field that is wrong', async (t) => {
+t.test('an invalid pool spec is rejected with an error that names the field', async (t) => {
   const wrong = (value: unknown, sentence: RegExp) =>
     refused(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', sentence)
   for (const value of [null, 'x', []]) wrong(value, /^pool must be an object/)
@@ -68,7 +68,7 @@ t.test('what is no pool is refused by the field that is wrong', async (t) => {
   refused(t, () => poolOfFields([4, 'stateless'], 0), 'INVALID_ARGUMENT', /^pool ends too early$/)
 })
 
-t.test('tenants are any text, zones are short names, weights are whole', async (t) => {
+t.test('tenants are any string, zones are short names, and weights are integers', async (t) => {
   for (const tenant of ['a', ' ', '👩‍🚀', '\0', 'x'.repeat(255)]) t.equal(checkTenant(tenant), tenant)
   refused(t, () => checkTenant(''), 'INVALID_ARGUMENT', /^tenant must not be empty$/)
   refused(t, () => checkTenant('x'.repeat(10_240)), 'TOO_LARGE', /^tenant must be at most 255 bytes of UTF-8$/)
@@ -111,7 +111,7 @@ const COMMANDS: readonly [Op, readonly unknown[], PoolCommand][] = [
   [OP.shardFree, [...first, 'tenant 1'], { op: OP.shardFree, ...asked, tenant: 'tenant 1', request }],
 ]
 
-t.test('commands come from the wire, and back from the log', async (t) => {
+t.test('pool commands are parsed from the wire and round-trip through the log', async (t) => {
   for (const [op, fields, command] of COMMANDS) {
     t.same(parseCommand(op, fields, sender), command)
     t.same(decodeCommands(encodeCommands([command])), [command])
@@ -148,7 +148,7 @@ const maps: fc.Arbitrary<PoolMap> = fc.record({
   workers: fc.uniqueArray(worker, { selector: ({ id }) => id, maxLength: 40 }),
 })
 
-t.test('a map comes back from its frame, its states from theirs, and both have one size', async (t) => {
+t.test('map and states frames round-trip, and have a fixed size', async (t) => {
   holds(
     t,
     fc.property(maps, (map) => {
@@ -187,7 +187,7 @@ t.test('a setting that is undefined has its default', async (t) => {
   t.same(checkPoolSpec({ shardSize: undefined, overlapMax: undefined }), SPEC)
 })
 
-t.test('the digest is that of the table: time and states say nothing to it, everything else does', async (t) => {
+t.test('the digest covers everything except the time and worker states', async (t) => {
   const one: PoolWorker = {
     id: 'w1',
     zone: 'a',
@@ -212,7 +212,7 @@ t.test('the digest is that of the table: time and states say nothing to it, ever
   }
 })
 
-t.test('a map that was cut, mixed up or made too large is refused', async (t) => {
+t.test('a truncated, corrupt or oversized map is rejected', async (t) => {
   const one: PoolWorker = {
     id: 'w1',
     zone: 'a',

@@ -1,4 +1,4 @@
-/** The rights on other quotas that changing a quota needs. */
+/** The permissions that a quota change needs on other quotas. */
 import { checkQuotaSpec, missingQuotaRight, type QuotaSpec, Rights, type Verb } from '@leasehold/protocol'
 import t from 'tap'
 

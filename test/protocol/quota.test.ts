@@ -1,4 +1,4 @@
-/** What a quota may be, its two forms, and the requests and commands about it. */
+/** Quota specs, the encodings of quota requests and commands, and rate limit headers. */
 import {
   type Allocate,
   burstOf,
@@ -65,7 +65,7 @@ const SPECS: readonly QuotaSpec[] = [
   },
 ]
 
-t.test('a specification comes back from its fields, wherever they begin', async (t) => {
+t.test('a quota spec round-trips at any offset', async (t) => {
   for (const one of SPECS) {
     const fields = ['before', ...quotaFields(one), 'after']
     t.same(quotaOfFields(fields, 1), { spec: one, end: fields.length - 1 })
@@ -76,7 +76,7 @@ t.test('a specification comes back from its fields, wherever they begin', async 
   t.equal(tokensPerMsOf(SPECS[2]!), 0.1)
 })
 
-t.test('what is no specification is refused with a word that names the field', async (t) => {
+t.test('an invalid quota spec is rejected with an error that names the field', async (t) => {
   const wrongs: [unknown, RegExp][] = [
     [null, /^quota must be an object/],
     [[], /^quota must be an object/],
@@ -138,7 +138,7 @@ t.test('what is no specification is refused with a word that names the field', a
   )
 })
 
-t.test('takes, draws and their kin are read as they were written', async (t) => {
+t.test('take, draw, top and keyChange bodies are parsed and validated', async (t) => {
   t.same(parseTake([TAKE.all, 'a', 1, null, 'b', 2, 'key']), {
     mode: TAKE.all,
     items: [
@@ -177,7 +177,7 @@ t.test('takes, draws and their kin are read as they were written', async (t) => 
     t.ok(classOf(op, 1) >= classOf(op, 2))
 })
 
-t.test('commands about quotas come back from the log as they went in', async (t) => {
+t.test('quota commands round-trip through the log', async (t) => {
   const request = { scope: 's:1', key: 7, lowest: 3, knownMs: clusterMs(5) }
   const commands: Command[] = [
     ...SPECS.map((one): Command => ({ op: OP.quotaSet, principal: 'p', name: 'q', spec: one, request })),
@@ -197,7 +197,7 @@ t.test('commands about quotas come back from the log as they went in', async (t)
   refused(t, () => parseCommand(OP.quotaSet, long, sender), 'INVALID_ARGUMENT', /^quotaSet takes/)
 })
 
-t.test('draws come back as they were, in the log and between members', async (t) => {
+t.test('draws round-trip in the log and between members', async (t) => {
   const natural = fc.nat(1_000_000)
   const draw: fc.Arbitrary<Draw> = fc.record({
     member: fc.constantFrom('n1', 'n2'),
@@ -234,7 +234,7 @@ t.test('draws come back as they were, in the log and between members', async (t)
   refused(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /ends too early/)
 })
 
-t.test('waiting times travel between members, and priorities in the log', async (t) => {
+t.test('waiting times are sent between members, and priorities are logged', async (t) => {
   const plain: Want = { quota: 'a', claims: [[1, 1, 1]] }
   const draw: Draw = { member: 'n1', run: run(1), seq: 1, reports: [], wants: [plain, { ...plain, quota: 'b' }] }
   const waiting: Draw = { ...draw, wants: [plain, { ...plain, quota: 'b', waitedMs: [70, 0] }] }
@@ -245,7 +245,7 @@ t.test('waiting times travel between members, and priorities in the log', async 
   t.same(decodeCommands(encodeCommands([{ ...allocate, draws: [waiting] }])), [allocate])
 })
 
-t.test('a draw of another member is within its bounds, or refused as too large', async (t) => {
+t.test('a draw from another member that exceeds the limits is rejected as too large', async (t) => {
   const many = (count: number, claims: number) =>
     Array.from({ length: count }, (_, n) => ({
       quota: `q${n}`,
@@ -291,7 +291,7 @@ t.test('RateLimit-Policy states the sustained rate to within 1%, and never more'
   t.same(wrong, [])
 })
 
-t.test('what headers say of a quota', async (t) => {
+t.test('the RateLimit, RateLimit-Policy and Retry-After headers are formatted correctly', async (t) => {
   t.equal(rateLimit('a/b', { remaining: 3.9, resetMs: 1 }), '"a/b";r=3;t=1')
   t.equal(rateLimit('a/b', { remaining: -1, resetMs: 0 }), '"a/b";r=0;t=0')
   t.equal(rateLimitPolicy('a', 200, 0.1), '"a";q=200;w=2')

@@ -28,7 +28,7 @@ import { commands, events, holds, names, naturals, refused, same } from './suppo
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 
-t.test('a batch of commands comes back as it went', async (t) => {
+t.test('a batch of commands round-trips', async (t) => {
   holds(
     t,
     fc.property(fc.array(commands, { maxLength: 20 }), (batch) => {
@@ -38,7 +38,7 @@ t.test('a batch of commands comes back as it went', async (t) => {
   )
 })
 
-t.test('a batch in the log looks as the format says, byte for byte', async (t) => {
+t.test('a logged batch matches the golden bytes', async (t) => {
   const batch: Command[] = [
     { op: OP.renew, principal: 'p', name: 'n', token: fencingToken(300) },
     {
@@ -52,7 +52,7 @@ t.test('a batch in the log looks as the format says, byte for byte', async (t) =
   t.equal(hex(encodeCommands(batch)), '939402a170a16ecd012c9705a170a16ea17309080793' + '05a170a16e')
 })
 
-t.test('a change of a quota holds the version that it was made for, with a request token and without', async (t) => {
+t.test('ifVersion of a quota change round-trips, with and without a request token', async (t) => {
   const spec = checkQuotaSpec({ bandwidths: [{ tokens: 1, perMs: 1_000, burst: 1 }] })
   const token = { scope: 's', key: 9, lowest: 8, knownMs: clusterMs(7) }
   const batch: Command[] = [null, token].flatMap((request) =>
@@ -64,13 +64,13 @@ t.test('a change of a quota holds the version that it was made for, with a reque
   t.same(decodeCommands(encodeCommands(batch)), batch)
 })
 
-t.test('records hold what was within the limits of another version', async (t) => {
+t.test('logged commands are decoded even if they exceed the current limits', async (t) => {
   const name = 'n'.repeat(LIMITS.nameBytesMax + 1)
   const batch: Command[] = [{ op: OP.release, principal: name, name, token: fencingToken(1) }]
   t.same(decodeCommands(encodeCommands(batch)), batch)
 })
 
-t.test('a command of a shape that is not known throws and is never guessed', async (t) => {
+t.test('a malformed or unknown command is rejected', async (t) => {
   const acquire = [1, 'p', 'n', 'h', 100, 0, 0, 0, null]
   const bad: [unknown, RegExp][] = [
     [[7], /^command must be an array, not 7$/],
@@ -147,7 +147,7 @@ t.test('the canonical bytes of an event never change', async (t) => {
   )
 })
 
-t.test('events come back as they went, with and without the links of the chain', async (t) => {
+t.test('events round-trip, with and without their chain hashes', async (t) => {
   holds(
     t,
     fc.property(events, (sent) => {
@@ -159,7 +159,7 @@ t.test('events come back as they went, with and without the links of the chain',
   )
 })
 
-t.test('an event of a shape that is not known throws and is never guessed', async (t) => {
+t.test('a malformed or unknown event is rejected', async (t) => {
   const fields = eventFields(event)
   const bad: [number, unknown, RegExp][] = [
     [0, 2, /^event version must be 1, not 2$/],
@@ -184,7 +184,7 @@ t.test('an event of a shape that is not known throws and is never guessed', asyn
   refused(t, () => chainedFromFields([]), 'INVALID_ARGUMENT', /hashes must be strings/)
 })
 
-t.test('a cursor leads back to its event in its own cluster alone', async (t) => {
+t.test('a cursor round-trips, and is valid only in its own cluster', async (t) => {
   holds(
     t,
     fc.property(names, naturals, (id, seq) => decodeCursor(encodeCursor(id, seq), id) === seq),
@@ -210,6 +210,6 @@ t.test('a cursor leads back to its event in its own cluster alone', async (t) =>
   }
 })
 
-t.test('branded numbers are numbers, and cost nothing', async (t) => {
+t.test('branded numbers are plain numbers at run time', async (t) => {
   t.same([term(1), logIndex(2), clusterMs(3), run(4)], [1, 2, 3, 4])
 })

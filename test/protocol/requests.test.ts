@@ -5,7 +5,7 @@ import fc from '../support/fast-check.js'
 import { holds, naturals, refused, same, texts } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
-/** One request of op 1 around these bytes. */
+/** A frame with one acquire request that has this body. */
 function frameAround(body: Uint8Array): Uint8Array {
   const head = Buffer.alloc(20)
   head.writeUInt32BE(0x01030001, 0)
@@ -21,7 +21,7 @@ function bodyOf(body: Uint8Array): readonly unknown[] {
 }
 const bytes = (text: string) => Buffer.from(text.replaceAll(' ', ''), 'hex')
 
-t.test('a frame of requests looks as the format says, byte for byte', async (t) => {
+t.test('a request frame matches the golden bytes', async (t) => {
   const writer = new RequestFrameWriter()
   t.ok(writer.add(OP.renew, 1, 7, 5_000, ['a', 17]))
   t.ok(writer.add(OP.acquire, 3, 0xfffffffe, 1, [null]))
@@ -31,11 +31,11 @@ t.test('a frame of requests looks as the format says, byte for byte', async (t) 
     hex(writer.take()),
     `01030002${'02010001000000070000138800000004'}92a16111${'01030003fffffffe0000000100000002'}91c0`,
   )
-  t.equal(writer.count, 0, 'taking starts over')
+  t.equal(writer.count, 0, 'take() resets the writer')
   t.equal(writer.bytes, 4)
 })
 
-t.test('whatever is written is read', async (t) => {
+t.test('requests round-trip', async (t) => {
   const scalars = fc.oneof(
     naturals,
     texts,
@@ -87,7 +87,7 @@ t.test('headers are read without their bodies', async (t) => {
   refused(t, () => reader.fields(), 'INVALID_ARGUMENT', /an array is expected/)
 })
 
-t.test('a request says how much its caller would miss it, and is of the same class whatever it says', async (t) => {
+t.test('criticality round-trips and does not affect the work class', async (t) => {
   const writer = new RequestFrameWriter()
   const said = [CRITICALITY.default, CRITICALITY.critical, CRITICALITY.sheddable]
   writer.add(OP.renew, 1, 9, 1_000, ['a', 1])
@@ -102,10 +102,10 @@ t.test('a request says how much its caller would miss it, and is of the same cla
   frame[5] = 0xf0 | CLASS.renew
   reader.open(frame)
   reader.next()
-  t.equal(reader.criticality, CRITICALITY.default, 'what a later version may say is no reason to serve it less')
+  t.equal(reader.criticality, CRITICALITY.default, 'an unknown criticality is treated as the default')
 })
 
-t.test('a half frame is refused before any of its requests is seen', async (t) => {
+t.test('a truncated frame is rejected before any of its requests is read', async (t) => {
   const writer = new RequestFrameWriter()
   for (let i = 0; i < 5; i++) writer.add(OP.renew, 1, i, 1_000, [`name-${i}`, i + 1])
   const frame = writer.take()
@@ -113,17 +113,17 @@ t.test('a half frame is refused before any of its requests is seen', async (t) =
   for (let length = 0; length < frame.length; length++) {
     const sentence = length < 4 ? /^a frame has at least 4 bytes/ : /^half a frame: it ends within request \d of 5$/
     refused(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', sentence)
-    t.notOk(reader.next(), 'nothing is seen of it')
+    t.notOk(reader.next(), 'no request is returned')
   }
   const longer = Buffer.concat([frame, Buffer.alloc(3)])
   refused(t, () => reader.open(longer), 'INVALID_ARGUMENT', /^3 bytes follow the last of 5 requests$/)
-  t.equal(reader.open(frame), 5, 'and the reader goes on with the next frame')
+  t.equal(reader.open(frame), 5, 'the reader accepts the next frame')
   t.ok(reader.next())
   refused(t, () => reader.open(longer), 'INVALID_ARGUMENT', /follow the last/)
-  t.notOk(reader.next(), 'a refused frame also ends the one before it')
+  t.notOk(reader.next(), 'a rejected frame also discards the previous one')
 })
 
-t.test('other kinds, other versions and nonsense are no frames of requests', async (t) => {
+t.test('the reader rejects other frame kinds, other versions and garbage', async (t) => {
   const reader = new RequestReader()
   const bad: [string, RegExp][] = [
     ['', /^a frame has at least 4 bytes, not 0$/],
@@ -135,19 +135,19 @@ t.test('other kinds, other versions and nonsense are no frames of requests', asy
     [hex(encodeRefused(10, 'x')), /^a frame of requests is expected/],
   ]
   for (const [frame, sentence] of bad) refused(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', sentence)
-  t.equal(reader.open(bytes('01030000')), 0, 'an empty frame asks for nothing')
+  t.equal(reader.open(bytes('01030000')), 0, 'an empty frame has no requests')
 })
 
-t.test('10,000 requests in one frame are too many, 1,024 are not', async (t) => {
+t.test('a frame may hold 1,024 requests, but not 10,000', async (t) => {
   const writer = new RequestFrameWriter()
   for (let i = 0; i < LIMITS.frameRequestsMax; i++) t.ok(writer.add(OP.time, 1, i, 1_000, []))
-  t.notOk(writer.add(OP.time, 1, 1_024, 1_000, []), 'the writer says when it is full')
+  t.notOk(writer.add(OP.time, 1, 1_024, 1_000, []), 'add() returns false when the frame is full')
   t.equal(new RequestReader().open(writer.take()), 1_024)
   const many = Buffer.concat([bytes('01032710'), Buffer.alloc(10_000 * 16)])
   refused(t, () => new RequestReader().open(many), 'TOO_LARGE', /^a frame has at most 1024 requests, not 10000$/)
 })
 
-t.test('a frame of exactly 1 MiB passes, one byte more does not', async (t) => {
+t.test('a frame of exactly 1 MiB is accepted, and one byte more is rejected', async (t) => {
   const writer = new RequestFrameWriter()
   const overhead = 4 + 16 + 1 + 5
   const fitting = 'x'.repeat(LIMITS.frameBytesMax - overhead)
@@ -160,7 +160,7 @@ t.test('a frame of exactly 1 MiB passes, one byte more does not', async (t) => {
   t.ok(reader.next())
   t.same(reader.fields(), [fitting])
   refused(t, () => writer.add(OP.get, 1, 1, 1_000, [`${fitting}x`]), 'TOO_LARGE', /^a request has at most/)
-  t.equal(writer.count, 0, 'a request that fits no frame leaves no trace')
+  t.equal(writer.count, 0, 'an oversized request leaves the writer unchanged')
   const larger = Buffer.concat([frame, Buffer.alloc(1)])
   refused(t, () => reader.open(larger), 'TOO_LARGE', /^a frame has at most 1048576 bytes, not 1048577$/)
 })
@@ -178,7 +178,7 @@ t.test('a frame grows from small to full without losing a byte', async (t) => {
   for (const field of fields) t.ok(reader.next() && reader.fields()[0] === field)
 })
 
-t.test('headers are clamped where more means nothing, and an id is never bent', async (t) => {
+t.test('attempt and remainingMs are clamped, and an invalid ID throws', async (t) => {
   const writer = new RequestFrameWriter()
   writer.add(OP.time, 70_000, 1, 2 ** 40, [])
   writer.add(OP.time, 1, 2, -5, [])
@@ -197,7 +197,7 @@ t.test('headers are clamped where more means nothing, and an id is never bent', 
   }
 })
 
-t.test('every form of MessagePack that a body may have is read', async (t) => {
+t.test('every supported MessagePack type is decoded', async (t) => {
   const good: [string, unknown[]][] = [
     ['90', []],
     ['dc0000', []],
@@ -221,7 +221,7 @@ t.test('every form of MessagePack that a body may have is read', async (t) => {
   }
 })
 
-t.test('every way to be no such array is refused', async (t) => {
+t.test('malformed and unsupported MessagePack is rejected', async (t) => {
   const bad: [string, RegExp][] = [
     ['', /there is nothing/],
     ['05', /an array is expected/],
@@ -269,17 +269,17 @@ t.test('every way to be no such array is refused', async (t) => {
   }
 })
 
-t.test('a million brackets are refused without a million calls', async (t) => {
+t.test('a million nested arrays are rejected without recursion', async (t) => {
   refused(t, () => bodyOf(Buffer.alloc(1_000_000, 0x91)), 'INVALID_ARGUMENT', /nested deeper than 4/)
 })
 
-t.test('a body has at most 1,024 values, its arrays counted', async (t) => {
+t.test('a body has at most 1,024 values, including arrays', async (t) => {
   t.equal(bodyOf(encode(new Array(1_023).fill(0))).length, 1_023)
   refused(t, () => bodyOf(encode(new Array(1_024).fill(0))), 'INVALID_ARGUMENT', /more than 1024 values/)
   refused(t, () => bodyOf(encode(new Array(600).fill([0]))), 'INVALID_ARGUMENT', /more than 1024 values/)
 })
 
-t.test('text is taken exactly where a strict decoder takes it', async (t) => {
+t.test('UTF-8 validation agrees with a strict TextDecoder', async (t) => {
   const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   const edges = fc.constantFrom(
     0x00,

@@ -1,4 +1,4 @@
-/** What the tests of protocol/ share: how a refusal is judged, and values that generate well-formed messages. */
+/** Shared helpers of the protocol tests: assertions, and generators of well-formed messages. */
 
 import { isDeepStrictEqual } from 'node:util'
 import {
@@ -23,7 +23,7 @@ import {
 import type { Test } from 'tap'
 import fc from '../support/fast-check.js'
 
-/** `act` throws a ProtocolError of this code, whose sentence matches. */
+/** Asserts that `act` throws a ProtocolError with this code and a matching message. */
 export function refused(
   t: Test,
   act: () => unknown,
@@ -39,21 +39,21 @@ export function refused(
     t.match(error.message, sentence, claim)
     return
   }
-  t.fail(`accepted what should be refused as ${code}: ${claim}`)
+  t.fail(`expected a rejection with ${code}: ${claim}`)
 }
 
-/** The property holds for generated values: an assertion of its own, so that a test of properties alone is not empty. */
+/** Checks a property and records a passing assertion, so that a test with only properties is not empty. */
 export function holds<Ts>(t: Test, property: fc.IProperty<Ts>, numRuns = 200): void {
   fc.assert(property, { numRuns })
   t.pass(`holds for ${numRuns} generated values`)
 }
 
-/** Equal in every value; generated records have no prototype, which does not matter here. */
+/** Deep equality that ignores prototypes, which generated records lack. */
 export function same(a: unknown, b: unknown): boolean {
   return isDeepStrictEqual(structuredClone(a), structuredClone(b))
 }
 
-/** What is no whole number of its field, whatever the field's bounds are. */
+/** Values that every integer field rejects, whatever its bounds. */
 export const NOT_WHOLE: readonly unknown[] = [
   Number.NaN,
   Number.POSITIVE_INFINITY,
@@ -86,7 +86,7 @@ export const naturals = fc.oneof(
   fc.constantFrom(0, 127, 128, 255, 256, 65_535, 65_536, 2 ** 32),
 )
 export const tokens = naturals.map((n) => fencingToken(Math.max(1, n)))
-// A few units of every length in UTF-8: tables of all of Unicode take a second to build.
+// A few characters of each UTF-8 length, because tables of all of Unicode take a second to build.
 export const texts = fc.string({ unit: fc.constantFrom(...'aZ~ "\n\0é߿ࠀ\ufeff\uffff😀'), maxLength: 80 })
 const keys = fc.oneof(naturals, fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength: 40 }))
 
@@ -95,7 +95,7 @@ const words = (maxLength: number) => fc.string({ unit: fc.constantFrom(...'aZ09-
 export const memberIds = names.map((name) => name.replaceAll('@', '-'))
 export const peerIds = fc.tuple(memberIds, words(16)).map(([member, directory]) => `${member}@${directory}`)
 
-/** Well-formed ones: each peer has any of the roles that go together, and each member votes under one directory. */
+/** Well-formed configurations: each peer has a valid combination of roles, and each member has one directory. */
 export const configurations: fc.Arbitrary<Configuration> = fc
   .uniqueArray(fc.tuple(peerIds, words(40), fc.constantFrom('v', 'vo', 'o', 'ol', 'l')), {
     selector: ([peer]) => peer.slice(0, peer.indexOf('@')),
