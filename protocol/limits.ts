@@ -139,8 +139,8 @@ export const LIMITS = {
 export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number }): void {
   const relations: [boolean, string][] = [
     [l.ttlMsMin <= l.ttlMsDefault && l.ttlMsDefault <= l.ttlMsMax, 'the default ttl lies within its bounds'],
-    [l.claimWithinMs < l.lostWaiterKeptMs, 'an offer ends before a lost waiter is forgotten'],
-    [l.waitMsMax + l.lostWaiterKeptMs <= l.endingKeptMs + l.retentionMs, 'a wait ends within what is remembered'],
+    [l.claimWithinMs < l.lostWaiterKeptMs, 'an offer expires before a lost waiter is dropped'],
+    [l.waitMsMax + l.lostWaiterKeptMs <= l.endingKeptMs + l.retentionMs, 'a wait ends within the retention period'],
     [2 * l.metaBytesMax + 4 * l.nameBytesMax < l.httpBodyBytesMax, 'the largest command fits an HTTP body'],
     [l.httpBodyBytesMax < l.frameBytesMax, 'the largest command fits a frame'],
     [l.frameRequestsMax <= 65_535 && l.repliesMax <= 65_535, 'the count of a frame is a u16'],
@@ -149,21 +149,21 @@ export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number })
       l.pageMax * (l.metaBytesMax + 4 * l.nameBytesMax + 256) < l.replyBytesMax,
       'the largest page of leases or events fits a reply',
     ],
-    [l.nameBytesMax + 17 < l.cursorBytesMax, 'every cursor that is given out is taken back'],
-    [l.holdMs < l.holdEveryMs, 'the horizon moves between holds'],
-    [l.beatMs < l.holdMs, 'a beat comes within a hold'],
+    [l.nameBytesMax + 17 < l.cursorBytesMax, 'every issued cursor is accepted'],
+    [l.holdMs < l.holdEveryMs, 'the watermark advances between freezes'],
+    [l.beatMs < l.holdMs, 'a time entry falls within each freeze'],
     [l.ttlMsMin * l.driftMin > 1, 'drift takes at least a millisecond off the shortest ttl'],
-    [l.tokenMax > 2 ** 12 * l.restoredTokenGap, 'four thousand restores leave tokens'],
-    [l.tokenMax / l.restoredTokensPerSecond > 8e9, 'restores find tokens until the year 2223'],
+    [l.tokenMax > 2 ** 12 * l.restoredTokenGap, 'four thousand restores leave fencing tokens'],
+    [l.tokenMax / l.restoredTokensPerSecond > 8e9, 'restores have fencing tokens until the year 2223'],
     [2 * l.votersMax <= l.peersMax, 'the voters before and after a change fit a configuration'],
-    [l.peersMax <= l.membersMax, 'every configured member has room for its run'],
-    [l.nameBytesMax + 1 + l.nonceBytesMax <= l.peerBytesMax, 'a member and its directory fit the name of a peer'],
+    [l.peersMax <= l.membersMax, 'every configured member has a row'],
+    [l.nameBytesMax + 1 + l.nonceBytesMax <= l.peerBytesMax, 'a member and its directory fit a peer ID'],
     [
       l.peersMax * (l.peerBytesMax + l.addressBytesMax + 16) < l.frameBytesMax,
       'the largest configuration fits a frame',
     ],
     [l.quotaTokensMax * 1_000_000 < Number.MAX_SAFE_INTEGER, 'a full bucket is a whole number of micro-tokens'],
-    [3 * l.drawQuotasMax < l.drawRowsMax, 'a draw of all quotas that it may have fits its bound'],
+    [3 * l.drawQuotasMax < l.drawRowsMax, 'a draw with the most quotas fits the row limit'],
     [l.quotaGrantMs * l.driftMin > 10, 'drift takes milliseconds off a draw'],
     [2 * l.quotaKeysMax * (l.quotaKeyBytesMax + l.nameBytesMax) < l.frameBytesMax, 'the largest quota fits a frame'],
     [l.isolatedShardMax <= l.shardSizeMax && l.shardSizeMax <= l.poolWorkersMax, 'the largest shard fits a pool'],
@@ -173,7 +173,7 @@ export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number })
     ],
     [l.pageDefault <= l.pageMax, 'the default page lies within its bound'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits disagree: ${claim}`)
+  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent limits: expected that ${claim}`)
 }
 
 assertLimits(LIMITS)

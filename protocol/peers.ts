@@ -35,7 +35,7 @@ const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 /** Validates a member ID: a name without `@`, which is the separator in peer IDs. */
 export function checkMemberId(value: unknown, field = 'member'): string {
   const member = checkName(value, field)
-  if (member.includes('@')) throw refuse(`${field} must not have an '@'`)
+  if (member.includes('@')) throw refuse(`${field} must not contain '@'`)
   return member
 }
 
@@ -70,12 +70,12 @@ export function checkConfiguration(c: Configuration): Configuration {
   checkList(c.learners, 'learners', LIMITS.peersMax)
   if (c.voters.length === 0) throw refuse('voters must not be empty')
   const members = c.voters.map(memberOf)
-  if (new Set(members).size < members.length) throw refuse('voters must not have two directories of one member')
-  for (const peer of c.learners) if (c.voters.includes(peer)) throw refuse(`${peer} must not vote and only learn`)
+  if (new Set(members).size < members.length) throw refuse('voters must not include two directories of one member')
+  for (const peer of c.learners) if (c.voters.includes(peer)) throw refuse(`${peer} cannot be both a voter and a learner`)
   const peers = peersOf(c)
-  if (peers.length > LIMITS.peersMax) throw refuse(`a configuration has at most ${LIMITS.peersMax} peers`)
+  if (peers.length > LIMITS.peersMax) throw refuse(`a configuration must have at most ${LIMITS.peersMax} peers`)
   for (const peer of peers) checkAddress(c.addresses[peer], `the address of ${peer}`)
-  if (Object.keys(c.addresses).length > peers.length) throw refuse('addresses must be of peers in the lists alone')
+  if (Object.keys(c.addresses).length > peers.length) throw refuse('addresses must include only configured peers')
   return c
 }
 
@@ -84,10 +84,10 @@ function checkAddress(value: unknown, field: string): string {
 }
 
 function checkList(peers: readonly PeerId[], field: string, countMax: number): void {
-  if (peers.length > countMax) throw refuse(`${field} must be at most ${countMax}`)
+  if (peers.length > countMax) throw refuse(`${field} must have at most ${countMax} peers`)
   let last = ''
   for (const peer of peers) {
-    if (checkPeerId(peer, field) <= last) throw refuse(`${field} must be sorted, and each peer there once`)
+    if (checkPeerId(peer, field) <= last) throw refuse(`${field} must be sorted and unique`)
     last = peer
   }
 }
@@ -108,13 +108,13 @@ function rolesOf(c: Configuration, peer: PeerId): number {
 
 /** Decodes the configuration that starts at index `from`. Throws ProtocolError. */
 export function configurationOfFields(fields: readonly unknown[], from = 0): Configuration {
-  if ((fields.length - from) % FIELDS_PER_PEER !== 0) throw refuse('a configuration takes three fields a peer')
+  if ((fields.length - from) % FIELDS_PER_PEER !== 0) throw refuse('a configuration takes three fields per peer')
   const found = { voters: [] as PeerId[], outgoing: [] as PeerId[], learners: [] as PeerId[] }
   const addresses: Record<PeerId, string> = {}
   let last = ''
   for (let at = from; at < fields.length; at += FIELDS_PER_PEER) {
     const peer = checkText(fields[at], 'peer')
-    if (peer <= last) throw refuse('the peers of a configuration must be sorted, and each there once')
+    if (peer <= last) throw refuse('the peers of a configuration must be sorted and unique')
     last = peer
     addresses[peer] = checkText(fields[at + 1], 'address')
     const roles = checkInteger(fields[at + 2], 'roles', 1, ROLE.voter + ROLE.outgoing + ROLE.learner)

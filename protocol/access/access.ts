@@ -76,12 +76,12 @@ export function checkVerb(value: unknown): Verb {
 /** Validates a rule, and returns it with its verbs deduplicated and in the order of VERBS. */
 export function checkRule(rule: { readonly prefix: unknown; readonly verbs: readonly unknown[] }): Rule {
   if (checkText(rule.prefix, 'prefix').endsWith('*'))
-    throw refuse('prefix needs no *: it stands for every name that begins with it, and the empty one for all')
+    throw refuse('prefix must not end in *: it already matches every name that starts with it, and "" matches all')
   const prefix = checkPrefix(rule.prefix, 'prefix')
   const verbs = rule.verbs.map(checkVerb)
-  if (verbs.length === 0) throw refuse('a rule needs a verb')
+  if (verbs.length === 0) throw refuse('a rule needs at least one verb')
   const nameless = verbs.find(isNameless)
-  if (nameless !== undefined && prefix !== '') throw refuse(`${nameless} is about no name: its rule has no prefix`)
+  if (nameless !== undefined && prefix !== '') throw refuse(`${nameless} applies to the whole cluster: remove the prefix`)
   return { prefix, verbs: VERBS.filter((verb) => verbs.includes(verb)) }
 }
 
@@ -89,20 +89,20 @@ export function checkRule(rule: { readonly prefix: unknown; readonly verbs: read
 export function checkPrincipal(value: unknown): string {
   const text = checkText(value, 'principal')
   if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return noKey(text)
-  throw refuse(`principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with a * at the end alone`)
+  throw refuse(`principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end`)
 }
 
 /** Validates the principal that owns an API key. */
 export function checkOwner(value: unknown): string {
   const name = noKey(checkName(value, 'principal'))
   const realm = Object.values(REALM).find((one) => name.startsWith(one))
-  if (realm !== undefined) throw refuse(`principals that begin with ${realm} have no keys`)
+  if (realm !== undefined) throw refuse(`principals that start with ${realm} cannot have API keys`)
   return name
 }
 
 /** An API key pasted in place of a principal would be recorded in the history, which cannot be edited. */
 function noKey(principal: string): string {
-  if (isOwnKey(principal)) throw refuse('principal must be a name, and this looks like a key')
+  if (isOwnKey(principal)) throw refuse('principal must be a name, but this looks like an API key')
   return principal
 }
 
@@ -111,5 +111,5 @@ export const keyIdOf = (hash: string): string => hash.slice(0, 16)
 
 export function checkKeyId(value: unknown): string {
   if (typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)) return value
-  throw refuse('id must be the 16 hex digits that the list of keys shows, not the key itself')
+  throw refuse('id must be the 16 hex digits shown in the key list, not the key itself')
 }

@@ -16,7 +16,7 @@ export const isToken = (text: string): boolean => /^e[wy][\w-]{10,}\.[\w-]*\.[\w
 export function checkCredential(value: unknown, field = 'credential'): string {
   if (typeof value !== 'string') throw refuse(`${field} must be a string`)
   if (value.length <= LIMITS.credentialBytesMax && /^[!-~]+$/.test(value)) return value
-  throw refuse(`${field} must be 1 to ${LIMITS.credentialBytesMax} bytes of visible ASCII, without spaces or line ends`)
+  throw refuse(`${field} must be 1 to ${LIMITS.credentialBytesMax} bytes of visible ASCII, without spaces or line breaks`)
 }
 
 /** Normalizes an ASCII file that was read as Latin-1: strips a byte order mark, UTF-16 padding and outer whitespace. */
@@ -30,17 +30,17 @@ export const asciiOfFile = (latin1: string): string =>
 export function credentialIn(latin1: string, file: string): string {
   const text = asciiOfFile(latin1)
   if (text === '') throw refuse(`${file}: is empty`)
-  if (/[^!-~]|^["'{]/.test(text)) throw refuse(`${file}: must hold one key or token, and nothing else`)
+  if (/[^!-~]|^["'{]/.test(text)) throw refuse(`${file}: must contain only an API key or a JWT`)
   const half = /^lh_[\w-]{0,42}$/.test(text) || (text.startsWith('eyJ') && !isToken(text))
-  if (half || text.length < KEY_LENGTH_MIN) throw refuse(`${file}: is cut off, or too short for a key or a token`)
-  return checkCredential(text, `${file}: its text`)
+  if (half || text.length < KEY_LENGTH_MIN) throw refuse(`${file}: is truncated or too short for an API key or a JWT`)
+  return checkCredential(text, `${file}: its content`)
 }
 
 /** Makes a path safe to print in an error. Users sometimes pass the secret itself instead of its file's path. */
 export function secretlessPath(path: string): string {
   const text = path.trim()
   const secret = isOwnKey(text) || isToken(text) || /^[0-9a-f]{32,}$|^[\w+/]{43}=$|PRIVATE KEY|^LS0tLS1/.test(text)
-  return secret ? '(a secret, it seems, where the path of its file belongs)' : path
+  return secret ? '(a secret appears to have been given instead of a file path)' : path
 }
 
 /** Redacts API keys and JWTs, also after an escaped line break. The last defense before logs and terminals. */

@@ -76,7 +76,7 @@ function changeOf(f: readonly unknown[]): AccessChange {
   if (kind === 'init' || kind === 'rescue') return { kind, hash: which }
   if (kind === 'keyRevoke') return { kind, id: which }
   if (kind === 'roleDelete') return { kind, name: which }
-  throw new ProtocolError('INVALID_ARGUMENT', `a change of access that this version does not know: ${describe(kind)}`)
+  throw new ProtocolError('INVALID_ARGUMENT', `unknown kind of access change: ${describe(kind)}`)
 }
 
 /** Splits a space-separated list of principals. */

@@ -55,7 +55,7 @@ export function unpackDocument(bytes: Uint8Array, depthMax: number): unknown {
     throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key that is "__proto__", or neither a string nor a number')
   }
   // The decoder silently keeps the last of two equal keys, so only the item count reveals a duplicate.
-  if (countItems(value) !== items) throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key twice')
+  if (countItems(value) !== items) throw new ProtocolError('INVALID_ARGUMENT', 'a map has the same key twice')
   return value
 }
 

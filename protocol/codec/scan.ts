@@ -25,11 +25,11 @@ const DEPTH_MAX = 15
 const open = new Uint32Array(DEPTH_MAX + 1)
 
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', `malformed MessagePack: ${detail}`)
-const half = () => refuse('it ends within a value')
+const half = () => refuse('it ends in the middle of a value')
 
 /** Checks that bytes[start, end) is exactly one array within `bounds`. Throws ProtocolError INVALID_ARGUMENT. */
 export function scanArray(bytes: Uint8Array, start: number, end: number, bounds: Bounds): void {
-  if (start < end && arrayHeadBytes(bytes[start]!) === 0) throw refuse('an array is expected')
+  if (start < end && arrayHeadBytes(bytes[start]!) === 0) throw refuse('expected an array')
   scanValue(bytes, start, end, bounds)
 }
 
@@ -38,7 +38,7 @@ export function scanArray(bytes: Uint8Array, start: number, end: number, bounds:
  * included. Throws ProtocolError INVALID_ARGUMENT. Formats: https://github.com/msgpack/msgpack/blob/master/spec.md
  */
 export function scanValue(bytes: Uint8Array, start: number, end: number, bounds: Bounds): number {
-  if (start >= end) throw refuse('there is nothing')
+  if (start >= end) throw refuse('the input is empty')
   const { depthMax, itemsMax, maps = false } = bounds
   let at = start
   let depth = 0
@@ -113,7 +113,7 @@ function scalarEnd(bytes: Uint8Array, at: number, end: number, maps: boolean): n
   else if (head >= 0xd9 && head <= 0xdb) return sizedEnd(bytes, at, 1 << (head - 0xd9), end, true)
   else if (isBinary(head)) return sizedEnd(bytes, at, 1 << (head - 0xc4), end, false)
   else if (head === 0xc1) throw refuse('byte 0xc1 is never used')
-  else throw refuse(maps ? 'extension types are not supported' : 'neither maps nor extensions are expected')
+  else throw refuse(maps ? 'extension types are not supported' : 'maps and extensions are not allowed')
   if (next > end) throw half()
   return next
 }

@@ -124,7 +124,7 @@ export function sharedEventBytes(event: AuditEvent): Uint8Array {
 
 function word<Word extends string>(words: Record<Word, true>, value: unknown, field: string): Word {
   if (typeof value === 'string' && Object.hasOwn(words, value)) return value as Word
-  throw new ProtocolError('INVALID_ARGUMENT', `${field} must be a word of this version, not ${describe(value)}`)
+  throw new ProtocolError('INVALID_ARGUMENT', `${field} must be a known value, not ${describe(value)}`)
 }
 
 /** A cursor has the form `clusterId.seq`. */
@@ -141,8 +141,8 @@ export function decodeCursor(cursor: string, clusterId: string): number {
   const parts = /^([!-~]+)\.(0|[1-9]\d{0,15})$/.exec(cursor)
   const seq = Number(parts?.[2])
   if (parts === null || cursor.length > LIMITS.cursorBytesMax || !Number.isSafeInteger(seq)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `cursor must be one that was given out here, not ${describe(cursor)}`)
+    throw new ProtocolError('INVALID_ARGUMENT', `cursor must be a value returned by this API, not ${describe(cursor)}`)
   }
-  if (parts[1] !== clusterId) throw new ProtocolError('CURSOR_COMPACTED', 'the cursor is of another cluster')
+  if (parts[1] !== clusterId) throw new ProtocolError('CURSOR_COMPACTED', 'the cursor belongs to another cluster')
   return seq
 }

@@ -221,7 +221,7 @@ function internalOfFields(f: readonly unknown[]): Command {
     default:
       throw new ProtocolError(
         'INVALID_ARGUMENT',
-        `command has an operation that this version does not know: ${describe(op)}`,
+        `unknown operation in command: ${describe(op)}`,
       )
   }
 }

@@ -136,7 +136,7 @@ export function appendHistory({ spec, history }: PoolMap, encoded: Uint8Array): 
 function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const count = view.getUint16(HISTORY_AT.count)
-  if (count > departuresMaxOf(spec)) throw damaged(`its history announces ${count} departures, more than fit`)
+  if (count > departuresMaxOf(spec)) throw damaged(`its history declares ${count} departures, more than fit`)
   const peakAt = (at: number): Peak => ({ value: view.getUint8(at), untilMs: view.getUint32(at + 1) * SECOND_MS })
   const departures = Array.from({ length: count }, (_, i) => {
     const at = HISTORY_AT.departures + i * departureBytes(spec)
@@ -172,9 +172,9 @@ export function decodeMap(frame: Uint8Array): PublishedMap {
   const spec = readSpec(view)
   const mapBytes = mapBytesOf(spec)
   const withHistory = frame.length !== mapBytes
-  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec)) throw damaged('its size is not that of its pool')
+  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec)) throw damaged('its size does not match its spec')
   if (frame[ZONES_AT]! > LIMITS.zonesPerPoolMax || view.getUint16(WORKERS_AT) > spec.workersMax) {
-    throw damaged('it announces more zones or workers than it can hold')
+    throw damaged('it declares more zones or workers than it can hold')
   }
   const [high, low] = digestOf(frame.subarray(0, mapBytes))
   if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low) throw damaged('its digest is wrong')
@@ -218,8 +218,8 @@ function begin(view: DataView, kind: number, { epoch, version, clusterMs }: Pool
 }
 
 function opened(frame: Uint8Array, kind: number, bytesMin: number): DataView {
-  if (openFrame(frame).kind !== kind) throw damaged('it is of another kind')
-  if (frame.length < bytesMin) throw damaged('it ends too early')
+  if (openFrame(frame).kind !== kind) throw damaged('wrong frame kind')
+  if (frame.length < bytesMin) throw damaged('it is truncated')
   return new DataView(frame.buffer, frame.byteOffset, frame.length)
 }
 
@@ -302,5 +302,5 @@ function digestOf(bytes: Uint8Array): readonly [high: number, low: number] {
 }
 
 function damaged(why: string): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `the map of a pool cannot be read: ${why}`)
+  return new ProtocolError('INVALID_ARGUMENT', `cannot decode the pool map: ${why}`)
 }

@@ -199,7 +199,7 @@ export function checkPoolSpec(value: unknown): PoolSpec {
   const given = value as Record<string, unknown>
   for (const field of Object.keys(given)) {
     if (!Object.hasOwn(POOL_DEFAULTS, field))
-      throw new ProtocolError('INVALID_ARGUMENT', `${field} is no field of a pool`)
+      throw new ProtocolError('INVALID_ARGUMENT', `${field} is not a pool field`)
   }
   const defined = Object.fromEntries(Object.entries(given).filter(([, one]) => one !== undefined))
   const spec = { ...POOL_DEFAULTS, ...defined } as Record<keyof PoolSpec, unknown>
@@ -233,7 +233,7 @@ function checkOverlap(kind: PoolClass, shardSize: number, value: unknown): numbe
     if (value === null) return null
     throw new ProtocolError(
       'INVALID_ARGUMENT',
-      'overlapMax must be null in the stateless class: its shards are drawn by chance',
+      'overlapMax must be null in the stateless class: set class to isolated to limit overlap',
     )
   }
   if (shardSize > LIMITS.isolatedShardMax) {
@@ -264,7 +264,7 @@ export const POOL_FIELDS = 9
 
 /** Decodes the spec that starts at index `from`. Throws ProtocolError. */
 export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
-  if (f.length < from + POOL_FIELDS) throw new ProtocolError('INVALID_ARGUMENT', 'pool ends too early')
+  if (f.length < from + POOL_FIELDS) throw new ProtocolError('INVALID_ARGUMENT', 'pool spec is truncated')
   return checkPoolSpec({
     shardSize: f[from],
     class: f[from + 1],

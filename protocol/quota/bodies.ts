@@ -93,7 +93,7 @@ export function parseTake(fields: readonly unknown[]): TakeRequest {
   if (!Number.isInteger(count) || count < 1 || count > LIMITS.takeItemsMax || (count > 1 && mode !== TAKE.all)) {
     throw new ProtocolError(
       'INVALID_ARGUMENT',
-      `take has 1 to ${LIMITS.takeItemsMax} items, and one alone unless all are to be taken`,
+      `take must have 1 to ${LIMITS.takeItemsMax} items, and exactly one for upTo or peek`,
     )
   }
   const items: TakeItem[] = []

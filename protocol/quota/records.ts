@@ -63,10 +63,10 @@ export function drawOfFields(f: readonly unknown[]): Draw {
   if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || most > drawClaimsMax) {
     throw new ProtocolError(
       'TOO_LARGE',
-      `a draw has at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
+      `a draw must have at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
     )
   }
-  if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw has at most ${drawRowsMax} rows`)
+  if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
   if (f[reader.at++] !== true) return draw
   const waits = new Map(
     reader.list(() => [reader.natural('want'), reader.list(() => reader.natural('waitedMs'))] as const),
@@ -129,7 +129,7 @@ class Reader {
   list<T>(item: () => T): readonly T[] {
     const items: T[] = []
     for (let left = this.natural('count'); left > 0; left--) {
-      if (this.at >= this.#fields.length) throw new ProtocolError('INVALID_ARGUMENT', 'a draw ends too early')
+      if (this.at >= this.#fields.length) throw new ProtocolError('INVALID_ARGUMENT', 'the draw is truncated')
       items.push(item())
     }
     return items

@@ -165,7 +165,7 @@ export function checkQuotaSpec(value: unknown): QuotaSpec {
   const given = value as Record<string, unknown>
   for (const field of Object.keys(given)) {
     if (field !== 'bandwidths' && !Object.hasOwn(QUOTA_DEFAULTS, field)) {
-      throw new ProtocolError('INVALID_ARGUMENT', `${field} is no field of a quota`)
+      throw new ProtocolError('INVALID_ARGUMENT', `${field} is not a quota field`)
     }
   }
   const defined = Object.fromEntries(Object.entries(given).filter(([, field]) => field !== undefined))
@@ -233,7 +233,7 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
     for (let left = checkNatural(f[at++], 'plans'); left > 0 && at < f.length; left--)
       plans.push([checkText(f[at++], 'plan'), { bandwidths: bandwidthsAt() }])
   }
-  if (at > f.length) throw new ProtocolError('INVALID_ARGUMENT', 'quota ends too early')
+  if (at > f.length) throw new ProtocolError('INVALID_ARGUMENT', 'quota spec is truncated')
   const spec = checkQuotaSpec({
     plans: Object.fromEntries(plans),
     bandwidths,
@@ -254,20 +254,20 @@ function bandwidthsOf(value: unknown, field: string): readonly Bandwidth[] {
   const bandwidths = checkArray(value, field).map((one, at) => bandwidthOf(one, `${field}[${at}]`))
   const most = LIMITS.quotaBandwidthsMax
   if (bandwidths.length < 1 || bandwidths.length > most)
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be 1 to ${most}`)
+    throw new ProtocolError('INVALID_ARGUMENT', `${field} must have 1 to ${most} entries`)
   if (new Set(bandwidths.map(({ perMs }) => perMs)).size < bandwidths.length)
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must differ in perMs`)
+    throw new ProtocolError('INVALID_ARGUMENT', `${field} must each have a different perMs`)
   return bandwidths
 }
 
 function plansOf(value: unknown): QuotaSpec['plans'] {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('plans', 'an object', value)
   const plans = Object.entries(value).map(([name, plan]) => {
-    const field = `plans.${checkName(name, 'the name of a plan')}`
+    const field = `plans.${checkName(name, 'plan name')}`
     if (typeof plan !== 'object' || plan === null) throw wrong(field, 'an object', plan)
     const { bandwidths, ...rest } = plan as Record<string, unknown>
     for (const other of Object.keys(rest))
-      throw new ProtocolError('INVALID_ARGUMENT', `${field}.${other} is no field of a plan`)
+      throw new ProtocolError('INVALID_ARGUMENT', `${field}.${other} is not a plan field`)
     return [name, { bandwidths: bandwidthsOf(bandwidths, `${field}.bandwidths`) }] as const
   })
   return Object.fromEntries(plans)
@@ -277,7 +277,7 @@ function bandwidthOf(value: unknown, field: string): Bandwidth {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(field, 'an object', value)
   const { tokens, perMs, burst, ...rest } = value as Record<string, unknown>
   for (const name of Object.keys(rest)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field}.${name} is no field of a bandwidth`)
+    throw new ProtocolError('INVALID_ARGUMENT', `${field}.${name} is not a bandwidth field`)
   }
   const count = checkInteger(tokens, `${field}.tokens`, 1, LIMITS.quotaTokensMax)
   return {
@@ -289,7 +289,7 @@ function bandwidthOf(value: unknown, field: string): Bandwidth {
 
 function namedKeyOf(value: unknown, at: number): readonly [string, string] {
   const pair = checkArray(value, `keys[${at}]`)
-  if (pair.length !== 2) throw wrong(`keys[${at}]`, 'a key and the name of a quota', value)
+  if (pair.length !== 2) throw wrong(`keys[${at}]`, 'a [key, quota name] pair', value)
   return [checkQuotaKey(pair[0], `keys[${at}][0]`), checkName(pair[1], `keys[${at}][1]`)]
 }
 
@@ -309,12 +309,12 @@ function related(spec: QuotaSpec): QuotaSpec {
     [spec.perKey && spec.parent !== null, 'parent must be null for a perKey quota'],
     [spec.perKey && spec.initial !== null, 'initial must be null for a perKey quota'],
     [!spec.perKey && keys.length > 0, 'keys must be empty unless perKey is true'],
-    [keys.length > LIMITS.quotaKeysMax, `keys must be at most ${LIMITS.quotaKeysMax}`],
-    [new Set(keys.map(([key]) => key)).size < keys.length, 'keys must differ'],
+    [keys.length > LIMITS.quotaKeysMax, `keys must have at most ${LIMITS.quotaKeysMax} entries`],
+    [new Set(keys.map(([key]) => key)).size < keys.length, 'keys must be unique'],
     [!spec.perKey && plans > 0, 'plans must be empty unless perKey is true'],
-    [plans > LIMITS.quotaPlansMax, `plans must be at most ${LIMITS.quotaPlansMax}`],
+    [plans > LIMITS.quotaPlansMax, `plans must have at most ${LIMITS.quotaPlansMax} entries`],
     [spec.parent === null && spec.guaranteedPercent > 0, 'guaranteedPercent must be 0 without a parent'],
-    [!spec.borrow && spec.guaranteedPercent === 0, 'borrow must be true where nothing is guaranteed'],
+    [!spec.borrow && spec.guaranteedPercent === 0, 'borrow must be true if guaranteedPercent is 0'],
   ]
   for (const [is, sentence] of wrongs) if (is) throw new ProtocolError('INVALID_ARGUMENT', sentence)
   return spec

@@ -78,8 +78,8 @@ export class CertificateReader<C extends Certificate> {
     const [privateKey, keyPem] = this.#key(key)
     if (!own!.checkPrivateKey(privateKey)) {
       const misplaced = others.some((one) => one.checkPrivateKey(privateKey))
-      const help = misplaced ? `put its own certificate first in ${cert.path}` : 'it is the key of another one'
-      throw new TlsFault(`${key.path}: does not fit the certificate in ${cert.path}: ${help}`)
+      const help = misplaced ? `put the matching certificate first in ${cert.path}` : 'it belongs to a different certificate'
+      throw new TlsFault(`${key.path}: does not match the certificate in ${cert.path}: ${help}`)
     }
     checkChain(cert.path, chain, check)
     const pem = { cert: chain.map((one) => one.toString().trim()).join('\n'), key: keyPem }
@@ -101,7 +101,7 @@ export class CertificateReader<C extends Certificate> {
     const cas = all.filter(([certificate]) => isAuthority(certificate))
     if (cas.length === 0)
       throw new TlsFault(
-        `${file.path}: ${titleOf(all[0]![0])} is no authority: give the certificate of the CA that issued it`,
+        `${file.path}: ${titleOf(all[0]![0])} is not a CA: use the certificate of the CA that issued it`,
       )
     const certificates = cas.map(([certificate]) => certificate)
     const anchors = certificates.filter((one) => isSelfSigned(one) || !certificates.some((other) => issued(other, one)))
@@ -117,7 +117,7 @@ export class CertificateReader<C extends Certificate> {
 
   #certificates({ path }: PemFile, blocks: readonly PemBlock[]): (readonly [C, PemBlock])[] {
     const found = blocks.filter(({ label }) => CERTIFICATE_LABEL.test(label))
-    if (found.length === 0) throw new TlsFault(`${path}: holds a ${blocks[0]!.label.toLowerCase()}, and no certificate`)
+    if (found.length === 0) throw new TlsFault(`${path}: contains a ${blocks[0]!.label.toLowerCase()} but no certificate`)
     return found.map((block, at) => {
       try {
         return [new this.#platform.X509Certificate(pemText(block)), block]
@@ -129,13 +129,13 @@ export class CertificateReader<C extends Certificate> {
 
   #key(file: PemFile): readonly [key: unknown, pem: string] {
     const block = pemBlocks(file).find(({ label }) => label.endsWith('PRIVATE KEY'))
-    if (block === undefined) throw new TlsFault(`${file.path}: holds no private key`)
+    if (block === undefined) throw new TlsFault(`${file.path}: contains no private key`)
     if (/^ENCRYPTED|Proc-Type:4,ENCRYPTED/.test(block.label + block.body))
-      throw new TlsFault(`${file.path}: is encrypted, and there is no passphrase: openssl pkey writes it without one`)
+      throw new TlsFault(`${file.path}: is encrypted, which is not supported: remove the passphrase with openssl pkey`)
     try {
       return [this.#platform.createPrivateKey(pemText(block)), pemText(block)]
     } catch (error) {
-      throw new TlsFault(`${file.path}: is cut off, or damaged: its key cannot be read`, { cause: error })
+      throw new TlsFault(`${file.path}: is truncated or damaged: its key cannot be read`, { cause: error })
     }
   }
 
@@ -209,7 +209,7 @@ function spiffeBlocks({ path, text }: PemFile): PemBlock[] {
       .filter(({ use }) => use === 'x509-svid')
       .map(({ x5c }) => ({ label: 'CERTIFICATE', body: x5c[0].trim() }))
   } catch {
-    throw new TlsFault(`${path}: is cut off, or damaged: expected PEM or a SPIFFE bundle ({"keys":[...]})`)
+    throw new TlsFault(`${path}: is truncated or damaged: expected PEM or a SPIFFE bundle ({"keys":[...]})`)
   }
   if (blocks.length === 0) throw new TlsFault(`${path}: the SPIFFE bundle has no key with "use": "x509-svid"`)
   return blocks

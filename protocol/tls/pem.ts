@@ -30,13 +30,13 @@ export function pemBlocks({ path, text }: PemFile): PemBlock[] {
   const begun = active.split('-----BEGIN').length - 1
   if (begun === 0)
     throw new TlsFault(
-      `${path}: holds nothing in PEM form (-----BEGIN ...-----): convert a DER file with openssl x509 -inform der`,
+      `${path}: contains no PEM block (-----BEGIN ...-----): convert a DER file with openssl x509 -inform der`,
     )
   const blocks = [...active.matchAll(BLOCK)].map(([, label, body]) => ({
     label: label!,
     body: body!.replaceAll(/\s/g, ''),
   }))
-  if (blocks.length < begun) throw new TlsFault(`${path}: is cut off, or damaged: a part of it has no end`)
+  if (blocks.length < begun) throw new TlsFault(`${path}: is truncated or damaged: a PEM block has no END line`)
   return blocks
 }
 

@@ -38,7 +38,7 @@ export function checkString(value: unknown, field: string, bytesMax: number): st
     throw new ProtocolError('TOO_LARGE', `${field} must be at most ${bytesMax} bytes of UTF-8`)
   }
   if (!isWellFormed(text)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be Unicode text: half of a surrogate pair stands alone`)
+    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be valid Unicode, but it contains a lone surrogate`)
   }
   return text
 }

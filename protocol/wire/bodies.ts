@@ -127,7 +127,7 @@ export function parseCommand(op: Op, fields: readonly unknown[], sender: Sender)
         request: parseRequestToken(fields, sender),
       }
     default:
-      if (!isPoolCommand(op)) throw new ProtocolError('INVALID_ARGUMENT', `operation ${op} changes nothing`)
+      if (!isPoolCommand(op)) throw new ProtocolError('INVALID_ARGUMENT', `operation ${op} is not a write`)
       return parsePoolCommand(op, fields, sender.principal, () => parseRequestToken(fields, sender))
   }
 }

@@ -72,18 +72,18 @@ const KINDS = new Map<number, { kind: FrameKind; name: string }>(
 
 /** Validates a frame's header and size. Throws ProtocolError INVALID_ARGUMENT or TOO_LARGE. */
 export function openFrame(frame: Uint8Array): { kind: FrameKind; count: number } {
-  if (frame.length < HEAD_BYTES) throw refuse(`a frame has at least ${HEAD_BYTES} bytes, not ${frame.length}`)
-  if (frame[0] !== WIRE_VERSION) throw refuse(`frame version ${frame[0]} is not spoken here (${WIRE_VERSION} is)`)
+  if (frame.length < HEAD_BYTES) throw refuse(`a frame must have at least ${HEAD_BYTES} bytes, not ${frame.length}`)
+  if (frame[0] !== WIRE_VERSION) throw refuse(`frame version ${frame[0]} is not supported (expected ${WIRE_VERSION})`)
   const kind = KINDS.get(frame[1]!)?.kind
   if (kind === undefined) throw refuse(`frame kind ${frame[1]} is unknown`)
   const large = kind === FRAME_KIND.replies || kind === FRAME_KIND.pushes
   const bytesMax = large ? LIMITS.replyBytesMax : LIMITS.frameBytesMax
   if (frame.length > bytesMax) {
-    throw new ProtocolError('TOO_LARGE', `a frame has at most ${bytesMax} bytes, not ${frame.length}`)
+    throw new ProtocolError('TOO_LARGE', `a frame must have at most ${bytesMax} bytes, not ${frame.length}`)
   }
   const count = (frame[2]! << 8) | frame[3]!
   if (kind === FRAME_KIND.requests && count > LIMITS.frameRequestsMax) {
-    throw new ProtocolError('TOO_LARGE', `a frame has at most ${LIMITS.frameRequestsMax} requests, not ${count}`)
+    throw new ProtocolError('TOO_LARGE', `a frame must have at most ${LIMITS.frameRequestsMax} requests, not ${count}`)
   }
   return { kind, count }
 }
@@ -112,7 +112,7 @@ function decodeFrame(
 ): { count: number; fields: readonly unknown[] } {
   const head = openFrame(frame)
   if (head.kind !== kind) {
-    throw refuse(`a frame of kind ${KINDS.get(kind)!.name} is expected, not ${KINDS.get(head.kind)!.name}`)
+    throw refuse(`expected a ${KINDS.get(kind)!.name} frame, not ${KINDS.get(head.kind)!.name}`)
   }
   return { count: head.count, fields: unpack(frame, HEAD_BYTES, frame.length, bounds) }
 }
@@ -120,20 +120,20 @@ function decodeFrame(
 /** Decodes a frame that must hold one message of `fieldCount` fields. `what` names it in errors. */
 function decodeSingle(frame: Uint8Array, kind: FrameKind, fieldCount: number, what: string): readonly unknown[] {
   const { count, fields } = decodeFrame(frame, kind, BODY_BOUNDS)
-  if (count !== 1) throw refuse(`a ${what} comes alone, not as one of ${count}`)
+  if (count !== 1) throw refuse(`a ${what} frame must have 1 message, not ${count}`)
   checkCount(fields, fieldCount, what)
   return fields
 }
 
 function decodeMany(frame: Uint8Array, kind: FrameKind): readonly unknown[] {
   const { count, fields } = decodeFrame(frame, kind, FRAME_BOUNDS)
-  if (count !== fields.length) throw refuse(`the frame has ${fields.length} messages, but says ${count}`)
+  if (count !== fields.length) throw refuse(`the frame has ${fields.length} messages, but declares ${count}`)
   return fields
 }
 
 function checkVersion(value: unknown): void {
   if (value !== WIRE_VERSION) {
-    throw refuse(`version must be ${WIRE_VERSION}, the one spoken here, not ${describe(value)}`)
+    throw refuse(`version must be ${WIRE_VERSION}, not ${describe(value)}`)
   }
 }
 

@@ -48,12 +48,12 @@ export class RequestFrameWriter {
     fields: readonly unknown[],
     criticality: Criticality = CRITICALITY.default,
   ): boolean {
-    if (id >>> 0 !== id) throw new RangeError(`a request's id is a u32, not ${id}`)
+    if (id >>> 0 !== id) throw new RangeError(`a request ID must be a u32, not ${id}`)
     if (this.#count === LIMITS.frameRequestsMax) return false
     const body = packShared(fields)
     const bytes = REQUEST_HEAD_BYTES + body.length
     if (FRAME_HEAD_BYTES + bytes > LIMITS.frameBytesMax) {
-      throw new ProtocolError('TOO_LARGE', `a request has at most ${LIMITS.frameBytesMax} bytes, not ${bytes}`)
+      throw new ProtocolError('TOO_LARGE', `a request must have at most ${LIMITS.frameBytesMax} bytes, not ${bytes}`)
     }
     if (this.#end + bytes > LIMITS.frameBytesMax) return false
     if (this.#end + bytes > this.#buffer.length) this.#grow(this.#end + bytes)
@@ -114,7 +114,7 @@ export class RequestReader {
   open(frame: Uint8Array): number {
     this.#left = 0
     const { kind, count } = openFrame(frame)
-    if (kind !== FRAME_KIND.requests) throw new ProtocolError('INVALID_ARGUMENT', 'a frame of requests is expected')
+    if (kind !== FRAME_KIND.requests) throw new ProtocolError('INVALID_ARGUMENT', 'expected a requests frame')
     let at = FRAME_HEAD_BYTES
     for (let i = 0; i < count; i++) {
       if (at + REQUEST_HEAD_BYTES > frame.length) throw halfFrame(i, count)
@@ -159,7 +159,7 @@ const criticalityOf = (value: number): Criticality =>
   value === CRITICALITY.critical || value === CRITICALITY.sheddable ? value : CRITICALITY.default
 
 function halfFrame(whole: number, count: number): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `half a frame: it ends within request ${whole + 1} of ${count}`)
+  return new ProtocolError('INVALID_ARGUMENT', `truncated frame: it ends within request ${whole + 1} of ${count}`)
 }
 
 function u32(bytes: Uint8Array, at: number): number {

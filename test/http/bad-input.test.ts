@@ -152,7 +152,7 @@ t.test('malformed bodies are rejected', async (t) => {
     [Buffer.from([0x82, 0xa1, 0x61, 0x01, 0xa1, 0x61, 0x02]), /twice/],
     [Buffer.from([0x81, 0xa1, 0x61, 0x82, 0xa1, 0x62, 0x01, 0xa1, 0x62, 0x02]), /twice/],
     [Buffer.alloc(30_000, 0x91), /nested deeper than 5/],
-    [Buffer.alloc(9_000, Buffer.from([0xdc, 0xff, 0xff])), /ends within a value/],
+    [Buffer.alloc(9_000, Buffer.from([0xdc, 0xff, 0xff])), /ends in the middle of a value/],
   ]
   for (const [body, pattern] of msgpack) {
     const answer = await exchange(port, request('PUT', '/v1/leases/a', Buffer.from(body), type('application/msgpack')))

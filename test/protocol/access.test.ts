@@ -47,12 +47,12 @@ t.test('valid rules and principals are normalized, and invalid ones are rejected
     'access:manage',
   ])
   t.same([checkPrincipal('jwt:a|*'), checkOwner('a@b'), checkKeyId('a'.repeat(16))], ['jwt:a|*', 'a@b', 'a'.repeat(16)])
-  t.throws(() => checkRule({ prefix: 'a/*', verbs: ['lease:read'] }), /needs no \*/)
-  t.throws(() => checkRule({ prefix: 'a', verbs: [] }), /needs a verb/)
+  t.throws(() => checkRule({ prefix: 'a/*', verbs: ['lease:read'] }), /must not end in \*/)
+  t.throws(() => checkRule({ prefix: 'a', verbs: [] }), /needs at least one verb/)
   t.throws(() => checkRule({ prefix: 'a', verbs: ['hold'] }), /one of lease:read/)
-  t.throws(() => checkRule({ prefix: 'a', verbs: ['cluster:read'] }), /about no name/)
+  t.throws(() => checkRule({ prefix: 'a', verbs: ['cluster:read'] }), /applies to the whole cluster/)
   for (const wrong of ['', 'a b', 'a*b', 'a'.repeat(256), KEY]) t.throws(() => checkPrincipal(wrong), /principal must/)
-  for (const wrong of ['cert:a', 'jwt:a']) t.throws(() => checkOwner(wrong), /have no keys/)
+  for (const wrong of ['cert:a', 'jwt:a']) t.throws(() => checkOwner(wrong), /cannot have API keys/)
   t.throws(() => checkKeyId(KEY), /not the key itself$/)
 })
 
@@ -69,7 +69,7 @@ t.test('access changes round-trip through the log, and unknown ones are rejected
   ]
   const commands = changes.map((change) => ({ op: OP.accessChange, principal: 'p', change }))
   t.strictSame(decodeCommands(encodeCommands(commands)), commands)
-  t.throws(() => accessOfFields([34, 'p', 'later', 'x']), /does not know/)
+  t.throws(() => accessOfFields([34, 'p', 'later', 'x']), /unknown kind/)
   t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
 })
 
@@ -78,9 +78,9 @@ t.test('credential files are read in any encoding, truncated ones are rejected, 
     const wide = () => Buffer.from(`\ufeff${secret}\r\n`, 'utf16le')
     for (const bytes of [Buffer.from(secret), Buffer.from(`\ufeff ${secret}\r\n\n`), wide(), wide().swap16()])
       t.equal(credentialIn(bytes.toString('latin1'), 'f'), secret)
-    t.throws(() => credentialIn(secret.slice(0, 40), 'f'), /^f: is cut off/)
-    t.throws(() => credentialIn(`Bearer ${secret}`, 'f'), /^f: must hold one key or token, and nothing else$/)
-    t.throws(() => checkCredential(`${secret}\n`), /line ends$/)
+    t.throws(() => credentialIn(secret.slice(0, 40), 'f'), /^f: is truncated/)
+    t.throws(() => credentialIn(`Bearer ${secret}`, 'f'), /^f: must contain only an API key or a JWT$/)
+    t.throws(() => checkCredential(`${secret}\n`), /line breaks$/)
     t.match(secretlessPath(secret), /^\(a secret/)
     t.equal(withoutSecrets(`"${secret}": no`), '"[redacted]": no')
   }

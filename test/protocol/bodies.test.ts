@@ -132,7 +132,7 @@ t.test('queries are parsed and validated', async (t) => {
 
 t.test('read operations are rejected as commands', async (t) => {
   for (const op of [OP.get, OP.list, OP.history, OP.watch, OP.unwatch, OP.time]) {
-    refused(t, () => parse(op, []), 'INVALID_ARGUMENT', new RegExp(`^operation ${op} changes nothing$`))
+    refused(t, () => parse(op, []), 'INVALID_ARGUMENT', new RegExp(`^operation ${op} is not a write$`))
   }
 })
 

@@ -67,7 +67,7 @@ t.test('meta is null or up to 1 KiB of UTF-8', async (t) => {
     refused(t, () => checkMeta(meta), 'TOO_LARGE', /^meta must be at most 1024 bytes of UTF-8$/)
   }
   for (const meta of ['\ud800', 'a\udc00b', '\udc00\ud800']) {
-    refused(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be Unicode text/)
+    refused(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be valid Unicode/)
   }
   for (const meta of [undefined, 1, {}, ['x'], true]) {
     refused(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be a string, not/)

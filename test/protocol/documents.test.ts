@@ -17,14 +17,14 @@ t.test('a MessagePack document may be any value, with maps of any header size', 
 
 t.test('a malformed MessagePack document is rejected', async (t) => {
   const cases: [input: string, message: RegExp][] = [
-    ['', /nothing/],
+    ['', /input is empty/],
     ['81a16181a16190', /nested deeper than 2/],
-    ['dcffffdcffff', /ends within a value/],
-    ['df80000000', /ends within a value/],
-    ['81a161', /ends within a value/],
+    ['dcffffdcffff', /ends in the middle of a value/],
+    ['df80000000', /ends in the middle of a value/],
+    ['81a161', /ends in the middle of a value/],
     ['8000', /bytes follow the value/],
     ['d6ff00000000', /extension types/],
-    ['81a16182a16201a16202', /a key twice/],
+    ['81a16182a16201a16202', /the same key twice/],
     ['819001', /neither a string nor a number/],
     [`81a9${Buffer.from('__proto__').toString('hex')}01`, /__proto__/],
   ]
@@ -62,6 +62,6 @@ t.test('a pool map that declares more zones or workers than fit is rejected', as
   const zoneCountAt = Buffer.from(frame).indexOf('\x03\x01a')
   const workerCountAt = Buffer.from(frame).indexOf('\x0c\x05w0000')
   for (const at of [zoneCountAt, workerCountAt]) {
-    refused(t, () => decodeMap(frame.with(at, 0xff)), 'INVALID_ARGUMENT', /announces more zones or workers/)
+    refused(t, () => decodeMap(frame.with(at, 0xff)), 'INVALID_ARGUMENT', /declares more zones or workers/)
   }
 })

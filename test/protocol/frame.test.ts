@@ -70,7 +70,7 @@ t.test('hello and welcome frames round-trip', async (t) => {
 
 t.test('an invalid handshake field is rejected with an error that names it', async (t) => {
   const wrongHello: [number, unknown, RegExp][] = [
-    [0, 2, /^version must be 1, the one spoken here, not 2$/],
+    [0, 2, /^version must be 1, not 2$/],
     [0, null, /^version must be 1/],
     [1, '', /^clientName must not be empty$/],
     [1, 'a b', /^clientName may only have/],
@@ -104,13 +104,13 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     t,
     () => decodeHello(frameOf(1, 2, helloFields)),
     'INVALID_ARGUMENT',
-    /^a hello comes alone, not as one of 2$/,
+    /^a hello frame must have 1 message, not 2$/,
   )
   refused(
     t,
     () => decodeHello(encodeWelcome(welcome)),
     'INVALID_ARGUMENT',
-    /^a frame of kind hello is expected, not welcome$/,
+    /^expected a hello frame, not welcome$/,
   )
 })
 
@@ -144,7 +144,7 @@ t.test('malformed replies are rejected', async (t) => {
   for (const [fields, sentence] of bad) {
     refused(t, () => decodeReplies(frameOf(4, 1, fields)), 'INVALID_ARGUMENT', sentence)
   }
-  refused(t, () => decodeReplies(frameOf(4, 2, [])), 'INVALID_ARGUMENT', /^the frame has 0 messages, but says 2$/)
+  refused(t, () => decodeReplies(frameOf(4, 2, [])), 'INVALID_ARGUMENT', /^the frame has 0 messages, but declares 2$/)
 })
 
 t.test('frames over the count or size limit are rejected', async (t) => {
@@ -152,9 +152,9 @@ t.test('frames over the count or size limit are rejected', async (t) => {
   t.equal(decodeReplies(encodeReplies(new Array(65_535).fill(reply))).length, 65_535)
   t.throws(() => encodeReplies(new Array(65_536).fill(reply)), { name: 'RangeError', message: /split them/ })
   const large = Buffer.concat([Buffer.from([1, 4, 0, 0]), Buffer.alloc(LIMITS.replyBytesMax)])
-  refused(t, () => decodeReplies(large), 'TOO_LARGE', /^a frame has at most 4194304 bytes, not 4194308$/)
+  refused(t, () => decodeReplies(large), 'TOO_LARGE', /^a frame must have at most 4194304 bytes, not 4194308$/)
   const largeHello = Buffer.concat([Buffer.from([1, 1, 0, 1]), Buffer.alloc(LIMITS.frameBytesMax)])
-  refused(t, () => decodeHello(largeHello), 'TOO_LARGE', /^a frame has at most 1048576 bytes/)
+  refused(t, () => decodeHello(largeHello), 'TOO_LARGE', /^a frame must have at most 1048576 bytes/)
 })
 
 t.test('pushes round-trip, and malformed ones are rejected', async (t) => {

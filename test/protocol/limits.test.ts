@@ -5,7 +5,7 @@ t.test('assertLimits rejects inconsistent limits', async (t) => {
   const broken: [{ [K in keyof typeof LIMITS]?: number }, RegExp][] = [
     [{ ttlMsDefault: LIMITS.ttlMsMax + 1 }, /default ttl/],
     [{ ttlMsDefault: LIMITS.ttlMsMin - 1 }, /default ttl/],
-    [{ claimWithinMs: LIMITS.lostWaiterKeptMs }, /an offer ends before/],
+    [{ claimWithinMs: LIMITS.lostWaiterKeptMs }, /an offer expires before/],
     [{ waitMsMax: 2 * LIMITS.endingKeptMs }, /a wait ends within/],
     [{ httpBodyBytesMax: 3_000 }, /largest command fits an HTTP body/],
     [{ frameBytesMax: LIMITS.httpBodyBytesMax }, /largest command fits a frame/],
@@ -13,12 +13,12 @@ t.test('assertLimits rejects inconsistent limits', async (t) => {
     [{ repliesMax: 65_536 }, /count of a frame is a u16/],
     [{ repliesMax: LIMITS.frameRequestsMax - 1 }, /replies to a frame fit/],
     [{ pageMax: 10_000 }, /largest page/],
-    [{ cursorBytesMax: LIMITS.nameBytesMax }, /every cursor/],
-    [{ holdMs: LIMITS.holdEveryMs }, /horizon moves/],
-    [{ beatMs: LIMITS.holdMs }, /a beat comes/],
+    [{ cursorBytesMax: LIMITS.nameBytesMax }, /every issued cursor/],
+    [{ holdMs: LIMITS.holdEveryMs }, /watermark advances/],
+    [{ beatMs: LIMITS.holdMs }, /a time entry falls/],
     [{ driftMin: 0.001 }, /drift takes/],
-    [{ restoredTokenGap: 2 ** 42 }, /restores leave tokens/],
-    [{ restoredTokensPerSecond: 2 ** 21 }, /restores find tokens/],
+    [{ restoredTokenGap: 2 ** 42 }, /restores leave fencing tokens/],
+    [{ restoredTokensPerSecond: 2 ** 21 }, /restores have fencing tokens/],
     [{ pageDefault: LIMITS.pageMax + 1 }, /default page/],
   ]
   t.doesNotThrow(() => assertLimits(LIMITS))

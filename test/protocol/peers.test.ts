@@ -30,7 +30,7 @@ t.test('memberOf extracts the member from a peer ID', async (t) => {
 })
 
 t.test('invalid member and peer IDs are rejected', async (t) => {
-  refused(t, () => checkMemberId('n1@d'), 'INVALID_ARGUMENT', /^member must not have an '@'$/)
+  refused(t, () => checkMemberId('n1@d'), 'INVALID_ARGUMENT', /^member must not contain '@'$/)
   refused(t, () => checkMemberId('', 'name'), 'INVALID_ARGUMENT', /^name must not be empty$/)
   for (const peer of ['n1', '@d', 'n1@', 'n1@d@e', '@'])
     refused(t, () => checkPeerId(peer), 'INVALID_ARGUMENT', /^peer must be MEMBER@DIRECTORY, not "/)
@@ -68,7 +68,7 @@ t.test(
       t,
       () => checkConfiguration(both),
       'INVALID_ARGUMENT',
-      /^voters must not have two directories of one member$/,
+      /^voters must not include two directories of one member$/,
     )
   },
 )
@@ -79,17 +79,17 @@ t.test('a malformed configuration is rejected with the reason', async (t) => {
   const at = (peers: readonly string[]) => Object.fromEntries(peers.map((peer) => [peer, 'h:1']))
   const bad: [Partial<Configuration>, RegExp][] = [
     [{ voters: [] }, /^voters must not be empty$/],
-    [{ voters: ['n2@b', 'n1@a', 'n3@c'] }, /^voters must be sorted, and each peer there once$/],
+    [{ voters: ['n2@b', 'n1@a', 'n3@c'] }, /^voters must be sorted and unique$/],
     [{ voters: ['n1@a', 'n1@a'] }, /^voters must be sorted/],
     [{ voters: ['n1'] }, /^voters must be MEMBER@DIRECTORY/],
-    [{ voters: many(LIMITS.votersMax + 1, 'v') }, /^voters must be at most 9$/],
-    [{ outgoing: many(LIMITS.votersMax + 1, 'v') }, /^outgoing must be at most 9$/],
-    [{ learners: many(LIMITS.peersMax + 1, 'v') }, /^learners must be at most 32$/],
-    [{ learners: many(30, 'v'), addresses: at(many(30, 'v')) }, /^a configuration has at most 32 peers$/],
-    [{ learners: ['n1@a'] }, /^n1@a must not vote and only learn$/],
+    [{ voters: many(LIMITS.votersMax + 1, 'v') }, /^voters must have at most 9 peers$/],
+    [{ outgoing: many(LIMITS.votersMax + 1, 'v') }, /^outgoing must have at most 9 peers$/],
+    [{ learners: many(LIMITS.peersMax + 1, 'v') }, /^learners must have at most 32 peers$/],
+    [{ learners: many(30, 'v'), addresses: at(many(30, 'v')) }, /^a configuration must have at most 32 peers$/],
+    [{ learners: ['n1@a'] }, /^n1@a cannot be both a voter and a learner$/],
     [{ learners: ['n9@a'] }, /^the address of n9@a must be a string, not nothing$/],
     [{ addresses: { ...three.addresses, 'n1@a': '' } }, /^the address of n1@a must be 1 to 300 bytes/],
-    [{ addresses: { ...three.addresses, 'n9@a': 'h:1' } }, /^addresses must be of peers in the lists alone$/],
+    [{ addresses: { ...three.addresses, 'n9@a': 'h:1' } }, /^addresses must include only configured peers$/],
   ]
   for (const [change, sentence] of bad) {
     const c = { ...three, ...change }

@@ -55,7 +55,7 @@ t.test('an invalid pool spec is rejected with an error that names the field', as
   const wrong = (value: unknown, sentence: RegExp) =>
     refused(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', sentence)
   for (const value of [null, 'x', []]) wrong(value, /^pool must be an object/)
-  wrong({ size: 4 }, /^size is no field of a pool$/)
+  wrong({ size: 4 }, /^size is not a pool field$/)
   for (const shardSize of [0, -1, LIMITS.shardSizeMax + 1, ...NOT_WHOLE]) {
     if (shardSize !== undefined) wrong({ shardSize }, /^shardSize must be a whole number from 1 to 64/)
   }
@@ -65,14 +65,14 @@ t.test('an invalid pool spec is rejected with an error that names the field', as
   wrong({ overlapMax: 1 }, /^overlapMax must be null in the stateless class/)
   wrong({ class: 'isolated', overlapMax: 4 }, /^overlapMax must be a whole number from 0 to 3/)
   wrong({ class: 'isolated', shardSize: 9 }, /^shardSize must be at most 8 in the isolated class$/)
-  refused(t, () => poolOfFields([4, 'stateless'], 0), 'INVALID_ARGUMENT', /^pool ends too early$/)
+  refused(t, () => poolOfFields([4, 'stateless'], 0), 'INVALID_ARGUMENT', /^pool spec is truncated$/)
 })
 
 t.test('tenants are any string, zones are short names, and weights are integers', async (t) => {
   for (const tenant of ['a', ' ', '👩‍🚀', '\0', 'x'.repeat(255)]) t.equal(checkTenant(tenant), tenant)
   refused(t, () => checkTenant(''), 'INVALID_ARGUMENT', /^tenant must not be empty$/)
   refused(t, () => checkTenant('x'.repeat(10_240)), 'TOO_LARGE', /^tenant must be at most 255 bytes of UTF-8$/)
-  refused(t, () => checkTenant('\ud800'), 'INVALID_ARGUMENT', /half of a surrogate pair/)
+  refused(t, () => checkTenant('\ud800'), 'INVALID_ARGUMENT', /lone surrogate/)
   t.equal(checkZone('eu-1/a'), 'eu-1/a')
   refused(t, () => checkZone('z'.repeat(33)), 'INVALID_ARGUMENT', /^zone must be at most 32 bytes$/)
   for (const weight of [0, -1, 1_001, 0.5])
@@ -225,9 +225,9 @@ t.test('a truncated, corrupt or oversized map is rejected', async (t) => {
   const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
   const frame = encodeMap(map, 1)
   const bad = (bytes: Uint8Array, sentence: RegExp) => refused(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', sentence)
-  bad(frame.subarray(0, 100), /ends too early/)
-  bad(frame.subarray(0, frame.length - 1), /size is not that of its pool/)
-  bad(encodeStates(map, frame), /another kind/)
+  bad(frame.subarray(0, 100), /is truncated/)
+  bad(frame.subarray(0, frame.length - 1), /size does not match its spec/)
+  bad(encodeStates(map, frame), /wrong frame kind/)
   for (let at = 44; at < frame.length; at += 97) {
     const flipped = frame.slice()
     flipped[at]! ^= 1

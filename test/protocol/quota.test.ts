@@ -81,15 +81,15 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
     [null, /^quota must be an object/],
     [[], /^quota must be an object/],
     [7, /^quota must be an object/],
-    [{ ...spec(), color: 1 }, /^color is no field of a quota/],
+    [{ ...spec(), color: 1 }, /^color is not a quota field/],
     [{}, /^bandwidths must be an array/],
-    [spec({ bandwidths: [] }), /^bandwidths must be 1 to 4/],
-    [spec({ bandwidths: [1, 2, 3, 4, 5].map((perMs) => ({ ...BANDWIDTH, perMs })) }), /^bandwidths must be 1 to 4/],
-    [spec({ bandwidths: [BANDWIDTH, BANDWIDTH] }), /must differ in perMs/],
+    [spec({ bandwidths: [] }), /^bandwidths must have 1 to 4 entries/],
+    [spec({ bandwidths: [1, 2, 3, 4, 5].map((perMs) => ({ ...BANDWIDTH, perMs })) }), /^bandwidths must have 1 to 4 entries/],
+    [spec({ bandwidths: [BANDWIDTH, BANDWIDTH] }), /must each have a different perMs/],
     [spec({ bandwidths: [7 as never] }), /^bandwidths\[0\] must be an object/],
     [spec({ bandwidths: [null as never] }), /^bandwidths\[0\] must be an object/],
     [spec({ bandwidths: [[] as never] }), /^bandwidths\[0\] must be an object/],
-    [spec({ bandwidths: [{ ...BANDWIDTH, per: 1 } as never] }), /^bandwidths\[0\]\.per is no field/],
+    [spec({ bandwidths: [{ ...BANDWIDTH, per: 1 } as never] }), /^bandwidths\[0\]\.per is not a bandwidth field/],
     [spec({ bandwidths: [{ ...BANDWIDTH, tokens: 0 }] }), /^bandwidths\[0\]\.tokens must be/],
     [spec({ bandwidths: [{ ...BANDWIDTH, burst: 1.5 }] }), /^bandwidths\[0\]\.burst must be/],
     [spec({ bandwidths: [{ ...BANDWIDTH, perMs: LIMITS.quotaPerMsMax + 1 }] }), /^bandwidths\[0\]\.perMs must be/],
@@ -100,7 +100,7 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
     [{ ...KEYED, parent: 'p' }, /^parent must be null for a perKey quota/],
     [{ ...KEYED, initial: 1 }, /^initial must be null for a perKey quota/],
     [spec({ keys: [['a', 'q']] }), /^keys must be empty unless perKey/],
-    [{ ...KEYED, keys: [['a']] }, /^keys\[0\] must be a key and the name/],
+    [{ ...KEYED, keys: [['a']] }, /^keys\[0\] must be a \[key, quota name\] pair/],
     [
       {
         ...KEYED,
@@ -109,18 +109,18 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
           ['a', 'r'],
         ],
       },
-      /^keys must differ/,
+      /^keys must be unique/,
     ],
-    [{ ...KEYED, keys: Array.from({ length: 257 }, (_, i) => [`k${i}`, 'q']) }, /^keys must be at most 256/],
+    [{ ...KEYED, keys: Array.from({ length: 257 }, (_, i) => [`k${i}`, 'q']) }, /^keys must have at most 256/],
     [{ ...KEYED, plans: [] }, /^plans must be an object/],
     [{ ...KEYED, plans: null }, /^plans must be an object/],
     [{ ...KEYED, plans: 'free' }, /^plans must be an object/],
     [{ ...KEYED, plans: { free: null } }, /^plans\.free must be an object/],
     [{ ...KEYED, plans: { free: 7 } }, /^plans\.free must be an object/],
-    [{ ...KEYED, plans: { 'a b': {} } }, /^the name of a plan may/],
-    [{ ...KEYED, plans: { free: { bandwidths: [] } } }, /^plans\.free\.bandwidths must be 1 to 4/],
-    [{ ...KEYED, plans: { free: { bandwidths: [BANDWIDTH], rate: 1 } } }, /^plans\.free\.rate is no field/],
-    [{ ...KEYED, plans: manyPlans(101) }, /^plans must be at most 100/],
+    [{ ...KEYED, plans: { 'a b': {} } }, /^plan name may/],
+    [{ ...KEYED, plans: { free: { bandwidths: [] } } }, /^plans\.free\.bandwidths must have 1 to 4 entries/],
+    [{ ...KEYED, plans: { free: { bandwidths: [BANDWIDTH], rate: 1 } } }, /^plans\.free\.rate is not a plan field/],
+    [{ ...KEYED, plans: manyPlans(101) }, /^plans must have at most 100/],
     [spec({ plans: manyPlans(1) }), /^plans must be empty unless perKey/],
     [spec({ whenUnavailable: 'maybe' as never }), /^whenUnavailable must be deny or allow/],
   ]
@@ -128,13 +128,13 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
   refused(t, () => checkQuotaKey(''), 'INVALID_ARGUMENT', /must not be empty/)
   refused(t, () => checkQuotaKey('x'.repeat(10_240)), 'TOO_LARGE', /at most 255 bytes/)
   const cut = quotaFields({ ...KEYED, keys: [['a', 'q']] }).slice(0, -1)
-  refused(t, () => quotaOfFields(cut, 0), 'INVALID_ARGUMENT', /ends too early/)
+  refused(t, () => quotaOfFields(cut, 0), 'INVALID_ARGUMENT', /is truncated/)
   refused(t, () => quotaOfFields(quotaFields(spec()).slice(0, -2), 0), 'INVALID_ARGUMENT', /must be/)
   refused(
     t,
     () => quotaOfFields([...quotaFields(spec()).slice(0, 9), 1, 2], 0),
     'INVALID_ARGUMENT',
-    /must be|too early/,
+    /must be|is truncated/,
   )
 })
 
@@ -169,7 +169,7 @@ t.test('take, draw, top and keyChange bodies are parsed and validated', async (t
     [TAKE.peek, 'a', 1, null, 'b', 1, null],
     [TAKE.all, ...Array(27).fill(1)],
   ])
-    refused(t, () => parseTake(wrong), 'INVALID_ARGUMENT', /^take has 1 to 8 items/)
+    refused(t, () => parseTake(wrong), 'INVALID_ARGUMENT', /^take must have 1 to 8 items/)
   for (const cost of [0, -1, 1.5, LIMITS.quotaTokensMax + 1, '1'])
     refused(t, () => parseTake([TAKE.all, 'a', cost, null]), 'INVALID_ARGUMENT', /^cost must be/)
   refused(t, () => parseTake([3, 'a', 1, null]), 'INVALID_ARGUMENT', /^mode must be/)
@@ -231,7 +231,7 @@ t.test('draws round-trip in the log and between members', async (t) => {
     reports: [],
     wants: [{ quota: 'a', claims: [[1, 1, 1]] }],
   })
-  refused(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /ends too early/)
+  refused(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /is truncated/)
 })
 
 t.test('waiting times are sent between members, and priorities are logged', async (t) => {

@@ -74,10 +74,10 @@ t.test('a malformed or unknown command is rejected', async (t) => {
   const acquire = [1, 'p', 'n', 'h', 100, 0, 0, 0, null]
   const bad: [unknown, RegExp][] = [
     [[7], /^command must be an array, not 7$/],
-    [[[]], /an operation that this version does not know: nothing$/],
-    [[[99]], /does not know: 99$/],
-    [[['1']], /does not know: the string "1"$/],
-    [[[OP.get, 'n']], /does not know: 16$/],
+    [[[]], /unknown operation in command: nothing$/],
+    [[[99]], /unknown operation in command: 99$/],
+    [[['1']], /unknown operation in command: the string "1"$/],
+    [[[OP.get, 'n']], /unknown operation in command: 16$/],
     [[[...acquire, 's', 1, 1]], /^acquire takes 13 fields, not 12$/],
     [[[...acquire, 's', 1, 1, 0, 0]], /^acquire takes 13 fields, not 14$/],
     [[acquire.slice(0, 8)], /^meta must be a string, not nothing$/],
@@ -94,7 +94,7 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[64, 0]], /^beat or sweep takes 1 fields, not 2$/],
     [[[66]], /^admitRun takes 5 fields, not 1$/],
     [[[66, 0, 'n', '', '']], /^member must be a string/],
-    [[[66, 'n1@d', 'n', '', '']], /^member must not have an '@'$/],
+    [[[66, 'n1@d', 'n', '', '']], /^member must not contain '@'$/],
     [[[66, 'n1', '', '', '']], /^nonce must be 1 to 64 bytes of visible ASCII/],
     [[[66, 'n1', 'n'.repeat(65), '', '']], /^nonce must be 1 to 64 bytes/],
     [[[66, 'n1', 'n', 0, '']], /^url must be a string/],
@@ -102,13 +102,13 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[66, 'n1', 'n', '', '', 1]], /^formatMax must be a whole number from 2 /],
     [[[66, 'n1', 'n', '', '', 2, 3]], /^admitRun takes 5 fields, not 7$/],
     [[[70]], /^voters must not be empty$/],
-    [[[70, 'n1@d', 'a:1']], /^a configuration takes three fields a peer$/],
+    [[[70, 'n1@d', 'a:1']], /^a configuration takes three fields per peer$/],
     [[[70, 5, 'a:1', 1]], /^peer must be a string/],
     [[[70, 'n1@d', 5, 1]], /^address must be a string/],
     [[[70, 'n1@d', 'a:1', 0]], /^roles must be a whole number from 1 to 7, not 0$/],
-    [[[70, 'n1@d', 'a:1', 5]], /^n1@d must not vote and only learn$/],
+    [[[70, 'n1@d', 'a:1', 5]], /^n1@d cannot be both a voter and a learner$/],
     [[[70, 'n2@d', 'a:1', 1, 'n1@d', 'a:2', 1]], /^the peers of a configuration must be sorted/],
-    [[[70, 'n1@d', 'a:1', 1, 'n1@d', 'a:2', 1]], /each there once$/],
+    [[[70, 'n1@d', 'a:1', 1, 'n1@d', 'a:2', 1]], /sorted and unique$/],
     [[[70, 'n1', 'a:1', 1]], /^voters must be MEMBER@DIRECTORY/],
     [[[67, 'x']], /^waiter must be/],
     [[[67]], /^waiterLost takes 2 fields/],
@@ -116,10 +116,10 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[69, 0]], /^token must be/],
     [[[69]], /^raiseTokens takes 2 fields/],
     [[[64, [[]]]], /nested deeper than 2/],
-    [{}, /an array is expected/],
+    [{}, /expected an array/],
   ]
   for (const [batch, sentence] of bad) refused(t, () => decodeCommands(encode(batch)), 'INVALID_ARGUMENT', sentence)
-  refused(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /there is nothing/)
+  refused(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /the input is empty/)
 })
 
 const event: AuditEvent = {
@@ -164,13 +164,13 @@ t.test('a malformed or unknown event is rejected', async (t) => {
   const bad: [number, unknown, RegExp][] = [
     [0, 2, /^event version must be 1, not 2$/],
     [1, -1, /^seq must be/],
-    [2, 'stolen', /^type must be a word of this version, not the string "stolen"$/],
-    [2, 'toString', /^type must be a word/],
-    [2, 5, /^type must be a word of this version, not 5$/],
+    [2, 'stolen', /^type must be a known value, not the string "stolen"$/],
+    [2, 'toString', /^type must be a known value/],
+    [2, 5, /^type must be a known value, not 5$/],
     [3, null, /^name must be a string/],
     [5, 1.5, /^token must be/],
-    [6, 'bored', /^reason must be a word/],
-    [7, null, /^cause must be a word/],
+    [6, 'bored', /^reason must be a known value/],
+    [7, null, /^cause must be a known value/],
     [9, 'now', /^wallMs must be/],
     [13, null, /^renewals must be/],
     [14, 1, /^vacant must be true or false, not 1$/],
@@ -190,7 +190,7 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
     fc.property(names, naturals, (id, seq) => decodeCursor(encodeCursor(id, seq), id) === seq),
   )
   t.equal(encodeCursor('c-1', 17), 'c-1.17')
-  refused(t, () => decodeCursor('c-2.17', 'c-1'), 'CURSOR_COMPACTED', /of another cluster/)
+  refused(t, () => decodeCursor('c-2.17', 'c-1'), 'CURSOR_COMPACTED', /belongs to another cluster/)
   const bad = [
     '',
     'c-1',
@@ -206,7 +206,7 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
   ]
   bad.push(`c-1.${'9'.repeat(17)}`, `${'c'.repeat(300)}.1`)
   for (const cursor of bad) {
-    refused(t, () => decodeCursor(cursor, 'c-1'), 'INVALID_ARGUMENT', /^cursor must be one that was given out here/)
+    refused(t, () => decodeCursor(cursor, 'c-1'), 'INVALID_ARGUMENT', /^cursor must be a value returned by this API/)
   }
 })
 

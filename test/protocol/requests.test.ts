@@ -84,7 +84,7 @@ t.test('headers are read without their bodies', async (t) => {
   t.equal(reader.op, OP.acquire)
   t.equal(reader.workClass, CLASS.acquire)
   t.equal(reader.bodyBytes, 1)
-  refused(t, () => reader.fields(), 'INVALID_ARGUMENT', /an array is expected/)
+  refused(t, () => reader.fields(), 'INVALID_ARGUMENT', /expected an array/)
 })
 
 t.test('criticality round-trips and does not affect the work class', async (t) => {
@@ -111,7 +111,7 @@ t.test('a truncated frame is rejected before any of its requests is read', async
   const frame = writer.take()
   const reader = new RequestReader()
   for (let length = 0; length < frame.length; length++) {
-    const sentence = length < 4 ? /^a frame has at least 4 bytes/ : /^half a frame: it ends within request \d of 5$/
+    const sentence = length < 4 ? /^a frame must have at least 4 bytes/ : /^truncated frame: it ends within request \d of 5$/
     refused(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', sentence)
     t.notOk(reader.next(), 'no request is returned')
   }
@@ -126,13 +126,13 @@ t.test('a truncated frame is rejected before any of its requests is read', async
 t.test('the reader rejects other frame kinds, other versions and garbage', async (t) => {
   const reader = new RequestReader()
   const bad: [string, RegExp][] = [
-    ['', /^a frame has at least 4 bytes, not 0$/],
-    ['02030000', /^frame version 2 is not spoken here \(1 is\)$/],
+    ['', /^a frame must have at least 4 bytes, not 0$/],
+    ['02030000', /^frame version 2 is not supported \(expected 1\)$/],
     ['01000000', /^frame kind 0 is unknown$/],
     ['01090000', /^frame kind 9 is unknown$/],
     ['01030000 00', /^1 bytes follow the last of 0 requests$/],
     [hex(Buffer.from('GET / HTTP/1.1')), /^frame version 71/],
-    [hex(encodeRefused(10, 'x')), /^a frame of requests is expected/],
+    [hex(encodeRefused(10, 'x')), /^expected a requests frame/],
   ]
   for (const [frame, sentence] of bad) refused(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', sentence)
   t.equal(reader.open(bytes('01030000')), 0, 'an empty frame has no requests')
@@ -144,7 +144,7 @@ t.test('a frame may hold 1,024 requests, but not 10,000', async (t) => {
   t.notOk(writer.add(OP.time, 1, 1_024, 1_000, []), 'add() returns false when the frame is full')
   t.equal(new RequestReader().open(writer.take()), 1_024)
   const many = Buffer.concat([bytes('01032710'), Buffer.alloc(10_000 * 16)])
-  refused(t, () => new RequestReader().open(many), 'TOO_LARGE', /^a frame has at most 1024 requests, not 10000$/)
+  refused(t, () => new RequestReader().open(many), 'TOO_LARGE', /^a frame must have at most 1024 requests, not 10000$/)
 })
 
 t.test('a frame of exactly 1 MiB is accepted, and one byte more is rejected', async (t) => {
@@ -159,10 +159,10 @@ t.test('a frame of exactly 1 MiB is accepted, and one byte more is rejected', as
   t.equal(reader.open(frame), 1)
   t.ok(reader.next())
   t.same(reader.fields(), [fitting])
-  refused(t, () => writer.add(OP.get, 1, 1, 1_000, [`${fitting}x`]), 'TOO_LARGE', /^a request has at most/)
+  refused(t, () => writer.add(OP.get, 1, 1, 1_000, [`${fitting}x`]), 'TOO_LARGE', /^a request must have at most/)
   t.equal(writer.count, 0, 'an oversized request leaves the writer unchanged')
   const larger = Buffer.concat([frame, Buffer.alloc(1)])
-  refused(t, () => reader.open(larger), 'TOO_LARGE', /^a frame has at most 1048576 bytes, not 1048577$/)
+  refused(t, () => reader.open(larger), 'TOO_LARGE', /^a frame must have at most 1048576 bytes, not 1048577$/)
 })
 
 t.test('a frame grows from small to full without losing a byte', async (t) => {
@@ -193,7 +193,7 @@ t.test('attempt and remainingMs are clamped, and an invalid ID throws', async (t
     [1, 99],
   ])
   for (const id of [-1, 1.5, 2 ** 32, Number.NaN]) {
-    t.throws(() => writer.add(OP.time, 1, id, 1_000, []), { name: 'RangeError', message: /^a request's id is a u32/ })
+    t.throws(() => writer.add(OP.time, 1, id, 1_000, []), { name: 'RangeError', message: /^a request ID must be a u32/ })
   }
 })
 
@@ -223,37 +223,37 @@ t.test('every supported MessagePack type is decoded', async (t) => {
 
 t.test('malformed and unsupported MessagePack is rejected', async (t) => {
   const bad: [string, RegExp][] = [
-    ['', /there is nothing/],
-    ['05', /an array is expected/],
-    ['80', /an array is expected/],
-    ['a161', /an array is expected/],
-    ['91', /it ends within a value/],
-    ['dc00', /it ends within a value/],
-    ['dd000000', /it ends within a value/],
-    ['dd000003ff c0', /it ends within a value/],
-    ['ddffffffff c0', /it ends within a value/],
-    ['91 cd01', /it ends within a value/],
-    ['91 cb00000000000000', /it ends within a value/],
-    ['91 a261', /it ends within a value/],
-    ['91 d9', /it ends within a value/],
-    ['91 d90261', /it ends within a value/],
-    ['91 da0100', /it ends within a value/],
-    ['91 dbffffffff61', /it ends within a value/],
-    ['91 c4', /it ends within a value/],
-    ['91 c40201', /it ends within a value/],
-    ['91 c6ffffffff01', /it ends within a value/],
-    ['91 92 01', /it ends within a value/],
-    ['91 dc', /it ends within a value/],
+    ['', /the input is empty/],
+    ['05', /expected an array/],
+    ['80', /expected an array/],
+    ['a161', /expected an array/],
+    ['91', /it ends in the middle of a value/],
+    ['dc00', /it ends in the middle of a value/],
+    ['dd000000', /it ends in the middle of a value/],
+    ['dd000003ff c0', /it ends in the middle of a value/],
+    ['ddffffffff c0', /it ends in the middle of a value/],
+    ['91 cd01', /it ends in the middle of a value/],
+    ['91 cb00000000000000', /it ends in the middle of a value/],
+    ['91 a261', /it ends in the middle of a value/],
+    ['91 d9', /it ends in the middle of a value/],
+    ['91 d90261', /it ends in the middle of a value/],
+    ['91 da0100', /it ends in the middle of a value/],
+    ['91 dbffffffff61', /it ends in the middle of a value/],
+    ['91 c4', /it ends in the middle of a value/],
+    ['91 c40201', /it ends in the middle of a value/],
+    ['91 c6ffffffff01', /it ends in the middle of a value/],
+    ['91 92 01', /it ends in the middle of a value/],
+    ['91 dc', /it ends in the middle of a value/],
     ['9001', /bytes follow the array/],
     ['9191919190', /nested deeper than 4/],
-    ['91 80', /neither maps nor extensions/],
-    ['91 81a16101', /neither maps nor extensions/],
-    ['91 de0000', /neither maps nor extensions/],
-    ['91 df00000000', /neither maps nor extensions/],
-    ['91 c70001', /neither maps nor extensions/],
-    ['91 c8000001', /neither maps nor extensions/],
-    ['91 c90000000001', /neither maps nor extensions/],
-    ['91 d6ff00000000', /neither maps nor extensions/],
+    ['91 80', /maps and extensions are not allowed/],
+    ['91 81a16101', /maps and extensions are not allowed/],
+    ['91 de0000', /maps and extensions are not allowed/],
+    ['91 df00000000', /maps and extensions are not allowed/],
+    ['91 c70001', /maps and extensions are not allowed/],
+    ['91 c8000001', /maps and extensions are not allowed/],
+    ['91 c90000000001', /maps and extensions are not allowed/],
+    ['91 d6ff00000000', /maps and extensions are not allowed/],
     ['91 c1', /byte 0xc1 is never used/],
     ['91 a180', /text is not UTF-8/],
     ['91 a2c180', /text is not UTF-8/],

@@ -78,13 +78,13 @@ t.test('a frame that violates the protocol closes its session with an error that
   ][] = [
     ['text instead of a hello', ['hello'], 1003, 'INVALID_ARGUMENT', /binary/],
     ['text in a session', [randomHello(), 'hello'], 1003, 'INVALID_ARGUMENT', /binary/],
-    ['requests before the hello', [whole], 1002, 'INVALID_ARGUMENT', /hello is expected/],
-    ['a second hello', [randomHello(), randomHello()], 1002, 'INVALID_ARGUMENT', /requests is expected/],
+    ['requests before the hello', [whole], 1002, 'INVALID_ARGUMENT', /expected a hello frame/],
+    ['a second hello', [randomHello(), randomHello()], 1002, 'INVALID_ARGUMENT', /expected a requests frame/],
     ['an empty frame', [randomHello(), Buffer.alloc(0)], 1002, 'INVALID_ARGUMENT', /at least 4 bytes/],
     ['garbage', [randomHello(), Buffer.alloc(100, 0xff)], 1002, 'INVALID_ARGUMENT', /version/],
     ['another version', [randomHello(), version], 1002, 'INVALID_ARGUMENT', /version 9/],
     ['an unknown kind', [randomHello(), kind], 1002, 'INVALID_ARGUMENT', /kind 77/],
-    ['half a frame', [randomHello(), whole.subarray(0, 30)], 1002, 'INVALID_ARGUMENT', /half a frame/],
+    ['half a frame', [randomHello(), whole.subarray(0, 30)], 1002, 'INVALID_ARGUMENT', /truncated frame/],
     [
       'bytes after the last request',
       [randomHello(), Buffer.concat([whole, Buffer.of(1)])],

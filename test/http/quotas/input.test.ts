@@ -24,7 +24,7 @@ t.test('an invalid quota is rejected with an error that names the field', async 
     ['{"bandwidths":[5]}', /bandwidths.0/],
     ['{"bandwidths":[{"tokens":1}]}', /perMs/],
     [`{"bandwidths":[${'{"tokens":1,"perMs":1},'.repeat(4)}{"tokens":1,"perMs":2}]}`, /bandwidths/],
-    [`{"bandwidths":[${'{"tokens":1,"perMs":1},'.repeat(1)}{"tokens":1,"perMs":1}]}`, /differ in perMs/],
+    [`{"bandwidths":[${'{"tokens":1,"perMs":1},'.repeat(1)}{"tokens":1,"perMs":1}]}`, /different perMs/],
     ...[0, -1, 1.5, 1e9 + 1, '1', null].flatMap((value): [string, RegExp][] => [
       [rate({ tokens: value }), /tokens/],
       [rate({ burst: value }), /burst/],
@@ -61,7 +61,7 @@ t.test('an invalid quota is rejected with an error that names the field', async 
           ['k', 'r'],
         ],
       }),
-      /keys must differ/,
+      /keys must be unique/,
     ],
   ]
   for (const [body, pattern] of cases)
