@@ -27,7 +27,7 @@ export interface RequestToken {
   readonly knownMs: ClusterMs
 }
 
-interface Asked {
+interface WithPrincipal {
   /**
    * The authenticated caller; without authentication, the client's name or else its address. It is recorded in the
    * history, and idempotency records are capped per principal.
@@ -35,7 +35,7 @@ interface Asked {
   readonly principal: string
 }
 
-export interface Acquire extends Asked {
+export interface Acquire extends WithPrincipal {
   readonly op: typeof OP.acquire
   readonly name: string
   readonly holder: string
@@ -50,19 +50,19 @@ export interface Acquire extends Asked {
   readonly request: RequestToken | null
 }
 
-export interface Renew extends Asked {
+export interface Renew extends WithPrincipal {
   readonly op: typeof OP.renew
   readonly name: string
   readonly token: FencingToken
 }
 
-export interface Release extends Asked {
+export interface Release extends WithPrincipal {
   readonly op: typeof OP.release
   readonly name: string
   readonly token: FencingToken
 }
 
-export interface Transfer extends Asked {
+export interface Transfer extends WithPrincipal {
   readonly op: typeof OP.transfer
   readonly name: string
   readonly token: FencingToken
@@ -70,14 +70,14 @@ export interface Transfer extends Asked {
   readonly to: string
 }
 
-export interface Revoke extends Asked {
+export interface Revoke extends WithPrincipal {
   readonly op: typeof OP.revoke
   readonly name: string
   readonly request: RequestToken | null
 }
 
 /** Cancels a queued acquire, and releases any grant or offer that raced with it. Succeeds even if there is none. */
-export interface CancelWait extends Asked {
+export interface CancelWait extends WithPrincipal {
   readonly op: typeof OP.cancelWait
   readonly scope: string
   readonly key: number | string
@@ -90,21 +90,21 @@ interface Conditional {
 }
 
 /** Creates a quota or replaces its spec. An update never adds tokens. */
-export interface QuotaSet extends Asked, Conditional {
+export interface QuotaSet extends WithPrincipal, Conditional {
   readonly op: typeof OP.quotaSet
   readonly name: string
   readonly spec: QuotaSpec
   readonly request: RequestToken | null
 }
 
-export interface QuotaDelete extends Asked, Conditional {
+export interface QuotaDelete extends WithPrincipal, Conditional {
   readonly op: typeof OP.quotaDelete
   readonly name: string
   readonly request: RequestToken | null
 }
 
 /** Assigns a plan to one key of a per-key quota. A null plan removes the assignment. */
-export interface KeyPlanSet extends Asked {
+export interface KeyPlanSet extends WithPrincipal {
   readonly op: typeof OP.keyPlanSet
   /** Name of the quota. */
   readonly name: string
@@ -250,5 +250,3 @@ export type InternalCommand =
   | Configure
   | Allocate
 export type Command = ClientCommand | InternalCommand
-
-export type { Run }

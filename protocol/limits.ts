@@ -137,7 +137,7 @@ export const LIMITS = {
 
 /** Throws RangeError if an invariant between limits is violated. Takes the limits so that tests can violate one. */
 export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number }): void {
-  const relations: [boolean, string][] = [
+  const invariants: [boolean, string][] = [
     [l.ttlMsMin <= l.ttlMsDefault && l.ttlMsDefault <= l.ttlMsMax, 'the default ttl lies within its bounds'],
     [l.claimWithinMs < l.lostWaiterKeptMs, 'an offer expires before a lost waiter is dropped'],
     [l.waitMsMax + l.lostWaiterKeptMs <= l.endingKeptMs + l.retentionMs, 'a wait ends within the retention period'],
@@ -173,7 +173,8 @@ export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number })
     ],
     [l.pageDefault <= l.pageMax, 'the default page lies within its bound'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent limits: expected that ${claim}`)
+  for (const [holds, invariant] of invariants)
+    if (!holds) throw new RangeError(`inconsistent limits: expected that ${invariant}`)
 }
 
 assertLimits(LIMITS)

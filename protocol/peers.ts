@@ -7,7 +7,7 @@
 
 import { FIRST_FORMAT } from './formats.js'
 import { LIMITS } from './limits.js'
-import { ProtocolError } from './protocol-error.js'
+import { invalidArgument } from './protocol-error.js'
 import { checkInteger, checkString, checkText, checkVisible } from './validate/checks.js'
 import { checkName } from './validate/names.js'
 
@@ -30,12 +30,10 @@ export interface Configuration {
 const ROLE = { voter: 1, outgoing: 2, learner: 4 } as const
 const FIELDS_PER_PEER = 3
 
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
-
 /** Validates a member ID: a name without `@`, which is the separator in peer IDs. */
 export function checkMemberId(value: unknown, field = 'member'): string {
   const member = checkName(value, field)
-  if (member.includes('@')) throw refuse(`${field} must not contain '@'`)
+  if (member.includes('@')) throw invalidArgument(`${field} must not contain '@'`)
   return member
 }
 
@@ -52,7 +50,7 @@ export function checkPeerId(value: unknown, field = 'peer'): PeerId {
   const peer = checkVisible(value, field, LIMITS.peerBytesMax)
   const at = peer.indexOf('@')
   if (at <= 0 || at === peer.length - 1 || peer.includes('@', at + 1)) {
-    throw refuse(`${field} must be MEMBER@DIRECTORY, not ${JSON.stringify(peer)}`)
+    throw invalidArgument(`${field} must be MEMBER@DIRECTORY, not ${JSON.stringify(peer)}`)
   }
   checkMemberId(memberOf(peer), field)
   return peer
@@ -68,26 +66,26 @@ export function checkConfiguration(c: Configuration): Configuration {
   checkList(c.voters, 'voters', LIMITS.votersMax)
   checkList(c.outgoing, 'outgoing', LIMITS.votersMax)
   checkList(c.learners, 'learners', LIMITS.peersMax)
-  if (c.voters.length === 0) throw refuse('voters must not be empty')
+  if (c.voters.length === 0) throw invalidArgument('voters must not be empty')
   const members = c.voters.map(memberOf)
-  if (new Set(members).size < members.length) throw refuse('voters must not include two directories of one member')
-  for (const peer of c.learners) if (c.voters.includes(peer)) throw refuse(`${peer} cannot be both a voter and a learner`)
+  if (new Set(members).size < members.length)
+    throw invalidArgument('voters must not include two directories of one member')
+  for (const peer of c.learners)
+    if (c.voters.includes(peer)) throw invalidArgument(`${peer} cannot be both a voter and a learner`)
   const peers = peersOf(c)
-  if (peers.length > LIMITS.peersMax) throw refuse(`a configuration must have at most ${LIMITS.peersMax} peers`)
-  for (const peer of peers) checkAddress(c.addresses[peer], `the address of ${peer}`)
-  if (Object.keys(c.addresses).length > peers.length) throw refuse('addresses must include only configured peers')
+  if (peers.length > LIMITS.peersMax)
+    throw invalidArgument(`a configuration must have at most ${LIMITS.peersMax} peers`)
+  for (const peer of peers) checkVisible(c.addresses[peer], `the address of ${peer}`, LIMITS.addressBytesMax)
+  if (Object.keys(c.addresses).length > peers.length)
+    throw invalidArgument('addresses must include only configured peers')
   return c
 }
 
-function checkAddress(value: unknown, field: string): string {
-  return checkVisible(value, field, LIMITS.addressBytesMax)
-}
-
 function checkList(peers: readonly PeerId[], field: string, countMax: number): void {
-  if (peers.length > countMax) throw refuse(`${field} must have at most ${countMax} peers`)
+  if (peers.length > countMax) throw invalidArgument(`${field} must have at most ${countMax} peers`)
   let last = ''
   for (const peer of peers) {
-    if (checkPeerId(peer, field) <= last) throw refuse(`${field} must be sorted and unique`)
+    if (checkPeerId(peer, field) <= last) throw invalidArgument(`${field} must be sorted and unique`)
     last = peer
   }
 }
@@ -108,13 +106,14 @@ function rolesOf(c: Configuration, peer: PeerId): number {
 
 /** Decodes the configuration that starts at index `from`. Throws ProtocolError. */
 export function configurationOfFields(fields: readonly unknown[], from = 0): Configuration {
-  if ((fields.length - from) % FIELDS_PER_PEER !== 0) throw refuse('a configuration takes three fields per peer')
+  if ((fields.length - from) % FIELDS_PER_PEER !== 0)
+    throw invalidArgument('a configuration takes three fields per peer')
   const found = { voters: [] as PeerId[], outgoing: [] as PeerId[], learners: [] as PeerId[] }
   const addresses: Record<PeerId, string> = {}
   let last = ''
   for (let at = from; at < fields.length; at += FIELDS_PER_PEER) {
     const peer = checkText(fields[at], 'peer')
-    if (peer <= last) throw refuse('the peers of a configuration must be sorted and unique')
+    if (peer <= last) throw invalidArgument('the peers of a configuration must be sorted and unique')
     last = peer
     addresses[peer] = checkText(fields[at + 1], 'address')
     const roles = checkInteger(fields[at + 2], 'roles', 1, ROLE.voter + ROLE.outgoing + ROLE.learner)

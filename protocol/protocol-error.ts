@@ -1,5 +1,6 @@
 /** The error that this package throws for invalid input. */
 import { ERRORS, type ErrorCode } from './errors.js'
+import { describe } from './validate/text.js'
 
 /** Input violates the protocol. The message names the field and what was expected. */
 export class ProtocolError extends Error {
@@ -13,3 +14,9 @@ export class ProtocolError extends Error {
     return ERRORS[this.code].status
   }
 }
+
+export const invalidArgument = (detail: string): ProtocolError => new ProtocolError('INVALID_ARGUMENT', detail)
+
+/** An INVALID_ARGUMENT error with the message "FIELD must be EXPECTED, not VALUE". */
+export const invalidValue = (field: string, expected: string, value: unknown): ProtocolError =>
+  invalidArgument(`${field} must be ${expected}, not ${describe(value)}`)

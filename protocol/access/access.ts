@@ -4,10 +4,9 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkText } from '../validate/checks.js'
 import { checkName, checkPrefix } from '../validate/names.js'
-import { describe } from '../validate/text.js'
 import { isOwnKey } from './credentials.js'
 
 /** No verb implies another. A verb's index is its bit in the log and on disk, so new verbs must be appended. */
@@ -66,43 +65,46 @@ export const ADMIN = 'admin'
  */
 export const REALM = { certificate: 'cert:', token: 'jwt:' } as const
 
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
-
 export function checkVerb(value: unknown): Verb {
   if (VERBS.includes(value as Verb)) return value as Verb
-  throw refuse(`verb must be one of ${VERBS.join(', ')}, not ${describe(value)}`)
+  throw invalidValue('verb', `one of ${VERBS.join(', ')}`, value)
 }
 
 /** Validates a rule, and returns it with its verbs deduplicated and in the order of VERBS. */
 export function checkRule(rule: { readonly prefix: unknown; readonly verbs: readonly unknown[] }): Rule {
   if (checkText(rule.prefix, 'prefix').endsWith('*'))
-    throw refuse('prefix must not end in *: it already matches every name that starts with it, and "" matches all')
+    throw invalidArgument(
+      'prefix must not end in *: it already matches every name that starts with it, and "" matches all',
+    )
   const prefix = checkPrefix(rule.prefix, 'prefix')
   const verbs = rule.verbs.map(checkVerb)
-  if (verbs.length === 0) throw refuse('a rule needs at least one verb')
-  const nameless = verbs.find(isNameless)
-  if (nameless !== undefined && prefix !== '') throw refuse(`${nameless} applies to the whole cluster: remove the prefix`)
+  if (verbs.length === 0) throw invalidArgument('a rule needs at least one verb')
+  const clusterWide = verbs.find(isNameless)
+  if (clusterWide !== undefined && prefix !== '')
+    throw invalidArgument(`${clusterWide} applies to the whole cluster: remove the prefix`)
   return { prefix, verbs: VERBS.filter((verb) => verbs.includes(verb)) }
 }
 
 /** Validates a principal pattern of a role: visible ASCII, with `*` allowed only as the last character. */
 export function checkPrincipal(value: unknown): string {
   const text = checkText(value, 'principal')
-  if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return noKey(text)
-  throw refuse(`principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end`)
+  if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return rejectKey(text)
+  throw invalidArgument(
+    `principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end`,
+  )
 }
 
 /** Validates the principal that owns an API key. */
 export function checkOwner(value: unknown): string {
-  const name = noKey(checkName(value, 'principal'))
+  const name = rejectKey(checkName(value, 'principal'))
   const realm = Object.values(REALM).find((one) => name.startsWith(one))
-  if (realm !== undefined) throw refuse(`principals that start with ${realm} cannot have API keys`)
+  if (realm !== undefined) throw invalidArgument(`principals that start with ${realm} cannot have API keys`)
   return name
 }
 
 /** An API key pasted in place of a principal would be recorded in the history, which cannot be edited. */
-function noKey(principal: string): string {
-  if (isOwnKey(principal)) throw refuse('principal must be a name, but this looks like an API key')
+function rejectKey(principal: string): string {
+  if (isOwnKey(principal)) throw invalidArgument('principal must be a name, but this looks like an API key')
   return principal
 }
 
@@ -111,5 +113,5 @@ export const keyIdOf = (hash: string): string => hash.slice(0, 16)
 
 export function checkKeyId(value: unknown): string {
   if (typeof value === 'string' && /^[0-9a-f]{16}$/.test(value)) return value
-  throw refuse('id must be the 16 hex digits shown in the key list, not the key itself')
+  throw invalidArgument('id must be the 16 hex digits shown in the key list, not the key itself')
 }

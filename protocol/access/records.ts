@@ -7,7 +7,7 @@
  */
 
 import { OP } from '../ops.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 import { checkCount, checkInteger, checkText } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
 import { type Rule, VERBS } from './access.js'
@@ -58,25 +58,25 @@ export function accessFields({ op, principal, change }: AccessCommand): readonly
 
 /** Decodes an access command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function accessOfFields(f: readonly unknown[]): AccessCommand {
-  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change: changeOf(f) }
+  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change: decodeChange(f) }
 }
 
-function changeOf(f: readonly unknown[]): AccessChange {
+function decodeChange(f: readonly unknown[]): AccessChange {
   const kind = f[2]
-  const which = checkText(f[3], 'key or role')
+  const target = checkText(f[3], 'key or role')
   if (kind === 'keyCreate') {
     const roles = f.slice(5).map((role) => checkText(role, 'role'))
-    return { kind, hash: which, owner: checkText(f[4], 'owner'), roles }
+    return { kind, hash: target, owner: checkText(f[4], 'owner'), roles }
   }
   if (kind === 'roleSet') {
     const principals = f[4] === null ? null : principalsOf(checkText(f[4], 'principals'))
-    return { kind, name: which, principals, rules: f.length === 6 && f[5] === null ? null : rulesOfFields(f.slice(5)) }
+    return { kind, name: target, principals, rules: f.length === 6 && f[5] === null ? null : rulesOfFields(f.slice(5)) }
   }
   checkCount(f, 4, 'accessChange')
-  if (kind === 'init' || kind === 'rescue') return { kind, hash: which }
-  if (kind === 'keyRevoke') return { kind, id: which }
-  if (kind === 'roleDelete') return { kind, name: which }
-  throw new ProtocolError('INVALID_ARGUMENT', `unknown kind of access change: ${describe(kind)}`)
+  if (kind === 'init' || kind === 'rescue') return { kind, hash: target }
+  if (kind === 'keyRevoke') return { kind, id: target }
+  if (kind === 'roleDelete') return { kind, name: target }
+  throw invalidArgument(`unknown kind of access change: ${describe(kind)}`)
 }
 
 /** Splits a space-separated list of principals. */

@@ -58,21 +58,21 @@ export function missingQuotaRight(
   const linked = (after?.keys ?? [])
     .filter(([key, quota]) => !before?.keys.some((old) => old[0] === key && old[1] === quota))
     .map(([, quota]) => quota)
-  if (after?.parent && !SHARE.every((field) => before?.[field] === after[field])) linked.push(after.parent)
+  if (after?.parent && !SHARE_FIELDS.every((field) => before?.[field] === after[field])) linked.push(after.parent)
   const unusable = linked.find((quota) => !rights.may('quota:take', quota) && !rights.may('quota:set', quota))
   if (unusable !== undefined) return `lacks quota take on ${unusable}`
 
   // A shadow quota never denies, so it escapes the limits above it just as a detached one does.
   const stillLimited = after !== null && (!after.shadow || before?.shadow === true)
   const kept = stillLimited ? ancestorsOf(specOf, after) : []
-  const left = ancestorsOf(specOf, before).find((quota) => !kept.includes(quota) && !rights.may('quota:set', quota))
-  if (left === undefined) return null
-  const which = rights.may('quota:read', left) ? left : 'a parent quota'
+  const escaped = ancestorsOf(specOf, before).find((quota) => !kept.includes(quota) && !rights.may('quota:set', quota))
+  if (escaped === undefined) return null
+  const which = rights.may('quota:read', escaped) ? escaped : 'a parent quota'
   return `lacks quota set on ${which}, which limits ${name}: ${name} must keep its parent, and cannot be deleted or put in shadow mode`
 }
 
 /** The fields that decide how much of its parent a quota gets. */
-const SHARE = ['parent', 'weight', 'guaranteedPercent', 'borrow', 'whenUnavailable'] as const
+const SHARE_FIELDS = ['parent', 'weight', 'guaranteedPercent', 'borrow', 'whenUnavailable'] as const
 
 function ancestorsOf(specOf: (name: string) => QuotaSpec | undefined, spec: QuotaSpec | undefined): string[] {
   return spec?.parent ? [spec.parent, ...ancestorsOf(specOf, specOf(spec.parent))] : []

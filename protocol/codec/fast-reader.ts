@@ -6,12 +6,12 @@
 import { type Bounds, OBJECTS_MAX } from './scan.js'
 
 const U32 = 2 ** 32
-const NOTHING = new Uint8Array(0)
+const NO_BYTES = new Uint8Array(0)
 /** Reusable buffers of character codes, one for each string length up to 255. */
 const UNITS = new Array<number[] | undefined>(256)
 
 export class PlainReader {
-  #bytes: Uint8Array = NOTHING
+  #bytes: Uint8Array = NO_BYTES
   #at = 0
   #end = 0
   /** How many more values array headers may declare. Each value takes at least one byte. */
@@ -26,7 +26,7 @@ export class PlainReader {
     this.#itemsLeft = Math.min(bounds.itemsMax, end - start) - 1
     this.#arraysLeft = OBJECTS_MAX
     const value = this.#value(bounds.depthMax)
-    this.#bytes = NOTHING
+    this.#bytes = NO_BYTES
     return this.#at === end && Array.isArray(value) ? value : null
   }
 

@@ -6,7 +6,7 @@
 
 const START_BYTES = 16_384
 /** A buffer that grew beyond this size is released on the next write. */
-const KEPT_BYTES = 2_097_152
+const RETAINED_BYTES_MAX = 2_097_152
 /** The longest header: 0xcf and eight bytes. */
 const HEAD_BYTES_MAX = 9
 /** Repeats of a string this long are copied, not re-encoded: a frame may hold the same rejection 1,000 times. */
@@ -22,7 +22,7 @@ export class PlainWriter {
 
   /** Returns the encoding, valid until the next call, or null if a value is outside the supported subset. */
   write(fields: readonly unknown[]): Uint8Array | null {
-    if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(START_BYTES)
+    if (this.#bytes.length > RETAINED_BYTES_MAX) this.#bytes = new Uint8Array(START_BYTES)
     this.#length = 0
     this.#lastLong = ''
     return this.#array(fields) ? this.#bytes.subarray(0, this.#length) : null

@@ -5,14 +5,14 @@
  */
 import { Encoder } from '@msgpack/msgpack'
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 import { exactDecoder } from './decoder.js'
 import { PlainReader } from './fast-reader.js'
 import { PlainWriter } from './fast-writer.js'
 import { type Bounds, scanArray, scanValue } from './scan.js'
 
 const encoder = new Encoder({ maxDepth: 8 })
-const plain = new PlainWriter()
+const plainWriter = new PlainWriter()
 const plainReader = new PlainReader()
 const decoder = exactDecoder()
 
@@ -26,12 +26,12 @@ export const FRAME_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax + 2, item
 
 /** Encodes into a shared buffer. The result is valid until the next call, so copy it immediately. */
 export function packShared(fields: readonly unknown[]): Uint8Array {
-  return plain.write(fields) ?? encoder.encodeSharedRef(fields)
+  return plainWriter.write(fields) ?? encoder.encodeSharedRef(fields)
 }
 
 /** Encodes into a new buffer. */
 export function pack(fields: readonly unknown[]): Uint8Array {
-  return plain.write(fields)?.slice() ?? encoder.encode(fields)
+  return plainWriter.write(fields)?.slice() ?? encoder.encode(fields)
 }
 
 /** Validates and decodes the array in bytes[start, end). Throws ProtocolError INVALID_ARGUMENT. */
@@ -52,10 +52,10 @@ export function unpackDocument(bytes: Uint8Array, depthMax: number): unknown {
   try {
     value = decoder.decode(bytes)
   } catch {
-    throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key that is "__proto__", or neither a string nor a number')
+    throw invalidArgument('a map has a key that is "__proto__", or neither a string nor a number')
   }
   // The decoder silently keeps the last of two equal keys, so only the item count reveals a duplicate.
-  if (countItems(value) !== items) throw new ProtocolError('INVALID_ARGUMENT', 'a map has the same key twice')
+  if (countItems(value) !== items) throw invalidArgument('a map has the same key twice')
   return value
 }
 

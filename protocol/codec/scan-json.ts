@@ -2,12 +2,10 @@
  * Validates untrusted JSON before it is parsed: nesting is bounded, no object has a duplicate key, and no key is
  * `__proto__`. Syntax errors are left to the parser.
  */
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 
 const QUOTE = 0x22
 const BACKSLASH = 0x5c
-
-const refuse = (detail: string): ProtocolError => new ProtocolError('INVALID_ARGUMENT', detail)
 
 /** Throws ProtocolError INVALID_ARGUMENT with a message that lacks its subject, such as "is not JSON". */
 export function scanJson(text: string, depthMax: number): void {
@@ -26,7 +24,7 @@ export function scanJson(text: string, depthMax: number): void {
       case 0x5b: // [
         keyNext = text.charCodeAt(i) === 0x7b
         open.push(keyNext ? new Set() : null)
-        if (open.length > depthMax) throw refuse(`is nested deeper than ${depthMax} levels`)
+        if (open.length > depthMax) throw invalidArgument(`is nested deeper than ${depthMax} levels`)
         break
       case 0x7d: // }
       case 0x5d: // ]
@@ -52,9 +50,9 @@ function checkKey(quoted: string, keys: Set<string>): void {
   try {
     key = JSON.parse(quoted)
   } catch {
-    throw refuse('is not JSON')
+    throw invalidArgument('is not JSON')
   }
-  if (keys.has(key)) throw refuse(`has the key ${JSON.stringify(key.slice(0, 64))} twice`)
-  if (key === '__proto__') throw refuse('unknown field "__proto__"')
+  if (keys.has(key)) throw invalidArgument(`has the key ${JSON.stringify(key.slice(0, 64))} twice`)
+  if (key === '__proto__') throw invalidArgument('unknown field "__proto__"')
   keys.add(key)
 }

@@ -3,7 +3,7 @@
  * the number of values are bounded. Valid input decodes into memory proportional to its size. Extension types are
  * rejected. Must never recurse or allocate.
  */
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 
 export interface Bounds {
   /** An array within an array has depth 2. At most 15. */
@@ -24,12 +24,12 @@ const DEPTH_MAX = 15
 /** Values remaining at each open nesting level. Shared, because a scan never yields. */
 const open = new Uint32Array(DEPTH_MAX + 1)
 
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', `malformed MessagePack: ${detail}`)
-const half = () => refuse('it ends in the middle of a value')
+const malformed = (detail: string) => invalidArgument(`malformed MessagePack: ${detail}`)
+const truncated = () => malformed('it ends in the middle of a value')
 
 /** Checks that bytes[start, end) is exactly one array within `bounds`. Throws ProtocolError INVALID_ARGUMENT. */
 export function scanArray(bytes: Uint8Array, start: number, end: number, bounds: Bounds): void {
-  if (start < end && arrayHeadBytes(bytes[start]!) === 0) throw refuse('expected an array')
+  if (start < end && arrayHeadBytes(bytes[start]!) === 0) throw malformed('expected an array')
   scanValue(bytes, start, end, bounds)
 }
 
@@ -38,7 +38,7 @@ export function scanArray(bytes: Uint8Array, start: number, end: number, bounds:
  * included. Throws ProtocolError INVALID_ARGUMENT. Formats: https://github.com/msgpack/msgpack/blob/master/spec.md
  */
 export function scanValue(bytes: Uint8Array, start: number, end: number, bounds: Bounds): number {
-  if (start >= end) throw refuse('the input is empty')
+  if (start >= end) throw malformed('the input is empty')
   const { depthMax, itemsMax, maps = false } = bounds
   let at = start
   let depth = 0
@@ -51,28 +51,28 @@ export function scanValue(bytes: Uint8Array, start: number, end: number, bounds:
       left = open[--depth]!
       continue
     }
-    if (at >= end) throw half()
-    if (++items > itemsMax) throw refuse(`more than ${itemsMax} values`)
+    if (at >= end) throw truncated()
+    if (++items > itemsMax) throw malformed(`more than ${itemsMax} values`)
     left--
     const head = bytes[at]!
     const mapBytes = maps ? mapHeadBytes(head) : 0
     const sizeBytes = mapBytes + arrayHeadBytes(head)
     if ((sizeBytes > 0 || isBinary(head)) && ++objects > OBJECTS_MAX) {
-      throw refuse(`more than ${OBJECTS_MAX} arrays, maps and byte strings`)
+      throw malformed(`more than ${OBJECTS_MAX} arrays, maps and byte strings`)
     }
     if (sizeBytes === 0) {
       at = scalarEnd(bytes, at, end, maps)
       continue
     }
-    if (at + sizeBytes > end) throw half()
+    if (at + sizeBytes > end) throw truncated()
     const size = sizeBytes === 1 ? head & 0x0f : readSize(bytes, at + 1, sizeBytes - 1)
     at += sizeBytes
-    if (depth === depthMax) throw refuse(`nested deeper than ${depthMax}`)
+    if (depth === depthMax) throw malformed(`nested deeper than ${depthMax}`)
     open[depth++] = left
     left = mapBytes === 0 ? size : 2 * size
-    if (left > end - at) throw half()
+    if (left > end - at) throw truncated()
   }
-  if (at !== end) throw refuse(`bytes follow the ${maps ? 'value' : 'array'}`)
+  if (at !== end) throw malformed(`bytes follow the ${maps ? 'value' : 'array'}`)
   return items
 }
 
@@ -112,25 +112,25 @@ function scalarEnd(bytes: Uint8Array, at: number, end: number, maps: boolean): n
   if (head >= 0xca && head <= 0xd3) next = at + 1 + NUMBER_BYTES[head - 0xca]!
   else if (head >= 0xd9 && head <= 0xdb) return sizedEnd(bytes, at, 1 << (head - 0xd9), end, true)
   else if (isBinary(head)) return sizedEnd(bytes, at, 1 << (head - 0xc4), end, false)
-  else if (head === 0xc1) throw refuse('byte 0xc1 is never used')
-  else throw refuse(maps ? 'extension types are not supported' : 'maps and extensions are not allowed')
-  if (next > end) throw half()
+  else if (head === 0xc1) throw malformed('byte 0xc1 is never used')
+  else throw malformed(maps ? 'extension types are not supported' : 'maps and extensions are not allowed')
+  if (next > end) throw truncated()
   return next
 }
 
 function sizedEnd(bytes: Uint8Array, at: number, sizeBytes: number, end: number, text: boolean): number {
   const body = at + 1 + sizeBytes
-  if (body > end) throw half()
+  if (body > end) throw truncated()
   const size = readSize(bytes, at + 1, sizeBytes)
   if (text) return textEnd(bytes, body, size, end)
-  if (size > end - body) throw half()
+  if (size > end - body) throw truncated()
   return body + size
 }
 
 /** Rejects invalid UTF-8, which a decoder would silently replace. */
 function textEnd(bytes: Uint8Array, at: number, size: number, end: number): number {
   const stop = at + size
-  if (stop > end) throw half()
+  if (stop > end) throw truncated()
   for (let i = at; i < stop; i++) if (bytes[i]! >= 0x80) return checkUtf8(bytes, i, stop)
   return stop
 }
@@ -153,4 +153,4 @@ function checkUtf8(bytes: Uint8Array, from: number, stop: number): number {
   return stop
 }
 
-const notUtf8 = () => refuse('text is not UTF-8')
+const notUtf8 = () => malformed('text is not UTF-8')

@@ -10,51 +10,19 @@ import { auditSeq, clusterMs, fencingToken, term, wallMs } from '../brands.js'
 import { pack, packShared } from '../codec/pack.js'
 import type { LossReason } from '../errors.js'
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, invalidValue, ProtocolError } from '../protocol-error.js'
 import { checkBoolean, checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
-import { describe } from '../validate/text.js'
-import type { AuditCause, AuditEvent, AuditType } from './events.js'
+import { AUDIT_CAUSES, AUDIT_TYPES, type AuditEvent, type ChainedEvent } from './events.js'
 
 const EVENT_VERSION = 1
 const EVENT_FIELDS = 15
 
-// Record types, so that a word added to events.ts or errors.ts and not here does not compile.
-const TYPES: Record<AuditType, true> = {
-  granted: true,
-  offered: true,
-  released: true,
-  expired: true,
-  revoked: true,
-  transferred: true,
-  quotaSet: true,
-  quotaDeleted: true,
-  poolSet: true,
-  poolDeleted: true,
-  workerJoined: true,
-  workerLost: true,
-  workerLeft: true,
-  workerForgotten: true,
-  shardAssigned: true,
-  shardFreed: true,
-  keyCreated: true,
-  keyRevoked: true,
-  roleSet: true,
-  roleDeleted: true,
-}
-const CAUSES: Record<AuditCause, true> = {
-  acquire: true,
-  claim: true,
-  release: true,
-  transfer: true,
-  revoke: true,
-  queue: true,
-  ttl: true,
-  unclaimed: true,
-  'gave-up': true,
-  quota: true,
-  pool: true,
-  access: true,
-}
+const toRecord = <T extends string>(values: readonly T[]) =>
+  Object.fromEntries(values.map((value) => [value, true])) as Record<T, true>
+
+const TYPES = toRecord(AUDIT_TYPES)
+const CAUSES = toRecord(AUDIT_CAUSES)
+// A Record, so that a reason added to errors.ts but not here does not compile.
 const REASONS: Record<LossReason, true> = {
   expired: true,
   released: true,
@@ -91,17 +59,15 @@ export function eventFields(event: AuditEvent): readonly unknown[] {
 /** Decodes canonical fields. Throws ProtocolError if they are malformed or unknown to this version. */
 export function eventFromFields(fields: readonly unknown[]): AuditEvent {
   checkCount(fields, EVENT_FIELDS, 'event')
-  if (fields[0] !== EVENT_VERSION) {
-    throw new ProtocolError('INVALID_ARGUMENT', `event version must be ${EVENT_VERSION}, not ${describe(fields[0])}`)
-  }
+  if (fields[0] !== EVENT_VERSION) throw invalidValue('event version', `${EVENT_VERSION}`, fields[0])
   return {
     seq: auditSeq(checkNatural(fields[1], 'seq')),
-    type: word(TYPES, fields[2], 'type'),
+    type: checkOneOf(TYPES, fields[2], 'type'),
     name: checkText(fields[3], 'name'),
     holder: checkText(fields[4], 'holder'),
     token: fencingToken(checkNatural(fields[5], 'token')),
-    reason: fields[6] === null ? null : word(REASONS, fields[6], 'reason'),
-    cause: word(CAUSES, fields[7], 'cause'),
+    reason: fields[6] === null ? null : checkOneOf(REASONS, fields[6], 'reason'),
+    cause: checkOneOf(CAUSES, fields[7], 'cause'),
     principal: checkText(fields[8], 'principal'),
     wallMs: wallMs(checkInteger(fields[9], 'wallMs', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)),
     clusterMs: clusterMs(checkNatural(fields[10], 'clusterMs')),
@@ -122,9 +88,23 @@ export function sharedEventBytes(event: AuditEvent): Uint8Array {
   return packShared(eventFields(event))
 }
 
-function word<Word extends string>(words: Record<Word, true>, value: unknown, field: string): Word {
-  if (typeof value === 'string' && Object.hasOwn(words, value)) return value as Word
-  throw new ProtocolError('INVALID_ARGUMENT', `${field} must be a known value, not ${describe(value)}`)
+/** An event as readers receive it in history replies and watch pushes: its canonical fields, then its two hashes. */
+export function chainedFields(event: ChainedEvent): readonly unknown[] {
+  return [...eventFields(event), event.previousHash, event.hash]
+}
+
+/** Decodes chainedFields. Throws ProtocolError if they are malformed or unknown to this version. */
+export function chainedFromFields(fields: readonly unknown[]): ChainedEvent {
+  const previousHash = fields.at(-2)
+  const hash = fields.at(-1)
+  if (typeof previousHash !== 'string' || typeof hash !== 'string')
+    throw invalidArgument('event hashes must be strings')
+  return { ...eventFromFields(fields.slice(0, -2)), previousHash, hash }
+}
+
+function checkOneOf<T extends string>(known: Record<T, true>, value: unknown, field: string): T {
+  if (typeof value === 'string' && Object.hasOwn(known, value)) return value as T
+  throw invalidValue(field, 'a known value', value)
 }
 
 /** A cursor has the form `clusterId.seq`. */
@@ -141,7 +121,7 @@ export function decodeCursor(cursor: string, clusterId: string): number {
   const parts = /^([!-~]+)\.(0|[1-9]\d{0,15})$/.exec(cursor)
   const seq = Number(parts?.[2])
   if (parts === null || cursor.length > LIMITS.cursorBytesMax || !Number.isSafeInteger(seq)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `cursor must be a value returned by this API, not ${describe(cursor)}`)
+    throw invalidValue('cursor', 'a value returned by this API', cursor)
   }
   if (parts[1] !== clusterId) throw new ProtocolError('CURSOR_COMPACTED', 'the cursor belongs to another cluster')
   return seq

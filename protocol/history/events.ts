@@ -18,41 +18,37 @@ const POOL_EVENTS = [
 ] as const
 export type PoolEvent = (typeof POOL_EVENTS)[number]
 
-const OF_POOLS: ReadonlySet<AuditType> = new Set(POOL_EVENTS)
+const POOL_EVENT_SET: ReadonlySet<AuditType> = new Set(POOL_EVENTS)
 
 /** Whether this is a pool event. Clients that predate pools cannot parse those. */
-export const isOfPool = ({ type }: Pick<AuditEvent, 'type'>): boolean => OF_POOLS.has(type)
+export const isOfPool = ({ type }: Pick<AuditEvent, 'type'>): boolean => POOL_EVENT_SET.has(type)
 
 /** Events about API keys and roles, served only over HTTP. `name` is the principal or role; `holder` is the key ID. */
-export type AccessEvent = 'keyCreated' | 'keyRevoked' | 'roleSet' | 'roleDeleted'
+const ACCESS_EVENTS = ['keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'] as const
+export type AccessEvent = (typeof ACCESS_EVENTS)[number]
 
+const LEASE_EVENTS = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred'] as const
+
+export const AUDIT_TYPES = [...LEASE_EVENTS, 'quotaSet', 'quotaDeleted', ...POOL_EVENTS, ...ACCESS_EVENTS] as const
 /** What happened in a history event. */
-export type AuditType =
-  | 'granted'
-  | 'offered'
-  | 'released'
-  | 'expired'
-  | 'revoked'
-  | 'transferred'
-  | 'quotaSet'
-  | 'quotaDeleted'
-  | PoolEvent
-  | AccessEvent
+export type AuditType = (typeof AUDIT_TYPES)[number]
 
+export const AUDIT_CAUSES = [
+  'acquire',
+  'claim',
+  'release',
+  'transfer',
+  'revoke',
+  'queue',
+  'ttl',
+  'unclaimed',
+  'gave-up',
+  'quota',
+  'pool',
+  'access',
+] as const
 /** What triggered a history event. */
-export type AuditCause =
-  | 'acquire'
-  | 'claim'
-  | 'release'
-  | 'transfer'
-  | 'revoke'
-  | 'queue'
-  | 'ttl'
-  | 'unclaimed'
-  | 'gave-up'
-  | 'quota'
-  | 'pool'
-  | 'access'
+export type AuditCause = (typeof AUDIT_CAUSES)[number]
 
 /** One entry of the cluster's history. */
 export interface AuditEvent {

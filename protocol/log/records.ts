@@ -22,18 +22,18 @@
  */
 
 import { accessFields, accessOfFields } from '../access/records.js'
-import { auditSeq, clusterMs, fencingToken, waiterId } from '../brands.js'
+import { auditSeq, fencingToken, waiterId } from '../brands.js'
 import { pack, unpack } from '../codec/pack.js'
-import type { Acquire, Command, QuotaDelete, QuotaSet, RequestToken, Revoke } from '../commands.js'
-import { LIMITS } from '../limits.js'
+import type { Acquire, Command, QuotaDelete, QuotaSet, Revoke } from '../commands.js'
 import { INTERNAL_OP, OP } from '../ops.js'
 import { configurationFields, configurationOfFields, memberFields, memberOfFields } from '../peers.js'
 import { isPoolCommand, poolCommandFields, poolCommandOfFields } from '../pool/bodies.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 import { allocateFields, allocateOfFields } from '../quota/records.js'
 import { quotaFields, quotaOfFields } from '../quota/spec.js'
-import { checkArray, checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
+import { checkArray, checkCount, checkInteger, checkNatural, checkText, checkToken } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
+import { checkRequestKey, decodeRequestToken, encodeRequestToken } from './request-token.js'
 
 /** A batch is an array of flat arrays. The number of items is bounded only by the input's size. */
 const BATCH_BOUNDS = { depthMax: 2, itemsMax: Number.MAX_SAFE_INTEGER }
@@ -69,7 +69,7 @@ function commandFields(c: Command): readonly unknown[] {
     case OP.quotaSet:
       return quotaSetFields(c)
     case OP.keyPlanSet:
-      return [c.op, c.principal, c.name, c.key, c.plan, ...requestFields(c.request)]
+      return [c.op, c.principal, c.name, c.key, c.plan, ...encodeRequestToken(c.request)]
     case OP.accessChange:
       return accessFields(c)
     case OP.cancelWait:
@@ -123,19 +123,15 @@ function acquireFields(c: Acquire): readonly unknown[] {
 }
 
 function namedFields(c: Revoke | QuotaDelete): readonly unknown[] {
-  return [c.op, c.principal, c.name, ...requestFields(c.request)]
+  return [c.op, c.principal, c.name, ...encodeRequestToken(c.request)]
 }
 
 function quotaSetFields(c: QuotaSet): readonly unknown[] {
-  return [c.op, c.principal, c.name, ...quotaFields(c.spec), ...requestFields(c.request), ...conditionFields(c)]
+  return [c.op, c.principal, c.name, ...quotaFields(c.spec), ...encodeRequestToken(c.request), ...conditionFields(c)]
 }
 
 function conditionFields({ ifVersion }: QuotaSet | QuotaDelete): readonly unknown[] {
   return ifVersion === undefined ? [] : [ifVersion]
-}
-
-function requestFields(r: RequestToken | null): readonly unknown[] {
-  return r === null ? [] : [r.scope, r.key, r.lowest, r.knownMs]
 }
 
 function commandOfFields(f: readonly unknown[]): Command {
@@ -152,41 +148,52 @@ function commandOfFields(f: readonly unknown[]): Command {
         priority: checkInteger(f[6], 'priority', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER),
         lockDelayMs: checkNatural(f[7], 'lockDelayMs'),
         meta: f[8] === null ? null : checkText(f[8], 'meta'),
-        request: requestAt(f, 9, 'acquire'),
+        request: decodeRequestToken(f, 9, 'acquire'),
       }
     case OP.renew:
     case OP.release:
       checkCount(f, 4, 'renew or release')
-      return { op, principal: checkText(f[1], 'principal'), name: checkText(f[2], 'name'), token: tokenOf(f[3]) }
+      return { op, principal: checkText(f[1], 'principal'), name: checkText(f[2], 'name'), token: decodeToken(f[3]) }
     case OP.transfer:
       checkCount(f, 5, 'transfer')
       return {
         op,
         principal: checkText(f[1], 'principal'),
         name: checkText(f[2], 'name'),
-        token: tokenOf(f[3]),
+        token: decodeToken(f[3]),
         to: checkText(f[4], 'to'),
       }
     case OP.revoke:
-      return { op, ...askedAt(f), request: requestAt(f, 3, 'revoke or quotaDelete') }
+      return { op, ...decodeTarget(f), request: decodeRequestToken(f, 3, 'revoke or quotaDelete') }
     case OP.quotaDelete: {
-      const { condition, rest } = conditionAt(f, 3)
-      return { op, ...askedAt(f), request: requestAt(rest, 3, 'revoke or quotaDelete'), ...condition }
+      const { condition, rest } = splitCondition(f, 3)
+      return { op, ...decodeTarget(f), request: decodeRequestToken(rest, 3, 'revoke or quotaDelete'), ...condition }
     }
     case OP.quotaSet: {
       const { spec, end } = quotaOfFields(f, 3)
-      const { condition, rest } = conditionAt(f, end)
-      return { op, ...askedAt(f), spec, request: requestAt(rest, end, 'quotaSet'), ...condition }
+      const { condition, rest } = splitCondition(f, end)
+      return { op, ...decodeTarget(f), spec, request: decodeRequestToken(rest, end, 'quotaSet'), ...condition }
     }
     case OP.keyPlanSet: {
       const plan = f[4] === null ? null : checkText(f[4], 'plan')
-      return { op, ...askedAt(f), key: checkText(f[3], 'key'), plan, request: requestAt(f, 5, 'keyPlanSet') }
+      return {
+        op,
+        ...decodeTarget(f),
+        key: checkText(f[3], 'key'),
+        plan,
+        request: decodeRequestToken(f, 5, 'keyPlanSet'),
+      }
     }
     case OP.accessChange:
       return accessOfFields(f)
     case OP.cancelWait:
       checkCount(f, 4, 'cancelWait')
-      return { op, principal: checkText(f[1], 'principal'), scope: checkText(f[2], 'scope'), key: keyOf(f[3]) }
+      return {
+        op,
+        principal: checkText(f[1], 'principal'),
+        scope: checkText(f[2], 'scope'),
+        key: checkRequestKey(f[3]),
+      }
     default:
       return typeof op === 'number' && isPoolCommand(op) ? poolCommandOfFields(op, f) : internalOfFields(f)
   }
@@ -213,46 +220,28 @@ function internalOfFields(f: readonly unknown[]): Command {
       return { op, through: auditSeq(checkNatural(f[1], 'through')) }
     case INTERNAL_OP.raiseTokens:
       checkCount(f, 2, 'raiseTokens')
-      return { op, floor: tokenOf(f[1]) }
+      return { op, floor: decodeToken(f[1]) }
     case INTERNAL_OP.configure:
       return { op, configuration: configurationOfFields(f, 1) }
     case INTERNAL_OP.allocate:
       return allocateOfFields(f)
     default:
-      throw new ProtocolError(
-        'INVALID_ARGUMENT',
-        `unknown operation in command: ${describe(op)}`,
-      )
+      throw invalidArgument(`unknown operation in command: ${describe(op)}`)
   }
 }
 
-const askedAt = (f: readonly unknown[]) => ({
+const decodeTarget = (f: readonly unknown[]) => ({
   principal: checkText(f[1], 'principal'),
   name: checkText(f[2], 'name'),
 })
 
 /** Splits off the optional `ifVersion`, which follows the optional request token at `at`. */
-function conditionAt(f: readonly unknown[], at: number) {
+function splitCondition(f: readonly unknown[], at: number) {
   const last = f.length - 1
   if (last !== at && last !== at + 4) return { condition: {}, rest: f }
   return { condition: { ifVersion: checkNatural(f[last], 'ifVersion') }, rest: f.slice(0, last) }
 }
 
-/** The request token that begins at `at`, or null where the command ends there. */
-function requestAt(f: readonly unknown[], at: number, what: string): RequestToken | null {
-  if (f.length === at) return null
-  checkCount(f, at + 4, what)
-  return {
-    scope: checkText(f[at], 'scope'),
-    key: keyOf(f[at + 1]),
-    lowest: checkNatural(f[at + 2], 'lowest'),
-    knownMs: clusterMs(checkNatural(f[at + 3], 'knownMs')),
-  }
-}
-
-function tokenOf(value: unknown) {
-  return fencingToken(checkInteger(value, 'token', 1, LIMITS.tokenMax))
-}
-function keyOf(value: unknown): number | string {
-  return typeof value === 'string' ? value : checkNatural(value, 'key')
+function decodeToken(value: unknown) {
+  return fencingToken(checkToken(value))
 }

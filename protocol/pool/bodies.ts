@@ -15,9 +15,9 @@
  *
  * In the log: op, principal, name, the fields that follow `name` above, and the request token if there is one.
  */
-import { clusterMs } from '../brands.js'
 import type { RequestToken } from '../commands.js'
 import { LIMITS } from '../limits.js'
+import { decodeRequestToken, encodeRequestToken } from '../log/request-token.js'
 import { OP, type Op } from '../ops.js'
 import {
   checkBoolean,
@@ -80,30 +80,18 @@ export function parsePoolCommand(
   const nameAt = hasRequest(op) ? 3 : 0
   checkCount(fields, nameAt + 1 + ownCount(op, fields.length - nameAt - 1), OP_NAMES[op])
   const name = checkName(fields[nameAt], 'name')
-  return commandOf(op, principal, name, fields.slice(nameAt + 1), hasRequest(op) ? request() : null)
+  return buildCommand(op, principal, name, fields.slice(nameAt + 1), hasRequest(op) ? request() : null)
 }
 
 export function poolCommandFields(c: PoolCommand): readonly unknown[] {
-  const request = 'request' in c && c.request !== null ? c.request : null
-  const behind = request === null ? [] : [request.scope, request.key, request.lowest, request.knownMs]
-  return [c.op, c.principal, c.name, ...ownFields(c), ...behind]
+  return [c.op, c.principal, c.name, ...ownFields(c), ...encodeRequestToken('request' in c ? c.request : null)]
 }
 
 /** Decodes a logged command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function poolCommandOfFields(op: PoolOp, f: readonly unknown[]): PoolCommand {
   const end = 3 + Math.max(ownCount(op, f.length - 3), ownCount(op, f.length - 3 - REQUEST_FIELDS))
-  const withRequest = f.length !== end
-  checkCount(f, withRequest ? end + REQUEST_FIELDS : end, OP_NAMES[op])
-  const key = f[end + 1]
-  const request = withRequest
-    ? {
-        scope: checkText(f[end], 'scope'),
-        key: typeof key === 'string' ? key : checkNatural(key, 'key'),
-        lowest: checkNatural(f[end + 2], 'lowest'),
-        knownMs: clusterMs(checkNatural(f[end + 3], 'knownMs')),
-      }
-    : null
-  return commandOf(op, checkText(f[1], 'principal'), checkText(f[2], 'name'), f.slice(3, end), request)
+  const request = decodeRequestToken(f, end, OP_NAMES[op])
+  return buildCommand(op, checkText(f[1], 'principal'), checkText(f[2], 'name'), f.slice(3, end), request)
 }
 
 function ownFields(c: PoolCommand): readonly unknown[] {
@@ -113,39 +101,39 @@ function ownFields(c: PoolCommand): readonly unknown[] {
     case OP.poolDelete:
       return [c.ifVersion ?? null]
     case OP.workerJoin:
-      return [c.worker, c.zone, c.weight, c.ttlMs, ...present(c.supersedes)]
+      return [c.worker, c.zone, c.weight, c.ttlMs, ...optional(c.supersedes)]
     case OP.workerCheckIn:
-      return [c.worker, c.token, ...present(c.probe)]
+      return [c.worker, c.token, ...optional(c.probe)]
     case OP.workerLeave:
-      return [c.worker, c.token, ...present(c.disposed)]
+      return [c.worker, c.token, ...optional(c.disposed)]
     case OP.shardAssign:
     case OP.shardFree:
       return [c.tenant]
   }
 }
 
-const present = (value: unknown): readonly unknown[] => (value === undefined ? [] : [value])
+const optional = (value: unknown): readonly unknown[] => (value === undefined ? [] : [value])
 /** An optional boolean field; false if it is absent. */
 const flagAt = (f: readonly unknown[], at: number, field: string): boolean =>
   f.length > at && checkBoolean(f[at], field)
 
-function commandOf(
+function buildCommand(
   op: PoolOp,
   principal: string,
   name: string,
   f: readonly unknown[],
   request: RequestToken | null,
 ): PoolCommand {
-  const asked = { principal, name }
+  const target = { principal, name }
   switch (op) {
     case OP.poolSet:
-      return { op, ...asked, spec: poolOfFields(f, 0), ...conditionOf(f[POOL_FIELDS]), request }
+      return { op, ...target, spec: poolOfFields(f, 0), ...conditionOf(f[POOL_FIELDS]), request }
     case OP.poolDelete:
-      return { op, ...asked, ...conditionOf(f[0]), request }
+      return { op, ...target, ...conditionOf(f[0]), request }
     case OP.workerJoin:
       return {
         op,
-        ...asked,
+        ...target,
         worker: checkWorkerId(f[0]),
         zone: checkZone(f[1]),
         weight: checkWorkerWeight(f[2]),
@@ -157,13 +145,13 @@ function commandOf(
     case OP.workerLeave: {
       const tokenMin = op === OP.workerLeave ? 0 : 1
       const token = checkInteger(f[1], 'token', tokenMin, LIMITS.tokenMax)
-      const grant = { ...asked, worker: checkWorkerId(f[0]), token }
+      const grant = { ...target, worker: checkWorkerId(f[0]), token }
       if (op === OP.workerLeave) return { op, ...grant, ...(flagAt(f, 2, 'disposed') && { disposed: true }) }
       return { op, ...grant, ...(flagAt(f, 2, 'probe') && { probe: true }) }
     }
     case OP.shardAssign:
     case OP.shardFree:
-      return { op, ...asked, tenant: checkTenant(f[0]), request }
+      return { op, ...target, tenant: checkTenant(f[0]), request }
   }
 }
 

@@ -3,18 +3,18 @@ import type { RequestToken } from '../commands.js'
 import type { OP } from '../ops.js'
 import type { PoolSpec } from './spec.js'
 
-interface OfPool {
+interface PoolTarget {
   readonly principal: string
   /** Name of the pool. */
   readonly name: string
 }
 
-interface Once {
+interface WithRequestToken {
   readonly request: RequestToken | null
 }
 
 /** Creates a pool or replaces its spec. */
-export interface PoolSet extends OfPool, Once {
+export interface PoolSet extends PoolTarget, WithRequestToken {
   readonly op: typeof OP.poolSet
   readonly spec: PoolSpec
   /** Apply only if the pool has this version, or for 0, if it does not exist. If absent, apply unconditionally. */
@@ -22,7 +22,7 @@ export interface PoolSet extends OfPool, Once {
 }
 
 /** Deletes a pool with all its workers and shards. */
-export interface PoolDelete extends OfPool, Once {
+export interface PoolDelete extends PoolTarget, WithRequestToken {
   readonly op: typeof OP.poolDelete
   readonly ifVersion?: number
 }
@@ -31,7 +31,7 @@ export interface PoolDelete extends OfPool, Once {
  * Adds a worker. Membership is a lease: the worker gets a fencing token and must check in within its TTL. A worker that
  * joins with the ID of a lost one takes its place.
  */
-export interface WorkerJoin extends OfPool, Once {
+export interface WorkerJoin extends PoolTarget, WithRequestToken {
   readonly op: typeof OP.workerJoin
   readonly worker: string
   readonly zone: string
@@ -41,7 +41,7 @@ export interface WorkerJoin extends OfPool, Once {
   readonly supersedes?: number
 }
 
-export interface WorkerCheckIn extends OfPool {
+export interface WorkerCheckIn extends PoolTarget {
   readonly op: typeof OP.workerCheckIn
   readonly worker: string
   readonly token: number
@@ -50,7 +50,7 @@ export interface WorkerCheckIn extends OfPool {
 }
 
 /** Removes a worker from all shards. An operator passes token 0 to remove the current holder of the ID. */
-export interface WorkerLeave extends OfPool {
+export interface WorkerLeave extends PoolTarget {
   readonly op: typeof OP.workerLeave
   readonly worker: string
   readonly token: number
@@ -59,12 +59,12 @@ export interface WorkerLeave extends OfPool {
 }
 
 /** Assigns a shard to a tenant of an isolated pool. A tenant that already has one keeps it. */
-export interface ShardAssign extends OfPool, Once {
+export interface ShardAssign extends PoolTarget, WithRequestToken {
   readonly op: typeof OP.shardAssign
   readonly tenant: string
 }
 
-export interface ShardFree extends OfPool, Once {
+export interface ShardFree extends PoolTarget, WithRequestToken {
   readonly op: typeof OP.shardFree
   readonly tenant: string
 }

@@ -107,18 +107,18 @@ export class Deck {
   #fillHand(zone: number): void {
     const { cards } = this.#zones[zone]!
     const hand = this.#hands[zone]!
-    const draws = this.#scores
-    let held = 0
+    const scores = this.#scores
+    let count = 0
     for (let i = 0; i < cards.length; i++) {
       const card = cards[i]!
-      const draw = this.#workerHash.of(card) / this.#cards[card]!.weight
-      draws[card] = draw
-      let at = held
-      if (held === hand.length) {
-        if (draws[hand[held - 1]!]! <= draw) continue
+      const score = this.#workerHash.of(card) / this.#cards[card]!.weight
+      scores[card] = score
+      let at = count
+      if (count === hand.length) {
+        if (scores[hand[count - 1]!]! <= score) continue
         at--
-      } else held++
-      for (; at > 0 && draws[hand[at - 1]!]! > draw; at--) hand[at] = hand[at - 1]!
+      } else count++
+      for (; at > 0 && scores[hand[at - 1]!]! > score; at--) hand[at] = hand[at - 1]!
       hand[at] = card
     }
   }
@@ -159,9 +159,9 @@ export const deckOf = ({ workers, spec }: Pick<PoolMap, 'workers' | 'spec'>, lay
 export function zonesOf(cards: readonly Card[]): Zone[] {
   const zones = new Map<string, number[]>()
   for (const [i, { zone }] of cards.entries()) {
-    const there = zones.get(zone)
-    if (there === undefined) zones.set(zone, [i])
-    else there.push(i)
+    const indexes = zones.get(zone)
+    if (indexes === undefined) zones.set(zone, [i])
+    else indexes.push(i)
   }
   return [...zones]
     .sort(([a], [b]) => (a < b ? -1 : 1))

@@ -19,7 +19,7 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, type ProtocolError } from '../protocol-error.js'
 import { FRAME_KIND, openFrame, WIRE_VERSION } from '../wire/frame.js'
 import {
   checkPoolSpec,
@@ -87,7 +87,7 @@ export function encodeMap(map: PoolMap, everyMs: number): Uint8Array {
   if (workers.length > spec.workersMax || zones.length > LIMITS.zonesPerPoolMax) {
     throw new RangeError(`${map.name}: ${workers.length} workers in ${zones.length} zones do not fit its map`)
   }
-  begin(view, FRAME_KIND.map, map)
+  writeHeader(view, FRAME_KIND.map, map)
   view.setUint32(AT.everyMs, everyMs)
   writeText(bytes, AT.name, map.name)
   writeSpec(view, spec)
@@ -104,7 +104,7 @@ export function encodeMap(map: PoolMap, everyMs: number): Uint8Array {
     view.setUint32(rest + 5, Math.ceil(worker.sinceMs / SECOND_MS))
     at += workerBytes(spec)
   }
-  const [high, low] = digestOf(bytes)
+  const [high, low] = computeDigest(bytes)
   view.setUint32(AT.digest, high)
   view.setUint32(AT.digest + 4, low)
   return bytes
@@ -136,7 +136,7 @@ export function appendHistory({ spec, history }: PoolMap, encoded: Uint8Array): 
 function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const count = view.getUint16(HISTORY_AT.count)
-  if (count > departuresMaxOf(spec)) throw damaged(`its history declares ${count} departures, more than fit`)
+  if (count > departuresMaxOf(spec)) throw corruptMap(`its history declares ${count} departures, more than fit`)
   const peakAt = (at: number): Peak => ({ value: view.getUint8(at), untilMs: view.getUint32(at + 1) * SECOND_MS })
   const departures = Array.from({ length: count }, (_, i) => {
     const at = HISTORY_AT.departures + i * departureBytes(spec)
@@ -154,7 +154,7 @@ function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
 /** Encodes the worker states. `encoded` is the published map frame, which supplies the digest. */
 export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(statesBytesOf(map.spec))
-  begin(new DataView(bytes.buffer), FRAME_KIND.states, map)
+  writeHeader(new DataView(bytes.buffer), FRAME_KIND.states, map)
   bytes.set(encoded.subarray(AT.digest, AT.digest + 8), AT.digest)
   for (let i = 0; i < map.workers.length; i++) bytes[AT.bits + (i >> 2)]! |= map.workers[i]!.state << (2 * (i & 3))
   return bytes
@@ -162,22 +162,24 @@ export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
 
 /** Reads only a map frame's digest, so that a client can skip a map that it already has. Throws ProtocolError. */
 export function digestOfMap(frame: Uint8Array): string {
-  opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
-  return hexOf(frame)
+  openPoolFrame(frame, FRAME_KIND.map, WORKERS_AT + 2)
+  return readDigest(frame)
 }
 
 /** Throws ProtocolError if the frame is truncated or corrupt. */
 export function decodeMap(frame: Uint8Array): PublishedMap {
-  const view = opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
+  const view = openPoolFrame(frame, FRAME_KIND.map, WORKERS_AT + 2)
   const spec = readSpec(view)
   const mapBytes = mapBytesOf(spec)
   const withHistory = frame.length !== mapBytes
-  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec)) throw damaged('its size does not match its spec')
+  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec))
+    throw corruptMap('its size does not match its spec')
   if (frame[ZONES_AT]! > LIMITS.zonesPerPoolMax || view.getUint16(WORKERS_AT) > spec.workersMax) {
-    throw damaged('it declares more zones or workers than it can hold')
+    throw corruptMap('it declares more zones or workers than it can hold')
   }
-  const [high, low] = digestOf(frame.subarray(0, mapBytes))
-  if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low) throw damaged('its digest is wrong')
+  const [high, low] = computeDigest(frame.subarray(0, mapBytes))
+  if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low)
+    throw corruptMap('its digest is wrong')
   const zones = Array.from({ length: frame[ZONES_AT]! }, (_, i) => readText(frame, ZONES_AT + 1 + i * ZONE_BYTES))
   const workers = Array.from({ length: view.getUint16(WORKERS_AT) }, (_, i) =>
     readWorker(view, frame, WORKERS_AT + 2 + i * workerBytes(spec), spec, zones),
@@ -192,24 +194,24 @@ export function decodeMap(frame: Uint8Array): PublishedMap {
       workers,
       ...(withHistory && { history: readHistory(frame.subarray(mapBytes), spec) }),
     },
-    digest: hexOf(frame),
+    digest: readDigest(frame),
     everyMs: view.getUint32(AT.everyMs),
   }
 }
 
 /** Throws ProtocolError. */
 export function decodeStates(frame: Uint8Array): PublishedStates {
-  const view = opened(frame, FRAME_KIND.states, AT.bits)
+  const view = openPoolFrame(frame, FRAME_KIND.states, AT.bits)
   return {
     epoch: view.getFloat64(AT.epoch),
     version: view.getFloat64(AT.version),
-    digest: hexOf(frame),
+    digest: readDigest(frame),
     clusterMs: view.getFloat64(AT.clusterMs),
     stateAt: (index) => ((frame[AT.bits + (index >> 2)]! >> (2 * (index & 3))) & 3) as WorkerState,
   }
 }
 
-function begin(view: DataView, kind: number, { epoch, version, clusterMs }: PoolMap): void {
+function writeHeader(view: DataView, kind: number, { epoch, version, clusterMs }: PoolMap): void {
   view.setUint8(0, WIRE_VERSION)
   view.setUint8(1, kind)
   view.setFloat64(AT.epoch, epoch)
@@ -217,9 +219,9 @@ function begin(view: DataView, kind: number, { epoch, version, clusterMs }: Pool
   view.setFloat64(AT.clusterMs, clusterMs)
 }
 
-function opened(frame: Uint8Array, kind: number, bytesMin: number): DataView {
-  if (openFrame(frame).kind !== kind) throw damaged('wrong frame kind')
-  if (frame.length < bytesMin) throw damaged('it is truncated')
+function openPoolFrame(frame: Uint8Array, kind: number, bytesMin: number): DataView {
+  if (openFrame(frame).kind !== kind) throw corruptMap('wrong frame kind')
+  if (frame.length < bytesMin) throw corruptMap('it is truncated')
   return new DataView(frame.buffer, frame.byteOffset, frame.length)
 }
 
@@ -283,14 +285,14 @@ function readText(bytes: Uint8Array, at: number): string {
   return String.fromCharCode(...bytes.subarray(at + 1, at + 1 + bytes[at]!))
 }
 
-function hexOf(frame: Uint8Array): string {
+function readDigest(frame: Uint8Array): string {
   let hex = ''
   for (let i = AT.digest; i < AT.digest + 8; i++) hex += frame[i]!.toString(16).padStart(2, '0')
   return hex
 }
 
 /** A 64-bit checksum of the epoch, the version and everything from the name on. It is not cryptographic. */
-function digestOf(bytes: Uint8Array): readonly [high: number, low: number] {
+function computeDigest(bytes: Uint8Array): readonly [high: number, low: number] {
   let a = 0x811c9dc5 | 0
   let b = 0x2545f491 | 0
   for (let i = HEAD_BYTES; i < bytes.length; i++) {
@@ -301,6 +303,6 @@ function digestOf(bytes: Uint8Array): readonly [high: number, low: number] {
   return [a >>> 0, (b ^ (b >>> 13)) >>> 0]
 }
 
-function damaged(why: string): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `cannot decode the pool map: ${why}`)
+function corruptMap(reason: string): ProtocolError {
+  return invalidArgument(`cannot decode the pool map: ${reason}`)
 }

@@ -16,8 +16,8 @@ interface Candidate extends Card {
 }
 
 /** Published maps round times up to seconds. Rounding here too gives the server and its clients the same answer. */
-const roundedUp = (timeMs: number): number => Math.ceil(timeMs / 1_000) * 1_000
-const isAfter = (timeMs: number, fromMs: number): boolean => roundedUp(timeMs) > fromMs
+const roundUpToSecond = (timeMs: number): number => Math.ceil(timeMs / 1_000) * 1_000
+const isAfter = (timeMs: number, fromMs: number): boolean => roundUpToSecond(timeMs) > fromMs
 
 /**
  * Returns the tenant's lookback workers, sorted by ID. Those that are no longer in the pool have the state `forgotten`.
@@ -28,27 +28,27 @@ export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: numb
   const cards = candidatesOf(map, fromMs)
   const reach = reachOf(map, fromMs, size)
   const zones = zonesOf(cards)
-  const draws = drawsOf(
+  const scores = computeScores(
     cards.map(({ id }) => id),
     tenant,
     layer,
   )
-  const turns = drawsOf(
+  const zoneScores = computeScores(
     zones.map(({ name }) => name),
     tenant,
     layer,
   )
   /** The sorted scores of each zone's steady workers. */
   const steady = zones.map(({ cards: of }) => {
-    const steadies = of.filter((card) => cards[card]!.steady)
-    return Float64Array.from(steadies, (card) => draws[card]! / cards[card]!.weight).sort()
+    const steadyCards = of.filter((card) => cards[card]!.steady)
+    return Float64Array.from(steadyCards, (card) => scores[card]! / cards[card]!.weight).sort()
   })
   /** How many steady workers are dealt before a worker with this score in this zone. */
-  const before = (draw: number, zone: number): number => {
-    const round = countBelow(steady[zone]!, draw)
+  const countDealtBefore = (score: number, zone: number): number => {
+    const round = countBelow(steady[zone]!, score)
     let count = 0
     for (let other = 0; other < zones.length; other++) {
-      const earlier = other !== zone && turns[other]! < turns[zone]! ? 1 : 0
+      const earlier = other !== zone && zoneScores[other]! < zoneScores[zone]! ? 1 : 0
       count += Math.min(steady[other]!.length, round + earlier)
     }
     return count
@@ -57,7 +57,7 @@ export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: numb
   for (let zone = 0; zone < zones.length; zone++) {
     for (const at of zones[zone]!.cards) {
       const card = cards[at]!
-      if (before(draws[at]! / card.weight, zone) < reach) found.set(card.id, card)
+      if (countDealtBefore(scores[at]! / card.weight, zone) < reach) found.set(card.id, card)
     }
   }
   for (const worker of map.workers) if (found.has(worker.id)) found.set(worker.id, worker)
@@ -72,7 +72,7 @@ function candidatesOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: 
     const forgotten = state === WORKER.forgotten
     const changed = isAfter(sinceMs, fromMs)
     // States are published more often than maps, so the history may lack a forgotten worker's latest departure.
-    const recorded = isAfter(departedMs.get(id) ?? 0, roundedUp(sinceMs))
+    const recorded = isAfter(departedMs.get(id) ?? 0, roundUpToSecond(sinceMs))
     if (forgotten && (recorded || spec.lookbackMs === 0)) continue
     const largest = changed ? Math.max(weight, weightBefore) : weight
     candidates.push({ id, zone, state, weight: largest, steady: !forgotten && !changed })
@@ -91,10 +91,10 @@ function reachOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: numbe
 }
 
 /** The tenant's score for each name. */
-function drawsOf(names: readonly string[], tenant: string, layer: string): readonly number[] {
-  const draws = new Draws(names, layer)
-  draws.seat(tenant)
-  return names.map((_, i) => draws.of(i))
+function computeScores(names: readonly string[], tenant: string, layer: string): readonly number[] {
+  const scores = new Draws(names, layer)
+  scores.seat(tenant)
+  return names.map((_, i) => scores.of(i))
 }
 
 /** Counts the elements less than `value`, by binary search. */

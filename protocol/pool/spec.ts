@@ -6,10 +6,10 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkInteger, checkString, checkText } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import { describe, utf8Bytes } from '../validate/text.js'
+import { utf8Bytes } from '../validate/text.js'
 
 /**
  * How a pool chooses shards.
@@ -195,18 +195,18 @@ export interface WorkerView {
 
 /** Validates a user-supplied spec and fills in defaults. Throws ProtocolError INVALID_ARGUMENT, naming the field. */
 export function checkPoolSpec(value: unknown): PoolSpec {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('pool', 'an object', value)
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
+    throw invalidValue('pool', 'an object', value)
   const given = value as Record<string, unknown>
   for (const field of Object.keys(given)) {
-    if (!Object.hasOwn(POOL_DEFAULTS, field))
-      throw new ProtocolError('INVALID_ARGUMENT', `${field} is not a pool field`)
+    if (!Object.hasOwn(POOL_DEFAULTS, field)) throw invalidArgument(`${field} is not a pool field`)
   }
   const defined = Object.fromEntries(Object.entries(given).filter(([, one]) => one !== undefined))
   const spec = { ...POOL_DEFAULTS, ...defined } as Record<keyof PoolSpec, unknown>
   const shardSize = checkInteger(spec.shardSize, 'shardSize', 1, LIMITS.shardSizeMax)
   const workersMax = checkInteger(spec.workersMax, 'workersMax', 1, LIMITS.poolWorkersMax)
   if (shardSize > workersMax) {
-    throw new ProtocolError('INVALID_ARGUMENT', `shardSize must be at most workersMax, ${workersMax}, not ${shardSize}`)
+    throw invalidArgument(`shardSize must be at most workersMax, ${workersMax}, not ${shardSize}`)
   }
   const kind = checkClass(spec.class)
   return {
@@ -223,24 +223,18 @@ export function checkPoolSpec(value: unknown): PoolSpec {
 }
 
 function checkClass(value: unknown): PoolClass {
-  const word = checkText(value, 'class')
-  if (word === 'stateless' || word === 'isolated') return word
-  throw wrong('class', 'stateless or isolated', value)
+  const text = checkText(value, 'class')
+  if (text === 'stateless' || text === 'isolated') return text
+  throw invalidValue('class', 'stateless or isolated', value)
 }
 
 function checkOverlap(kind: PoolClass, shardSize: number, value: unknown): number | null {
   if (kind === 'stateless') {
     if (value === null) return null
-    throw new ProtocolError(
-      'INVALID_ARGUMENT',
-      'overlapMax must be null in the stateless class: set class to isolated to limit overlap',
-    )
+    throw invalidArgument('overlapMax must be null in the stateless class: set class to isolated to limit overlap')
   }
   if (shardSize > LIMITS.isolatedShardMax) {
-    throw new ProtocolError(
-      'INVALID_ARGUMENT',
-      `shardSize must be at most ${LIMITS.isolatedShardMax} in the isolated class`,
-    )
+    throw invalidArgument(`shardSize must be at most ${LIMITS.isolatedShardMax} in the isolated class`)
   }
   return value === null ? Math.floor(shardSize / 2) : checkInteger(value, 'overlapMax', 0, shardSize - 1)
 }
@@ -264,7 +258,7 @@ export const POOL_FIELDS = 9
 
 /** Decodes the spec that starts at index `from`. Throws ProtocolError. */
 export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
-  if (f.length < from + POOL_FIELDS) throw new ProtocolError('INVALID_ARGUMENT', 'pool spec is truncated')
+  if (f.length < from + POOL_FIELDS) throw invalidArgument('pool spec is truncated')
   return checkPoolSpec({
     shardSize: f[from],
     class: f[from + 1],
@@ -281,7 +275,7 @@ export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
 /** Validates a tenant: any string of 1 to 255 bytes of UTF-8. */
 export function checkTenant(value: unknown, field = 'tenant'): string {
   const tenant = checkString(value, field, LIMITS.tenantBytesMax)
-  if (tenant === '') throw new ProtocolError('INVALID_ARGUMENT', `${field} must not be empty`)
+  if (tenant === '') throw invalidArgument(`${field} must not be empty`)
   return tenant
 }
 
@@ -294,14 +288,10 @@ export function checkWorkerId(value: unknown, field = 'worker'): string {
 export function checkZone(value: unknown, field = 'zone'): string {
   const zone = checkName(value, field)
   if (utf8Bytes(zone) <= LIMITS.zoneBytesMax) return zone
-  throw new ProtocolError('INVALID_ARGUMENT', `${field} must be at most ${LIMITS.zoneBytesMax} bytes`)
+  throw invalidArgument(`${field} must be at most ${LIMITS.zoneBytesMax} bytes`)
 }
 
 /** Validates a weight. Within a zone, a worker with twice the weight gets about twice as many tenants. */
 export function checkWorkerWeight(value: unknown, field = 'weight'): number {
   return checkInteger(value, field, 1, LIMITS.workerWeightMax)
-}
-
-function wrong(field: string, expected: string, value: unknown): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `${field} must be ${expected}, not ${describe(value)}`)
 }

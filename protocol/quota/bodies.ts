@@ -12,7 +12,7 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 import { checkCount, checkInteger, checkLimit, checkNatural, checkVisible } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
 import { checkCost, checkQuotaKey } from './spec.js'
@@ -76,29 +76,26 @@ export interface TopQuery {
 }
 
 /** Added to the mode if the items include plans. */
-const PLANNED = 4
+const WITH_PLANS = 4
 
 export function takeFields({ mode, items }: TakeRequest): readonly unknown[] {
-  const planned = items.some(({ plan }) => plan !== undefined)
-  const fields: unknown[] = [planned ? mode + PLANNED : mode]
-  for (const { quota, cost, key, plan } of items) fields.push(quota, cost, key, ...(planned ? [plan ?? null] : []))
+  const hasPlans = items.some(({ plan }) => plan !== undefined)
+  const fields: unknown[] = [hasPlans ? mode + WITH_PLANS : mode]
+  for (const { quota, cost, key, plan } of items) fields.push(quota, cost, key, ...(hasPlans ? [plan ?? null] : []))
   return fields
 }
 
 export function parseTake(fields: readonly unknown[]): TakeRequest {
-  const planned = typeof fields[0] === 'number' && fields[0] >= PLANNED
-  const mode = checkInteger(planned ? (fields[0] as number) - PLANNED : fields[0], 'mode', TAKE.all, TAKE.peek)
-  const width = planned ? 4 : 3
+  const hasPlans = typeof fields[0] === 'number' && fields[0] >= WITH_PLANS
+  const mode = checkInteger(hasPlans ? (fields[0] as number) - WITH_PLANS : fields[0], 'mode', TAKE.all, TAKE.peek)
+  const width = hasPlans ? 4 : 3
   const count = (fields.length - 1) / width
   if (!Number.isInteger(count) || count < 1 || count > LIMITS.takeItemsMax || (count > 1 && mode !== TAKE.all)) {
-    throw new ProtocolError(
-      'INVALID_ARGUMENT',
-      `take must have 1 to ${LIMITS.takeItemsMax} items, and exactly one for upTo or peek`,
-    )
+    throw invalidArgument(`take must have 1 to ${LIMITS.takeItemsMax} items, and exactly one for upTo or peek`)
   }
   const items: TakeItem[] = []
   for (let at = 1; at < fields.length; at += width)
-    items.push(takeItem(fields[at], fields[at + 1], fields[at + 2], planned ? fields[at + 3] : null))
+    items.push(takeItem(fields[at], fields[at + 1], fields[at + 2], hasPlans ? fields[at + 3] : null))
   return { mode: mode as TakeMode, items }
 }
 

@@ -31,7 +31,7 @@ export interface Level {
 /** The refill rate of a bandwidth, in cluster time. */
 export function rateOf({ tokens, perMs }: Pick<Bandwidth, 'tokens' | 'perMs'>, share: number = SHARE.whole): Rate {
   const num = tokens * ((MICRO * share) / 1_000)
-  const common = greatest(num, perMs)
+  const common = gcd(num, perMs)
   return { num: num / common, den: perMs / common }
 }
 
@@ -59,8 +59,8 @@ export function refill(level: Level, { num, den }: Rate, elapsedMs: number, capM
 /** Milliseconds until the level reaches `wantMicro`, ignoring takes and the cap. Rounded up; at most 2^53 - 1. */
 export function waitMs(level: Level, { num, den }: Rate, wantMicro: number): number {
   if (level.micro >= wantMicro) return 0
-  const lacking = BigInt(wantMicro - level.micro) * BigInt(den) - BigInt(level.rest)
-  const ms = (lacking + BigInt(num) - 1n) / BigInt(num)
+  const deficit = BigInt(wantMicro - level.micro) * BigInt(den) - BigInt(level.rest)
+  const ms = (deficit + BigInt(num) - 1n) / BigInt(num)
   return Number(ms > BigInt(Number.MAX_SAFE_INTEGER) ? BigInt(Number.MAX_SAFE_INTEGER) : ms)
 }
 
@@ -70,6 +70,6 @@ export function tokensIn(micro: number): number {
 }
 
 /** Greatest common divisor of two positive integers. */
-function greatest(a: number, b: number): number {
-  return b === 0 ? a : greatest(b, a % b)
+function gcd(a: number, b: number): number {
+  return b === 0 ? a : gcd(b, a % b)
 }

@@ -12,7 +12,7 @@
 export function share(available: number, wants: readonly number[], weights: readonly number[]): number[] {
   const shares = new Array<number>(wants.length).fill(0)
   const order = wants.map((_, at) => at).filter((at) => wants[at]! > 0)
-  order.sort((a, b) => compared(wants[a]!, weights[b]!, wants[b]!, weights[a]!) || a - b)
+  order.sort((a, b) => compareProducts(wants[a]!, weights[b]!, wants[b]!, weights[a]!) || a - b)
   let left = available
   let weight = 0
   for (const at of order) weight += weights[at]!
@@ -20,7 +20,7 @@ export function share(available: number, wants: readonly number[], weights: read
   for (; served < order.length; served++) {
     const at = order[served]!
     // The remaining claimants want at least as much per weight, so if this one cannot be satisfied, none can.
-    if (compared(wants[at]!, weight, left, weights[at]!) > 0) break
+    if (compareProducts(wants[at]!, weight, left, weights[at]!) > 0) break
     shares[at] = wants[at]!
     left -= wants[at]!
     weight -= weights[at]!
@@ -32,25 +32,25 @@ export function share(available: number, wants: readonly number[], weights: read
 /** Divides `left` in proportion to weight, among claimants that cannot be fully satisfied. */
 function divide(
   left: number,
-  among: readonly number[],
+  claimants: readonly number[],
   weight: number,
   weights: readonly number[],
   shares: number[],
 ): void {
   const rests: { readonly at: number; readonly rest: number }[] = []
-  let over = left
-  for (const at of among) {
-    const { whole, rest } = part(left, weights[at]!, weight)
+  let leftover = left
+  for (const at of claimants) {
+    const { whole, rest } = mulDiv(left, weights[at]!, weight)
     shares[at] = whole
-    over -= whole
+    leftover -= whole
     rests.push({ at, rest })
   }
   rests.sort((a, b) => b.rest - a.rest || a.at - b.at)
-  for (const { at } of rests.slice(0, over)) shares[at]!++
+  for (const { at } of rests.slice(0, leftover)) shares[at]!++
 }
 
 /** The exact quotient and remainder of left * own / all. */
-function part(left: number, own: number, all: number): { readonly whole: number; readonly rest: number } {
+function mulDiv(left: number, own: number, all: number): { readonly whole: number; readonly rest: number } {
   const product = left * own
   if (product <= Number.MAX_SAFE_INTEGER) {
     const whole = Math.floor(product / all)
@@ -61,7 +61,7 @@ function part(left: number, own: number, all: number): { readonly whole: number;
 }
 
 /** Returns a number with the sign of a * b - c * d. Exact even if the products exceed 2^53. */
-function compared(a: number, b: number, c: number, d: number): number {
+function compareProducts(a: number, b: number, c: number, d: number): number {
   const one = a * b
   const other = c * d
   if (one <= Number.MAX_SAFE_INTEGER && other <= Number.MAX_SAFE_INTEGER) return one - other

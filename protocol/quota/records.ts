@@ -11,7 +11,7 @@ import { run } from '../brands.js'
 import type { Allocate, Claim, Draw, Priority, Reserved, TabReport, Want } from '../commands.js'
 import { LIMITS } from '../limits.js'
 import { INTERNAL_OP } from '../ops.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, ProtocolError } from '../protocol-error.js'
 import { checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
 
 type Field = string | number
@@ -28,8 +28,8 @@ export function allocateFields({ op, draws, reserved, priorities = [] }: Allocat
 
 /** Decodes an allocate command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function allocateOfFields(f: readonly unknown[]): Allocate {
-  const reader = new Reader(f, 1)
-  const draws = reader.list(() => drawAt(reader))
+  const reader = new FieldReader(f, 1)
+  const draws = reader.list(() => readDraw(reader))
   const reserved = reader.list((): Reserved => ({ quota: reader.text('quota'), tokens: reader.natural('tokens') }))
   const priority = (): Priority => ({
     member: reader.text('member'),
@@ -56,17 +56,18 @@ export function drawFields(draw: Draw): readonly (Field | true)[] {
  * malformed or too large.
  */
 export function drawOfFields(f: readonly unknown[]): Draw {
-  const reader = new Reader(f, 0)
-  const draw = drawAt(reader)
+  const reader = new FieldReader(f, 0)
+  const draw = readDraw(reader)
   const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
-  const most = draw.wants.reduce((sum, { claims }) => Math.max(sum, claims.length), 0)
-  if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || most > drawClaimsMax) {
+  const claimsMax = draw.wants.reduce((sum, { claims }) => Math.max(sum, claims.length), 0)
+  if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || claimsMax > drawClaimsMax) {
     throw new ProtocolError(
       'TOO_LARGE',
       `a draw must have at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
     )
   }
-  if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
+  if (rowsOf(draw) > drawRowsMax)
+    throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
   if (f[reader.at++] !== true) return draw
   const waits = new Map(
     reader.list(() => [reader.natural('want'), reader.list(() => reader.natural('waitedMs'))] as const),
@@ -90,7 +91,7 @@ function pushDraw(fields: Field[], { member, run, seq, reports, wants }: Draw): 
   }
 }
 
-function drawAt(reader: Reader): Draw {
+function readDraw(reader: FieldReader): Draw {
   const claim = (): Claim => [reader.natural('tokens'), reader.positive('weight'), reader.natural('least')]
   return {
     member: reader.text('member'),
@@ -108,7 +109,7 @@ function drawAt(reader: Reader): Draw {
   }
 }
 
-class Reader {
+class FieldReader {
   readonly #fields: readonly unknown[]
   at: number
 
@@ -129,7 +130,7 @@ class Reader {
   list<T>(item: () => T): readonly T[] {
     const items: T[] = []
     for (let left = this.natural('count'); left > 0; left--) {
-      if (this.at >= this.#fields.length) throw new ProtocolError('INVALID_ARGUMENT', 'the draw is truncated')
+      if (this.at >= this.#fields.length) throw invalidArgument('the draw is truncated')
       items.push(item())
     }
     return items

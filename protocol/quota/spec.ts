@@ -9,10 +9,9 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkArray, checkBoolean, checkInteger, checkNatural, checkString, checkText } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import { describe } from '../validate/text.js'
 
 /**
  * One rate limit, enforced as a token bucket that refills continuously at `tokens` per `perMs` and holds up to `burst`.
@@ -161,17 +160,18 @@ export function planOf({ plans }: QuotaSpec, name: string): QuotaPlan | undefine
 
 /** Validates a user-supplied spec and fills in defaults. Throws ProtocolError INVALID_ARGUMENT, naming the field. */
 export function checkQuotaSpec(value: unknown): QuotaSpec {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('quota', 'an object', value)
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
+    throw invalidValue('quota', 'an object', value)
   const given = value as Record<string, unknown>
   for (const field of Object.keys(given)) {
     if (field !== 'bandwidths' && !Object.hasOwn(QUOTA_DEFAULTS, field)) {
-      throw new ProtocolError('INVALID_ARGUMENT', `${field} is not a quota field`)
+      throw invalidArgument(`${field} is not a quota field`)
     }
   }
   const defined = Object.fromEntries(Object.entries(given).filter(([, field]) => field !== undefined))
   const spec = { ...QUOTA_DEFAULTS, ...defined } as Record<keyof QuotaSpec, unknown>
-  return related({
-    bandwidths: bandwidthsOf(spec.bandwidths, 'bandwidths'),
+  return checkConstraints({
+    bandwidths: checkBandwidths(spec.bandwidths, 'bandwidths'),
     parent: spec.parent === null ? null : checkName(spec.parent, 'parent'),
     weight: checkInteger(spec.weight, 'weight', 1, LIMITS.quotaWeightMax),
     guaranteedPercent: checkInteger(spec.guaranteedPercent, 'guaranteedPercent', 0, 100),
@@ -180,15 +180,15 @@ export function checkQuotaSpec(value: unknown): QuotaSpec {
     perKey: checkBoolean(spec.perKey, 'perKey'),
     shadow: checkBoolean(spec.shadow, 'shadow'),
     whenUnavailable: checkWhenUnavailable(spec.whenUnavailable),
-    keys: checkArray(spec.keys, 'keys').map(namedKeyOf),
-    plans: plansOf(spec.plans),
+    keys: checkArray(spec.keys, 'keys').map(checkKeyOverride),
+    plans: checkPlans(spec.plans),
   })
 }
 
 /** Validates a key of a per-key quota: any string of 1 to 255 bytes of UTF-8. */
 export function checkQuotaKey(value: unknown, field = 'key'): string {
   const key = checkString(value, field, LIMITS.quotaKeyBytesMax)
-  if (key === '') throw new ProtocolError('INVALID_ARGUMENT', `${field} must not be empty`)
+  if (key === '') throw invalidArgument(`${field} must not be empty`)
   return key
 }
 
@@ -216,14 +216,14 @@ export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)
 /** Decodes the spec that starts at index `from`, and returns the index after it. Throws ProtocolError. */
 export function quotaOfFields(f: readonly unknown[], from: number): { readonly spec: QuotaSpec; readonly end: number } {
   let at = from + 8
-  const bandwidthsAt = () => {
+  const readBandwidths = () => {
     const bandwidths: unknown[] = []
     for (let left = checkNatural(f[at++], 'bandwidths'); left > 0 && at < f.length; left--, at += 3) {
       bandwidths.push({ tokens: f[at], perMs: f[at + 1], burst: f[at + 2] })
     }
     return bandwidths
   }
-  const bandwidths = bandwidthsAt()
+  const bandwidths = readBandwidths()
   const keys: unknown[] = []
   for (let left = checkNatural(f[at++], 'keys'); left > 0 && at < f.length; left--, at += 2)
     keys.push([f[at], f[at + 1]])
@@ -231,9 +231,9 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
   if (f[at] === true) {
     at++
     for (let left = checkNatural(f[at++], 'plans'); left > 0 && at < f.length; left--)
-      plans.push([checkText(f[at++], 'plan'), { bandwidths: bandwidthsAt() }])
+      plans.push([checkText(f[at++], 'plan'), { bandwidths: readBandwidths() }])
   }
-  if (at > f.length) throw new ProtocolError('INVALID_ARGUMENT', 'quota spec is truncated')
+  if (at > f.length) throw invalidArgument('quota spec is truncated')
   const spec = checkQuotaSpec({
     plans: Object.fromEntries(plans),
     bandwidths,
@@ -250,34 +250,33 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
   return { spec, end: at }
 }
 
-function bandwidthsOf(value: unknown, field: string): readonly Bandwidth[] {
-  const bandwidths = checkArray(value, field).map((one, at) => bandwidthOf(one, `${field}[${at}]`))
-  const most = LIMITS.quotaBandwidthsMax
-  if (bandwidths.length < 1 || bandwidths.length > most)
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must have 1 to ${most} entries`)
+function checkBandwidths(value: unknown, field: string): readonly Bandwidth[] {
+  const bandwidths = checkArray(value, field).map((one, at) => checkBandwidth(one, `${field}[${at}]`))
+  const max = LIMITS.quotaBandwidthsMax
+  if (bandwidths.length < 1 || bandwidths.length > max) throw invalidArgument(`${field} must have 1 to ${max} entries`)
   if (new Set(bandwidths.map(({ perMs }) => perMs)).size < bandwidths.length)
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must each have a different perMs`)
+    throw invalidArgument(`${field} must each have a different perMs`)
   return bandwidths
 }
 
-function plansOf(value: unknown): QuotaSpec['plans'] {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong('plans', 'an object', value)
+function checkPlans(value: unknown): QuotaSpec['plans'] {
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
+    throw invalidValue('plans', 'an object', value)
   const plans = Object.entries(value).map(([name, plan]) => {
     const field = `plans.${checkName(name, 'plan name')}`
-    if (typeof plan !== 'object' || plan === null) throw wrong(field, 'an object', plan)
+    if (typeof plan !== 'object' || plan === null) throw invalidValue(field, 'an object', plan)
     const { bandwidths, ...rest } = plan as Record<string, unknown>
-    for (const other of Object.keys(rest))
-      throw new ProtocolError('INVALID_ARGUMENT', `${field}.${other} is not a plan field`)
-    return [name, { bandwidths: bandwidthsOf(bandwidths, `${field}.bandwidths`) }] as const
+    for (const other of Object.keys(rest)) throw invalidArgument(`${field}.${other} is not a plan field`)
+    return [name, { bandwidths: checkBandwidths(bandwidths, `${field}.bandwidths`) }] as const
   })
   return Object.fromEntries(plans)
 }
 
-function bandwidthOf(value: unknown, field: string): Bandwidth {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(field, 'an object', value)
+function checkBandwidth(value: unknown, field: string): Bandwidth {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalidValue(field, 'an object', value)
   const { tokens, perMs, burst, ...rest } = value as Record<string, unknown>
   for (const name of Object.keys(rest)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field}.${name} is not a bandwidth field`)
+    throw invalidArgument(`${field}.${name} is not a bandwidth field`)
   }
   const count = checkInteger(tokens, `${field}.tokens`, 1, LIMITS.quotaTokensMax)
   return {
@@ -287,24 +286,24 @@ function bandwidthOf(value: unknown, field: string): Bandwidth {
   }
 }
 
-function namedKeyOf(value: unknown, at: number): readonly [string, string] {
+function checkKeyOverride(value: unknown, at: number): readonly [string, string] {
   const pair = checkArray(value, `keys[${at}]`)
-  if (pair.length !== 2) throw wrong(`keys[${at}]`, 'a [key, quota name] pair', value)
+  if (pair.length !== 2) throw invalidValue(`keys[${at}]`, 'a [key, quota name] pair', value)
   return [checkQuotaKey(pair[0], `keys[${at}][0]`), checkName(pair[1], `keys[${at}][1]`)]
 }
 
 function checkWhenUnavailable(value: unknown): WhenUnavailable {
-  const word = checkText(value, 'whenUnavailable')
-  if (word === 'deny' || word === 'allow') return word
-  throw wrong('whenUnavailable', 'deny or allow', value)
+  const text = checkText(value, 'whenUnavailable')
+  if (text === 'deny' || text === 'allow') return text
+  throw invalidValue('whenUnavailable', 'deny or allow', value)
 }
 
 /** Checks the constraints that involve more than one field. */
-function related(spec: QuotaSpec): QuotaSpec {
+function checkConstraints(spec: QuotaSpec): QuotaSpec {
   const { keys } = spec
   const burst = burstOf(spec)
   const plans = Object.keys(spec.plans).length
-  const wrongs: [boolean, string][] = [
+  const violations: [boolean, string][] = [
     [spec.initial !== null && spec.initial > burst, `initial must be at most the smallest burst, ${burst}`],
     [spec.perKey && spec.parent !== null, 'parent must be null for a perKey quota'],
     [spec.perKey && spec.initial !== null, 'initial must be null for a perKey quota'],
@@ -316,10 +315,6 @@ function related(spec: QuotaSpec): QuotaSpec {
     [spec.parent === null && spec.guaranteedPercent > 0, 'guaranteedPercent must be 0 without a parent'],
     [!spec.borrow && spec.guaranteedPercent === 0, 'borrow must be true if guaranteedPercent is 0'],
   ]
-  for (const [is, sentence] of wrongs) if (is) throw new ProtocolError('INVALID_ARGUMENT', sentence)
+  for (const [violated, message] of violations) if (violated) throw invalidArgument(message)
   return spec
-}
-
-function wrong(field: string, expected: string, value: unknown): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `${field} must be ${expected}, not ${describe(value)}`)
 }

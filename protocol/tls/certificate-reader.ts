@@ -73,12 +73,14 @@ export class CertificateReader<C extends Certificate> {
   identity(cert: PemFile, key: PemFile, check: IdentityCheck<C>): Identity<C> {
     const { previous } = check
     if (previous?.cert.text === cert.text && previous.key.text === key.text) return previous
-    const [own, ...others] = this.#certificates(cert, pemBlocks(cert)).map(([certificate]) => certificate)
-    const chain = [own!, ...others] as const
+    const [leaf, ...others] = this.#certificates(cert, pemBlocks(cert)).map(([certificate]) => certificate)
+    const chain = [leaf!, ...others] as const
     const [privateKey, keyPem] = this.#key(key)
-    if (!own!.checkPrivateKey(privateKey)) {
+    if (!leaf!.checkPrivateKey(privateKey)) {
       const misplaced = others.some((one) => one.checkPrivateKey(privateKey))
-      const help = misplaced ? `put the matching certificate first in ${cert.path}` : 'it belongs to a different certificate'
+      const help = misplaced
+        ? `put the matching certificate first in ${cert.path}`
+        : 'it belongs to a different certificate'
       throw new TlsFault(`${key.path}: does not match the certificate in ${cert.path}: ${help}`)
     }
     checkChain(cert.path, chain, check)
@@ -117,7 +119,8 @@ export class CertificateReader<C extends Certificate> {
 
   #certificates({ path }: PemFile, blocks: readonly PemBlock[]): (readonly [C, PemBlock])[] {
     const found = blocks.filter(({ label }) => CERTIFICATE_LABEL.test(label))
-    if (found.length === 0) throw new TlsFault(`${path}: contains a ${blocks[0]!.label.toLowerCase()} but no certificate`)
+    if (found.length === 0)
+      throw new TlsFault(`${path}: contains a ${blocks[0]!.label.toLowerCase()} but no certificate`)
     return found.map((block, at) => {
       try {
         return [new this.#platform.X509Certificate(pemText(block)), block]
@@ -178,22 +181,22 @@ export function trustStoreOf({ certificates, trusted }: Authorities<Certificate>
 /** Checks the certificates that a peer will verify. Ignores unrelated ones, and roots, which peers have themselves. */
 function checkChain(path: string, chain: Identity<Certificate>['chain'], check: IdentityCheck<Certificate>): void {
   const { uses, nowMs, authorities, previous } = check
-  const [own] = chain
+  const [leaf] = chain
   const known = authorities?.certificates ?? []
-  const issuers = pathOf(own, [...chain, ...known.filter(isSelfSigned)], nowMs).slice(1)
-  for (const one of [own, ...issuers.filter((issuer) => !isSelfSigned(issuer))]) {
+  const issuers = pathOf(leaf, [...chain, ...known.filter(isSelfSigned)], nowMs).slice(1)
+  for (const one of [leaf, ...issuers.filter((issuer) => !isSelfSigned(issuer))]) {
     checkTime(path, one, nowMs)
     for (const use of uses) {
       if (one.keyUsage?.includes(USES[use].oid) ?? true) continue
-      const whose = one === own ? 'its extended key usage' : `the extended key usage of ${titleOf(one)}`
-      throw new TlsFault(`${path}: does not allow ${use} use: ${whose} lacks ${USES[use].name}`)
+      const subject = one === leaf ? 'its extended key usage' : `the extended key usage of ${titleOf(one)}`
+      throw new TlsFault(`${path}: does not allow ${use} use: ${subject} lacks ${USES[use].name}`)
     }
   }
   // A missing issuer may be a CA that peers trust directly, so only the file in use can show that a renewal lost it.
   const formerIssuer = previous?.chain.find((one) => !isSelfSigned(one) && issued(one, previous.chain[0]))
-  if (formerIssuer === undefined || issuers.length > 0 || known.some((one) => issued(one, own))) return
-  if (chain.length > 1 || issued(formerIssuer, own))
-    throw new TlsFault(`${path}: lacks the intermediate CA that issued ${titleOf(own)}: append it to the file`)
+  if (formerIssuer === undefined || issuers.length > 0 || known.some((one) => issued(one, leaf))) return
+  if (chain.length > 1 || issued(formerIssuer, leaf))
+    throw new TlsFault(`${path}: lacks the intermediate CA that issued ${titleOf(leaf)}: append it to the file`)
 }
 
 function checkTime(path: string, certificate: Certificate, nowMs: number): void {

@@ -27,8 +27,8 @@ const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1----
 export function pemBlocks({ path, text }: PemFile): PemBlock[] {
   if (text.trim() === '') throw new TlsFault(`${path}: is empty`)
   const active = text.replaceAll(/^[ \t]*#.*$/gm, '')
-  const begun = active.split('-----BEGIN').length - 1
-  if (begun === 0)
+  const beginCount = active.split('-----BEGIN').length - 1
+  if (beginCount === 0)
     throw new TlsFault(
       `${path}: contains no PEM block (-----BEGIN ...-----): convert a DER file with openssl x509 -inform der`,
     )
@@ -36,7 +36,7 @@ export function pemBlocks({ path, text }: PemFile): PemBlock[] {
     label: label!,
     body: body!.replaceAll(/\s/g, ''),
   }))
-  if (blocks.length < begun) throw new TlsFault(`${path}: is truncated or damaged: a PEM block has no END line`)
+  if (blocks.length < beginCount) throw new TlsFault(`${path}: is truncated or damaged: a PEM block has no END line`)
   return blocks
 }
 

@@ -5,18 +5,15 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
-import { describe, isWellFormed, utf8Bytes } from './text.js'
+import { invalidArgument, invalidValue, ProtocolError } from '../protocol-error.js'
+import { isWellFormed, utf8Bytes } from './text.js'
 
 /** Accepts an integer from `min` to `max` inclusive. Rejects -0. */
 export function checkInteger(value: unknown, field: string, min: number, max: number): number {
   if (typeof value === 'number' && Number.isSafeInteger(value) && value >= min && value <= max) {
     if (value !== 0 || !Object.is(value, -0)) return value
   }
-  throw new ProtocolError(
-    'INVALID_ARGUMENT',
-    `${field} must be a whole number from ${min} to ${max}, not ${describe(value)}`,
-  )
+  throw invalidValue(field, `a whole number from ${min} to ${max}`, value)
 }
 
 /** Accepts an integer from 0 to 2^53 - 1. */
@@ -27,7 +24,7 @@ export function checkNatural(value: unknown, field: string): number {
 /** Accepts a string of any length. Used for stored data, which a later, lower limit must not make unreadable. */
 export function checkText(value: unknown, field: string): string {
   if (typeof value === 'string') return value
-  throw new ProtocolError('INVALID_ARGUMENT', `${field} must be a string, not ${describe(value)}`)
+  throw invalidValue(field, 'a string', value)
 }
 
 /** Accepts well-formed Unicode. Throws TOO_LARGE if it exceeds `bytesMax` bytes of UTF-8. */
@@ -37,9 +34,7 @@ export function checkString(value: unknown, field: string, bytesMax: number): st
   if (text.length > bytesMax || utf8Bytes(text) > bytesMax) {
     throw new ProtocolError('TOO_LARGE', `${field} must be at most ${bytesMax} bytes of UTF-8`)
   }
-  if (!isWellFormed(text)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be valid Unicode, but it contains a lone surrogate`)
-  }
+  if (!isWellFormed(text)) throw invalidArgument(`${field} must be valid Unicode, but it contains a lone surrogate`)
   return text
 }
 
@@ -77,29 +72,20 @@ export function checkIdempotencyKey(value: unknown, field = 'Idempotency-Key'): 
 export function checkVisible(value: unknown, field: string, bytesMax: number): string {
   const text = checkText(value, field)
   if (text.length <= bytesMax && /^[!-~]+$/.test(text)) return text
-  throw new ProtocolError(
-    'INVALID_ARGUMENT',
-    `${field} must be 1 to ${bytesMax} bytes of visible ASCII, not ${describe(value)}`,
-  )
+  throw invalidValue(field, `1 to ${bytesMax} bytes of visible ASCII`, value)
 }
 
 /** Requires exactly `count` fields. Extra fields are rejected, never ignored. */
 export function checkCount(fields: readonly unknown[], count: number, what: string): void {
-  if (fields.length !== count) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${what} takes ${count} fields, not ${fields.length}`)
-  }
+  if (fields.length !== count) throw invalidArgument(`${what} takes ${count} fields, not ${fields.length}`)
 }
 
 export function checkArray(value: unknown, field: string): readonly unknown[] {
-  if (!Array.isArray(value)) {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be an array, not ${describe(value)}`)
-  }
+  if (!Array.isArray(value)) throw invalidValue(field, 'an array', value)
   return value
 }
 
 export function checkBoolean(value: unknown, field: string): boolean {
-  if (typeof value !== 'boolean') {
-    throw new ProtocolError('INVALID_ARGUMENT', `${field} must be true or false, not ${describe(value)}`)
-  }
+  if (typeof value !== 'boolean') throw invalidValue(field, 'true or false', value)
   return value
 }

@@ -4,7 +4,7 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, type ProtocolError } from '../protocol-error.js'
 import { checkText } from './checks.js'
 import { utf8Bytes } from './text.js'
 
@@ -16,22 +16,21 @@ const DOT_SEGMENT = /(?:^|\/)\.\.?(?:\/|$)/
 const DOT_SEGMENT_BEFORE_LAST = /(?:^|\/)\.\.?\//
 const BAD_CHARACTER = /[^A-Za-z0-9._:@/-]/u
 
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
-
 /** Returns the name, or throws a ProtocolError INVALID_ARGUMENT that names `field` and the violation. */
 export function checkName(value: unknown, field: string): string {
   const name = checkSize(value, field)
-  if (name === '') throw refuse(`${field} must not be empty`)
-  if (!NAME.test(name)) throw wrongCharacters(name, field)
-  if (name.includes('.') && DOT_SEGMENT.test(name)) throw refuse(`${field} must not have a segment '.' or '..'`)
+  if (name === '') throw invalidArgument(`${field} must not be empty`)
+  if (!NAME.test(name)) throw invalidName(name, field)
+  if (name.includes('.') && DOT_SEGMENT.test(name))
+    throw invalidArgument(`${field} must not have a segment '.' or '..'`)
   return name
 }
 
 /** Like checkName, but a prefix may be empty, and may end in `/` or in the middle of a segment. */
 export function checkPrefix(value: unknown, field: string): string {
   const prefix = checkSize(value, field)
-  if (!PREFIX.test(prefix)) throw wrongCharacters(prefix, field)
-  if (DOT_SEGMENT_BEFORE_LAST.test(prefix)) throw refuse(`${field} must not have a segment '.' or '..'`)
+  if (!PREFIX.test(prefix)) throw invalidName(prefix, field)
+  if (DOT_SEGMENT_BEFORE_LAST.test(prefix)) throw invalidArgument(`${field} must not have a segment '.' or '..'`)
   return prefix
 }
 
@@ -39,14 +38,17 @@ function checkSize(value: unknown, field: string): string {
   const text = checkText(value, field)
   // Every allowed character is one byte. UTF-8 bytes are counted only for the error message.
   if (text.length > LIMITS.nameBytesMax) {
-    throw refuse(`${field} must be at most ${LIMITS.nameBytesMax} bytes, not ${utf8Bytes(text)}`)
+    throw invalidArgument(`${field} must be at most ${LIMITS.nameBytesMax} bytes, not ${utf8Bytes(text)}`)
   }
   return text
 }
 
-function wrongCharacters(name: string, field: string): ProtocolError {
+function invalidName(name: string, field: string): ProtocolError {
   const bad = BAD_CHARACTER.exec(name)
-  if (bad === null) return refuse(`${field} must not have an empty segment (a '/' at either end, or two in a row)`)
+  if (bad === null)
+    return invalidArgument(`${field} must not have an empty segment (a '/' at either end, or two in a row)`)
   const point = bad[0].codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')
-  return refuse(`${field} may only have ${ALLOWED}, not ${JSON.stringify(bad[0])} (U+${point}) at ${bad.index}`)
+  return invalidArgument(
+    `${field} may only have ${ALLOWED}, not ${JSON.stringify(bad[0])} (U+${point}) at ${bad.index}`,
+  )
 }

@@ -17,7 +17,7 @@ import type { ClientCommand, RequestToken } from '../commands.js'
 import { LIMITS } from '../limits.js'
 import { OP, type Op } from '../ops.js'
 import { isPoolCommand, parsePoolCommand } from '../pool/bodies.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument } from '../protocol-error.js'
 import { checkQuotaKey, quotaOfFields } from '../quota/spec.js'
 import {
   checkCount,
@@ -92,7 +92,8 @@ export function parseCommand(op: Op, fields: readonly unknown[], sender: Sender)
         to: checkName(fields[2], 'to'),
       }
     case OP.revoke:
-      checkCount(fields, 4, 'revoke')
+    case OP.quotaDelete:
+      checkCount(fields, 4, op === OP.revoke ? 'revoke' : 'quotaDelete')
       return {
         op,
         principal: sender.principal,
@@ -108,14 +109,6 @@ export function parseCommand(op: Op, fields: readonly unknown[], sender: Sender)
       const name = checkName(fields[3], 'name')
       return { op, principal: sender.principal, name, spec, request: parseRequestToken(fields, sender) }
     }
-    case OP.quotaDelete:
-      checkCount(fields, 4, 'quotaDelete')
-      return {
-        op,
-        principal: sender.principal,
-        name: checkName(fields[3], 'name'),
-        request: parseRequestToken(fields, sender),
-      }
     case OP.keyPlanSet:
       checkCount(fields, 6, 'keyPlanSet')
       return {
@@ -127,7 +120,7 @@ export function parseCommand(op: Op, fields: readonly unknown[], sender: Sender)
         request: parseRequestToken(fields, sender),
       }
     default:
-      if (!isPoolCommand(op)) throw new ProtocolError('INVALID_ARGUMENT', `operation ${op} is not a write`)
+      if (!isPoolCommand(op)) throw invalidArgument(`operation ${op} is not a write`)
       return parsePoolCommand(op, fields, sender.principal, () => parseRequestToken(fields, sender))
   }
 }
@@ -145,7 +138,7 @@ function parseRequestToken(fields: readonly unknown[], sender: Sender): RequestT
   const key = parseSeq(fields[0], 'seq')
   const lowest = parseSeq(fields[1], 'lowest')
   // This request is itself unanswered, so the lowest unanswered sequence number cannot be above it.
-  if (lowest > key) throw new ProtocolError('INVALID_ARGUMENT', `lowest must be at most seq ${key}, not ${lowest}`)
+  if (lowest > key) throw invalidArgument(`lowest must be at most seq ${key}, not ${lowest}`)
   const knownMs = clusterMs(checkNatural(fields[2], 'knownMs'))
   return { scope: sender.scope, key, lowest, knownMs }
 }
@@ -169,7 +162,7 @@ export function parseHistory(fields: readonly unknown[]): HistoryQuery {
   const pools = parsePools(fields, 4, 'history')
   const name = fields[0] === null ? null : checkName(fields[0], 'name')
   const prefix = fields[1] === null ? null : checkPrefix(fields[1], 'prefix')
-  if (name !== null && prefix !== null) throw new ProtocolError('INVALID_ARGUMENT', 'give name or prefix, not both')
+  if (name !== null && prefix !== null) throw invalidArgument('give name or prefix, not both')
   return { name, prefix, cursor: parseCursor(fields[2]), limit: checkLimit(fields[3]), pools }
 }
 

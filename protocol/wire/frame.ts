@@ -9,10 +9,17 @@ import { checkCredential } from '../access/credentials.js'
 import { BODY_BOUNDS, FRAME_BOUNDS, packShared, unpack } from '../codec/pack.js'
 import type { Bounds } from '../codec/scan.js'
 import { LIMITS } from '../limits.js'
-import { ProtocolError } from '../protocol-error.js'
-import { checkArray, checkCount, checkInteger, checkNatural, checkString, checkVisible } from '../validate/checks.js'
+import { invalidArgument, invalidValue, ProtocolError } from '../protocol-error.js'
+import {
+  checkArray,
+  checkCount,
+  checkInteger,
+  checkNatural,
+  checkString,
+  checkToken,
+  checkVisible,
+} from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import { describe } from '../validate/text.js'
 
 export const WIRE_VERSION = 1
 export const FRAME_KIND = {
@@ -72,10 +79,12 @@ const KINDS = new Map<number, { kind: FrameKind; name: string }>(
 
 /** Validates a frame's header and size. Throws ProtocolError INVALID_ARGUMENT or TOO_LARGE. */
 export function openFrame(frame: Uint8Array): { kind: FrameKind; count: number } {
-  if (frame.length < HEAD_BYTES) throw refuse(`a frame must have at least ${HEAD_BYTES} bytes, not ${frame.length}`)
-  if (frame[0] !== WIRE_VERSION) throw refuse(`frame version ${frame[0]} is not supported (expected ${WIRE_VERSION})`)
+  if (frame.length < HEAD_BYTES)
+    throw invalidArgument(`a frame must have at least ${HEAD_BYTES} bytes, not ${frame.length}`)
+  if (frame[0] !== WIRE_VERSION)
+    throw invalidArgument(`frame version ${frame[0]} is not supported (expected ${WIRE_VERSION})`)
   const kind = KINDS.get(frame[1]!)?.kind
-  if (kind === undefined) throw refuse(`frame kind ${frame[1]} is unknown`)
+  if (kind === undefined) throw invalidArgument(`frame kind ${frame[1]} is unknown`)
   const large = kind === FRAME_KIND.replies || kind === FRAME_KIND.pushes
   const bytesMax = large ? LIMITS.replyBytesMax : LIMITS.frameBytesMax
   if (frame.length > bytesMax) {
@@ -86,10 +95,6 @@ export function openFrame(frame: Uint8Array): { kind: FrameKind; count: number }
     throw new ProtocolError('TOO_LARGE', `a frame must have at most ${LIMITS.frameRequestsMax} requests, not ${count}`)
   }
   return { kind, count }
-}
-
-function refuse(detail: string): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', detail)
 }
 
 function encodeFrame(kind: FrameKind, count: number, fields: readonly unknown[]): Uint8Array {
@@ -112,7 +117,7 @@ function decodeFrame(
 ): { count: number; fields: readonly unknown[] } {
   const head = openFrame(frame)
   if (head.kind !== kind) {
-    throw refuse(`expected a ${KINDS.get(kind)!.name} frame, not ${KINDS.get(head.kind)!.name}`)
+    throw invalidArgument(`expected a ${KINDS.get(kind)!.name} frame, not ${KINDS.get(head.kind)!.name}`)
   }
   return { count: head.count, fields: unpack(frame, HEAD_BYTES, frame.length, bounds) }
 }
@@ -120,21 +125,19 @@ function decodeFrame(
 /** Decodes a frame that must hold one message of `fieldCount` fields. `what` names it in errors. */
 function decodeSingle(frame: Uint8Array, kind: FrameKind, fieldCount: number, what: string): readonly unknown[] {
   const { count, fields } = decodeFrame(frame, kind, BODY_BOUNDS)
-  if (count !== 1) throw refuse(`a ${what} frame must have 1 message, not ${count}`)
+  if (count !== 1) throw invalidArgument(`a ${what} frame must have 1 message, not ${count}`)
   checkCount(fields, fieldCount, what)
   return fields
 }
 
 function decodeMany(frame: Uint8Array, kind: FrameKind): readonly unknown[] {
   const { count, fields } = decodeFrame(frame, kind, FRAME_BOUNDS)
-  if (count !== fields.length) throw refuse(`the frame has ${fields.length} messages, but declares ${count}`)
+  if (count !== fields.length) throw invalidArgument(`the frame has ${fields.length} messages, but declares ${count}`)
   return fields
 }
 
 function checkVersion(value: unknown): void {
-  if (value !== WIRE_VERSION) {
-    throw refuse(`version must be ${WIRE_VERSION}, not ${describe(value)}`)
-  }
+  if (value !== WIRE_VERSION) throw invalidValue('version', `${WIRE_VERSION}`, value)
 }
 
 /** Throws ProtocolError for a session id that is not 32 lower-case hex digits. */
@@ -163,9 +166,7 @@ export function decodeHello(frame: Uint8Array): Hello {
 const SESSION_ID_BYTES = 16
 
 function bytesOfHex(sessionId: string): Uint8Array {
-  if (!/^[0-9a-f]{32}$/.test(sessionId)) {
-    throw refuse(`sessionId must be 32 lower-case hex digits, not ${describe(sessionId)}`)
-  }
+  if (!/^[0-9a-f]{32}$/.test(sessionId)) throw invalidValue('sessionId', '32 lower-case hex digits', sessionId)
   const bytes = new Uint8Array(SESSION_ID_BYTES)
   for (let i = 0; i < bytes.length; i++) bytes[i] = Number.parseInt(sessionId.slice(2 * i, 2 * i + 2), 16)
   return bytes
@@ -173,7 +174,7 @@ function bytesOfHex(sessionId: string): Uint8Array {
 
 function hexOfBytes(value: unknown): string {
   if (!(value instanceof Uint8Array) || value.length !== SESSION_ID_BYTES) {
-    throw refuse(`sessionId must be ${SESSION_ID_BYTES} bytes, not ${describe(value)}`)
+    throw invalidValue('sessionId', `${SESSION_ID_BYTES} bytes`, value)
   }
   let hex = ''
   for (const byte of value) hex += byte.toString(16).padStart(2, '0')
@@ -251,7 +252,7 @@ function checkPush(push: readonly unknown[]): void {
   switch (push[0]) {
     case 'ended':
       checkName(push[1], 'name')
-      checkInteger(push[2], 'token', 1, LIMITS.tokenMax)
+      checkToken(push[2])
       checkVisible(push[3], 'reason', LIMITS.nameBytesMax)
       return
     case 'event':
@@ -270,7 +271,7 @@ function checkPush(push: readonly unknown[]): void {
       checkString(push[3], 'detail', LIMITS.detailBytesMax)
       return
     default:
-      throw refuse(`push must be ended, event, watchEnd or away, not ${describe(push[0])}`)
+      throw invalidValue('push', 'ended, event, watchEnd or away', push[0])
   }
 }
 

@@ -8,7 +8,7 @@
 import { BODY_BOUNDS, packShared, unpack } from '../codec/pack.js'
 import { LIMITS } from '../limits.js'
 import { CRITICALITY, type Criticality, classOf, type Op } from '../ops.js'
-import { ProtocolError } from '../protocol-error.js'
+import { invalidArgument, ProtocolError } from '../protocol-error.js'
 import { FRAME_KIND, openFrame, WIRE_VERSION } from './frame.js'
 
 const FRAME_HEAD_BYTES = 4
@@ -114,16 +114,14 @@ export class RequestReader {
   open(frame: Uint8Array): number {
     this.#left = 0
     const { kind, count } = openFrame(frame)
-    if (kind !== FRAME_KIND.requests) throw new ProtocolError('INVALID_ARGUMENT', 'expected a requests frame')
+    if (kind !== FRAME_KIND.requests) throw invalidArgument('expected a requests frame')
     let at = FRAME_HEAD_BYTES
     for (let i = 0; i < count; i++) {
-      if (at + REQUEST_HEAD_BYTES > frame.length) throw halfFrame(i, count)
+      if (at + REQUEST_HEAD_BYTES > frame.length) throw truncatedFrame(i, count)
       at += REQUEST_HEAD_BYTES + u32(frame, at + 12)
-      if (at > frame.length) throw halfFrame(i, count)
+      if (at > frame.length) throw truncatedFrame(i, count)
     }
-    if (at !== frame.length) {
-      throw new ProtocolError('INVALID_ARGUMENT', `${frame.length - at} bytes follow the last of ${count} requests`)
-    }
+    if (at !== frame.length) throw invalidArgument(`${frame.length - at} bytes follow the last of ${count} requests`)
     this.#frame = frame
     this.#left = count
     this.#next = FRAME_HEAD_BYTES
@@ -158,8 +156,8 @@ export class RequestReader {
 const criticalityOf = (value: number): Criticality =>
   value === CRITICALITY.critical || value === CRITICALITY.sheddable ? value : CRITICALITY.default
 
-function halfFrame(whole: number, count: number): ProtocolError {
-  return new ProtocolError('INVALID_ARGUMENT', `truncated frame: it ends within request ${whole + 1} of ${count}`)
+function truncatedFrame(complete: number, count: number): ProtocolError {
+  return invalidArgument(`truncated frame: it ends within request ${complete + 1} of ${count}`)
 }
 
 function u32(bytes: Uint8Array, at: number): number {

@@ -23,23 +23,26 @@ import fc from '../support/fast-check.js'
 const KEY = `lh_${'k'.repeat(43)}`
 const TOKEN = `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.s`
 
-t.test('a name is allowed if and only if a rule prefix matches, and is then under exactly one listed prefix', async (t) => {
-  const texts = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 3 })
-  const rules = fc.array(fc.record({ prefix: texts, verbs: fc.subarray(VERBS.slice(0, 2)) }))
-  const property = fc.property(rules, texts, texts, (rules, asked, rest) => {
-    const rights = new Rights([{ name: 'r', version: 1, principals: [], rules }])
-    const name = asked + rest
-    const allowed = rules.some(({ prefix, verbs }) => verbs.includes('lease:read') && name.startsWith(prefix))
-    const within = rights.within('lease:read', asked)
-    const once = within.filter((prefix) => name.startsWith(prefix)).length === Number(allowed)
-    return rights.may('lease:read', name) === allowed && once && within.join() === within.toSorted().join()
-  })
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 1_000 }))
-  t.same(
-    ['a', 'ab', 'b:', 'b:c', 'b'].filter((one) => hasRole(one, { principals: ['a', 'b:*'] })),
-    ['a', 'b:', 'b:c'],
-  )
-})
+t.test(
+  'a name is allowed if and only if a rule prefix matches, and is then under exactly one listed prefix',
+  async (t) => {
+    const texts = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 3 })
+    const rules = fc.array(fc.record({ prefix: texts, verbs: fc.subarray(VERBS.slice(0, 2)) }))
+    const property = fc.property(rules, texts, texts, (rules, requested, rest) => {
+      const rights = new Rights([{ name: 'r', version: 1, principals: [], rules }])
+      const name = requested + rest
+      const allowed = rules.some(({ prefix, verbs }) => verbs.includes('lease:read') && name.startsWith(prefix))
+      const within = rights.within('lease:read', requested)
+      const once = within.filter((prefix) => name.startsWith(prefix)).length === Number(allowed)
+      return rights.may('lease:read', name) === allowed && once && within.join() === within.toSorted().join()
+    })
+    t.doesNotThrow(() => fc.assert(property, { numRuns: 1_000 }))
+    t.same(
+      ['a', 'ab', 'b:', 'b:c', 'b'].filter((one) => hasRole(one, { principals: ['a', 'b:*'] })),
+      ['a', 'b:', 'b:c'],
+    )
+  },
+)
 
 t.test('valid rules and principals are normalized, and invalid ones are rejected with the reason', async (t) => {
   t.same(checkRule({ prefix: '', verbs: ['access:manage', 'lease:read', 'lease:read'] }).verbs, [
@@ -73,17 +76,20 @@ t.test('access changes round-trip through the log, and unknown ones are rejected
   t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
 })
 
-t.test('credential files are read in any encoding, truncated ones are rejected, and secrets are never echoed', async (t) => {
-  for (const secret of [KEY, TOKEN]) {
-    const wide = () => Buffer.from(`\ufeff${secret}\r\n`, 'utf16le')
-    for (const bytes of [Buffer.from(secret), Buffer.from(`\ufeff ${secret}\r\n\n`), wide(), wide().swap16()])
-      t.equal(credentialIn(bytes.toString('latin1'), 'f'), secret)
-    t.throws(() => credentialIn(secret.slice(0, 40), 'f'), /^f: is truncated/)
-    t.throws(() => credentialIn(`Bearer ${secret}`, 'f'), /^f: must contain only an API key or a JWT$/)
-    t.throws(() => checkCredential(`${secret}\n`), /line breaks$/)
-    t.match(secretlessPath(secret), /^\(a secret/)
-    t.equal(withoutSecrets(`"${secret}": no`), '"[redacted]": no')
-  }
-  t.throws(() => credentialIn('\n', 'f'), /^f: is empty/)
-  t.equal(secretlessPath('keys/admin.key'), 'keys/admin.key')
-})
+t.test(
+  'credential files are read in any encoding, truncated ones are rejected, and secrets are never echoed',
+  async (t) => {
+    for (const secret of [KEY, TOKEN]) {
+      const wide = () => Buffer.from(`\ufeff${secret}\r\n`, 'utf16le')
+      for (const bytes of [Buffer.from(secret), Buffer.from(`\ufeff ${secret}\r\n\n`), wide(), wide().swap16()])
+        t.equal(credentialIn(bytes.toString('latin1'), 'f'), secret)
+      t.throws(() => credentialIn(secret.slice(0, 40), 'f'), /^f: is truncated/)
+      t.throws(() => credentialIn(`Bearer ${secret}`, 'f'), /^f: must contain only an API key or a JWT$/)
+      t.throws(() => checkCredential(`${secret}\n`), /line breaks$/)
+      t.match(secretlessPath(secret), /^\(a secret/)
+      t.equal(withoutSecrets(`"${secret}": no`), '"[redacted]": no')
+    }
+    t.throws(() => credentialIn('\n', 'f'), /^f: is empty/)
+    t.equal(secretlessPath('keys/admin.key'), 'keys/admin.key')
+  },
+)

@@ -20,10 +20,10 @@ const parse = (op: Op, fields: readonly unknown[]) => parseCommand(op, fields, s
 
 t.test("request bodies are parsed into commands with the sender's principal", async (t) => {
   const request = { scope: sender.scope, key: 4, lowest: 2, knownMs: 500 }
-  const asked = { principal: 'billing', name: 'billing/leader' }
+  const target = { principal: 'billing', name: 'billing/leader' }
   t.same(parse(OP.acquire, acquire), {
     op: OP.acquire,
-    ...asked,
+    ...target,
     holder: 'host-1',
     ttlMs: 10_000,
     waitMs: 0,
@@ -32,10 +32,10 @@ t.test("request bodies are parsed into commands with the sender's principal", as
     meta: 'http://host-1',
     request,
   })
-  t.same(parse(OP.renew, ['billing/leader', 17]), { op: OP.renew, ...asked, token: 17 })
-  t.same(parse(OP.release, ['billing/leader', 17]), { op: OP.release, ...asked, token: 17 })
-  t.same(parse(OP.transfer, ['billing/leader', 17, 'host-2']), { op: OP.transfer, ...asked, token: 17, to: 'host-2' })
-  t.same(parse(OP.revoke, [4, 2, 500, 'billing/leader']), { op: OP.revoke, ...asked, request })
+  t.same(parse(OP.renew, ['billing/leader', 17]), { op: OP.renew, ...target, token: 17 })
+  t.same(parse(OP.release, ['billing/leader', 17]), { op: OP.release, ...target, token: 17 })
+  t.same(parse(OP.transfer, ['billing/leader', 17, 'host-2']), { op: OP.transfer, ...target, token: 17, to: 'host-2' })
+  t.same(parse(OP.revoke, [4, 2, 500, 'billing/leader']), { op: OP.revoke, ...target, request })
   t.same(parse(OP.cancelWait, [4]), { op: OP.cancelWait, principal: 'billing', scope: sender.scope, key: 4 })
 })
 
@@ -93,9 +93,9 @@ t.test('extra and missing fields are rejected', async (t) => {
   ]
   for (const [what, act, fields] of counted) {
     t.doesNotThrow(() => act([...fields]), what)
-    const sentence = new RegExp(`^${what} takes ${fields.length} fields, not`)
-    refused(t, () => act([...fields, null]), 'INVALID_ARGUMENT', sentence)
-    if (fields.length > 0) refused(t, () => act(fields.slice(1)), 'INVALID_ARGUMENT', sentence)
+    const message = new RegExp(`^${what} takes ${fields.length} fields, not`)
+    refused(t, () => act([...fields, null]), 'INVALID_ARGUMENT', message)
+    if (fields.length > 0) refused(t, () => act(fields.slice(1)), 'INVALID_ARGUMENT', message)
   }
 })
 

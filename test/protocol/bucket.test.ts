@@ -24,7 +24,7 @@ const steps = fc.array(fc.oneof(fc.integer({ min: 0, max: 2_000 }), fc.integer({
 })
 
 /** The exact refill over `elapsedMs`: micro-tokens, and the remainder over the rate's denominator. */
-function flown({ num, den }: Rate, elapsedMs: bigint): [bigint, bigint] {
+function exactRefill({ num, den }: Rate, elapsedMs: bigint): [bigint, bigint] {
   const exact = BigInt(num) * elapsedMs
   return [exact / BigInt(den), exact % BigInt(den)]
 }
@@ -39,7 +39,7 @@ t.test('the refill is exact however an interval is split', async () => {
       for (const ms of pieces) {
         elapsedMs += BigInt(ms)
         refill(level, rate, ms, capMicro)
-        const [micro, rest] = flown(rate, elapsedMs)
+        const [micro, rest] = exactRefill(rate, elapsedMs)
         if (micro >= BigInt(capMicro)) return level.micro === capMicro && level.rest === 0
         if (BigInt(level.micro) !== micro || BigInt(level.rest) !== rest) return false
       }
@@ -58,7 +58,7 @@ t.test('a simulated year leaves no drift', async (t) => {
     elapsedMs += ms
     refill(level, rate, ms, 1e12)
   }
-  t.equal(BigInt(level.micro), flown(rate, BigInt(elapsedMs))[0])
+  t.equal(BigInt(level.micro), exactRefill(rate, BigInt(elapsedMs))[0])
 })
 
 t.test('a bucket never exceeds its cap, and is clamped when the cap is lowered', async (t) => {

@@ -29,17 +29,17 @@ const numbers: [field: string, check: (value: unknown, field?: string) => number
 
 for (const [field, check, min, max] of numbers) {
   t.test(`${field} is a whole number from ${min} to ${max}, both included`, async (t) => {
-    const sentence = new RegExp(`^${field} must be a whole number from ${min} to ${max}, not `)
+    const message = new RegExp(`^${field} must be a whole number from ${min} to ${max}, not `)
     for (const value of [min, min + 1, max - 1, max]) t.equal(check(value), value)
     for (const value of [...NOT_WHOLE, min - 1, max + 1, Number.MIN_VALUE]) {
-      refused(t, () => check(value), 'INVALID_ARGUMENT', sentence)
+      refused(t, () => check(value), 'INVALID_ARGUMENT', message)
     }
     refused(t, () => check('7', 'other'), 'INVALID_ARGUMENT', /^other must be .* not the string "7"$/)
   })
 }
 
 t.test('a validation error describes the value that was given', async (t) => {
-  const said: [unknown, string][] = [
+  const cases: [unknown, string][] = [
     [Number.NaN, 'NaN'],
     [Number('1e309'), 'Infinity'],
     [-0, '-0'],
@@ -53,9 +53,9 @@ t.test('a validation error describes the value that was given', async (t) => {
     [new Uint8Array(3), 'bytes'],
     [() => 1, 'a function'],
   ]
-  for (const [value, words] of said) {
+  for (const [value, description] of cases) {
     t.throws(() => checkTtlMs(value), {
-      message: `ttlMs must be a whole number from 100 to 86400000, not ${words}`,
+      message: `ttlMs must be a whole number from 100 to 86400000, not ${description}`,
       status: 400,
     })
   }

@@ -29,7 +29,7 @@ function shard(cards: readonly Card[], tenant: string, k: number, replacementsMa
 }
 
 /** Members of `now` that are not in `before`. */
-const fresh = (before: readonly string[], now: readonly string[]) => now.filter((id) => !before.includes(id))
+const added = (before: readonly string[], now: readonly string[]) => now.filter((id) => !before.includes(id))
 
 /** Also counts as an assertion. */
 const holds = (t: Test, property: Parameters<typeof fc.assert>[0]) => t.doesNotThrow(() => fc.assert(property))
@@ -51,12 +51,12 @@ t.test('adding, removing or reweighting one worker changes at most one member of
     fc.property(aFleet, aCard, fc.nat(), aTenant, size, (cards, other, pick, tenant, k) => {
       const before = shard(cards, tenant, k)
       const without = cards.filter(({ id }) => id !== other.id)
-      assert.ok(fresh(shard(without, tenant, k), shard([...without, other], tenant, k)).length <= 1, 'added')
+      assert.ok(added(shard(without, tenant, k), shard([...without, other], tenant, k)).length <= 1, 'added')
       if (cards.length === 0) return
       const at = pick % cards.length
-      assert.ok(fresh(before, shard(cards.toSpliced(at, 1), tenant, k)).length <= 1, 'removed')
+      assert.ok(added(before, shard(cards.toSpliced(at, 1), tenant, k)).length <= 1, 'removed')
       const heavier = cards.map((one, i) => (i === at ? { ...one, weight: other.weight } : one))
-      assert.ok(fresh(before, shard(heavier, tenant, k)).length <= 1, 'reweighted')
+      assert.ok(added(before, shard(heavier, tenant, k)).length <= 1, 'reweighted')
     }),
   )
 })
@@ -74,7 +74,7 @@ t.test('a forgotten worker is replaced by at most one other, from within replace
         cards = cards.map((one) => (one.id === victim ? { ...one, state: WORKER.forgotten } : one))
         const now = shard(cards, tenant, k, replacementsMax)
         assert.ok(!now.includes(victim))
-        assert.ok(fresh(before, now).length <= 1)
+        assert.ok(added(before, now).length <= 1)
         assert.ok(now.every((id) => reach.includes(id)))
       }
     }),
@@ -92,9 +92,9 @@ t.test('a larger shard contains the smaller one, and zones are balanced until on
       )
       const zones = new Map(cards.map(({ zone }) => [zone, 0]))
       for (const at of members) zones.set(cards[at]!.zone, zones.get(cards[at]!.zone)! + 1)
-      const lasting = [...zones].filter(([zone, count]) => cards.filter((one) => one.zone === zone).length > count)
+      const unexhausted = [...zones].filter(([zone, count]) => cards.filter((one) => one.zone === zone).length > count)
       const most = Math.max(...zones.values())
-      for (const [, count] of lasting) assert.ok(most - count <= 1)
+      for (const [, count] of unexhausted) assert.ok(most - count <= 1)
       assert.equal(uneven, members.length > 1 && most - Math.min(...zones.values()) > 1)
     }),
   )

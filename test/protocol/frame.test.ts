@@ -80,8 +80,8 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     [4, 7, /^credential must be a string/],
     [4, 'x'.repeat(12_289), /^credential must be 1 to 12288 bytes/],
   ]
-  for (const [i, value, sentence] of wrongHello) {
-    refused(t, () => decodeHello(frameOf(1, 1, helloFields.with(i, value))), 'INVALID_ARGUMENT', sentence)
+  for (const [i, value, message] of wrongHello) {
+    refused(t, () => decodeHello(frameOf(1, 1, helloFields.with(i, value))), 'INVALID_ARGUMENT', message)
   }
   const wrongWelcome: [number, unknown, RegExp][] = [
     [0, 9, /^version must be 1/],
@@ -96,8 +96,8 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     [6, [1, 2 ** 32, 1], /^frameRequestsMax must be/],
     [6, [1, 1, 'x'], /^inFlightMax must be/],
   ]
-  for (const [i, value, sentence] of wrongWelcome) {
-    refused(t, () => decodeWelcome(frameOf(2, 1, welcomeFields.with(i, value))), 'INVALID_ARGUMENT', sentence)
+  for (const [i, value, message] of wrongWelcome) {
+    refused(t, () => decodeWelcome(frameOf(2, 1, welcomeFields.with(i, value))), 'INVALID_ARGUMENT', message)
   }
   refused(t, () => decodeHello(frameOf(1, 1, [...helloFields, 0])), 'INVALID_ARGUMENT', /^hello takes 5 fields, not 6$/)
   refused(
@@ -106,12 +106,7 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     'INVALID_ARGUMENT',
     /^a hello frame must have 1 message, not 2$/,
   )
-  refused(
-    t,
-    () => decodeHello(encodeWelcome(welcome)),
-    'INVALID_ARGUMENT',
-    /^expected a hello frame, not welcome$/,
-  )
+  refused(t, () => decodeHello(encodeWelcome(welcome)), 'INVALID_ARGUMENT', /^expected a hello frame, not welcome$/)
 })
 
 t.test('replies round-trip, including a full page of leases', async (t) => {
@@ -141,8 +136,8 @@ t.test('malformed replies are rejected', async (t) => {
     [[[1, 1, -1, []]], /^code must be/],
     [[[1, 1, 0, 'x']], /^fields must be an array/],
   ]
-  for (const [fields, sentence] of bad) {
-    refused(t, () => decodeReplies(frameOf(4, 1, fields)), 'INVALID_ARGUMENT', sentence)
+  for (const [fields, message] of bad) {
+    refused(t, () => decodeReplies(frameOf(4, 1, fields)), 'INVALID_ARGUMENT', message)
   }
   refused(t, () => decodeReplies(frameOf(4, 2, [])), 'INVALID_ARGUMENT', /^the frame has 0 messages, but declares 2$/)
 })
@@ -183,8 +178,8 @@ t.test('pushes round-trip, and malformed ones are rejected', async (t) => {
     [['away', 1, 7, ''], /^leaderUrl must be/],
     [['away', 1, null, 7], /^detail must be a string/],
   ]
-  for (const [push, sentence] of bad) {
-    refused(t, () => decodePushes(frameOf(5, 1, [push])), 'INVALID_ARGUMENT', sentence)
+  for (const [push, message] of bad) {
+    refused(t, () => decodePushes(frameOf(5, 1, [push])), 'INVALID_ARGUMENT', message)
   }
 })
 

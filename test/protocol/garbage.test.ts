@@ -37,7 +37,7 @@ const reader = new RequestReader()
 const sender = { principal: 'p', scope: 's:0' }
 
 /** Returns true if `act` succeeds or throws ProtocolError. Rethrows any other error. */
-function tame(act: () => unknown): boolean {
+function failsSafely(act: () => unknown): boolean {
   try {
     act()
   } catch (error) {
@@ -50,11 +50,11 @@ function tame(act: () => unknown): boolean {
 function readRequests(frame: Uint8Array): void {
   reader.open(frame)
   while (reader.next()) {
-    tame(() => reader.fields())
+    failsSafely(() => reader.fields())
     for (const parse of [parseGet, parseList, parseHistory, parseWatch, parseUnwatch, parseTime]) {
-      tame(() => parse(reader.fields()))
+      failsSafely(() => parse(reader.fields()))
     }
-    tame(() => parseCommand(reader.op as Op, reader.fields(), sender))
+    failsSafely(() => parseCommand(reader.op as Op, reader.fields(), sender))
   }
 }
 
@@ -68,7 +68,7 @@ const decoders = [
   decodeRefused,
   decodeCommands,
 ]
-const allTame = (bytes: Uint8Array) => decoders.every((decode) => tame(() => decode(bytes)))
+const allFailSafely = (bytes: Uint8Array) => decoders.every((decode) => failsSafely(() => decode(bytes)))
 
 function requestFrame(): Uint8Array {
   const writer = new RequestFrameWriter()
@@ -112,35 +112,35 @@ const samples: [string, (bytes: Uint8Array) => unknown, Uint8Array][] = [
 
 for (const [what, decode, sample] of samples) {
   t.test(`${what}: every truncation, bit flip and byte change is decoded or rejected`, async (t) => {
-    const tameHere = (bytes: Uint8Array) => tame(() => decode(bytes))
+    const isHandled = (bytes: Uint8Array) => failsSafely(() => decode(bytes))
     t.doesNotThrow(() => decode(sample), 'the unmodified sample decodes')
-    let judged = 0
+    let handled = 0
     for (let at = 0; at < sample.length; at++) {
-      if (tameHere(sample.subarray(0, at))) judged++
+      if (isHandled(sample.subarray(0, at))) handled++
       for (let bit = 0; bit < 8; bit++) {
         const flipped = Uint8Array.from(sample)
         flipped[at]! ^= 1 << bit
-        if (tameHere(flipped)) judged++
+        if (isHandled(flipped)) handled++
       }
       for (const byte of [0x00, 0x7f, 0x80, 0x91, 0xc1, 0xc6, 0xc9, 0xdb, 0xdd, 0xdf, 0xff]) {
-        if (tameHere(sample.with(at, byte))) judged++
+        if (isHandled(sample.with(at, byte))) handled++
       }
     }
-    t.equal(judged, sample.length * 20)
+    t.equal(handled, sample.length * 20)
   })
 }
 
 t.test('random bytes, with or without a valid header, are decoded or rejected', async (t) => {
   const bytes = fc.uint8Array({ maxLength: 200 })
-  const headed = fc
+  const withHeader = fc
     .tuple(fc.integer({ min: 1, max: 6 }), fc.integer({ min: 0, max: 3 }), bytes)
     .map(([kind, count, rest]) => {
       return Uint8Array.from([1, kind, 0, count, ...rest])
     })
-  const bodied = bytes.map((body) =>
+  const asBody = bytes.map((body) =>
     Uint8Array.from([1, 3, 0, 1, 1, 4, 0, 1, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, body.length, ...body]),
   )
-  holds(t, fc.property(fc.oneof(bytes, headed, bodied), allTame), 1_000)
+  holds(t, fc.property(fc.oneof(bytes, withHeader, asBody), allFailSafely), 1_000)
 })
 
 t.test('large malicious bodies are handled quickly', async (t) => {
@@ -149,8 +149,8 @@ t.test('large malicious bodies are handled quickly', async (t) => {
   for (const shape of shapes) {
     const frame = Buffer.concat([Buffer.from([1, 3, 0, 1, 1, 4, 0, 1, 0, 0, 0, 1, 0, 0, 0, 1]), Buffer.alloc(4), shape])
     frame.writeUInt32BE(size, 16)
-    t.ok(tame(() => readRequests(frame)))
-    t.ok(tame(() => decodeReplies(Buffer.concat([Buffer.from([1, 4, 0, 1]), shape]))))
-    t.ok(tame(() => decodeCommands(shape)))
+    t.ok(failsSafely(() => readRequests(frame)))
+    t.ok(failsSafely(() => decodeReplies(Buffer.concat([Buffer.from([1, 4, 0, 1]), shape]))))
+    t.ok(failsSafely(() => decodeCommands(shape)))
   }
 })

@@ -47,12 +47,12 @@ t.test('every shard of the window is in the lookback', async (t) => {
           nowMs += afterMs
           const id = `w${n}`
           const zone = `z${n % 3}`
-          const there = workers.get(id)
+          const existing = workers.get(id)
           if (kind === 'leaves') workers.delete(id)
-          else if (there === undefined) {
+          else if (existing === undefined) {
             workers.set(id, { id, zone, weight, state: WORKER.up, place: -1, sinceMs: nowMs, weightBefore: 0 })
-          } else if (kind === 'weighs' && nowMs - there.sinceMs > LOOKBACK_MS) {
-            workers.set(id, { ...there, weight, weightBefore: there.weight, sinceMs: nowMs })
+          } else if (kind === 'weighs' && nowMs - existing.sinceMs > LOOKBACK_MS) {
+            workers.set(id, { ...existing, weight, weightBefore: existing.weight, sinceMs: nowMs })
           }
         }
         const spec = { ...POOL_DEFAULTS, shardSize: k, lookbackMs: LOOKBACK_MS }
@@ -62,7 +62,8 @@ t.test('every shard of the window is in the lookback', async (t) => {
         for (const member of shard()) assert.ok(found.includes(member), 'includes the current shard')
         for (const { members, untilMs } of past) {
           if (untilMs <= nowMs - LOOKBACK_MS) continue
-          for (const member of members) assert.ok(!workers.has(member) || found.includes(member), `includes former member ${member}`)
+          for (const member of members)
+            assert.ok(!workers.has(member) || found.includes(member), `includes former member ${member}`)
         }
       },
     ),

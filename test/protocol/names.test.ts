@@ -39,7 +39,7 @@ t.test('an invalid name is rejected with the field and the reason', async (t) =>
     [undefined, /^holder must be a string, not nothing$/],
     [['a'], /^holder must be a string, not an array$/],
   ]
-  for (const [value, sentence] of bad) refused(t, () => checkName(value, 'holder'), 'INVALID_ARGUMENT', sentence)
+  for (const [value, message] of bad) refused(t, () => checkName(value, 'holder'), 'INVALID_ARGUMENT', message)
 })
 
 t.test('exactly the documented characters are accepted', async (t) => {

@@ -58,20 +58,17 @@ t.test('a configuration round-trips, sorted by peer ID', async (t) => {
   ])
 })
 
-t.test(
-  "a member's new directory may be a learner alongside the old one, but both cannot be voters",
-  async (t) => {
-    const addresses = { ...three.addresses, 'n1@z': 'h1:7421' }
-    t.ok(checkConfiguration({ ...three, learners: ['n1@z'], addresses }))
-    const both = { ...three, voters: ['n1@a', 'n1@z', 'n2@b', 'n3@c'], addresses }
-    refused(
-      t,
-      () => checkConfiguration(both),
-      'INVALID_ARGUMENT',
-      /^voters must not include two directories of one member$/,
-    )
-  },
-)
+t.test("a member's new directory may be a learner alongside the old one, but both cannot be voters", async (t) => {
+  const addresses = { ...three.addresses, 'n1@z': 'h1:7421' }
+  t.ok(checkConfiguration({ ...three, learners: ['n1@z'], addresses }))
+  const both = { ...three, voters: ['n1@a', 'n1@z', 'n2@b', 'n3@c'], addresses }
+  refused(
+    t,
+    () => checkConfiguration(both),
+    'INVALID_ARGUMENT',
+    /^voters must not include two directories of one member$/,
+  )
+})
 
 t.test('a malformed configuration is rejected with the reason', async (t) => {
   const many = (count: number, name: string) =>
@@ -91,9 +88,9 @@ t.test('a malformed configuration is rejected with the reason', async (t) => {
     [{ addresses: { ...three.addresses, 'n1@a': '' } }, /^the address of n1@a must be 1 to 300 bytes/],
     [{ addresses: { ...three.addresses, 'n9@a': 'h:1' } }, /^addresses must include only configured peers$/],
   ]
-  for (const [change, sentence] of bad) {
+  for (const [change, message] of bad) {
     const c = { ...three, ...change }
-    refused(t, () => checkConfiguration(c), 'INVALID_ARGUMENT', sentence)
-    refused(t, () => configurationFields(c), 'INVALID_ARGUMENT', sentence, 'encoding rejects it too')
+    refused(t, () => checkConfiguration(c), 'INVALID_ARGUMENT', message)
+    refused(t, () => configurationFields(c), 'INVALID_ARGUMENT', message, 'encoding rejects it too')
   }
 })

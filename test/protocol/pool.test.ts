@@ -52,8 +52,7 @@ t.test('a pool spec gets defaults for omitted fields, and round-trips', async (t
 })
 
 t.test('an invalid pool spec is rejected with an error that names the field', async (t) => {
-  const wrong = (value: unknown, sentence: RegExp) =>
-    refused(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', sentence)
+  const wrong = (value: unknown, message: RegExp) => refused(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', message)
   for (const value of [null, 'x', []]) wrong(value, /^pool must be an object/)
   wrong({ size: 4 }, /^size is not a pool field$/)
   for (const shardSize of [0, -1, LIMITS.shardSizeMax + 1, ...NOT_WHOLE]) {
@@ -79,36 +78,36 @@ t.test('tenants are any string, zones are short names, and weights are integers'
     refused(t, () => checkWorkerWeight(weight), 'INVALID_ARGUMENT', /^weight must be/)
 })
 
-const asked = { principal: 'p', name: 'ingest' }
+const target = { principal: 'p', name: 'ingest' }
 const COMMANDS: readonly [Op, readonly unknown[], PoolCommand][] = [
-  [OP.poolSet, [...first, ...poolFields(SPEC), null], { op: OP.poolSet, ...asked, spec: SPEC, request }],
-  [OP.poolSet, [...first, ...poolFields(SPEC), 3], { op: OP.poolSet, ...asked, spec: SPEC, ifVersion: 3, request }],
-  [OP.poolDelete, [...first, null], { op: OP.poolDelete, ...asked, request }],
-  [OP.poolDelete, [...first, 9], { op: OP.poolDelete, ...asked, ifVersion: 9, request }],
+  [OP.poolSet, [...first, ...poolFields(SPEC), null], { op: OP.poolSet, ...target, spec: SPEC, request }],
+  [OP.poolSet, [...first, ...poolFields(SPEC), 3], { op: OP.poolSet, ...target, spec: SPEC, ifVersion: 3, request }],
+  [OP.poolDelete, [...first, null], { op: OP.poolDelete, ...target, request }],
+  [OP.poolDelete, [...first, 9], { op: OP.poolDelete, ...target, ifVersion: 9, request }],
   [
     OP.workerJoin,
     [...first, 'w1', 'a', 2, 5_000],
-    { op: OP.workerJoin, ...asked, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, request },
+    { op: OP.workerJoin, ...target, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, request },
   ],
-  [OP.workerCheckIn, ['ingest', 'w1', 17], { op: OP.workerCheckIn, ...asked, worker: 'w1', token: 17 }],
-  [OP.workerLeave, ['ingest', 'w1', 0], { op: OP.workerLeave, ...asked, worker: 'w1', token: 0 }],
+  [OP.workerCheckIn, ['ingest', 'w1', 17], { op: OP.workerCheckIn, ...target, worker: 'w1', token: 17 }],
+  [OP.workerLeave, ['ingest', 'w1', 0], { op: OP.workerLeave, ...target, worker: 'w1', token: 0 }],
   [
     OP.workerJoin,
     [...first, 'w1', 'a', 2, 5_000, 17],
-    { op: OP.workerJoin, ...asked, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, supersedes: 17, request },
+    { op: OP.workerJoin, ...target, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, supersedes: 17, request },
   ],
   [
     OP.workerCheckIn,
     ['ingest', 'w1', 17, true],
-    { op: OP.workerCheckIn, ...asked, worker: 'w1', token: 17, probe: true },
+    { op: OP.workerCheckIn, ...target, worker: 'w1', token: 17, probe: true },
   ],
   [
     OP.workerLeave,
     ['ingest', 'w1', 17, true],
-    { op: OP.workerLeave, ...asked, worker: 'w1', token: 17, disposed: true },
+    { op: OP.workerLeave, ...target, worker: 'w1', token: 17, disposed: true },
   ],
-  [OP.shardAssign, [...first, 'tenant 1'], { op: OP.shardAssign, ...asked, tenant: 'tenant 1', request }],
-  [OP.shardFree, [...first, 'tenant 1'], { op: OP.shardFree, ...asked, tenant: 'tenant 1', request }],
+  [OP.shardAssign, [...first, 'tenant 1'], { op: OP.shardAssign, ...target, tenant: 'tenant 1', request }],
+  [OP.shardFree, [...first, 'tenant 1'], { op: OP.shardFree, ...target, tenant: 'tenant 1', request }],
 ]
 
 t.test('pool commands are parsed from the wire and round-trip through the log', async (t) => {
@@ -156,14 +155,17 @@ t.test('map and states frames round-trip, and have a fixed size', async (t) => {
       const states = encodeStates(map, frame)
       const read = decodeMap(frame)
       t.equal(digestOfMap(frame), read.digest)
-      const said = decodeStates(states)
-      const workers = read.map.workers.map((one, i): PoolWorker => ({ ...one, state: said.stateAt(i) }))
+      const decodedStates = decodeStates(states)
+      const workers = read.map.workers.map((one, i): PoolWorker => ({ ...one, state: decodedStates.stateAt(i) }))
       return (
         frame.length === mapBytesOf(map.spec) &&
         states.length === statesBytesOf(map.spec) &&
         read.everyMs === 10_000 &&
-        read.digest === said.digest &&
-        same([said.epoch, said.version, said.clusterMs], [map.epoch, map.version, map.clusterMs]) &&
+        read.digest === decodedStates.digest &&
+        same(
+          [decodedStates.epoch, decodedStates.version, decodedStates.clusterMs],
+          [map.epoch, map.version, map.clusterMs],
+        ) &&
         same({ ...read.map, workers }, map)
       )
     }),
@@ -224,7 +226,7 @@ t.test('a truncated, corrupt or oversized map is rejected', async (t) => {
   }
   const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
   const frame = encodeMap(map, 1)
-  const bad = (bytes: Uint8Array, sentence: RegExp) => refused(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', sentence)
+  const bad = (bytes: Uint8Array, message: RegExp) => refused(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', message)
   bad(frame.subarray(0, 100), /is truncated/)
   bad(frame.subarray(0, frame.length - 1), /size does not match its spec/)
   bad(encodeStates(map, frame), /wrong frame kind/)

@@ -77,14 +77,17 @@ t.test('a quota spec round-trips at any offset', async (t) => {
 })
 
 t.test('an invalid quota spec is rejected with an error that names the field', async (t) => {
-  const wrongs: [unknown, RegExp][] = [
+  const cases: [unknown, RegExp][] = [
     [null, /^quota must be an object/],
     [[], /^quota must be an object/],
     [7, /^quota must be an object/],
     [{ ...spec(), color: 1 }, /^color is not a quota field/],
     [{}, /^bandwidths must be an array/],
     [spec({ bandwidths: [] }), /^bandwidths must have 1 to 4 entries/],
-    [spec({ bandwidths: [1, 2, 3, 4, 5].map((perMs) => ({ ...BANDWIDTH, perMs })) }), /^bandwidths must have 1 to 4 entries/],
+    [
+      spec({ bandwidths: [1, 2, 3, 4, 5].map((perMs) => ({ ...BANDWIDTH, perMs })) }),
+      /^bandwidths must have 1 to 4 entries/,
+    ],
     [spec({ bandwidths: [BANDWIDTH, BANDWIDTH] }), /must each have a different perMs/],
     [spec({ bandwidths: [7 as never] }), /^bandwidths\[0\] must be an object/],
     [spec({ bandwidths: [null as never] }), /^bandwidths\[0\] must be an object/],
@@ -124,7 +127,7 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
     [spec({ plans: manyPlans(1) }), /^plans must be empty unless perKey/],
     [spec({ whenUnavailable: 'maybe' as never }), /^whenUnavailable must be deny or allow/],
   ]
-  for (const [value, says] of wrongs) refused(t, () => checkQuotaSpec(value), 'INVALID_ARGUMENT', says)
+  for (const [value, message] of cases) refused(t, () => checkQuotaSpec(value), 'INVALID_ARGUMENT', message)
   refused(t, () => checkQuotaKey(''), 'INVALID_ARGUMENT', /must not be empty/)
   refused(t, () => checkQuotaKey('x'.repeat(10_240)), 'TOO_LARGE', /at most 255 bytes/)
   const cut = quotaFields({ ...KEYED, keys: [['a', 'q']] }).slice(0, -1)
@@ -259,9 +262,9 @@ t.test('a draw from another member that exceeds the limits is rejected as too la
     reports: Array.from({ length: reports }, (_, n) => ({ quota: `q${n}`, tab: 1, spent: 0, returned: 0 })),
   })
   const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
-  for (const well of [draw([]), draw(many(drawQuotasMax, 3), drawQuotasMax), draw(many(100, drawClaimsMax))]) {
-    t.same(drawOfFields([...drawFields(well), 'later']), well)
-    t.ok(rowsOf(well) <= drawRowsMax)
+  for (const valid of [draw([]), draw(many(drawQuotasMax, 3), drawQuotasMax), draw(many(100, drawClaimsMax))]) {
+    t.same(drawOfFields([...drawFields(valid), 'later']), valid)
+    t.ok(rowsOf(valid) <= drawRowsMax)
   }
   for (const large of [
     draw(many(drawQuotasMax + 1, 1)),

@@ -118,7 +118,7 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[64, [[]]]], /nested deeper than 2/],
     [{}, /expected an array/],
   ]
-  for (const [batch, sentence] of bad) refused(t, () => decodeCommands(encode(batch)), 'INVALID_ARGUMENT', sentence)
+  for (const [batch, message] of bad) refused(t, () => decodeCommands(encode(batch)), 'INVALID_ARGUMENT', message)
   refused(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /the input is empty/)
 })
 
@@ -175,8 +175,8 @@ t.test('a malformed or unknown event is rejected', async (t) => {
     [13, null, /^renewals must be/],
     [14, 1, /^vacant must be true or false, not 1$/],
   ]
-  for (const [i, value, sentence] of bad) {
-    refused(t, () => eventFromFields(fields.with(i, value)), 'INVALID_ARGUMENT', sentence)
+  for (const [i, value, message] of bad) {
+    refused(t, () => eventFromFields(fields.with(i, value)), 'INVALID_ARGUMENT', message)
   }
   refused(t, () => eventFromFields([...fields, 0]), 'INVALID_ARGUMENT', /^event takes 15 fields, not 16$/)
   refused(t, () => chainedFromFields([...fields, 'aa', 0]), 'INVALID_ARGUMENT', /hashes must be strings/)

@@ -89,13 +89,13 @@ t.test('headers are read without their bodies', async (t) => {
 
 t.test('criticality round-trips and does not affect the work class', async (t) => {
   const writer = new RequestFrameWriter()
-  const said = [CRITICALITY.default, CRITICALITY.critical, CRITICALITY.sheddable]
+  const levels = [CRITICALITY.default, CRITICALITY.critical, CRITICALITY.sheddable]
   writer.add(OP.renew, 1, 9, 1_000, ['a', 1])
-  for (const criticality of said) writer.add(OP.renew, 1, 1, 1_000, ['a', 1], criticality)
+  for (const criticality of levels) writer.add(OP.renew, 1, 1, 1_000, ['a', 1], criticality)
   const frame = writer.take()
   const reader = new RequestReader()
   reader.open(frame)
-  for (const criticality of [CRITICALITY.default, ...said]) {
+  for (const criticality of [CRITICALITY.default, ...levels]) {
     reader.next()
     t.strictSame([reader.workClass, reader.criticality], [CLASS.renew, criticality])
   }
@@ -111,8 +111,9 @@ t.test('a truncated frame is rejected before any of its requests is read', async
   const frame = writer.take()
   const reader = new RequestReader()
   for (let length = 0; length < frame.length; length++) {
-    const sentence = length < 4 ? /^a frame must have at least 4 bytes/ : /^truncated frame: it ends within request \d of 5$/
-    refused(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', sentence)
+    const message =
+      length < 4 ? /^a frame must have at least 4 bytes/ : /^truncated frame: it ends within request \d of 5$/
+    refused(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', message)
     t.notOk(reader.next(), 'no request is returned')
   }
   const longer = Buffer.concat([frame, Buffer.alloc(3)])
@@ -134,7 +135,7 @@ t.test('the reader rejects other frame kinds, other versions and garbage', async
     [hex(Buffer.from('GET / HTTP/1.1')), /^frame version 71/],
     [hex(encodeRefused(10, 'x')), /^expected a requests frame/],
   ]
-  for (const [frame, sentence] of bad) refused(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', sentence)
+  for (const [frame, message] of bad) refused(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', message)
   t.equal(reader.open(bytes('01030000')), 0, 'an empty frame has no requests')
 })
 
@@ -193,7 +194,10 @@ t.test('attempt and remainingMs are clamped, and an invalid ID throws', async (t
     [1, 99],
   ])
   for (const id of [-1, 1.5, 2 ** 32, Number.NaN]) {
-    t.throws(() => writer.add(OP.time, 1, id, 1_000, []), { name: 'RangeError', message: /^a request ID must be a u32/ })
+    t.throws(() => writer.add(OP.time, 1, id, 1_000, []), {
+      name: 'RangeError',
+      message: /^a request ID must be a u32/,
+    })
   }
 })
 
@@ -264,8 +268,8 @@ t.test('malformed and unsupported MessagePack is rejected', async (t) => {
     ['91 a4f4908080', /text is not UTF-8/],
     ['91 a161ff', /bytes follow/],
   ]
-  for (const [body, sentence] of bad) {
-    refused(t, () => bodyOf(bytes(body)), 'INVALID_ARGUMENT', sentence, body)
+  for (const [body, message] of bad) {
+    refused(t, () => bodyOf(bytes(body)), 'INVALID_ARGUMENT', message, body)
   }
 })
 

@@ -24,22 +24,16 @@ import type { Test } from 'tap'
 import fc from '../support/fast-check.js'
 
 /** Asserts that `act` throws a ProtocolError with this code and a matching message. */
-export function refused(
-  t: Test,
-  act: () => unknown,
-  code: ErrorCode,
-  sentence: RegExp,
-  claim = String(sentence),
-): void {
+export function refused(t: Test, act: () => unknown, code: ErrorCode, message: RegExp, label = String(message)): void {
   try {
     act()
   } catch (error) {
     if (!(error instanceof ProtocolError)) throw error
-    t.equal(error.code, code, claim)
-    t.match(error.message, sentence, claim)
+    t.equal(error.code, code, label)
+    t.match(error.message, message, label)
     return
   }
-  t.fail(`expected a rejection with ${code}: ${claim}`)
+  t.fail(`expected a rejection with ${code}: ${label}`)
 }
 
 /** Checks a property and records a passing assertion, so that a test with only properties is not empty. */
@@ -91,13 +85,13 @@ export const texts = fc.string({ unit: fc.constantFrom(...'aZ~ "\n\0é߿ࠀ\ufef
 const keys = fc.oneof(naturals, fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength: 40 }))
 
 /** Visible ASCII without an '@'. */
-const words = (maxLength: number) => fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength })
+const visibleAscii = (maxLength: number) => fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength })
 export const memberIds = names.map((name) => name.replaceAll('@', '-'))
-export const peerIds = fc.tuple(memberIds, words(16)).map(([member, directory]) => `${member}@${directory}`)
+export const peerIds = fc.tuple(memberIds, visibleAscii(16)).map(([member, directory]) => `${member}@${directory}`)
 
 /** Well-formed configurations: each peer has a valid combination of roles, and each member has one directory. */
 export const configurations: fc.Arbitrary<Configuration> = fc
-  .uniqueArray(fc.tuple(peerIds, words(40), fc.constantFrom('v', 'vo', 'o', 'ol', 'l')), {
+  .uniqueArray(fc.tuple(peerIds, visibleAscii(40), fc.constantFrom('v', 'vo', 'o', 'ol', 'l')), {
     selector: ([peer]) => peer.slice(0, peer.indexOf('@')),
     minLength: 1,
     maxLength: 9,
@@ -114,12 +108,12 @@ export const configurations: fc.Arbitrary<Configuration> = fc
   })
 
 const requestTokens = fc.record({ scope: texts, key: keys, lowest: naturals, knownMs: naturals.map(clusterMs) })
-const asked = { principal: names, name: names }
+const target = { principal: names, name: names }
 
 export const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({
     op: fc.constant(OP.acquire),
-    ...asked,
+    ...target,
     holder: names,
     ttlMs: naturals,
     waitMs: naturals,
@@ -128,15 +122,15 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
     meta: fc.option(texts),
     request: fc.option(requestTokens),
   }),
-  fc.record({ op: fc.constantFrom(OP.renew, OP.release), ...asked, token: tokens }),
-  fc.record({ op: fc.constant(OP.transfer), ...asked, token: tokens, to: names }),
-  fc.record({ op: fc.constant(OP.revoke), ...asked, request: fc.option(requestTokens) }),
+  fc.record({ op: fc.constantFrom(OP.renew, OP.release), ...target, token: tokens }),
+  fc.record({ op: fc.constant(OP.transfer), ...target, token: tokens, to: names }),
+  fc.record({ op: fc.constant(OP.revoke), ...target, request: fc.option(requestTokens) }),
   fc.record({ op: fc.constant(OP.cancelWait), principal: names, scope: texts, key: keys }),
   fc.record({ op: fc.constantFrom(INTERNAL_OP.beat, INTERNAL_OP.sweep) }),
   fc.record({
     op: fc.constant(INTERNAL_OP.admitRun),
     member: memberIds,
-    nonce: words(LIMITS.nonceBytesMax),
+    nonce: visibleAscii(LIMITS.nonceBytesMax),
     url: texts,
     peerUrl: texts,
     formatMax: fc.nat(3).map((more) => 1 + more),
