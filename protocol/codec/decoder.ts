@@ -10,13 +10,13 @@ export interface ExactDecoder {
 }
 
 /** Private members of the library, which has no option for this. A test fails if they are renamed. */
-interface Inner extends ExactDecoder {
+interface DecoderInternals extends ExactDecoder {
   readonly bytes: Uint8Array
   readonly pos: number
   decodeUtf8String(byteLength: number, headerOffset: number): string
 }
 
-class Exact extends (Decoder as unknown as new () => Inner) {
+class BomPreservingDecoder extends (Decoder as unknown as new (options: object) => DecoderInternals) {
   override decodeUtf8String(byteLength: number, headerOffset: number): string {
     const text = super.decodeUtf8String(byteLength, headerOffset)
     const dropped = this.bytes[this.pos - byteLength] === 0xef && utf8Bytes(text) + 3 === byteLength
@@ -24,5 +24,11 @@ class Exact extends (Decoder as unknown as new () => Inner) {
   }
 }
 
-/** It allocates whatever its input announces: decode through pack.ts, which validates the input first. */
-export const exactDecoder = (): ExactDecoder => new Exact()
+/**
+ * Creates the patched decoder. It allocates whatever its input declares, so for untrusted input use `unpack` or
+ * `unpackDocument`, which validate first.
+ *
+ * @param limits Options of the library's Decoder, such as `maxStrLength`.
+ */
+export const exactDecoder = (limits: Readonly<Record<string, number>> = {}): ExactDecoder =>
+  new BomPreservingDecoder(limits)
