@@ -66,8 +66,7 @@ export function drawOfFields(f: readonly unknown[]): Draw {
       `a draw must have at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
     )
   }
-  if (rowsOf(draw) > drawRowsMax)
-    throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
+  if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
   if (f[reader.at++] !== true) return draw
   const waits = new Map(
     reader.list(() => [reader.natural('want'), reader.list(() => reader.natural('waitedMs'))] as const),

@@ -22,7 +22,7 @@ t.test("UTF-16 files and byte buffers are accepted, and access init records the 
   const ca = fixture.file('ca.crt', wide(root.cert))
   await fixture.start({ tls: { ...identity, ca } })
   const key = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })
-  t.throws(() => fixture.client({ tls: { ...identity, key } }), /does not fit/)
+  t.throws(() => fixture.client({ tls: { ...identity, key } }), /does not match/)
   await t.resolves(fixture.client({ tls: { ...identity, ca: Buffer.from(root.cert) } }).ready())
   const init = JSON.parse(
     (await fixture.cli(`access init --json --ca ${ca} --cert ${identity.cert} --cert-key ${identity.key}`)).out,

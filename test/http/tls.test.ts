@@ -178,7 +178,7 @@ t.test('a new certificate is served without a restart, and an invalid one is nev
   t.same(fixture.logs, [], 'not logged yet: the file may be half written')
   await fixture.credentials.reload()
   await fixture.credentials.reload()
-  t.match(fixture.logs, [['certificate files refused', { reason: /own.crt: is cut off/, goesOn: true }]])
+  t.match(fixture.logs, [['certificate files refused', { reason: /own.crt: is truncated/, goesOn: true }]])
   t.equal(fixture.logs.length, 1, 'logged once')
   fixture.write(fixture.authority.issue('member', { fromMs: 0, toMs: 1_000 }))
   await fixture.credentials.reload()

@@ -43,21 +43,27 @@ t.test('each certificate or key error names the file', async (t) => {
       /^own.crt: does not allow server use: its extended key usage lacks serverAuth/,
       authority.issue('n1', { uses: ['client'] }),
     ],
-    [/^own.key: does not fit the certificate in own.crt: it is the key of another one/, { ...own, key: authority.key }],
     [
-      /^own.key: does not fit .*: put its own certificate first in own.crt/,
+      /^own.key: does not match the certificate in own.crt: it belongs to a different certificate/,
+      { ...own, key: authority.key },
+    ],
+    [
+      /^own.key: does not match .*: put the matching certificate first in own.crt/,
       { ...own, cert: authority.cert + own.cert },
     ],
-    [/^own.key: is encrypted, and there is no passphrase: openssl pkey/, { ...own, key: encrypted }],
-    [/^own.key: is cut off, or damaged/, { ...own, key: own.key.slice(0, 100) }],
+    [
+      /^own.key: is encrypted, which is not supported: remove the passphrase with openssl pkey/,
+      { ...own, key: encrypted },
+    ],
+    [/^own.key: is truncated or damaged/, { ...own, key: own.key.slice(0, 100) }],
     [/^own.key: is empty/, { ...own, key: '' }],
-    [/^own.key: holds no private key/, { ...own, key: own.cert }],
-    [/^own.crt: is cut off, or damaged: a part of it has no end/, { ...own, cert: own.cert.slice(0, 200) }],
-    [/^own.crt: is cut off/, { ...own, cert: own.cert.slice(0, 200) + own.cert }],
+    [/^own.key: contains no private key/, { ...own, key: own.cert }],
+    [/^own.crt: is truncated or damaged: a PEM block has no END line/, { ...own, cert: own.cert.slice(0, 200) }],
+    [/^own.crt: is truncated/, { ...own, cert: own.cert.slice(0, 200) + own.cert }],
     [/^own.crt: is damaged: certificate 1 cannot be read/, { ...own, cert: own.cert.replace(/\n.{64}\n/, '\n') }],
     [/^own.crt: is empty/, { ...own, cert: ' \n' }],
-    [/^own.crt: holds a private key, and no certificate/, { ...own, cert: own.key }],
-    [/^own.crt: holds nothing in PEM form .*-inform der/, { ...own, cert: '0\x82\x01\x02' }],
+    [/^own.crt: contains a private key but no certificate/, { ...own, cert: own.key }],
+    [/^own.crt: contains no PEM block .*-inform der/, { ...own, cert: '0\x82\x01\x02' }],
   ]
   for (const [message, issued] of cases) t.throws(() => readIdentity(issued), { name: TlsFault.name, message })
 })
@@ -68,14 +74,14 @@ t.test('a CA file must contain CAs, at least one of them currently valid', async
   const expired = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
   t.throws(() => authorities(expired.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
   t.equal(authorities(expired.cert + authority.cert), 2)
-  t.throws(() => authorities(own.cert), /CN=n1 is no authority/)
-  t.throws(() => authorities(authority.cert.slice(0, 200)), /ca.crt: is cut off/)
+  t.throws(() => authorities(own.cert), /CN=n1 is not a CA/)
+  t.throws(() => authorities(authority.cert.slice(0, 200)), /ca.crt: is truncated/)
 })
 
 t.test('unusable bundles and keys are explained', async (t) => {
   const [a, b] = [new Authority('a'), new Authority('b')]
   const bundles: [text: string, message: RegExp][] = [
-    ['{"keys":[', /ca.crt: is cut off, or damaged: expected PEM or a SPIFFE bundle/],
+    ['{"keys":[', /ca.crt: is truncated or damaged: expected PEM or a SPIFFE bundle/],
     ['{"keys":[]}', /ca.crt: the SPIFFE bundle has no key with "use": "x509-svid"/],
     [a.certify({}, b) + b.certify({}, a), /ca.crt: its CAs only sign each other/],
   ]
