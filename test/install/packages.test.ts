@@ -1,4 +1,4 @@
-/** What installs: the file lists of the tarballs, and that what they hold runs with no more than they depend on. */
+/** Checks the files in each tarball, and that each package runs with only its declared dependencies. */
 import { execFile } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -24,10 +24,10 @@ interface Manifest {
 
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-install-'))
 t.teardown(() => rmSync(scratch, { recursive: true, force: true }))
-// Seconds of work, and more of them beside other tests.
+// These tests take seconds alone, but much longer on a busy machine.
 t.setTimeout(600_000)
 
-/** Installs one package in a folder of its own, beside what it depends on and nothing else. */
+/** Installs one package into its own folder, with only its declared dependencies. */
 function install(name: string, source: string, assemble: (dist: string) => void) {
   const folder = join(scratch, basename(name))
   const modules = join(folder, 'node_modules')
@@ -47,7 +47,7 @@ function install(name: string, source: string, assemble: (dist: string) => void)
 const client = install('@leasehold/client', 'client', (dist) => assembleWorkspace('client', dist))
 const all = install('leasehold', '.', assembleAll)
 
-/** Requires and imports every entry of a package, and takes a lease in a cluster in memory. */
+/** A script that requires and imports every entry point of a package, and takes a lease in an in-memory cluster. */
 const USE = `
   const { createClient, LeaseholdError } = require(NAME)
   require(NAME + '/lease')
@@ -74,7 +74,7 @@ const USE = `
 
 async function used(folder: string, name: string): Promise<unknown> {
   const program = USE.replaceAll('NAME', JSON.stringify(name))
-  // As on a Node that can require no ES module, and under jest.
+  // Behave like older Node versions and jest, which cannot require ES modules.
   const flags = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
     ? ['--no-experimental-require-module']
     : []
@@ -93,14 +93,14 @@ t.test('the client runs with three small dependencies', async (t) => {
   t.match(await used(client.folder, '@leasehold/client'), WORKS)
 })
 
-t.test('leasehold is the client and the command', async (t) => {
+t.test('the leasehold package provides both the client and the CLI', async (t) => {
   t.match(await used(all.folder, 'leasehold'), WORKS)
   const { version, bin } = JSON.parse(readFileSync(join(all.home, 'package.json'), 'utf8'))
   const { stdout } = await run(process.execPath, [join(all.home, bin.leasehold), '--version'], { cwd: all.folder })
   t.match(stdout, version)
 })
 
-t.test('tarballs hold compiled code, documents and the licence', async (t) => {
+t.test('tarballs contain only compiled code, manifests, the README and the license', async (t) => {
   const args = ['pack', client.home, all.home, '--dry-run', '--json', '--ignore-scripts']
   const { stdout } = await run('npm', args, { cwd: scratch, maxBuffer: 2 ** 24 })
   const [small, large] = (JSON.parse(stdout) as Packed[]).map(({ size, files }) => {

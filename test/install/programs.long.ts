@@ -1,4 +1,4 @@
-/** What users build on the client: programs on every Node that is named, under jest, in TypeScript of either kind, in one file. */
+/** Tests the packages in user setups: each supported Node version, jest, esbuild, and each TypeScript module mode. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
@@ -9,7 +9,7 @@ const source = await repository()
 const leasehold = await pack(source)
 const client = await pack(source, '--workspace', 'client')
 
-/** An empty folder with the client. */
+/** Creates a folder with the client installed and the given files. */
 async function project(files: Readonly<Record<string, string>>): Promise<string> {
   const folder = emptyFolder()
   await run(folder, 'npm', 'install', client)
@@ -17,9 +17,9 @@ async function project(files: Readonly<Record<string, string>>): Promise<string>
   return folder
 }
 
-// All that is fetched comes before the first test: once tests have run, the runner takes a pause for the end.
+// Download everything before the first test, because the runner treats a later pause as the end of the file.
 const nodes = new Map<string, Tools>()
-// The oldest that works, the oldest that is supported (which cannot require ES modules yet), and what came since.
+// The oldest version that works, the oldest supported one (which cannot require ES modules), and newer ones.
 for (const version of ['20.15', '22.0', '24', '26']) nodes.set(version, await tools(`node@${version}`))
 const jest = await tools('jest')
 const esbuild = await tools('esbuild')
@@ -40,7 +40,7 @@ const USE = `
   const error = await cluster.client({ name: 'two' }).acquire('jobs', { ttl: '10s' }).catch((error) => error)
   await cluster.close()`
 
-t.test('jest runs tests with a cluster in memory', { skip: jest.why ?? false }, async (t) => {
+t.test('jest runs tests that use the in-memory cluster', { skip: jest.why ?? false }, async (t) => {
   const folder = await project({
     'package.json': '{}',
     'lease.test.js': `
@@ -54,7 +54,7 @@ t.test('jest runs tests with a cluster in memory', { skip: jest.why ?? false }, 
   t.match(await run(folder, jest.bin('jest'), '--json'), '"numPassedTests":1')
 })
 
-t.test('esbuild makes one ES module of a program', { skip: esbuild.why ?? false }, async (t) => {
+t.test('esbuild bundles a program into one ES module', { skip: esbuild.why ?? false }, async (t) => {
   const folder = await project({
     'app.mjs': `
       import { LeaseHeldError } from '@leasehold/client'
@@ -82,7 +82,7 @@ export async function use(client: Client = createClient({ endpoints: ['http://12
   throw new LeaseholdError('CLOSED', typeof rateLimitHook, { executed: 'no' })
 }
 `
-// With nothing else installed: the client's types need no others.
+// No other package is installed, because the client's types must not need any.
 for (const flags of [
   ['--module', 'node16', '--target', 'es2022'],
   ['--module', 'nodenext', '--target', 'es2023'],
