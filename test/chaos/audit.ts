@@ -26,7 +26,7 @@ async function fetchHistory(url: string): Promise<ChainedEvent[]> {
 }
 
 /** Retries until all histories have the same length: while leases still expire, the last events may differ. */
-export async function wholeAudits(
+export async function fetchHistories(
   members: readonly Pick<ChaosMember, 'name' | 'url'>[],
 ): Promise<Map<string, ChainedEvent[]>> {
   const endMs = performance.now() + SETTLE_MS_MAX

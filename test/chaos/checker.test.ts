@@ -1,8 +1,8 @@
 import { auditSeq } from '@leasehold/protocol'
 import t from 'tap'
 import type { Outcome, RecordedRequest } from '../kill/history.js'
-import { compareHistories, judgeChaos } from './checker.js'
-import { type ChaosHistory, type ChaosLook, PREFIX } from './history.js'
+import { compareHistories, checkChaos } from './checker.js'
+import { type ChaosHistory, type ChaosRead, PREFIX } from './history.js'
 
 const NONE = new Map()
 const now = () => 0
@@ -28,8 +28,8 @@ function request(
   }
 }
 const granted = (token: number): Outcome => ({ kind: 'granted', token, remainingMs: 1_000 })
-const held: Outcome = { kind: 'refused', code: 'LEASE_HELD' }
-const read = (name: string, holder: string | null, token: number | null, atMs: number): ChaosLook => ({
+const held: Outcome = { kind: 'rejected', code: 'LEASE_HELD' }
+const read = (name: string, holder: string | null, token: number | null, atMs: number): ChaosRead => ({
   name,
   holder,
   token,
@@ -38,9 +38,9 @@ const read = (name: string, holder: string | null, token: number | null, atMs: n
 })
 
 /** Violations of the two models. These histories have no events, so other violations are filtered out. */
-function modelViolations(asked: readonly RecordedRequest[], reads: readonly ChaosLook[] = []): string[] {
-  const history: ChaosHistory = { asked, looks: reads }
-  return judgeChaos(history, NONE, now).found.filter((line) => /^(lease|register)/.test(line))
+function modelViolations(requests: readonly RecordedRequest[], reads: readonly ChaosRead[] = []): string[] {
+  const history: ChaosHistory = { requests, reads }
+  return checkChaos(history, NONE, now).violations.filter((line) => /^(lease|register)/.test(line))
 }
 
 const LEASE = 'chaos/lease/all/shared-0'
@@ -106,7 +106,7 @@ t.test('transfers of contended leases are checked against the lease model', asyn
     { ...request('transfer', name, 'a', 10, { kind: 'ended' }, 5), to: 'b' },
   ]
   const check = (more: readonly RecordedRequest[]) =>
-    judgeChaos({ asked: [...transferred, ...more], looks: [] }, NONE, now).found
+    checkChaos({ requests: [...transferred, ...more], reads: [] }, NONE, now).violations
   const staleRenewal = request('renew', name, 'a', 20, { kind: 'granted', token: 5, remainingMs: 1_500 }, 5)
   t.notMatch(check([]).join(), /not linearizable/)
   t.match(check([staleRenewal]).join(), /lease: not linearizable/)

@@ -1,8 +1,8 @@
 /** Checks a chaos run: the clients' requests and reads, and the members' event histories. */
 import type { ChainedEvent } from '@leasehold/protocol'
 import { checkKillHistory } from '../kill/checker.js'
-import { judge as judgeOrder } from '../linearizability/check.js'
-import { pairUp } from '../linearizability/history.js'
+import { checkLinearizability } from '../linearizability/check.js'
+import { pairOperations } from '../linearizability/history.js'
 import { readLines } from '../linearizability/lines.js'
 import { MODELS } from '../linearizability/models.js'
 import { type ChaosHistory, formatHistory } from './history.js'
@@ -12,22 +12,22 @@ const STEPS_MAX = 2_000_000
 const MS_MAX = 60_000
 
 export interface ChaosResult {
-  readonly found: readonly string[]
+  readonly violations: readonly string[]
   /** The input for each model, in the format that `npm run check-history` reads. */
   readonly lines: Readonly<Record<'lease' | 'register', string>>
   readonly operations: number
 }
 
 /** `histories` holds each member's complete event history. `now` is a monotonic clock for the search's time limit. */
-export function judgeChaos(
+export function checkChaos(
   history: ChaosHistory,
   histories: ReadonlyMap<string, readonly ChainedEvent[]>,
   now: () => number,
 ): ChaosResult {
   const violations: string[] = [...compareHistories(histories)]
   const [events = []] = histories.values()
-  const { asked, looks } = history
-  violations.push(...checkKillHistory({ requests: asked, reads: looks, events }))
+  const { requests, reads } = history
+  violations.push(...checkKillHistory({ requests, reads, events }))
   const lines = { lease: '', register: '' }
   let operations = 0
   for (const model of ['lease', 'register'] as const) {
@@ -36,7 +36,7 @@ export function judgeChaos(
     violations.push(...result.violations)
     operations += result.operations
   }
-  return { found: violations, lines, operations }
+  return { violations, lines, operations }
 }
 
 function checkModel(
@@ -44,13 +44,13 @@ function checkModel(
   text: string,
   now: () => number,
 ): { violations: string[]; operations: number } {
-  const { lines, faults } = readLines(new TextEncoder().encode(text))
-  const paired = pairUp(lines, MODELS[model]!)
-  const inputErrors = [...faults, ...paired.faults].map(({ line, says }) => `${model}: line ${line}: ${says}`)
+  const { lines, errors } = readLines(new TextEncoder().encode(text))
+  const paired = pairOperations(lines, MODELS[model]!)
+  const inputErrors = [...errors, ...paired.errors].map(({ line, message }) => `${model}: line ${line}: ${message}`)
   if (inputErrors.length > 0) return { violations: inputErrors, operations: 0 }
   const endMs = now() + MS_MAX
-  const bounds = { stepsMax: STEPS_MAX, over: () => now() > endMs }
-  const { verdict, reasons, unknown } = judgeOrder(MODELS[model]!, paired.history, bounds)
+  const limits = { stepsMax: STEPS_MAX, timedOut: () => now() > endMs }
+  const { verdict, reasons, unknown } = checkLinearizability(MODELS[model]!, paired.history, limits)
   const { operations } = paired.history
   if (verdict === 'linearizable') return { violations: [], operations }
   if (verdict === 'unknown')

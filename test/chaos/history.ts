@@ -4,15 +4,15 @@
  */
 import { LIMITS } from '@leasehold/protocol'
 import type { RecordedRead, RecordedRequest } from '../kill/history.js'
-import { type Told, writeLines } from '../linearizability/write-lines.js'
+import { type HistoryOperation, writeLines } from '../linearizability/write-lines.js'
 
-export interface ChaosLook extends RecordedRead {
+export interface ChaosRead extends RecordedRead {
   readonly holder: string | null
 }
 
 export interface ChaosHistory {
-  readonly asked: readonly RecordedRequest[]
-  readonly looks: readonly ChaosLook[]
+  readonly requests: readonly RecordedRequest[]
+  readonly reads: readonly ChaosRead[]
 }
 
 /** A lease name's prefix selects its workload (workloads.ts) and the model that it is checked against. */
@@ -31,12 +31,12 @@ export function formatHistory(
   // Contended leases, with their waits and transfers, are also checked against the lease model.
   const prefixes = model === 'lease' ? [PREFIX.lease, PREFIX.contended] : [PREFIX.register]
   const belongsToModel = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix))
-  const operations: Told[] = []
-  for (const request of history.asked) {
+  const operations: HistoryOperation[] = []
+  for (const request of history.requests) {
     if (!belongsToModel(request.name)) continue
     operations.push(model === 'lease' ? leaseOperation(request, ttlMsOf(request)) : registerOperation(request))
   }
-  for (const { name, token, holder, sentMs, answeredMs } of history.looks) {
+  for (const { name, token, holder, sentMs, answeredMs } of history.reads) {
     if (!belongsToModel(name)) continue
     const value = model === 'lease' ? token : holder
     const f = model === 'lease' ? 'get' : 'read'
@@ -45,13 +45,13 @@ export function formatHistory(
   return writeLines(operations)
 }
 
-const succeeded = (request: RecordedRequest, value: unknown): Told['end'] =>
+const succeeded = (request: RecordedRequest, value: unknown): HistoryOperation['end'] =>
   request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'ok', value }
 /** The result of a request that was rejected for a reason other than the lease's state, and so had no effect. */
-const failed = (request: RecordedRequest): Told['end'] =>
+const failed = (request: RecordedRequest): HistoryOperation['end'] =>
   request.answeredMs === null ? null : { atMs: request.answeredMs, type: 'fail' }
 
-function leaseOperation(request: RecordedRequest, ttlMs: number): Told {
+function leaseOperation(request: RecordedRequest, ttlMs: number): HistoryOperation {
   const { op, name: key, token, firstSentMs: calledMs, outcome } = request
   const waits = key.startsWith(PREFIX.contended)
   const acquireInput = { ttlMs, ...(waits ? { waitMs: CONTENDER_WAIT_MS, holder: request.holder } : {}) }
@@ -69,22 +69,22 @@ function leaseOperation(request: RecordedRequest, ttlMs: number): Told {
       const claimWithinMs = Math.min(LIMITS.claimWithinMs, ttlMs)
       return { ...base, end: succeeded(request, { token: outcome.token, claimWithinMs }) }
     }
-    if (outcome.kind === 'refused')
+    if (outcome.kind === 'rejected')
       return { ...base, end: outcome.code === 'LEASE_HELD' ? succeeded(request, null) : failed(request) }
     // The lease was granted and has since been lost, at an unknown time.
     return { ...base, end: null }
   }
-  if (outcome.kind === 'refused') return { ...base, end: failed(request) }
+  if (outcome.kind === 'rejected') return { ...base, end: failed(request) }
   return { ...base, end: succeeded(request, outcome.kind !== 'lost') }
 }
 
 /** Maps an acquire to a compare-and-swap from null to the holder, and a release to the reverse. */
-function registerOperation(request: RecordedRequest): Told {
+function registerOperation(request: RecordedRequest): HistoryOperation {
   const { op, name: key, holder, firstSentMs: calledMs, outcome } = request
   const base = { f: 'cas', key, input: op === 'acquire' ? [null, holder] : [holder, null], calledMs }
   if (outcome === null) return { ...base, end: null }
   if (outcome.kind === 'granted' || outcome.kind === 'ended') return { ...base, end: succeeded(request, true) }
-  if (outcome.kind === 'refused')
+  if (outcome.kind === 'rejected')
     return { ...base, end: outcome.code === 'LEASE_HELD' ? succeeded(request, false) : failed(request) }
   return { ...base, end: op === 'acquire' ? null : succeeded(request, false) }
 }

@@ -6,7 +6,7 @@ import { writeFileSync } from 'node:fs'
 import { Recorder } from '../kill/recorder.js'
 import { StoppedError, seeded } from '../kill/workload.js'
 import { ChaosClient } from './client.js'
-import { type ChaosHistory, type ChaosLook, PREFIX, REGISTER_TTL_MS } from './history.js'
+import { type ChaosHistory, type ChaosRead, PREFIX, REGISTER_TTL_MS } from './history.js'
 import type { Take } from './quota-checker.js'
 import { QuotaWorkload } from './quota-workload.js'
 import { ChaosWorker, runContender, runLeaseWorker, runRegisterWorker } from './workloads.js'
@@ -53,7 +53,7 @@ export function ttlMsOf(name: string): number {
 function run({ urls, seed, file }: LoadConfig): void {
   const random = seeded(seed)
   const recorders = Array.from({ length: CLIENTS }, () => new Recorder())
-  const reads: ChaosLook[] = []
+  const reads: ChaosRead[] = []
   const workerErrors: string[] = []
   const clients = recorders.map((_, i) => {
     const ownRandom = seeded(Math.floor(random() * 2 ** 31))
@@ -75,11 +75,11 @@ function run({ urls, seed, file }: LoadConfig): void {
   }, PROGRESS_INTERVAL_MS)
   process.once('SIGTERM', () => {
     clearInterval(progressTimer)
-    const requests = recorders.flatMap((recorder) => recorder.asked)
+    const requests = recorders.flatMap((recorder) => recorder.requests)
     const { takes, unknown, denied } = quotaWorkload
     const all: LoadFile = {
-      asked: requests,
-      looks: reads,
+      requests,
+      reads,
       takes,
       undecided: unknown,
       denied,
@@ -94,7 +94,7 @@ function run({ urls, seed, file }: LoadConfig): void {
 function startWorkers(
   client: ChaosClient,
   recorder: Recorder,
-  reads: ChaosLook[],
+  reads: ChaosRead[],
   random: () => number,
 ): Promise<never>[] {
   const createWorker = (holder: string, name: string): ChaosWorker => {

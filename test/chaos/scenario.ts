@@ -9,8 +9,8 @@ import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
 import { seeded } from '../kill/workload.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
-import { wholeAudits } from './audit.js'
-import { judgeChaos } from './checker.js'
+import { fetchHistories } from './audit.js'
+import { checkChaos } from './checker.js'
 import { ChaosCluster } from './cluster.js'
 import { killAtExit } from './exit-hooks.js'
 import type { LoadConfig, LoadFile, LoadProgress } from './load.js'
@@ -61,9 +61,9 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
   try {
     const { injections, violations } = await injectFaults(cluster, load, options)
     const history = await load.stop()
-    const histories = await wholeAudits(cluster.members)
-    const checked = judgeChaos(history, histories, () => performance.now())
-    const views = checked.found.some((line) => line.startsWith('history:'))
+    const histories = await fetchHistories(cluster.members)
+    const checked = checkChaos(history, histories, () => performance.now())
+    const views = checked.violations.some((line) => line.startsWith('history:'))
       ? await Promise.all(
           cluster.members.map(async (member) => `view of ${member.name}: ${await member.diagnostics()}`),
         )
@@ -75,15 +75,15 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
       ...views,
       ...cluster.unexpectedExits,
       ...workerErrors.map((error) => `load: ${error}`),
-      ...checked.found,
+      ...checked.violations,
       ...quotaViolations,
     ]
     if (quotaViolations.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
     for (const [model, lines] of Object.entries(checked.lines))
       if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)
     const acknowledged = load.acknowledged.reduce((sum, line) => sum + line, 0)
-    const requests = history.asked.length + history.looks.length
-    const unknown = history.asked.filter(({ outcome }) => outcome === null).length
+    const requests = history.requests.length + history.reads.length
+    const unknown = history.requests.filter(({ outcome }) => outcome === null).length
     const tokens = { admitted: totalAdmitted(takes), denied: history.denied, undecided: history.undecided }
     return { violations: all, injections, requests, unknown, operations: checked.operations, acknowledged, tokens }
   } finally {

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, type LeaseView, OK, OP } from '@leasehold/protocol'
 import type { Recorder } from '../kill/recorder.js'
 import { LeaseWorker, StoppedError, type WorkerClient } from '../kill/workload.js'
-import { type ChaosLook, CONTENDER_WAIT_MS } from './history.js'
+import { type ChaosRead, CONTENDER_WAIT_MS } from './history.js'
 
 /** Mean delay between a worker's requests. It keeps histories small enough for the checkers. */
 const REQUEST_INTERVAL_MS = 8
@@ -14,7 +14,7 @@ const REQUEST_INTERVAL_MS = 8
 export interface ChaosWorkerOptions {
   readonly client: WorkerClient
   readonly recorder: Recorder
-  readonly reads: ChaosLook[]
+  readonly reads: ChaosRead[]
   readonly random: () => number
   readonly holder: string
   readonly ttlMs: number

@@ -1,10 +1,10 @@
 /** A light client workload that records every request and its outcome for the history checkers. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, type Lease, LeaseHeldError, LeaseLostError } from '@leasehold/client'
-import { type ChaosLook, PREFIX } from '../chaos/history.js'
+import { type ChaosRead, PREFIX } from '../chaos/history.js'
 import { ttlMsOf } from '../chaos/load.js'
 import type { Outcome } from '../kill/history.js'
-import { Recorder, type Wish } from '../kill/recorder.js'
+import { Recorder, type RequestSpec } from '../kill/recorder.js'
 import { seeded } from '../kill/workload.js'
 
 const INTERVAL_MS = 15
@@ -13,7 +13,7 @@ const NAMES = [`${PREFIX.lease}all/long-0`, `${PREFIX.lease}all/long-1`, `${PREF
 
 export class RecordedLoad {
   readonly recorder = new Recorder()
-  readonly looks: ChaosLook[] = []
+  readonly reads: ChaosRead[] = []
   /** Unexpected errors that callers saw. */
   readonly errors: string[] = []
   #stopped = false
@@ -69,14 +69,14 @@ export class RecordedLoad {
   }
 
   /** Records one request. If no response arrives, its outcome stays unknown. */
-  async #record(request: Wish, work: () => Promise<Outcome>): Promise<void> {
-    const one = this.recorder.sending(request)
+  async #record(request: RequestSpec, work: () => Promise<Outcome>): Promise<void> {
+    const one = this.recorder.recordSend(request)
     try {
       const outcome = await work()
       if (outcome.kind !== 'lost') this.recorder.acknowledged++
       one.outcome = outcome
     } catch (error) {
-      if (error instanceof LeaseHeldError) one.outcome = { kind: 'refused', code: error.code }
+      if (error instanceof LeaseHeldError) one.outcome = { kind: 'rejected', code: error.code }
       else if (error instanceof LeaseLostError) one.outcome = { kind: 'lost', token: error.token, reason: error.reason }
       else this.errors.push(`${request.op} ${request.name}: ${error}`)
     }
@@ -87,6 +87,6 @@ export class RecordedLoad {
     const sentMs = this.recorder.now()
     const found = await client.get(name)
     const answeredMs = this.recorder.now()
-    this.looks.push({ name, token: found?.token ?? null, holder: found?.holder ?? null, sentMs, answeredMs })
+    this.reads.push({ name, token: found?.token ?? null, holder: found?.holder ?? null, sentMs, answeredMs })
   }
 }

@@ -4,8 +4,8 @@
  */
 import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from 'tap'
-import { wholeAudits } from '../chaos/audit.js'
-import { judgeChaos } from '../chaos/checker.js'
+import { fetchHistories } from '../chaos/audit.js'
+import { checkChaos } from '../chaos/checker.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { RecordedLoad } from './recorded-load.js'
 
@@ -76,10 +76,10 @@ t.test('a cluster grows from one member to five and shrinks back to one under lo
   await load.stop()
   t.same(load.errors, [], 'no caller saw an error')
   const [last] = members as [string]
-  const audits = await wholeAudits([{ name: last, url: cluster.url(last) }])
-  const { asked } = load.recorder
-  const { found, operations } = judgeChaos({ asked, looks: load.looks }, audits, () => performance.now())
-  t.same(found, [])
+  const audits = await fetchHistories([{ name: last, url: cluster.url(last) }])
+  const { requests } = load.recorder
+  const { violations, operations } = checkChaos({ requests, reads: load.reads }, audits, () => performance.now())
+  t.same(violations, [])
   t.ok(operations > 300, `${operations} operations`)
 
   await cluster.kill(last, 'SIGTERM')

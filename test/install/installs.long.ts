@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { emptyFolder, pack, repository, run, serve, tools, works } from './fixture.js'
+import { emptyFolder, pack, repository, run, serve, tools, assertInstallWorks } from './fixture.js'
 
 t.setTimeout(1_400_000)
 const source = await repository()
@@ -17,7 +17,7 @@ for (const [what, wanted] of [
   t.test(`npm installs ${what}`, async (t) => {
     const folder = emptyFolder()
     await run(folder, 'npm', 'install', wanted)
-    await works(t, folder, 'leasehold', await serve(t, folder, 'npx', 'leasehold'))
+    await assertInstallWorks(t, folder, 'leasehold', await serve(t, folder, 'npx', 'leasehold'))
   })
 
 t.test('npm installs a tarball globally', async (t) => {
@@ -32,7 +32,7 @@ t.test('npm installs the client alone, without a server', async (t) => {
   await run(folder, 'npm', 'install', client)
   t.notOk(existsSync(join(folder, 'node_modules', 'fastify')))
   await run(other, 'npm', 'install', leasehold)
-  await works(t, folder, '@leasehold/client', await serve(t, other, 'npx', 'leasehold'))
+  await assertInstallWorks(t, folder, '@leasehold/client', await serve(t, other, 'npx', 'leasehold'))
 })
 
 // No install script is needed, so pnpm need not ask about them. A dependency of fastify declares Node 22, which makes
@@ -45,5 +45,5 @@ for (const [manager, flag] of [
     const folder = emptyFolder()
     writeFileSync(join(folder, 'package.json'), '{ "private": true }')
     await run(folder, managers.bin(manager), 'add', flag, `file:${leasehold}`)
-    await works(t, folder, 'leasehold', await serve(t, folder, join(folder, 'node_modules', '.bin', 'leasehold')))
+    await assertInstallWorks(t, folder, 'leasehold', await serve(t, folder, join(folder, 'node_modules', '.bin', 'leasehold')))
   })

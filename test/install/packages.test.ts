@@ -63,16 +63,16 @@ const USE = `
     const error = await second.acquire('jobs', { ttl: '10s' }).catch((error) => error)
     await cluster.close()
     const kinds = [LeaseholdError, imported.LeaseholdError, imported.LeaseHeldError, imported.LeaseLostError]
-    return { token, kinds: kinds.map((kind) => error instanceof kind), apart: LeaseholdError !== imported.LeaseholdError }
+    return { token, kinds: kinds.map((kind) => error instanceof kind), separateCopies: LeaseholdError !== imported.LeaseholdError }
   }
   use().then((result) => console.log(JSON.stringify({
     ...result,
     functions: [createClient, createFence, rateLimitHook].map((one) => typeof one),
-    left: typeof globalThis.require,
+    leakedRequire: typeof globalThis.require,
   })))
 `
 
-async function used(folder: string, name: string): Promise<unknown> {
+async function runSmokeTest(folder: string, name: string): Promise<unknown> {
   const program = USE.replaceAll('NAME', JSON.stringify(name))
   // Behave like older Node versions and jest, which cannot require ES modules.
   const flags = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
@@ -82,19 +82,19 @@ async function used(folder: string, name: string): Promise<unknown> {
   return JSON.parse(stdout)
 }
 
-const WORKS = {
+const EXPECTED = {
   token: 1,
   kinds: [true, true, true, false],
-  apart: true,
+  separateCopies: true,
   functions: ['function', 'function', 'function'],
 }
 
 t.test('the client runs with three small dependencies', async (t) => {
-  t.match(await used(client.folder, '@leasehold/client'), WORKS)
+  t.match(await runSmokeTest(client.folder, '@leasehold/client'), EXPECTED)
 })
 
 t.test('the leasehold package provides both the client and the CLI', async (t) => {
-  t.match(await used(all.folder, 'leasehold'), WORKS)
+  t.match(await runSmokeTest(all.folder, 'leasehold'), EXPECTED)
   const { version, bin } = JSON.parse(readFileSync(join(all.home, 'package.json'), 'utf8'))
   const { stdout } = await run(process.execPath, [join(all.home, bin.leasehold), '--version'], { cwd: all.folder })
   t.match(stdout, version)

@@ -25,7 +25,7 @@ export type Outcome =
   | { readonly kind: 'offered'; readonly token: number }
   | { readonly kind: 'ended' }
   | { readonly kind: 'lost'; readonly token: number; readonly reason: string }
-  | { readonly kind: 'refused'; readonly code: string }
+  | { readonly kind: 'rejected'; readonly code: string }
 
 /** A read of one lease. `token` is null if the lease was free. */
 export interface RecordedRead {

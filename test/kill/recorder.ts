@@ -12,7 +12,7 @@ export interface TrackedRequest extends RecordedRequest {
   outcome: Outcome | null
 }
 
-export interface Wish {
+export interface RequestSpec {
   readonly op: KillOp
   readonly name: string
   readonly holder: string
@@ -24,7 +24,7 @@ export interface Wish {
 const NOT_EXECUTED = new Set<number>([ERRORS.OVERLOADED.wire, ERRORS.SHUTTING_DOWN.wire, ERRORS.NO_QUORUM.wire])
 
 export class Recorder {
-  readonly asked: TrackedRequest[] = []
+  readonly requests: TrackedRequest[] = []
   readonly reads: RecordedRead[] = []
   /** The number of acknowledged writes. */
   acknowledged = 0
@@ -35,7 +35,7 @@ export class Recorder {
     this.now = now
   }
 
-  sending(spec: Wish): TrackedRequest {
+  recordSend(spec: RequestSpec): TrackedRequest {
     const nowMs = this.now()
     const { op, name, holder, token = null, to = null } = spec
     const request: TrackedRequest = {
@@ -49,7 +49,7 @@ export class Recorder {
       answeredMs: null,
       outcome: null,
     }
-    this.asked.push(request)
+    this.requests.push(request)
     return request
   }
 
@@ -62,17 +62,17 @@ export class Recorder {
     if (NOT_EXECUTED.has(reply.code)) return null
     request.answeredMs = this.now()
     request.outcome = outcomeOf(request.op, reply)
-    if (request.outcome.kind !== 'refused' && request.outcome.kind !== 'lost') this.acknowledged++
+    if (request.outcome.kind !== 'rejected' && request.outcome.kind !== 'lost') this.acknowledged++
     return request.outcome
   }
 
   /** The number of requests without an outcome. */
   get unknown(): number {
-    return this.asked.filter((request) => request.outcome === null).length
+    return this.requests.filter((request) => request.outcome === null).length
   }
 
   history(events: KillHistory['events']): KillHistory {
-    return { requests: this.asked, reads: this.reads, events }
+    return { requests: this.requests, reads: this.reads, events }
   }
 }
 
@@ -82,5 +82,5 @@ function outcomeOf(op: KillOp, { code, fields }: Reply): Outcome {
   if (code === OK && (op === 'release' || op === 'transfer')) return { kind: 'ended' }
   if (code === OK) return { kind: 'granted', token: first, remainingMs: fields[2] as number }
   if (code === ERRORS.LEASE_LOST.wire) return { kind: 'lost', token: first, reason: fields[1] as string }
-  return { kind: 'refused', code: errorOfWire(code) }
+  return { kind: 'rejected', code: errorOfWire(code) }
 }

@@ -131,7 +131,7 @@ async function killUnderLoad(
 /** Reads the most recently used leases from the restarted server. */
 async function readRecentLeases(url: string, recorder: Recorder): Promise<void> {
   const session = await RawSession.connect(url, 'reader', 'e'.repeat(32))
-  const names = [...new Set(recorder.asked.slice(-READS_MAX * 10).map(({ name }) => name))].slice(-READS_MAX)
+  const names = [...new Set(recorder.requests.slice(-READS_MAX * 10).map(({ name }) => name))].slice(-READS_MAX)
   const sentMs = recorder.now()
   await Promise.all(
     names.map(async (name) => {

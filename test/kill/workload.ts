@@ -5,7 +5,7 @@
 import { ERRORS, OP, type Reply } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import type { Outcome } from './history.js'
-import type { Recorder, TrackedRequest, Wish } from './recorder.js'
+import type { Recorder, TrackedRequest, RequestSpec } from './recorder.js'
 
 /** A generator of numbers in [0, 1) from a seed (mulberry32, by Tommy Ettinger, public domain). */
 export function seeded(seed: number): () => number {
@@ -113,19 +113,19 @@ export class LeaseWorker {
     })
   }
   renew(name: string, token: number): Promise<Outcome | null> {
-    const spec: Wish = { op: 'renew', name, holder: this.holder, token }
+    const spec: RequestSpec = { op: 'renew', name, holder: this.holder, token }
     return this.#request(spec, (session, attempt) => session.send(OP.renew, [name, token], attempt).last)
   }
   release(name: string, token: number): Promise<Outcome | null> {
-    const spec: Wish = { op: 'release', name, holder: this.holder, token }
+    const spec: RequestSpec = { op: 'release', name, holder: this.holder, token }
     return this.#request(spec, (session, attempt) => session.send(OP.release, [name, token], attempt).last)
   }
   transfer(name: string, token: number, to: string): Promise<Outcome | null> {
-    const spec: Wish = { op: 'transfer', name, holder: this.holder, token, to }
+    const spec: RequestSpec = { op: 'transfer', name, holder: this.holder, token, to }
     return this.#request(spec, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
   }
 
-  async #request(spec: Wish, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
+  async #request(spec: RequestSpec, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
     let session = await this.#client.session()
     const request: TrackedRequest = this.#recorder.sending(spec)
     for (let attempt = 1; ; attempt++) {
@@ -167,7 +167,7 @@ export async function runUncontendedWorker(worker: LeaseWorker, prefix: string):
 export async function runContender(worker: LeaseWorker, name: string, contenders: readonly string[]): Promise<never> {
   for (;;) {
     const first = await worker.acquire(name, 2_000)
-    if (first === null || first.kind === 'ended' || first.kind === 'refused' || first.kind === 'lost') continue
+    if (first === null || first.kind === 'ended' || first.kind === 'rejected' || first.kind === 'lost') continue
     const { token } = first
     if (first.kind === 'offered' && (await worker.renew(name, token))?.kind !== 'granted') continue
     if (worker.random() < 0.5 && (await worker.renew(name, token))?.kind !== 'granted') continue

@@ -17,7 +17,7 @@ export interface CheckResult {
 /** How many bad keys get a counterexample. The rest are only listed. */
 const EXPLAINED_MAX = 5
 
-export function judge<State, Action>(
+export function checkLinearizability<State, Action>(
   model: Model<State, Action>,
   history: Pick<History<Action>, 'byKey'>,
   limits: SearchLimits,

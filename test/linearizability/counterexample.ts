@@ -26,10 +26,10 @@ export function findCounterexample<State, Action>(
   limits: SearchLimits,
 ): Counterexample<Action> {
   let last = failure
-  const attemptLimits = { stepsMax: Math.max(ATTEMPT_STEPS_MIN, 2 * failure.steps), over: limits.over }
+  const attemptLimits = { stepsMax: Math.max(ATTEMPT_STEPS_MIN, 2 * failure.steps), timedOut: limits.timedOut }
   let steps = 0
   const stillFails = (strict: readonly Operation<Action>[], weak: readonly Operation<Action>[]): boolean => {
-    if (limits.over() || steps > limits.stepsMax) return false
+    if (limits.timedOut() || steps > limits.stepsMax) return false
     const result = search(model, [...strict, ...weak], attemptLimits)
     steps += result.steps
     if (result.verdict !== 'not linearizable') return false

@@ -19,12 +19,12 @@ interface Pair {
   end: Line | null
 }
 
-export function pairUp<State, Action>(
+export function pairOperations<State, Action>(
   lines: readonly Line[],
   model: Model<State, Action>,
-): { history: History<Action>; faults: LineError[] } {
-  const faults: LineError[] = []
-  const pairs = matchPairs(lines, model.functions, faults)
+): { history: History<Action>; errors: LineError[] } {
+  const errors: LineError[] = []
+  const pairs = matchPairs(lines, model.functions, errors)
   const byKey = new Map<string, Operation<Action>[]>()
   let [failed, unknown] = [0, 0]
   for (const { call, end } of pairs) {
@@ -32,7 +32,7 @@ export function pairUp<State, Action>(
     const recorded: RecordedOperation = { f: call.f, input: call.value, output: known ? { value: end.value } : null }
     const action = model.parse(recorded)
     if (action instanceof InvalidOperation) {
-      faults.push({ line: known ? end.number : call.number, says: action.message })
+      errors.push({ line: known ? end.number : call.number, message: action.message })
       continue
     }
     if (end?.type === 'fail') {
@@ -53,11 +53,11 @@ export function pairUp<State, Action>(
     if (sameKey === undefined) byKey.set(key, [operation])
     else sameKey.push(operation)
   }
-  faults.sort((a, b) => a.line - b.line)
-  return { history: { byKey, operations: pairs.length, failed, unknown }, faults }
+  errors.sort((a, b) => a.line - b.line)
+  return { history: { byKey, operations: pairs.length, failed, unknown }, errors }
 }
 
-function matchPairs(lines: readonly Line[], functions: readonly string[], faults: LineError[]): Pair[] {
+function matchPairs(lines: readonly Line[], functions: readonly string[], errors: LineError[]): Pair[] {
   const pairs: Pair[] = []
   /** The open call of each process, or null if the process may call again. */
   const open = new Map<number | string, Pair | null>()
@@ -71,7 +71,7 @@ function matchPairs(lines: readonly Line[], functions: readonly string[], faults
         : `unknown f ${JSON.stringify(line.f)}: the model has ${functions.join(', ')}`) ??
       (line.type === 'invoke' ? checkCall(line, pair) : checkCompletion(line, pair))
     if (message !== null) {
-      faults.push({ line: line.number, says: message })
+      errors.push({ line: line.number, message })
       continue
     }
     if (line.type === 'invoke') {

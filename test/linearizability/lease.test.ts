@@ -1,11 +1,11 @@
 /** Tests the lease model on small valid and invalid histories, including the counterexamples that it reports. */
 import t from 'tap'
-import { judge } from './check.js'
-import { pairUp } from './history.js'
+import { checkLinearizability } from './check.js'
+import { pairOperations } from './history.js'
 import { readLines } from './lines.js'
 import { MODELS } from './models.js'
 
-const LIMITS = { stepsMax: 1_000_000, over: () => false }
+const LIMITS = { stepsMax: 1_000_000, timedOut: () => false }
 
 /** One operation with its call time, return time, input and result. Without a result, its outcome is unknown. */
 type Step = readonly [calledMs: number, endedMs: number, f: string, input: object | null, result?: unknown]
@@ -18,11 +18,11 @@ function verdictOf(...steps: readonly Step[]): string {
   })
   lines.sort((a, b) => a.at - b.at)
   const text = lines.map((line) => `${JSON.stringify(line.text)}\n`).join('')
-  const { lines: read, faults } = readLines(new TextEncoder().encode(text))
-  const paired = pairUp(read, MODELS.lease!)
-  const messages = [...faults, ...paired.faults].map(({ says }) => says)
+  const { lines: read, errors } = readLines(new TextEncoder().encode(text))
+  const paired = pairOperations(read, MODELS.lease!)
+  const messages = [...errors, ...paired.errors].map(({ message }) => message)
   if (messages.length > 0) return messages.join('; ')
-  const { verdict, reasons } = judge(MODELS.lease!, paired.history, LIMITS)
+  const { verdict, reasons } = checkLinearizability(MODELS.lease!, paired.history, LIMITS)
   return verdict === 'linearizable' ? verdict : [verdict, ...reasons].join('\n')
 }
 

@@ -1,7 +1,7 @@
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { canonicalText, parseExactly } from './exact-number.js'
-import { pairUp } from './history.js'
+import { pairOperations } from './history.js'
 import { LINE_BYTES_MAX, readLines } from './lines.js'
 import { MODELS } from './models.js'
 
@@ -9,8 +9,8 @@ const bytes = (text: string) => new TextEncoder().encode(text)
 
 /** All input errors of a history, as `line: message`. */
 function inputErrors(model: string, ...lines: string[]): string[] {
-  const { lines: read, faults } = readLines(bytes(lines.join('\n')))
-  return [...faults, ...pairUp(read, MODELS[model]!).faults].map(({ line, says }) => `${line}: ${says}`)
+  const { lines: read, errors } = readLines(bytes(lines.join('\n')))
+  return [...errors, ...pairOperations(read, MODELS[model]!).errors].map(({ line, message }) => `${line}: ${message}`)
 }
 
 const call = (overrides: object = {}) =>
@@ -33,8 +33,8 @@ t.test('reports malformed lines with their line numbers', async (t) => {
   t.equal(first(call({ key: null })), 'key must be a string, a number, true or false')
   t.equal(first(call({ key: {} })), 'key must be a string, a number, true or false')
   t.equal(first(call({ error: 'x'.repeat(LINE_BYTES_MAX) })), `longer than ${LINE_BYTES_MAX} bytes`)
-  const { faults } = readLines(new Uint8Array([0x7b, 0xff, 0x7d]))
-  t.same(faults, [{ line: 1, says: 'not UTF-8' }])
+  const { errors } = readLines(new Uint8Array([0x7b, 0xff, 0x7d]))
+  t.same(errors, [{ line: 1, message: 'not UTF-8' }])
 })
 
 t.test('reports inconsistent lines with their line numbers', async (t) => {
@@ -116,13 +116,13 @@ t.test('reports arbitrary garbage as input errors, without throwing or accepting
   )
   fc.assert(
     fc.property(fc.array(line, { maxLength: 8 }), fc.constantFrom('register', 'lease'), (lines, model) => {
-      const { lines: read, faults } = readLines(bytes(lines.join('\n')))
-      const paired = pairUp(read, MODELS[model]!)
-      const reported = new Set([...faults, ...paired.faults].map((fault) => fault.line))
+      const { lines: read, errors } = readLines(bytes(lines.join('\n')))
+      const paired = pairOperations(read, MODELS[model]!)
+      const reported = new Set([...errors, ...paired.errors].map((error) => error.line))
       // Every line is part of an operation, reported as an error, or blank.
       const used = paired.history.operations
       if (used > read.length) throw new Error('more operations than lines')
-      if (faults.some(({ line }) => read.some(({ number }) => number === line)))
+      if (errors.some(({ line }) => read.some(({ number }) => number === line)))
         throw new Error('a line was both rejected and accepted')
       if (reported.size === 0 && read.length === 0 && lines.join('').trim() !== '')
         throw new Error('a line was silently ignored')

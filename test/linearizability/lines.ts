@@ -25,7 +25,7 @@ export interface Line {
 
 export interface LineError {
   readonly line: number
-  readonly says: string
+  readonly message: string
 }
 
 const TYPES = new Set(['invoke', 'ok', 'fail', 'info'])
@@ -33,13 +33,13 @@ const FIELDS = new Set(['type', 'process', 'f', 'key', 'value', 'time', 'error']
 const NAME_CHARS_MAX = 255
 
 /** Throws `RangeError` if the history has too many bytes or lines. */
-export function readLines(input: Uint8Array): { lines: Line[]; faults: LineError[] } {
+export function readLines(input: Uint8Array): { lines: Line[]; errors: LineError[] } {
   if (input.length > HISTORY_BYTES_MAX) throw new RangeError(`a history has at most ${HISTORY_BYTES_MAX} bytes`)
   // Some shells write redirected output as UTF-16.
   const isUtf16 = input[0] === 0xff && input[1] === 0xfe
   const bytes = isUtf16 ? new TextEncoder().encode(new TextDecoder('utf-16le').decode(input)) : input
   const lines: Line[] = []
-  const faults: LineError[] = []
+  const errors: LineError[] = []
   // Decoding each line separately also strips the byte-order marks in the middle of concatenated files.
   const decoder = new TextDecoder('utf-8', { fatal: true })
   let from = 0
@@ -48,11 +48,11 @@ export function readLines(input: Uint8Array): { lines: Line[]; faults: LineError
     const found = bytes.indexOf(10, from)
     const end = found === -1 ? bytes.length : found
     const line = parseLine(bytes.subarray(from, end), number, decoder)
-    if (typeof line === 'string') faults.push({ line: number, says: line })
+    if (typeof line === 'string') errors.push({ line: number, message: line })
     else if (line !== null) lines.push(line)
     from = end + 1
   }
-  return { lines, faults }
+  return { lines, errors }
 }
 
 /** Returns the parsed line, an error message, or null if the line is blank. */

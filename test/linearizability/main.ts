@@ -4,8 +4,8 @@
  */
 import { readFile, stat } from 'node:fs/promises'
 import { parseArgs } from 'node:util'
-import { judge } from './check.js'
-import { pairUp } from './history.js'
+import { checkLinearizability } from './check.js'
+import { pairOperations } from './history.js'
 import { HISTORY_BYTES_MAX, type LineError, readLines } from './lines.js'
 import { MODELS } from './models.js'
 
@@ -68,11 +68,11 @@ function check(bytes: Uint8Array, { model: name, stepsMax, seconds, file }: Chec
     console.error(`${file}: ${(error as Error).message}`)
     return EXIT['bad input']
   }
-  const { history, faults } = pairUp(read.lines, model)
-  if (read.faults.length + faults.length > 0) return reportErrors([...read.faults, ...faults])
-  if (history.operations === 0) return reportErrors([{ line: 1, says: 'the history is empty' }])
+  const { history, errors } = pairOperations(read.lines, model)
+  if (read.errors.length + errors.length > 0) return reportErrors([...read.errors, ...errors])
+  if (history.operations === 0) return reportErrors([{ line: 1, message: 'the history is empty' }])
   const timedOut = () => performance.now() - startMs > seconds * 1_000
-  const { verdict, bad, unknown, steps, reasons } = judge(model, history, { stepsMax, over: timedOut })
+  const { verdict, bad, unknown, steps, reasons } = checkLinearizability(model, history, { stepsMax, timedOut })
   for (const line of reasons) console.log(line)
   if (bad.length > 0) console.log(`not linearizable: ${formatKeys(bad)}`)
   if (unknown.length > 0) console.log(`search limit reached (raise --steps or --seconds): ${formatKeys(unknown)}`)
@@ -96,9 +96,9 @@ function formatKeys(keys: readonly string[]): string {
 const pluralize = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`
 
 /** Prints the input errors in line order, and returns the exit code. */
-function reportErrors(faults: readonly LineError[]): number {
-  const all = [...faults].sort((a, b) => a.line - b.line)
-  console.error(all.map(({ line, says }) => `line ${line}: ${says}`).join('\n'))
+function reportErrors(errors: readonly LineError[]): number {
+  const all = [...errors].sort((a, b) => a.line - b.line)
+  console.error(all.map(({ line, message }) => `line ${line}: ${message}`).join('\n'))
   console.error(`bad input: ${pluralize(all.length, 'error')}`)
   return EXIT['bad input']
 }

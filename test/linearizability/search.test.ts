@@ -21,7 +21,7 @@ import type { Operation } from './operation.js'
 import { register } from './register.js'
 import { search } from './search.js'
 
-const LIMITS = { stepsMax: 5_000_000, over: () => false }
+const LIMITS = { stepsMax: 5_000_000, timedOut: () => false }
 const seed = fc.integer({ min: 0, max: 2 ** 31 - 1 })
 const small = fc.record({
   operations: fc.integer({ min: 1, max: 7 }),
@@ -200,11 +200,11 @@ const sampleAction = () => parseAll(register, [])[0]!.action
 
 t.test('the verdict is unknown when a search limit is reached', async (t) => {
   const operations = concurrentWritesThenBadRead(30, false)
-  const result = search(register, operations, { stepsMax: 50_000, over: () => false })
+  const result = search(register, operations, { stepsMax: 50_000, timedOut: () => false })
   t.equal(result.verdict, 'unknown')
   t.ok(result.steps < 51_000)
   let clockChecks = 0
-  const timed = search(register, operations, { stepsMax: 5_000_000, over: () => ++clockChecks > 2 })
+  const timed = search(register, operations, { stepsMax: 5_000_000, timedOut: () => ++clockChecks > 2 })
   t.equal(timed.verdict, 'unknown')
 })
 

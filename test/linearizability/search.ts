@@ -15,7 +15,7 @@ export interface SearchLimits {
   /** The maximum number of model steps for one key. */
   readonly stepsMax: number
   /** Polled periodically. Returns true once the time limit has passed. */
-  readonly over: () => boolean
+  readonly timedOut: () => boolean
 }
 
 export type SearchResult<State, Action> =
@@ -120,7 +120,7 @@ class Search<State, Action> {
 
   #isOverLimit(): boolean {
     if (this.#steps > this.#limits.stepsMax) return true
-    return this.#steps % STEPS_PER_CLOCK_CHECK === 0 && this.#limits.over()
+    return this.#steps % STEPS_PER_CLOCK_CHECK === 0 && this.#limits.timedOut()
   }
 
   /** Candidates are numbered: first the known operations, then the groups of unknown ones. */

@@ -1,7 +1,7 @@
 /** Tests the checker on textbook histories with known verdicts. */
 import t from 'tap'
-import { judge } from './check.js'
-import { pairUp } from './history.js'
+import { checkLinearizability } from './check.js'
+import { pairOperations } from './history.js'
 import { readLines } from './lines.js'
 import { MODELS } from './models.js'
 
@@ -24,9 +24,9 @@ function verdictOf(model: string, text: string): { verdict: string; reasons: rea
       })
     })
   const read = readLines(new TextEncoder().encode(lines.join('\n')))
-  const { history, faults } = pairUp(read.lines, MODELS[model]!)
-  if (read.faults.length + faults.length > 0) throw new Error(JSON.stringify([read.faults, faults]))
-  return judge(MODELS[model]!, history, { stepsMax: 5_000_000, over: () => false })
+  const { history, errors } = pairOperations(read.lines, MODELS[model]!)
+  if (read.errors.length + errors.length > 0) throw new Error(JSON.stringify([read.errors, errors]))
+  return checkLinearizability(MODELS[model]!, history, { stepsMax: 5_000_000, timedOut: () => false })
 }
 
 const KNOWN: readonly [title: string, model: string, verdict: 'linearizable' | 'not linearizable', history: string][] =

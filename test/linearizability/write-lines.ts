@@ -1,6 +1,6 @@
 /** Writes a history in the format that the checker reads (docs/check-history.md). */
 
-export interface Told {
+export interface HistoryOperation {
   readonly f: string
   readonly key: string
   readonly input: unknown
@@ -10,7 +10,7 @@ export interface Told {
 }
 
 /** Gives each operation its own process, because a client can have many in flight. */
-export function writeLines(operations: readonly Told[]): string {
+export function writeLines(operations: readonly HistoryOperation[]): string {
   const lines = operations.flatMap(({ f, key, input, calledMs, end }, process) => {
     const call = { atMs: calledMs, ends: 0, text: { type: 'invoke', process, f, key, value: input, time: calledMs } }
     if (end === null) return [call]

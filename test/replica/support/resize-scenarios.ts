@@ -5,7 +5,7 @@
  */
 import { ERRORS, memberOf } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
-import { judgeChaos } from '../../chaos/checker.js'
+import { checkChaos } from '../../chaos/checker.js'
 import { Cluster, type Member } from './cluster.js'
 import { acquire, assertSameHistory } from './commands.js'
 import { change, ResizedClients } from './resize-workload.js'
@@ -54,10 +54,10 @@ async function assertServing(t: Test, cluster: Cluster, clients: ResizedClients,
 async function checkHistory(t: Test, cluster: Cluster, clients: ResizedClients): Promise<void> {
   await clients.stop()
   const events = await assertSameHistory(t, cluster)
-  const { asked } = clients.recorder
+  const { requests } = clients.recorder
   const audits = new Map([['all', events]])
-  const { found, operations } = judgeChaos({ asked, looks: clients.reads }, audits, () => performance.now())
-  t.same(found, [])
+  const { violations, operations } = checkChaos({ requests, reads: clients.reads }, audits, () => performance.now())
+  t.same(violations, [])
   t.ok(operations > 500, `${operations} operations`)
 }
 

@@ -4,10 +4,10 @@
  */
 import { ERRORS, ProtocolError, type Reply } from '@leasehold/protocol'
 import type { MembershipChange } from '@leasehold/server/replica'
-import { type ChaosLook, PREFIX } from '../../chaos/history.js'
+import { type ChaosRead, PREFIX } from '../../chaos/history.js'
 import { ttlMsOf } from '../../chaos/load.js'
 import type { Outcome } from '../../kill/history.js'
-import { Recorder, type TrackedRequest, type Wish } from '../../kill/recorder.js'
+import { Recorder, type TrackedRequest, type RequestSpec } from '../../kill/recorder.js'
 import { seeded } from '../../kill/workload.js'
 import type { Cluster, Member } from './cluster.js'
 import { acquire, release, renew } from './commands.js'
@@ -22,7 +22,7 @@ const NAMES = [...[0, 1, 2].map((n) => `${PREFIX.lease}all/long-${n}`), ...[0, 1
 
 export class ResizedClients {
   readonly recorder: Recorder
-  readonly reads: ChaosLook[] = []
+  readonly reads: ChaosRead[] = []
   /** The number of writes that each member has acknowledged. */
   readonly served = new Map<Member, number>()
   /** The longest gap between two acknowledgements, over all clients. */
@@ -83,11 +83,11 @@ export class ResizedClients {
 
   /** Sends a command to random members until one executes it. Returns null if the outcome stays unknown. */
   async #send(
-    operation: Wish,
+    operation: RequestSpec,
     command: Parameters<Member['submit']>[0],
     random: () => number,
   ): Promise<Outcome | null> {
-    const one: TrackedRequest = this.recorder.sending(operation)
+    const one: TrackedRequest = this.recorder.recordSend(operation)
     for (let attempt = 1; ; attempt++) {
       const member = this.#randomMember(random)
       const reply = await this.#reply(member, member.submit(command, attempt).last)
@@ -102,7 +102,7 @@ export class ResizedClients {
   }
 
   #acknowledged(member: Member, outcome: Outcome): Outcome {
-    if (outcome.kind === 'refused' || outcome.kind === 'lost') return outcome
+    if (outcome.kind === 'rejected' || outcome.kind === 'lost') return outcome
     const nowMs = this.recorder.now()
     this.gapMs = Math.max(this.gapMs, nowMs - this.#lastMs)
     this.#lastMs = nowMs

@@ -16,11 +16,11 @@ import {
   type Revoke,
   type Transfer,
 } from '@leasehold/protocol'
-import { judge } from '../../linearizability/check.js'
-import { pairUp } from '../../linearizability/history.js'
+import { checkLinearizability } from '../../linearizability/check.js'
+import { pairOperations } from '../../linearizability/history.js'
 import { readLines } from '../../linearizability/lines.js'
 import { MODELS } from '../../linearizability/models.js'
-import { type Told, writeLines } from '../../linearizability/write-lines.js'
+import { type HistoryOperation, writeLines } from '../../linearizability/write-lines.js'
 import type { Scheduler } from '../env/scheduler.js'
 
 /** One request, across all its attempts. */
@@ -37,7 +37,7 @@ interface Call {
 export class ClientHistory {
   readonly #scheduler: Scheduler
   readonly #calls: Call[] = []
-  readonly #reads: Told[] = []
+  readonly #reads: HistoryOperation[] = []
   /** Acquires by request token, so that a later cancellation can find them. */
   readonly #byRequest = new Map<string, Call>()
 
@@ -88,12 +88,12 @@ export interface HistoryVerdict {
 
 /** Checks a history for linearizability, with at most `stepsMax` steps per lease name. */
 export function checkHistory(lines: string, stepsMax: number): HistoryVerdict {
-  const { lines: read, faults } = readLines(new TextEncoder().encode(lines))
-  const paired = pairUp(read, MODELS.lease!)
-  const bad = [...faults, ...paired.faults].map(({ line, says }) => `line ${line}: ${says}`)
+  const { lines: read, errors } = readLines(new TextEncoder().encode(lines))
+  const paired = pairOperations(read, MODELS.lease!)
+  const bad = [...errors, ...paired.errors].map(({ line, message }) => `line ${line}: ${message}`)
   const names = paired.history.byKey.size
   if (bad.length > 0) return { nonLinearizable: bad.join('\n  '), names, undecided: 0 }
-  const { verdict, reasons, unknown } = judge(MODELS.lease!, paired.history, { stepsMax, over: () => false })
+  const { verdict, reasons, unknown } = checkLinearizability(MODELS.lease!, paired.history, { stepsMax, timedOut: () => false })
   return {
     nonLinearizable: verdict === 'not linearizable' ? reasons.join('\n  ') : null,
     names,
@@ -106,12 +106,12 @@ function targetsGrant(command: ClientCommand): command is Renew | Release | Tran
   return ops.includes(command.op)
 }
 
-function toOperations(call: Call): Told[] {
+function toOperations(call: Call): HistoryOperation[] {
   const { command, calledMs, answer } = call
   if (command.op === OP.acquire) return acquireToOperations(call, command)
   if (!targetsGrant(command)) return []
   const base = { key: command.name, calledMs }
-  const ended = (value: unknown): Told['end'] => (answer === null ? null : { atMs: answer.atMs, type: 'ok', value })
+  const ended = (value: unknown): HistoryOperation['end'] => (answer === null ? null : { atMs: answer.atMs, type: 'ok', value })
   const known = answer !== null && (answer.code === OK || answer.code === ERRORS.LEASE_LOST.wire)
   const succeeded = answer?.code === OK
   if (command.op === OP.revoke) {
@@ -134,20 +134,20 @@ function toOperations(call: Call): Told[] {
   return [{ ...base, f: 'renew', input: { token, ttlMs }, end }]
 }
 
-function acquireToOperations(call: Call, command: Acquire): Told[] {
+function acquireToOperations(call: Call, command: Acquire): HistoryOperation[] {
   const { calledMs, queuedMs, cancelledMs, answer, attempts } = call
   const { name: key, holder, ttlMs, waitMs, priority, lockDelayMs } = command
   const value = acquireResult(answer)
   // The idempotency table was full, so the request was not executed.
   const full = answer?.code === ERRORS.LIMIT_REACHED.wire
   const type = full ? 'fail' : 'ok'
-  const end: Told['end'] = value === undefined && !full ? null : { atMs: answer!.atMs, type, value }
+  const end: HistoryOperation['end'] = value === undefined && !full ? null : { atMs: answer!.atMs, type, value }
   const delay = lockDelayMs > 0 ? { lockDelayMs } : {}
   // A cancelled acquire may have been granted and released at once, like an offer, so model it as one that may wait.
   const mayExpire = end === null && cancelledMs !== null
   const input = { ttlMs, holder, ...delay, ...(waitMs > 0 || mayExpire ? { waitMs: Math.max(waitMs, 1) } : {}) }
   const token = typeof value === 'object' && value !== null ? value.token : value
-  const releases: Told[] =
+  const releases: HistoryOperation[] =
     cancelledMs !== null && token != null
       ? [{ f: 'release', key, input: { token }, calledMs: cancelledMs, end: null }]
       : []
