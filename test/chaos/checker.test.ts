@@ -1,7 +1,7 @@
 import { auditSeq } from '@leasehold/protocol'
 import t from 'tap'
 import type { Outcome, RecordedRequest } from '../kill/history.js'
-import { compareHistories, checkChaos } from './checker.js'
+import { checkChaos, compareHistories } from './checker.js'
 import { type ChaosHistory, type ChaosRead, PREFIX } from './history.js'
 
 const NONE = new Map()

@@ -4,8 +4,8 @@
  */
 import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from 'tap'
-import { fetchHistories } from '../chaos/audit.js'
 import { checkChaos } from '../chaos/checker.js'
+import { fetchHistories } from '../chaos/fetch-histories.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { RecordedLoad } from './recorded-load.js'
 

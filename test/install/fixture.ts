@@ -110,7 +110,13 @@ interface Server {
 }
 
 /** Checks that an ESM and a CommonJS program in `folder` can take a lease, and that the server then exits cleanly. */
-export async function assertInstallWorks(t: Test, folder: string, name: string, server: Server, node = process.execPath) {
+export async function assertInstallWorks(
+  t: Test,
+  folder: string,
+  name: string,
+  server: Server,
+  node = process.execPath,
+) {
   const body = `
     const client = createClient({ endpoints: ['${server.url}'], name: 'installed' })
     client.acquire('jobs', { ttl: '10s', wait: '10s' }).then(async (lease) => {

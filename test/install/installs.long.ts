@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { emptyFolder, pack, repository, run, serve, tools, assertInstallWorks } from './fixture.js'
+import { assertInstallWorks, emptyFolder, pack, repository, run, serve, tools } from './fixture.js'
 
 t.setTimeout(1_400_000)
 const source = await repository()
@@ -45,5 +45,10 @@ for (const [manager, flag] of [
     const folder = emptyFolder()
     writeFileSync(join(folder, 'package.json'), '{ "private": true }')
     await run(folder, managers.bin(manager), 'add', flag, `file:${leasehold}`)
-    await assertInstallWorks(t, folder, 'leasehold', await serve(t, folder, join(folder, 'node_modules', '.bin', 'leasehold')))
+    await assertInstallWorks(
+      t,
+      folder,
+      'leasehold',
+      await serve(t, folder, join(folder, 'node_modules', '.bin', 'leasehold')),
+    )
   })

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { emptyFolder, pack, repository, run, serve, type Tools, tools, assertInstallWorks } from './fixture.js'
+import { assertInstallWorks, emptyFolder, pack, repository, run, serve, type Tools, tools } from './fixture.js'
 
 t.setTimeout(1_400_000)
 const source = await repository()
@@ -31,7 +31,13 @@ for (const [version, node] of nodes)
     await run(folder, 'npm', 'install', leasehold)
     const program = join(folder, 'node_modules', 'leasehold', 'dist', 'cli', 'main.js')
     t.match(await run(folder, node.bin('node'), '--version'), `v${version}`)
-    await assertInstallWorks(t, folder, 'leasehold', await serve(t, folder, node.bin('node'), program), node.bin('node'))
+    await assertInstallWorks(
+      t,
+      folder,
+      'leasehold',
+      await serve(t, folder, node.bin('node'), program),
+      node.bin('node'),
+    )
   })
 
 const USE = `

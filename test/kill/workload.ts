@@ -5,7 +5,7 @@
 import { ERRORS, OP, type Reply } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import type { Outcome } from './history.js'
-import type { Recorder, TrackedRequest, RequestSpec } from './recorder.js'
+import type { Recorder, RequestSpec, TrackedRequest } from './recorder.js'
 
 /** A generator of numbers in [0, 1) from a seed (mulberry32, by Tommy Ettinger, public domain). */
 export function seeded(seed: number): () => number {
@@ -125,7 +125,10 @@ export class LeaseWorker {
     return this.#request(spec, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
   }
 
-  async #request(spec: RequestSpec, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
+  async #request(
+    spec: RequestSpec,
+    send: (session: RawSession, attempt: number) => Promise<Reply>,
+  ): Promise<Outcome | null> {
     let session = await this.#client.session()
     const request: TrackedRequest = this.#recorder.sending(spec)
     for (let attempt = 1; ; attempt++) {

@@ -93,7 +93,10 @@ export function checkHistory(lines: string, stepsMax: number): HistoryVerdict {
   const bad = [...errors, ...paired.errors].map(({ line, message }) => `line ${line}: ${message}`)
   const names = paired.history.byKey.size
   if (bad.length > 0) return { nonLinearizable: bad.join('\n  '), names, undecided: 0 }
-  const { verdict, reasons, unknown } = checkLinearizability(MODELS.lease!, paired.history, { stepsMax, timedOut: () => false })
+  const { verdict, reasons, unknown } = checkLinearizability(MODELS.lease!, paired.history, {
+    stepsMax,
+    timedOut: () => false,
+  })
   return {
     nonLinearizable: verdict === 'not linearizable' ? reasons.join('\n  ') : null,
     names,
@@ -111,7 +114,8 @@ function toOperations(call: Call): HistoryOperation[] {
   if (command.op === OP.acquire) return acquireToOperations(call, command)
   if (!targetsGrant(command)) return []
   const base = { key: command.name, calledMs }
-  const ended = (value: unknown): HistoryOperation['end'] => (answer === null ? null : { atMs: answer.atMs, type: 'ok', value })
+  const ended = (value: unknown): HistoryOperation['end'] =>
+    answer === null ? null : { atMs: answer.atMs, type: 'ok', value }
   const known = answer !== null && (answer.code === OK || answer.code === ERRORS.LEASE_LOST.wire)
   const succeeded = answer?.code === OK
   if (command.op === OP.revoke) {
