@@ -63,7 +63,8 @@ const USE = `
     const error = await second.acquire('jobs', { ttl: '10s' }).catch((error) => error)
     await cluster.close()
     const kinds = [LeaseholdError, imported.LeaseholdError, imported.LeaseHeldError, imported.LeaseLostError]
-    return { token, kinds: kinds.map((kind) => error instanceof kind), separateCopies: LeaseholdError !== imported.LeaseholdError }
+    const separateCopies = LeaseholdError !== imported.LeaseholdError
+    return { token, kinds: kinds.map((kind) => error instanceof kind), separateCopies }
   }
   use().then((result) => console.log(JSON.stringify({
     ...result,

@@ -130,7 +130,7 @@ export class LeaseWorker {
     send: (session: RawSession, attempt: number) => Promise<Reply>,
   ): Promise<Outcome | null> {
     let session = await this.#client.session()
-    const request: TrackedRequest = this.#recorder.sending(spec)
+    const request: TrackedRequest = this.#recorder.recordSend(spec)
     for (let attempt = 1; ; attempt++) {
       try {
         const reply = await send(session, attempt)
