@@ -15,7 +15,7 @@ function setUp() {
     const at: number[] = []
     return { at, stop: timers.every(periodMs, () => at.push(clock.monotonicMs()), lateMs) }
   }
-  return { clock, rounds: timers, every, wakes: () => wakes }
+  return { clock, timers, every, wakes: () => wakes }
 }
 
 t.test('tasks with slack share the wakeups of other tasks', async (t) => {
@@ -45,7 +45,7 @@ t.test('no task runs early, or more than a quarter of its period late', async (t
 })
 
 t.test('due tasks run when another timer wakes the process', async (t) => {
-  const { clock, rounds: timers, every, wakes } = setUp()
+  const { clock, timers, every, wakes } = setUp()
   const { at } = every(1_000)
   for (let i = 0; i < 40; i++) {
     clock.advance(250)
@@ -65,7 +65,7 @@ t.test('after a stall each task runs once, not once per missed period', async (t
 })
 
 t.test('a task that throws, cancels itself or adds another does not affect the others', async (t) => {
-  const { clock, rounds: timers, every } = setUp()
+  const { clock, timers, every } = setUp()
   let begun = 0
   const stop = timers.every(100, () => {
     stop()

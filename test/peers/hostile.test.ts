@@ -38,7 +38,7 @@ function sendRaw(
   t: Test,
   served: Served,
   bytes: Uint8Array,
-): { socket: Socket; heard: Buffer[]; closed: Promise<void> } {
+): { socket: Socket; received: Buffer[]; closed: Promise<void> } {
   const socket = connect({ host: '127.0.0.1', port: served.peerListener.port })
   const received: Buffer[] = []
   socket.on('data', (chunk) => received.push(chunk))
@@ -46,7 +46,7 @@ function sendRaw(
   const closed = new Promise<void>((resolve) => socket.on('close', () => resolve()))
   socket.write(bytes)
   t.teardown(() => socket.destroy())
-  return { socket, heard: received, closed }
+  return { socket, received, closed }
 }
 
 function handshake(value: unknown, length?: number): Buffer {
@@ -109,7 +109,7 @@ t.test('a connection with an invalid handshake is closed at once', async (t) => 
     ['invalid versions', handshake(hello({ versions: { min: 0, max: '1' } }))],
   ]
   for (const [name, bytes] of cases) {
-    const { closed, heard: received } = sendRaw(t, served, bytes)
+    const { closed, received } = sendRaw(t, served, bytes)
     await closed
     t.same(received, [], name)
   }
@@ -155,7 +155,7 @@ t.test('a rejected peer receives the reason, and repeated rejections are logged 
   ]
   for (const [over, pattern] of cases) {
     for (let again = 0; again < 3; again++) {
-      const { heard: received, closed } = sendRaw(t, served, handshake(hello(over)))
+      const { received, closed } = sendRaw(t, served, handshake(hello(over)))
       await closed
       t.match(Buffer.concat(received).toString(), pattern)
     }
@@ -245,15 +245,15 @@ t.test('a query is answered by the handler, and rejected if there is none or it 
   const ask = handshake({ kind: 'ask', ask: 5 })
   const none = sendRaw(t, served, ask)
   await none.closed
-  t.match(Buffer.concat(none.heard).toString(), /FORMING/)
+  t.match(Buffer.concat(none.received).toString(), /FORMING/)
   served.peerListener.onQuery = () => {
     throw new Error('invalid query')
   }
   const bad = sendRaw(t, served, ask)
   await bad.closed
-  t.match(Buffer.concat(bad.heard).toString(), /MALFORMED.*invalid query/)
+  t.match(Buffer.concat(bad.received).toString(), /MALFORMED.*invalid query/)
   served.peerListener.onQuery = (ask) => ({ got: ask })
   const good = sendRaw(t, served, ask)
   await good.closed
-  t.match(Buffer.concat(good.heard).toString(), /"answer":\{"got":5\}/)
+  t.match(Buffer.concat(good.received).toString(), /"answer":\{"got":5\}/)
 })

@@ -39,17 +39,17 @@ function setUp() {
     }
   }
   const receivePing = () => link.receive(Buffer.from([0, 0, 0, 0, CONTROL.ping].slice(0, FRAME_HEADER_BYTES)))
-  return { link, frames, downs, look: tick, hear: receivePing }
+  return { link, frames, downs, tick, receivePing }
 }
 
 t.test('an idle link sends a ping on every second tick', async (t) => {
-  const { frames, look: tick, hear: receivePing } = setUp()
+  const { frames, tick, receivePing } = setUp()
   await tick(8, receivePing)
   t.strictSame(frames, [CONTROL.go, ...new Array(4).fill(CONTROL.ping)])
 })
 
 t.test('a busy link sends no pings', async (t) => {
-  const { link, frames, look: tick, hear: receivePing } = setUp()
+  const { link, frames, tick, receivePing } = setUp()
   await tick(8, () => {
     receivePing()
     link.send(CHANNEL.raft, new Uint8Array(1))
@@ -58,7 +58,7 @@ t.test('a busy link sends no pings', async (t) => {
 })
 
 t.test('500 ms of silence closes a link, and less does not', async (t) => {
-  const { downs, look: tick, hear: receivePing } = setUp()
+  const { downs, tick, receivePing } = setUp()
   const ticks = PEER_LIMITS.silenceMsMax / PEER_LIMITS.pingMs
   await tick(ticks)
   t.strictSame(downs, [])

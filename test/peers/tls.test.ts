@@ -37,10 +37,10 @@ async function startPair(t: Test, a: Sockets, b: Sockets) {
   for (const { transport } of [one, two]) transport.peers([one, two])
   const logged = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
   return {
-    world: fixture,
+    fixture,
     one,
     two,
-    said: logged,
+    logged,
     linked: () => one.transport.isLinked(B) && two.transport.isLinked(A),
   }
 }
@@ -54,12 +54,11 @@ t.test('a member with a wrong or untrusted certificate is rejected, whichever si
     [/was issued by an unknown CA/, new Authority('unknown').issue('n2')],
   ]
   for (const [why, issued] of cases) {
-    const {
-      world: fixture,
-      one,
-      said: logged,
-      linked,
-    } = await startPair(t, good, tlsSockets(await credentialsOf(files, 'n2', issued), realClock))
+    const { fixture, one, logged, linked } = await startPair(
+      t,
+      good,
+      tlsSockets(await credentialsOf(files, 'n2', issued), realClock),
+    )
     // The listener logs the rejection that it sent, and the dialer the one that it received.
     await fixture.until(() => logged('peer refused').length > 0 && logged('refused by peer').length > 0)
     t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason: why })
@@ -79,11 +78,11 @@ t.test('with an intermediate CA as the anchor, a member from a sibling CA is rej
   }
   const together = await startPair(t, await member('n1', ours, ours), await member('n2', ours, ours))
   await together.world.until(together.linked)
-  const {
-    world: fixture,
-    said: logged,
-    linked,
-  } = await startPair(t, await member('n1', ours, ours), await member('n2', theirs, authority))
+  const { fixture, logged, linked } = await startPair(
+    t,
+    await member('n1', ours, ours),
+    await member('n2', theirs, authority),
+  )
   await fixture.until(() => logged('peer refused').length > 0 && logged('refused by peer').length > 0)
   t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason: /unknown CA/ })
   t.notOk(linked())
@@ -92,7 +91,7 @@ t.test('with an intermediate CA as the anchor, a member from a sibling CA is rej
 t.test('members with and without TLS cannot connect, and both log why', async (t) => {
   const files = new CertificateFiles(t)
   const secure = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
-  const { world: fixture, said: logged, linked } = await startPair(t, secure, plainSockets)
+  const { fixture, logged, linked } = await startPair(t, secure, plainSockets)
   const reasons = () => logged('peer refused').map(({ reason }) => String(reason))
   await fixture.until(() => reasons().length >= 2 && logged('refused by peer').length > 0)
   t.match(reasons().sort(), [/^members with and without TLS .* do not mix/, /^uses TLS, but this member does not/])
@@ -109,11 +108,7 @@ t.test('CAs rotate without a restart, and removing a CA closes its links', async
     await credentialsOf(files, 'n1', authority.issue('n1')),
     await credentialsOf(files, 'n2', authority.issue('n2')),
   ]
-  const {
-    world: fixture,
-    linked,
-    said: logged,
-  } = await startPair(t, tlsSockets(a, realClock), tlsSockets(b, realClock))
+  const { fixture, linked, logged } = await startPair(t, tlsSockets(a, realClock), tlsSockets(b, realClock))
   const change = async (issued: Authority, trusted: Authority[]) => {
     files.write('n1', issued.issue('n1'), trusted)
     files.write('n2', issued.issue('n2'), trusted)

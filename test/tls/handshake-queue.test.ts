@@ -47,11 +47,11 @@ function setUp() {
     for (const task of tasks.splice(0)) task()
     return begun.splice(0).map(({ unread }) => unread)
   }
-  return { clock, come: connect, turn: iterate }
+  return { clock, connect, iterate }
 }
 
 t.test('a burst is served a few at a time, newest first, and a probe does not wait for it', async (t) => {
-  const { clock, come: connect, turn: iterate } = setUp()
+  const { clock, connect, iterate } = setUp()
   connect().send('probe')
   const burst = Array.from({ length: 2 * batchSize }, (_, i) => `${LINE_PROTOCOL} ${i}`)
   for (const hello of burst) connect().send(hello)
@@ -61,7 +61,7 @@ t.test('a burst is served a few at a time, newest first, and a probe does not wa
 })
 
 t.test('handshakes yield to arriving connections for a limited time', async (t) => {
-  const { clock, come: connect, turn: iterate } = setUp()
+  const { clock, connect, iterate } = setUp()
   connect().send(LINE_PROTOCOL)
   t.same(iterate(), [])
   connect()
@@ -70,7 +70,7 @@ t.test('handshakes yield to arriving connections for a limited time', async (t) 
 })
 
 t.test('closed and silent connections get no handshake, and one that sends too much is paused', async (t) => {
-  const { clock, come: connect, turn: iterate } = setUp()
+  const { clock, connect, iterate } = setUp()
   connect().send('left').emit('end')
   connect().send('broken').emit('error', new Error('reset'))
   const [silent, served] = [connect(), connect().send('in ').send('pieces')]
