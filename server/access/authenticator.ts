@@ -18,7 +18,7 @@ import { AuthFailureLog } from './auth-failure-log.js'
 import type { Issuer, VerifiedToken } from './issuer.js'
 import { findKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { principalOfCertificate } from './principals.js'
+import { principalOfCertificate, unauthenticated } from './principals.js'
 
 export interface AuthenticatorOptions {
   readonly replica: Pick<Replica, 'state' | 'readBarrier'>
@@ -45,8 +45,6 @@ const LOCKED = {
     'this member serves no requests until authentication is enabled: run "leasehold access init" on its machine, or start it with --access-init-file',
   file: 'this member is still enabling authentication from its key file',
 } as const
-
-const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Authenticator {
   readonly #options: AuthenticatorOptions
@@ -141,7 +139,7 @@ export class Authenticator {
   }
 
   #byToken({ principal, invalidReason }: VerifiedToken): AuthContext {
-    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason: invalidReason })
+    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason })
   }
 
   #byCertificate(tlsPeer: TlsPeer | null): AuthContext {
@@ -150,10 +148,8 @@ export class Authenticator {
     const { replica, clock } = this.#options
     const endMs = Date.parse(tlsPeer.certificate.validTo)
     const invalidReason = () => (clock.wallMs() > endMs ? `the certificate of ${tlsPeer.subject} has expired` : null)
-    const context = new AuthContext(replica, principalOfCertificate(tlsPeer.certificate), {
-      by: 'certificate',
-      invalidReason: invalidReason,
-    })
+    const principal = principalOfCertificate(tlsPeer.certificate)
+    const context = new AuthContext(replica, principal, { by: 'certificate', invalidReason })
     this.#certificateContexts.set(tlsPeer, context)
     return context
   }

@@ -3,7 +3,6 @@
  * stay in use while the file is invalid. It never fetches anything, never accepts a JWT meant for another audience, and
  * never quotes a JWT in an error.
  */
-import { ProtocolError } from '@leasehold/protocol'
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose'
 import { LRUCache } from 'lru-cache'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -11,7 +10,7 @@ import { ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
 import { type IssuerKey, parseIssuerKeys } from './issuer-keys.js'
 import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { toPrincipal } from './principals.js'
+import { toPrincipal, unauthenticated } from './principals.js'
 
 export interface IssuerOptions {
   readonly keysPath: string
@@ -32,8 +31,6 @@ const ALGORITHMS = ['RS', 'PS', 'ES']
   .flatMap((kind) => [256, 384, 512].map((bits) => kind + bits))
   .concat('EdDSA', 'Ed25519')
 const EXPIRED = 'the token has expired'
-
-const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Issuer {
   readonly #options: IssuerOptions
@@ -107,12 +104,11 @@ export class Issuer {
   #rethrowClaimError(error: unknown): null {
     if (error instanceof errors.JWTExpired) throw unauthenticated(EXPIRED)
     if (!(error instanceof errors.JWTClaimValidationFailed)) return null
-    if (error.claim === 'iss') throw unauthenticated(`the token was not issued by ${this.#options.issuer}`)
-    if (error.claim === 'aud')
-      throw unauthenticated(`the token is not meant for the audience ${this.#options.audience}`)
-    throw unauthenticated(
-      error.claim === 'nbf' ? 'the token is not valid yet' : `the token has no valid ${error.claim} claim`,
-    )
+    const { issuer, audience } = this.#options
+    if (error.claim === 'iss') throw unauthenticated(`the token was not issued by ${issuer}`)
+    if (error.claim === 'aud') throw unauthenticated(`the token is not meant for the audience ${audience}`)
+    if (error.claim === 'nbf') throw unauthenticated('the token is not valid yet')
+    throw unauthenticated(`the token has no valid ${error.claim} claim`)
   }
 
   #toVerifiedToken(payload: JWTPayload, fingerprint: string): VerifiedToken {
@@ -123,7 +119,7 @@ export class Issuer {
     const endMs = payload.exp! * 1_000
     const invalidReason = () => {
       if (this.#clock.wallMs() >= endMs) return EXPIRED
-      return this.#keys.some((candidate) => candidate.fingerprint === fingerprint)
+      return this.#keys.some((key) => key.fingerprint === fingerprint)
         ? null
         : 'the key that signed the token was removed'
     }

@@ -3,13 +3,15 @@ import type { X509Certificate } from 'node:crypto'
 import { LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
 import { altNamesOf } from '../tls/index.js'
 
+export const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
+
 /** Percent-encodes `%`, `,`, `*` and everything outside visible ASCII. Throws ProtocolError UNAUTHENTICATED. */
 export function toPrincipal(realm: keyof typeof REALM, name: unknown): string {
   if (typeof name !== 'string' || name === '' || /\p{Surrogate}/u.test(name))
-    throw new ProtocolError('UNAUTHENTICATED', `the ${realm} contains no usable name`)
+    throw unauthenticated(`the ${realm} contains no usable name`)
   const principal = REALM[realm] + name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
   if (principal.length <= LIMITS.nameBytesMax) return principal
-  throw new ProtocolError('UNAUTHENTICATED', `the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
+  throw unauthenticated(`the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
 }
 
 /** Uses the first URI (such as a SPIFFE id), else the first DNS name, else the common name. Throws UNAUTHENTICATED. */

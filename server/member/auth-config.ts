@@ -8,9 +8,9 @@ import {
   readBootstrapKey,
 } from '../access/index.js'
 import type { OriginRules } from '../http/request/origin-check.js'
+import { type Address, isLoopback } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
 import type { TlsPaths } from '../tls/index.js'
-import { type Address, isLoopback } from './address.js'
 import type { OnClose } from './certificates.js'
 import { realClock } from './clock.js'
 import type { Peering } from './peering.js'

@@ -1,6 +1,5 @@
 /** Loads the TLS credentials of the client port and the peer port, and validates the member's own certificate. */
 import { chainsTo, isCurrent } from '@leasehold/protocol'
-import { type Sockets, tlsSockets } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
 import {
   type Authorities,
@@ -9,7 +8,6 @@ import {
   dnsNamesOf,
   type Identity,
   matchesMember,
-  TlsClientPort,
   TlsFault,
   type TlsPaths,
 } from '../tls/index.js'
@@ -28,15 +26,7 @@ interface TlsOptions {
 /** Members both dial and accept, so their certificates need both usages. */
 const PEER_USES = ['server', 'client'] as const
 
-/** Null for a port without TLS. Throws TlsFault. */
-export async function loadTls(
-  options: TlsOptions,
-  onClose: OnClose,
-): Promise<{ port: TlsClientPort | null; sockets: Sockets | null }> {
-  const { clients, members } = await loadCredentials(options, onClose)
-  return { port: clients && new TlsClientPort(clients, realClock), sockets: members && tlsSockets(members, realClock) }
-}
-
+/** Loads the credentials of both ports; null for a port without TLS. Throws TlsFault. */
 export async function loadCredentials({ memberId, tls, peerTls, telemetry }: TlsOptions, onClose: OnClose) {
   const all: Credentials[] = []
   const gauge = () =>

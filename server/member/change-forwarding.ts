@@ -4,7 +4,14 @@
  * certificate proves if TLS is on.
  */
 import { ERRORS, type ErrorCode, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
-import { checkName, checkObject, type DialResult, dial, type PeerListener, parseAddress } from '../peers/index.js'
+import {
+  checkName,
+  checkObject,
+  type DialResult,
+  describeRejection,
+  dialQuery,
+  type PeerListener,
+} from '../peers/index.js'
 import { type ChangeOutcome, type ClusterChange, REPLICA_LIMITS } from '../replica/index.js'
 
 export interface ForwardedChange {
@@ -34,19 +41,17 @@ export async function forwardChange(
   for (const address of addresses) {
     let sent = false
     const outcome = await new Promise<DialResult | Error>((resolve) => {
-      const { sockets, clock } = peerListener
-      const target = { address: parseAddress(address), member, sockets, clock, timeoutMs: RESPONSE_TIMEOUT_MS }
-      dial({ ...target, handshake: { kind: 'ask', ask: query }, onSend: () => (sent = true) }, resolve)
+      const options = { address, member, query, timeoutMs: RESPONSE_TIMEOUT_MS, onSend: () => (sent = true) }
+      dialQuery(peerListener, options, resolve)
     })
     if (outcome instanceof Error) {
       if (sent) throw new ProtocolError('OUTCOME_UNKNOWN', `the leader, ${member}, did not answer the forwarded change`)
       reason = outcome.message
       continue
     }
-    const { socket, handshake } = outcome
-    socket.destroy()
+    const { handshake } = outcome
     if (handshake.kind === 'answer') return parseChangeResponse(handshake.answer)
-    reason = handshake.kind === 'refused' ? handshake.detail : `it sent a ${handshake.kind}`
+    reason = describeRejection(handshake)
   }
   throw new ProtocolError('NO_QUORUM', `cannot forward the change to the leader, ${member}: ${reason}`)
 }

@@ -1,8 +1,6 @@
 /** Parses member lists as given on the command line: `n1=HOST:PORT,n2=HOST:PORT`. Pure. */
 import { checkMemberId, LIMITS } from '@leasehold/protocol'
-import { type Address, formatAddress, parseAddress } from './address.js'
-
-export { formatAddress }
+import { type Address, formatAddress, parseAddress } from '../peers/index.js'
 
 export interface ListedMember {
   readonly member: string

@@ -14,13 +14,6 @@ const CHECK_INTERVAL_MS = 1_000
 const BUSY_UTILIZATION = 0.05
 const NS_PER_MS = 1e6
 
-export interface LoopStall {
-  /** The longest stall since the last call, in seconds; 0 where the loop kept up. Exact to 10 ms, or 100 ms where it rested until then. */
-  take(): number
-  /** Safe to call twice. */
-  close(): void
-}
-
 /** The part of Node's `IntervalHistogram` that is used. `max` is the longest interval between two ticks, in ns. */
 export interface DelayHistogram {
   readonly max: number
@@ -36,7 +29,7 @@ export interface EventLoopStallDeps {
   readonly load: () => number
 }
 
-export class EventLoopStallMonitor implements LoopStall {
+export class EventLoopStallMonitor {
   readonly #idle: DelayHistogram
   readonly #busy: DelayHistogram
   readonly #stop: () => void
@@ -85,7 +78,7 @@ export class EventLoopStallMonitor implements LoopStall {
   }
 }
 
-export function monitorEventLoop(clock: Clock): LoopStall {
+export function monitorEventLoop(clock: Clock): EventLoopStallMonitor {
   let before = performance.eventLoopUtilization()
   return new EventLoopStallMonitor({
     clock,

@@ -8,7 +8,9 @@ import {
   bootstrappedQueryHandler,
   checkName,
   checkObject,
+  formatAddress,
   type PeerListener,
+  parseAddress,
   parseQuery,
   TcpTransport,
 } from '../peers/index.js'
@@ -23,7 +25,6 @@ import {
   type Replica,
 } from '../replica/index.js'
 import { RESTORED_NONCE, type Store, wasRestored } from '../storage/index.js'
-import { formatAddress, parseAddress } from './address.js'
 import {
   awaitMembership,
   bootstrapAlone,

@@ -1,6 +1,6 @@
 /** Interprets and validates `--cluster` and `--peer-listen`. Pure. */
-import { type Address, isLoopback, parseAddress } from './address.js'
-import { formatAddress, type ListedMember, parseCluster } from './cluster-list.js'
+import { type Address, formatAddress, isLoopback, parseAddress } from '../peers/index.js'
+import { type ListedMember, parseCluster } from './cluster-list.js'
 
 export interface Peering {
   /** The members of a new cluster, including this one. For an existing cluster, where to look for the others. */

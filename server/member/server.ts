@@ -2,31 +2,30 @@
  * Starts a member: opens the disk, store, log, replica and HTTP API in this order, and closes them in reverse. It
  * serves no request before recovery has finished, and leaves nothing open if startup fails.
  */
+import { randomBytes } from 'node:crypto'
 import type { AddressInfo } from 'node:net'
 import { installBootstrapKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { RaftLog } from '../log/index.js'
 import { Machine } from '../machine/index.js'
-import { PeerListener, type Sockets } from '../peers/index.js'
+import { type Address, formatAddress, PeerListener, type Sockets, tlsSockets } from '../peers/index.js'
+import type { Random } from '../ports/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
-import { defaultBudgetBytes, ReplicaLifecycle, type RetentionOptions } from '../replica/index.js'
+import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
-import type { TlsPaths } from '../tls/index.js'
-import type { Address } from './address.js'
+import { TlsClientPort, type TlsPaths } from '../tls/index.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
-import { loadTls } from './certificates.js'
+import { loadCredentials, type OnClose } from './certificates.js'
 import { realClock } from './clock.js'
-import { formatAddress } from './cluster-list.js'
 import { connectionLimits, openFilesMax } from './connection-limit.js'
 import { monitorEventLoop } from './event-loop-stall.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type LifecycleSettings, MemberLifecycle } from './member-lifecycle.js'
 import { type Peering, STANDALONE } from './peering.js'
-import { realRandom } from './random.js'
 import { StartupResponder } from './startup-responder.js'
 
 /** How long a stopping member waits to return its unspent quota tokens. */
@@ -34,6 +33,8 @@ const QUOTA_RETURN_TIMEOUT_MS = 1_000
 
 /** The listen backlog, capped by the kernel. A client that finds it full retries only after a second. */
 const BACKLOG = 8_192
+
+const realRandom: Random = { next: () => Math.random(), bytes: (count) => randomBytes(count) }
 
 export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly memberId: string
@@ -91,13 +92,16 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 }
 
 /** Opens each component and registers its cleanup. Resolves with the URL of the client port. */
-async function openComponents(config: ServerConfig, onClose: (close: () => Promise<void>) => void): Promise<string> {
-  const { memberId, telemetry, fatal, peering = STANDALONE } = config
+async function openComponents(config: ServerConfig, onClose: OnClose): Promise<string> {
+  const { memberId, telemetry, fatal, auditAgeMs, auditBytes, peering = STANDALONE } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
-  const { port, sockets } = await loadTls(config, onClose)
+  const { clients, members } = await loadCredentials(config, onClose)
+  const port = clients && new TlsClientPort(clients, realClock)
+  const sockets = members && tlsSockets(members, realClock)
   const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, telemetry, onClose)
   const responder = new StartupResponder(config.address, port)
-  await responder.open().catch(cannotListen(config.address, '--listen'))
+  const openResponder = () => responder.open().catch(cannotListen(responder.address, '--listen'))
+  await openResponder()
   onClose(() => responder.close())
   const machine = new Machine()
   const disk = new LevelDisk(config.dataPath)
@@ -105,7 +109,15 @@ async function openComponents(config: ServerConfig, onClose: (close: () => Promi
   const shared = { clock: realClock, random: realRandom, telemetry, memberId }
   const peerListener = await openPeerListener(peering, sockets, telemetry)
   if (peerListener !== null) onClose(() => peerListener.close())
-  const lifecycle = createLifecycle(config, disk, peerListener, responder)
+  const lifecycle = new MemberLifecycle({
+    ...config,
+    disk,
+    peerListener,
+    peering,
+    authenticated: config.peerTls !== undefined,
+    random: realRandom,
+    responder: { setStatus: (status) => responder.setStatus(status), open: openResponder },
+  })
   const empty = await isEmpty(disk)
   // During recovery, refuse connections: clients then fail over at once instead of waiting.
   if (!empty && config.address.port !== 0) await responder.close()
@@ -128,7 +140,8 @@ async function openComponents(config: ServerConfig, onClose: (close: () => Promi
     headroom: createHeadroom(store, config),
     url: advertisedUrl(config, responder.address),
     peerUrl: peerListener === null ? '' : peering.advertised,
-    ...retentionOf(config),
+    ...(auditAgeMs !== undefined && { auditAgeMs }),
+    ...(auditBytes !== undefined && { auditBytes }),
     stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
     ...shared,
   })
@@ -163,7 +176,8 @@ async function openComponents(config: ServerConfig, onClose: (close: () => Promi
   warnAboutSecurityGaps(config, replica.state.access.enabled, peerListener !== null)
   await responder.close()
   await http.listen({ ...responder.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
-  return urlOf(schemeOf(config), http.server.address() as AddressInfo)
+  const bound = http.server.address() as AddressInfo
+  return urlOf(config, { host: bound.address, port: bound.port })
 }
 
 /** The storage and capacity for the buckets of per-key quotas. */
@@ -186,37 +200,15 @@ function warnAboutSecurityGaps(config: ServerConfig, authEnabled: boolean, hasPe
     telemetry.log('warn', 'the peer port has no TLS and bypasses authentication', { help: '--peer-tls-cert' })
 }
 
-function registerProcessMetrics(telemetry: ServerTelemetry, onClose: (close: () => Promise<void>) => void): void {
+function registerProcessMetrics(telemetry: ServerTelemetry, onClose: OnClose): void {
   telemetry.gauge('heap_limit_bytes', oldGenerationBytes())
   const stall = monitorEventLoop(realClock)
   onClose(async () => stall.close())
   telemetry.beforeReading(() => telemetry.gauge('loop_stall_seconds', stall.take()))
 }
 
-function createLifecycle(
-  config: ServerConfig,
-  disk: LevelDisk,
-  peerListener: PeerListener | null,
-  responder: StartupResponder,
-): MemberLifecycle {
-  return new MemberLifecycle({
-    ...config,
-    disk,
-    peerListener,
-    peering: config.peering ?? STANDALONE,
-    authenticated: config.peerTls !== undefined,
-    random: realRandom,
-    responder: {
-      setStatus: (status) => responder.setStatus(status),
-      open: () => responder.open().catch(cannotListen(responder.address, '--listen')),
-    },
-  })
-}
-
-function createHeadroom(
-  store: Store,
-  { telemetry, diskLowBytes: lowBytes = HEADROOM.lowBytes }: ServerConfig,
-): Headroom {
+function createHeadroom(store: Store, config: ServerConfig): Headroom {
+  const { telemetry, diskLowBytes: lowBytes = HEADROOM.lowBytes } = config
   const enoughBytes = lowBytes + (HEADROOM.enoughBytes - HEADROOM.lowBytes)
   const freeBytes = async () => {
     const free = await store.freeBytes()
@@ -224,10 +216,6 @@ function createHeadroom(
     return free
   }
   return new Headroom(freeBytes, { lowBytes, enoughBytes })
-}
-
-function retentionOf({ auditAgeMs, auditBytes }: ServerConfig): RetentionOptions {
-  return { ...(auditAgeMs !== undefined && { auditAgeMs }), ...(auditBytes !== undefined && { auditBytes }) }
 }
 
 /** Opens the peer port; null for a standalone server. Throws ListenError. */
@@ -242,20 +230,18 @@ async function openPeerListener(
   return peerListener
 }
 
-const schemeOf = ({ tls }: ServerConfig): string => (tls === undefined ? 'http' : 'https')
+const urlOf = ({ tls }: ServerConfig, address: Address): string =>
+  `${tls === undefined ? 'http' : 'https'}://${formatAddress(address)}`
 
 /** The URL that clients should use, or '' if it is unknown because the member listens on a wildcard address. */
 function advertisedUrl(config: ServerConfig, listening: Address): string {
   if (config.advertise !== undefined) return config.advertise
   const isWildcard = listening.host === '0.0.0.0' || listening.host === '::'
-  return isWildcard ? '' : `${schemeOf(config)}://${formatAddress(listening)}`
+  return isWildcard ? '' : urlOf(config, listening)
 }
 
+/** Returns a rejection handler that rethrows a listen error as a ListenError. */
 const cannotListen = (address: Address, flag: string) => (error: NodeJS.ErrnoException) => {
-  throw listenError(address, error, flag)
-}
-
-function listenError(address: Address, error: NodeJS.ErrnoException, flag: string): ListenError {
   const at = formatAddress(address)
   const what: Record<string, string> = {
     EADDRINUSE: `${at} is in use: end the process that listens there, or choose another address (${flag})`,
@@ -263,9 +249,5 @@ function listenError(address: Address, error: NodeJS.ErrnoException, flag: strin
     EADDRNOTAVAIL: `${at} is not an address of this machine: choose another one (${flag})`,
     ENOTFOUND: `cannot resolve ${address.host}: choose another address (${flag})`,
   }
-  return new ListenError(what[error.code ?? ''] ?? `cannot listen on ${at}: ${error.message}`, { cause: error })
-}
-
-function urlOf(scheme: string, { address, family, port }: AddressInfo): string {
-  return `${scheme}://${family === 'IPv6' ? `[${address}]` : address}:${port}`
+  throw new ListenError(what[error.code ?? ''] ?? `cannot listen on ${at}: ${error.message}`, { cause: error })
 }

@@ -8,8 +8,8 @@ import type { AddressInfo } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
 import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
+import type { Address } from '../peers/index.js'
 import type { TlsClientPort } from '../tls/index.js'
-import type { Address } from './address.js'
 
 const RETRY_AFTER_MS = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const

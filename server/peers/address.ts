@@ -24,3 +24,8 @@ export function parseAddress(text: string): Address {
   }
   return { host, port }
 }
+
+/** Whether only this machine can reach the address. A host name other than `localhost` could resolve to anything. */
+export function isLoopback({ host }: Address): boolean {
+  return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))
+}

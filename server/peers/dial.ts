@@ -9,10 +9,8 @@ import type { Sockets } from './sockets.js'
 /** The system resolver may try three nameservers twice, for five seconds each. */
 const LOOKUP_TIMEOUT_MS = 30_000
 
-export interface DialResult {
+export interface DialResult extends ReceivedHandshake {
   readonly socket: Socket
-  readonly handshake: Handshake
-  readonly rest: Uint8Array
 }
 
 export interface DialOptions {
@@ -45,11 +43,7 @@ export function dial(options: DialOptions, done: (outcome: DialResult | Error) =
     socket.write(encodeGreeting(handshake))
   })
   const onResponse = (outcome: ReceivedHandshake | Error) =>
-    done(
-      outcome instanceof Error
-        ? sockets.explain(outcome, ready)
-        : { socket, handshake: outcome.handshake, rest: outcome.rest },
-    )
+    done(outcome instanceof Error ? sockets.explain(outcome, ready) : { socket, ...outcome })
   const stop = readHandshake(socket, clock, timeoutMs, onResponse, isIP(address.host) === 0 ? LOOKUP_TIMEOUT_MS : 0)
   return () => {
     stop()

@@ -11,7 +11,7 @@ import { FORMATS, type Formats, type PeerId, ProtocolError, scanJson } from '@le
 import { PEER_LIMITS } from './limits.js'
 
 const MAGIC = Buffer.from('LHG1', 'latin1')
-export const HEADER_BYTES = 8
+const HEADER_BYTES = 8
 /** Handshakes nest 4 levels deep. The rest is headroom for later versions. */
 const DEPTH_MAX = 16
 
@@ -41,7 +41,7 @@ export interface Welcome {
   readonly nonce: string
 }
 
-/** Codes for rejecting a connection. The first three are transient. */
+/** Codes for rejecting a connection. */
 export const REFUSED = {
   simultaneous: 'SIMULTANEOUS',
   forming: 'FORMING',
@@ -56,6 +56,10 @@ export const REFUSED = {
 } as const
 export type RefusedCode = (typeof REFUSED)[keyof typeof REFUSED]
 
+/** Whether the dialer should retry soon after this rejection. */
+export const isTransient = (code: RefusedCode): boolean =>
+  code === REFUSED.simultaneous || code === REFUSED.forming || code === REFUSED.closing
+
 export interface Refused {
   readonly kind: 'refused'
   readonly code: RefusedCode
@@ -63,17 +67,10 @@ export interface Refused {
   readonly detail: string
 }
 
-/** A one-off query. Its handler validates the payload. */
-export interface AskFrame {
-  readonly kind: 'ask'
-  readonly ask: unknown
-}
-export interface AnswerFrame {
-  readonly kind: 'answer'
-  readonly answer: unknown
-}
+/** A one-off query or its answer. The query's handler and sender validate the payloads. */
+type Exchange = { readonly kind: 'ask'; readonly ask: unknown } | { readonly kind: 'answer'; readonly answer: unknown }
 
-export type Handshake = Hello | Welcome | Refused | AskFrame | AnswerFrame
+export type Handshake = Hello | Welcome | Refused | Exchange
 
 export class HandshakeError extends Error {
   override readonly name = 'HandshakeError'

@@ -39,13 +39,12 @@ export class LinkOutbox {
 
   constructor(limits: PeerLimits) {
     this.#limits = limits
-    const { raftMessagesMax, raftBytesMax, forwardMessagesMax, forwardBytesMax, bulkMessagesMax, bulkBytesMax } = limits
-    const bounds = new Map<Channel, readonly [number, number]>([
-      [CHANNEL.raft, [raftMessagesMax, raftBytesMax]],
-      [CHANNEL.forward, [forwardMessagesMax, forwardBytesMax]],
-      [CHANNEL.bulk, [bulkMessagesMax, bulkBytesMax]],
-    ])
-    this.#channels = PRIORITY.map((channel) => new ChannelBuffer(channel, ...bounds.get(channel)!))
+    // In the order of PRIORITY.
+    this.#channels = [
+      new ChannelBuffer(CHANNEL.raft, limits.raftMessagesMax, limits.raftBytesMax),
+      new ChannelBuffer(CHANNEL.forward, limits.forwardMessagesMax, limits.forwardBytesMax),
+      new ChannelBuffer(CHANNEL.bulk, limits.bulkMessagesMax, limits.bulkBytesMax),
+    ]
   }
 
   /** Returns false if the channel is full. Throws RangeError if the message exceeds the frame limit. */

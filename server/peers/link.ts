@@ -64,10 +64,6 @@ export class Link {
     if (isDialer) this.#sendControl(CONTROL.go)
   }
 
-  get closed(): boolean {
-    return this.#closed
-  }
-
   /** Bytes in the send buffers. */
   get bufferedBytes(): number {
     return this.#outbox.bytes

@@ -12,7 +12,7 @@ import { memberOf, type PeerId } from '@leasehold/protocol'
 import { type Address, formatAddress } from './address.js'
 import { Backoff } from './backoff.js'
 import { type DialResult, dial } from './dial.js'
-import { type Hello, REFUSED, type Welcome } from './handshake.js'
+import { type Hello, isTransient, type Welcome } from './handshake.js'
 import type { Link } from './link.js'
 import type { PeerListener } from './peer-listener.js'
 
@@ -26,8 +26,6 @@ export interface ConnectionOwner {
   up(connection: PeerConnection, link: Link): void
   down(connection: PeerConnection, reason: string): void
 }
-
-const PASSING: ReadonlySet<string> = new Set([REFUSED.simultaneous, REFUSED.forming, REFUSED.closing])
 
 export class PeerConnection {
   readonly peer: PeerId
@@ -168,7 +166,7 @@ export class PeerConnection {
     this.#addressIndex++
     if (handshake.kind !== 'refused') this.#scheduleRedial(true)
     else {
-      const transient = PASSING.has(handshake.code)
+      const transient = isTransient(handshake.code)
       this.rejection = transient ? null : handshake.detail
       const fields = { peer: this.peer, code: handshake.code, reason: handshake.detail }
       if (!transient)

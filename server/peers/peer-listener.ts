@@ -7,7 +7,7 @@ import type { Server, Socket } from 'node:net'
 import { memberOf } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Handshake, type Hello, REFUSED, type RefusedCode } from './handshake.js'
+import { encodeGreeting, type Handshake, type Hello, isTransient, REFUSED, type RefusedCode } from './handshake.js'
 import { readHandshake } from './handshake-reader.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import { RateLimitedLog } from './rate-limited-log.js'
@@ -101,15 +101,10 @@ export class PeerListener {
 
   /** Sends a rejection and closes the connection. `about` identifies the sender in the log. */
   reject(socket: Socket, code: RefusedCode, detail: string, about: string): void {
-    this.#pending.add(socket)
-    socket.once('close', () => this.#pending.delete(socket))
-    socket.resume()
-    socket.end(encodeGreeting({ kind: 'refused', code, detail: detail.slice(0, this.limits.nameBytesMax) }))
-    // Do not wait forever for the peer to close its side.
-    const disarm = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
-    socket.once('close', disarm)
-    if (code === REFUSED.simultaneous || code === REFUSED.forming || code === REFUSED.closing) return
-    this.warnings.warn('peer refused', `${about} ${code}`, { peer: about, code, reason: detail })
+    this.#drain(socket)
+    this.#respond(socket, { kind: 'refused', code, detail: detail.slice(0, this.limits.nameBytesMax) })
+    if (!isTransient(code))
+      this.warnings.warn('peer refused', `${about} ${code}`, { peer: about, code, reason: detail })
   }
 
   /** Idempotent. Does not close connections that the transport has taken over. */
@@ -169,19 +164,27 @@ export class PeerListener {
       this.reject(socket, REFUSED.forming, 'this member does not answer queries yet', from)
       return
     }
+    this.#drain(socket)
+    try {
+      const answer = await this.onQuery(query)
+      if (!socket.destroyed) this.#respond(socket, { kind: 'answer', answer })
+    } catch (error) {
+      if (!socket.destroyed) this.reject(socket, REFUSED.malformed, (error as Error).message, from)
+    }
+  }
+
+  /** Counts the connection as pending until it closes, and discards its further input. */
+  #drain(socket: Socket): void {
     this.#pending.add(socket)
     socket.once('close', () => this.#pending.delete(socket))
     socket.resume()
-    try {
-      const answer = await this.onQuery(query)
-      if (socket.destroyed) return
-      socket.end(encodeGreeting({ kind: 'answer', answer }))
-    } catch (error) {
-      if (!socket.destroyed) this.reject(socket, REFUSED.malformed, (error as Error).message, from)
-      return
-    }
-    const disarm = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
-    socket.once('close', disarm)
+  }
+
+  /** Sends the final response, and waits a limited time for the peer to close its side. */
+  #respond(socket: Socket, response: Handshake): void {
+    socket.end(encodeGreeting(response))
+    const cancelTimer = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
+    socket.once('close', cancelTimer)
   }
 }
 

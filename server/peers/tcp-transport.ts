@@ -16,6 +16,7 @@ import {
   encodeGreeting,
   type Hello,
   REFUSED,
+  type RefusedCode,
   VERSIONS,
   type Versions,
   type Welcome,
@@ -139,12 +140,16 @@ export class TcpTransport implements Transport {
       const known = this.#connections.get(peer)
       // An established link survives an address change: it already leads to the right peer.
       if (known !== undefined) known.addresses = places
-      else {
-        const connection = new PeerConnection(peer, places, this.#connectionOwner)
-        this.#connections.set(peer, connection)
-        if (this.#peerListener.onHello !== null) connection.dial()
-      }
+      else this.#connect(peer, places)
     }
+  }
+
+  /** Creates or replaces the peer's connection, and dials if the transport has started. */
+  #connect(peer: PeerId, addresses: readonly Address[]): PeerConnection {
+    const connection = new PeerConnection(peer, addresses, this.#connectionOwner)
+    this.#connections.set(peer, connection)
+    if (this.#peerListener.onHello !== null) connection.dial()
+    return connection
   }
 
   #drop(peer: PeerId): void {
@@ -190,9 +195,7 @@ export class TcpTransport implements Transport {
       if (link !== null && link.version >= this.#versions.min) continue
       // Renegotiate, including handshakes in flight. The listener is notified asynchronously, as in #drop.
       if (connection.close()) queueMicrotask(() => this.#onLost(peer, `the cluster uses format ${format}`))
-      const again = new PeerConnection(peer, addresses, this.#connectionOwner)
-      this.#connections.set(peer, again)
-      if (this.#peerListener.onHello !== null) again.dial()
+      this.#connect(peer, addresses)
     }
   }
 
@@ -217,64 +220,45 @@ export class TcpTransport implements Transport {
   }
 
   #createHello(to: PeerId): Hello {
-    const { clusterId, nonce, from } = this.#identity
+    const [clusterId, from, nonce] = [this.#clusterId, this.#self, this.#nonce]
     const hello = { kind: 'hello', versions: this.#versions, clusterId, from, to, nonce } as const
     return this.#hasLeader === undefined ? hello : { ...hello, hasLeader: this.#hasLeader() }
   }
 
-  get #identity() {
-    return { clusterId: this.#clusterId, from: this.#self, nonce: this.#nonce }
-  }
-
   #onHello(hello: Hello, socket: Socket, rest: Uint8Array): void {
-    const reject = (code: (typeof REFUSED)[keyof typeof REFUSED], detail: string): void =>
-      this.#peerListener.reject(socket, code, detail, hello.from)
-    const version = commonVersion(this.#versions, hello.versions)
-    if (hello.clusterId !== this.#clusterId) {
-      reject(REFUSED.wrongCluster, `${this.#self} belongs to cluster ${this.#clusterId}, not to ${hello.clusterId}`)
-    } else if (hello.to !== this.#self) {
-      reject(
-        REFUSED.wrongPeer,
-        `this is ${this.#self}, not ${hello.to}: a directory was replaced, or an address is wrong`,
-      )
-    } else if (version === null) {
-      const [ours, theirs] = [this.#versions, hello.versions].map(({ min, max }) => `${min} to ${max}`)
-      reject(
-        REFUSED.version,
-        `${this.#self} speaks formats ${ours}, ${hello.from} speaks ${theirs}: upgrade one version at a time`,
-      )
-    } else this.#accept(hello, version, socket, rest)
+    const rejection = this.#accept(hello, socket, rest)
+    if (rejection !== null) this.#peerListener.reject(socket, ...rejection, hello.from)
   }
 
-  #accept(hello: Hello, version: number, socket: Socket, rest: Uint8Array): void {
-    const connection = this.#connections.get(hello.from) ?? this.#admitUnknown(hello.from)
-    if (connection === null) {
-      const detail = `${hello.from} is in no configuration known to ${this.#self}`
-      this.#peerListener.reject(socket, REFUSED.unknownPeer, detail, hello.from)
-      return
+  /** Turns the connection into a link, or returns why it must be rejected. */
+  #accept(hello: Hello, socket: Socket, rest: Uint8Array): [code: RefusedCode, detail: string] | null {
+    const [self, clusterId] = [this.#self, this.#clusterId]
+    const { from, to, nonce } = hello
+    if (hello.clusterId !== clusterId)
+      return [REFUSED.wrongCluster, `${self} belongs to cluster ${clusterId}, not to ${hello.clusterId}`]
+    if (to !== self)
+      return [REFUSED.wrongPeer, `this is ${self}, not ${to}: a directory was replaced, or an address is wrong`]
+    const version = commonVersion(this.#versions, hello.versions)
+    if (version === null) {
+      const [ours, theirs] = [this.#versions, hello.versions].map(({ min, max }) => `${min} to ${max}`)
+      const detail = `${self} speaks formats ${ours}, ${from} speaks ${theirs}: upgrade one version at a time`
+      return [REFUSED.version, detail]
     }
-    if (connection.winsTie) {
-      this.#peerListener.reject(socket, REFUSED.simultaneous, 'this member is already dialing', hello.from)
-      return
-    }
-    const link = new Link(
-      socket,
-      { peer: hello.from, nonce: hello.nonce, version },
-      false,
-      this.#linkOwner,
-      this.#limits,
-    )
+    const connection = this.#connections.get(from) ?? this.#admitUnknown(from)
+    if (connection === null) return [REFUSED.unknownPeer, `${from} is in no configuration known to ${self}`]
+    if (connection.winsTie) return [REFUSED.simultaneous, 'this member is already dialing']
+    const link = new Link(socket, { peer: from, nonce, version }, false, this.#linkOwner, this.#limits)
     connection.accept(link)
-    socket.write(encodeGreeting({ kind: 'welcome', version, ...this.#identity }))
+    socket.write(encodeGreeting({ kind: 'welcome', version, clusterId, from: self, nonce: this.#nonce }))
     link.receive(rest)
+    return null
   }
 
   #admitUnknown(peer: PeerId): PeerConnection | null {
     if (peer === this.#self || this.#unknown.size >= this.#limits.peersMax || !this.#mayBeOutdated()) return null
-    const connection = new PeerConnection(peer, [], this.#connectionOwner)
-    this.#connections.set(peer, connection)
     this.#unknown.add(peer)
-    return connection
+    // With no addresses it is never dialed.
+    return this.#connect(peer, [])
   }
 
   #onWelcome(welcome: Welcome, { socket }: DialResult, connection: PeerConnection): Link | null {

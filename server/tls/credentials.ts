@@ -5,6 +5,7 @@
  */
 import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
+import type { SecureContextOptions } from 'node:tls'
 import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { CaUsageTracker } from './ca-usage-tracker.js'
@@ -55,7 +56,7 @@ export class Credentials {
   /** Throws TlsFault. */
   static async read(options: CredentialsOptions): Promise<Credentials> {
     const { paths } = options
-    const authorities = paths.ca === undefined ? null : await readAuthorities(options, paths.ca)
+    const authorities = paths.ca === undefined ? null : await readAuthorities(paths.ca, options.clock)
     const identity = await readIdentity(options, authorities)
     options.check?.(identity, authorities)
     return new Credentials(options, identity, authorities)
@@ -80,12 +81,7 @@ export class Credentials {
   }
 
   /** Options for Node's TLS contexts and servers. */
-  get context(): {
-    readonly cert: string
-    readonly key: string
-    readonly ca?: string
-    readonly secureOptions?: number
-  } {
+  get context(): Identity['pem'] & Pick<SecureContextOptions, 'ca' | 'secureOptions'> {
     if (this.#trustStore === null) return this.#identity.pem
     // A resumed session would keep the client's old certificate, without its chain, after the client has renewed it.
     return { ...this.#identity.pem, ca: this.#trustStore, secureOptions: constants.SSL_OP_NO_TICKET }
@@ -137,7 +133,9 @@ export class Credentials {
       this.#trustStore = this.#currentTrustStore()
       if (this.#trustStore !== trustedBefore || renewed === true)
         for (const listener of this.#listeners) listener(removed === true)
-      this.#complain(errors.join('; '))
+      const reason = errors.join('; ')
+      if (this.#errors.shouldReport(reason))
+        this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
       this.#warnIfExpiring()
       this.#options.onReload?.()
     } finally {
@@ -149,7 +147,7 @@ export class Credentials {
   async #reloadAuthorities(attempt: <T>(read: () => Promise<T>) => Promise<T | null>): Promise<boolean | null> {
     const before = this.#authorities
     if (before === null) return null
-    const now = await attempt(() => readAuthorities(this.#options, before.file.path, before))
+    const now = await attempt(() => readAuthorities(before.file.path, this.#options.clock, before))
     if (now === null || now === before) return null
     this.#authorities = now
     const kept = new Set(now.certificates.map(({ fingerprint256 }) => fingerprint256))
@@ -169,11 +167,6 @@ export class Credentials {
     return true
   }
 
-  #complain(reason: string): void {
-    if (this.#errors.shouldReport(reason))
-      this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
-  }
-
   #currentTrustStore(): string | null {
     return this.#authorities && trustStoreOf(this.#authorities, this.#options.clock.wallMs())
   }
@@ -189,11 +182,8 @@ export class Credentials {
     const first = this.#firstToExpire()
     const { validFrom, validTo, fingerprint256 } = first
     const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)]
-    if (
-      this.#warnedFingerprint === fingerprint256 ||
-      this.#options.clock.wallMs() < toMs - (toMs - fromMs) * EXPIRY_WARNING_FRACTION
-    )
-      return
+    const warnAtMs = toMs - (toMs - fromMs) * EXPIRY_WARNING_FRACTION
+    if (this.#warnedFingerprint === fingerprint256 || this.#options.clock.wallMs() < warnAtMs) return
     this.#warnedFingerprint = fingerprint256
     const file = this.#identity.cert.path
     this.#options.telemetry.log('warn', 'certificate ends soon', { file, subject: titleOf(first), validTo })
@@ -214,11 +204,7 @@ async function readIdentity(
   })
 }
 
-async function readAuthorities(
-  { clock }: CredentialsOptions,
-  path: string,
-  previous?: Authorities,
-): Promise<Authorities> {
+async function readAuthorities(path: string, clock: Clock, previous?: Authorities): Promise<Authorities> {
   return certificateReader.authorities(await readPem(path), clock.wallMs(), previous)
 }
 

@@ -77,7 +77,7 @@ t.test('with an intermediate CA as the anchor, a member from a sibling CA is rej
     return tlsSockets(credentials, realClock)
   }
   const together = await startPair(t, await member('n1', ours, ours), await member('n2', ours, ours))
-  await together.world.until(together.linked)
+  await together.fixture.until(together.linked)
   const { fixture, logged, linked } = await startPair(
     t,
     await member('n1', ours, ours),

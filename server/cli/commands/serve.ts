@@ -1,9 +1,9 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
-import { parseAddress } from '../../member/address.js'
 import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
+import { parseAddress } from '../../peers/index.js'
 import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
 import { lifecycleFlags, logLevelFlag, memberFlags, peerListenFlag } from '../flags/member.js'

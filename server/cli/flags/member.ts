@@ -1,7 +1,7 @@
 /** Flags of the commands that serve, create or recover a member's data directory. */
-import { parseAddress } from '../../member/address.js'
-import { formatAddress } from '../../member/cluster-list.js'
+
 import { STANDALONE } from '../../member/peering.js'
+import { formatAddress, parseAddress } from '../../peers/index.js'
 import type { Flags } from '../framework/command.js'
 
 /** `--name` and `--data`, with the given help texts. */

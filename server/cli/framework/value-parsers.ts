@@ -20,8 +20,8 @@ import {
   LIMITS,
   ProtocolError,
 } from '@leasehold/protocol'
-import { parseAddress } from '../../member/address.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
+import { parseAddress } from '../../peers/index.js'
 import { parseRule } from '../flags/role-rules.js'
 
 /** Throws an Error that describes what is wrong with the text. */

@@ -3,12 +3,10 @@
  * once the protocol has decided. It answers `formed` only after that write is durable.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
-import { parseAddress } from '../address.js'
-import { dial } from '../dial.js'
-import type { Handshake, Versions } from '../handshake.js'
 import type { PeerListener, QueryHandler } from '../peer-listener.js'
-import { type ClusterFacts, parseAnswer, parseQuery, serializeAnswer } from './messages.js'
+import { type ClusterFacts, parseQuery, serializeAnswer } from './messages.js'
 import { BootstrapProtocol, type Decision, type Poll } from './protocol.js'
+import { dialQuery, toAnswer } from './query-peer.js'
 
 export interface BootstrapClusterOptions {
   /** Opened here if necessary. It stays open, and answers later queries with the result of the bootstrap. */
@@ -23,7 +21,6 @@ export interface BootstrapClusterOptions {
   /** Called after each undecided round, with a human-readable description of what it is waiting for. */
   readonly onWaiting?: (what: string) => void
   readonly signal?: AbortSignal
-  readonly versions?: Versions
   /** False: it only joins an existing cluster. Default: true. */
   readonly mayBootstrap?: boolean
 }
@@ -36,16 +33,10 @@ const QUIET_MS = 2_000
  * cluster exists without this directory, to be added. Rejects with the signal's reason, or if `write` fails.
  */
 export async function bootstrapCluster(options: BootstrapClusterOptions): Promise<ClusterFacts> {
-  const { peerListener, self, members, createCluster, write, signal, versions, mayBootstrap = true } = options
+  const { peerListener, self, members, createCluster, write, signal, mayBootstrap = true } = options
   signal?.throwIfAborted()
   const address = members.get(memberOf(self))
-  const protocol = new BootstrapProtocol({
-    self,
-    members: [...members.keys()],
-    mayBootstrap,
-    ...(address !== undefined && { address }),
-    ...(versions !== undefined && { versions }),
-  })
+  const protocol = new BootstrapProtocol({ self, members: [...members.keys()], mayBootstrap, address })
   peerListener.onQuery = (query) => serializeAnswer(protocol.onQuery(parseQuery(query)))
   await peerListener.open()
   peerListener.keepAlive(true)
@@ -93,14 +84,10 @@ async function decide(
   }
 }
 
-function describeWait(
-  { missing, waitingFor, isExcluded }: BootstrapProtocol,
-  members: ReadonlyMap<string, string>,
-): string {
-  if (missing.length === 0)
-    return isExcluded || members.size === 1
-      ? waitingFor
-      : 'all members have answered; listening for an existing cluster'
+function describeWait(protocol: BootstrapProtocol, members: ReadonlyMap<string, string>): string {
+  const { missing, waitingFor, isExcluded } = protocol
+  if (missing.length === 0 && (isExcluded || members.size === 1)) return waitingFor
+  if (missing.length === 0) return 'all members have answered; listening for an existing cluster'
   const places = missing.map((member) => `${member} at ${members.get(member)}`)
   return `waiting for ${places.join(' and ')}: ${waitingFor}`
 }
@@ -129,38 +116,18 @@ function runRound(
     }
     signal?.addEventListener('abort', finish)
     for (const poll of protocol.startRound(listening)) {
-      const stop = dial(
-        {
-          address: parseAddress(members.get(poll.to)!),
-          member: poll.to,
-          handshake: { kind: 'ask', ask: poll.query },
-          sockets: peerListener.sockets,
-          clock: peerListener.clock,
-          timeoutMs: peerListener.limits.dialMsMax,
-        },
-        (outcome) => {
-          open.delete(poll)
-          if (outcome instanceof Error) protocol.onQueryFailed(poll, outcome.message)
-          else {
-            outcome.socket.destroy()
-            take(protocol, poll, outcome.handshake)
-          }
-          if (open.size === 0 || protocol.decision !== null) finish()
-        },
-      )
+      const { to: member, query } = poll
+      const stop = dialQuery(peerListener, { address: members.get(member)!, member, query }, (outcome) => {
+        open.delete(poll)
+        const answer = toAnswer(outcome)
+        if (answer instanceof Error) protocol.onQueryFailed(poll, answer.message)
+        else protocol.onAnswer(poll, answer)
+        if (open.size === 0 || protocol.decision !== null) finish()
+      })
       open.set(poll, stop)
     }
     if (open.size === 0) finish()
   })
-}
-
-function take(protocol: BootstrapProtocol, poll: Poll, greeting: Handshake): void {
-  try {
-    if (greeting.kind === 'answer') protocol.onAnswer(poll, parseAnswer(greeting.answer))
-    else protocol.onQueryFailed(poll, greeting.kind === 'refused' ? greeting.detail : `it sent a ${greeting.kind}`)
-  } catch (error) {
-    protocol.onQueryFailed(poll, (error as Error).message)
-  }
 }
 
 /** Rejects with the signal's reason if it aborts. */

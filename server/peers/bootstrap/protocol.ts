@@ -17,18 +17,17 @@
  *   cluster, even if its own list contains no member of the existing one.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
-import { commonVersion, type Hello, VERSIONS, type Versions } from '../handshake.js'
+import { commonVersion, type Hello, VERSIONS } from '../handshake.js'
 import type { BootstrapAnswer, BootstrapQuery, ClusterFacts } from './messages.js'
 
 export interface BootstrapProtocolOptions {
   readonly self: PeerId
   /** All listed member ids, including this one. */
   readonly members: readonly string[]
-  readonly versions?: Versions
   /** False: it only joins an existing cluster (`--bootstrap never`). Default: true. */
   readonly mayBootstrap?: boolean
   /** This member's peer address, sent with each query so that a leader can find it. */
-  readonly address?: string
+  readonly address?: string | undefined
 }
 
 const NEVER = '--bootstrap never'
@@ -52,7 +51,6 @@ export class BootstrapProtocol {
   readonly #self: PeerId
   readonly #members: readonly string[]
   readonly #others: readonly string[]
-  readonly #versions: Versions
   readonly #mayBootstrap: boolean
   readonly #address: string | undefined
   #round = 0
@@ -72,13 +70,12 @@ export class BootstrapProtocol {
   #decision: Decision | null = null
   #facts: ClusterFacts | null = null
 
-  constructor({ self, members, versions = VERSIONS, mayBootstrap = true, address }: BootstrapProtocolOptions) {
+  constructor({ self, members, mayBootstrap = true, address }: BootstrapProtocolOptions) {
     this.#self = self
     this.#members = [...new Set(members)].sort()
     this.#others = this.#members.filter((member) => member !== memberOf(self))
     if (this.#others.length === this.#members.length)
       throw new RangeError(`the list of members lacks ${memberOf(self)}`)
-    this.#versions = versions
     this.#mayBootstrap = mayBootstrap
     this.#address = address
   }
@@ -105,7 +102,7 @@ export class BootstrapProtocol {
     this.#founds = this.#mayBootstrap && !listening && memberOf(this.#self) === this.#members[0] && !this.isExcluded
     this.#decide()
     const query = {
-      versions: this.#versions,
+      versions: VERSIONS,
       peer: this.#self,
       members: this.#members,
       founds: this.#founds,
@@ -119,7 +116,7 @@ export class BootstrapProtocol {
     const peer = this.#self
     if (this.#facts !== null) return { kind: 'formed', peer, facts: this.#facts }
     if (this.#decision !== null) return { kind: 'busy', peer }
-    if (commonVersion(query.versions, this.#versions) === null) {
+    if (commonVersion(query.versions, VERSIONS) === null) {
       return { kind: 'differs', peer, detail: `${peer} and ${query.peer} support no common formats` }
     }
     if (query.members.join() !== this.#members.join()) {

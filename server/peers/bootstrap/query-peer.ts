@@ -1,36 +1,48 @@
-/** Sends one bootstrap query to an address, to learn which peer listens there and which cluster it belongs to. */
+/** One-off queries to another member's peer port, each on a connection of its own. */
 import { memberOf } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
-import { dial } from '../dial.js'
+import { type DialOptions, type DialResult, dial } from '../dial.js'
+import type { Handshake } from '../handshake.js'
 import type { PeerListener } from '../peer-listener.js'
 import { type BootstrapAnswer, type BootstrapQuery, parseAnswer } from './messages.js'
 
-/** Rejects on a timeout, or if the answer does not match the peer's certificate. The listener need not be open. */
-export function queryPeer(
-  { sockets, clock, limits }: Pick<PeerListener, 'sockets' | 'clock' | 'limits'>,
-  address: string,
-  query: BootstrapQuery,
-): Promise<BootstrapAnswer> {
+/** Like `dial`, for a query. The socket is closed when `done` returns. The listener need not be open. */
+export function dialQuery(
+  { sockets, clock, limits }: PeerListener,
+  options: { address: string; query: unknown } & Partial<Pick<DialOptions, 'member' | 'timeoutMs' | 'onSend'>>,
+  done: (outcome: DialResult | Error) => void,
+): () => void {
+  const { address, query, member = null, timeoutMs = limits.dialMsMax, ...hooks } = options
+  const handshake = { kind: 'ask', ask: query } as const
+  return dial({ address: parseAddress(address), handshake, member, sockets, clock, timeoutMs, ...hooks }, (outcome) => {
+    done(outcome)
+    if (!(outcome instanceof Error)) outcome.socket.destroy()
+  })
+}
+
+/** Describes a response to a query that is not an answer. */
+export const describeRejection = (response: Handshake): string =>
+  response.kind === 'refused' ? response.detail : `it sent a ${response.kind}`
+
+/** Returns the answer to a bootstrap query, or why there is none. */
+export function toAnswer(outcome: DialResult | Error): BootstrapAnswer | Error {
+  if (outcome instanceof Error) return outcome
+  const { handshake } = outcome
+  try {
+    return handshake.kind === 'answer' ? parseAnswer(handshake.answer) : new Error(describeRejection(handshake))
+  } catch (error) {
+    return error as Error
+  }
+}
+
+/** Asks which peer listens at an address. Rejects on a timeout, or if the answer does not match its certificate. */
+export function queryPeer(listener: PeerListener, address: string, query: BootstrapQuery): Promise<BootstrapAnswer> {
   return new Promise((resolve, reject) => {
-    const handshake = { kind: 'ask', ask: query } as const
-    const options = { handshake, member: null, sockets, clock, timeoutMs: limits.dialMsMax }
-    dial({ address: parseAddress(address), ...options }, (outcome) => {
-      if (outcome instanceof Error) {
-        reject(outcome)
-        return
-      }
-      const { handshake: response, socket } = outcome
-      try {
-        if (response.kind === 'answer') {
-          const answer = parseAnswer(response.answer)
-          const mismatch = sockets.verifyPeer(socket, memberOf(answer.peer))
-          if (mismatch === null) resolve(answer)
-          else reject(new Error(mismatch))
-        } else reject(new Error(response.kind === 'refused' ? response.detail : `it sent a ${response.kind}`))
-      } catch (error) {
-        reject(error)
-      }
-      socket.destroy()
+    dialQuery(listener, { address, query }, (outcome) => {
+      const answer = toAnswer(outcome)
+      if (answer instanceof Error) return reject(answer)
+      const mismatch = listener.sockets.verifyPeer((outcome as DialResult).socket, memberOf(answer.peer))
+      return mismatch === null ? resolve(answer) : reject(new Error(mismatch))
     })
   })
 }
