@@ -29,7 +29,7 @@ t.test('the history check rejects a successful renewal after a release', LONG, a
     { type: 'ok', process: 'late', f: 'renew', value: true, time: endMs },
   ]
   const wrong = history + more.map((line) => `${JSON.stringify(line)}\n`).join('')
-  t.match(checkHistory(wrong, STEPS_MAX).nonLinearizable ?? '', /fits? (in no order|nowhere)/)
+  t.match(checkHistory(wrong, STEPS_MAX).nonLinearizable ?? '', /no valid (order|position)/)
 })
 
 t.test('a run fails if a fault kind never occurred, or too many histories got no verdict', async (t) => {

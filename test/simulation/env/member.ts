@@ -128,7 +128,7 @@ export class Member {
   }
 
   /**
-   * Whether the sidecar file is up to date with the volume. After a crash it may lag until the new process first flushes,
+   * Whether the sidecar file is up to date with the volume. After a crash it may lag until the first new flush,
    * and a lost log tail is undetectable in that window.
    */
   get sidecarIsCurrent(): boolean {

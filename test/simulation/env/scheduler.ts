@@ -37,8 +37,8 @@ export class Scheduler {
   }
 
   /**
-   * Runs until `done` returns true or the queue is empty. `settled` runs after each step, once all promises have settled.
-   * Steps are separated by process.nextTick, which waits for microtasks and is far cheaper than an event-loop iteration.
+   * Runs until `done` returns true or the queue is empty. `settled` runs after each step and its promises.
+   * process.nextTick separates the steps: it waits for microtasks and is far cheaper than an event-loop iteration.
    */
   run(done: () => boolean, settled: (orderOfStep: number) => void): Promise<void> {
     return new Promise((resolve, reject) => {

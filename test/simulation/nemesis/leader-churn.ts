@@ -34,7 +34,7 @@ export class LeaderChurn {
     this.#rng = rng
   }
 
-  /** Partitions the current leader. Returns an undo function, or null if there is no leader or churn is under way. */
+  /** Partitions the current leader. Returns an undo function, or null if there is no leader or churn is active. */
   begin(): (() => void) | null {
     const leader = this.#members.find(({ log }) => log?.leading)
     if (leader === undefined || this.#remaining > 0) return null
