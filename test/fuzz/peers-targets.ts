@@ -15,7 +15,7 @@ import { BATCH, rejections, type Targets, u32 } from './targets.js'
 const { frameBytesMax: bytesMax, handshakeBytesMax: greetingBytesMax } = PEER_LIMITS
 const append = (...bodies: Uint8Array[]): Uint8Array =>
   pack([MESSAGE.append, 2, 7, 2, 7, bodies.map((body, at) => [2, 8 + at, 10, 10, 'n1', 1, 1, body])])
-const greetings = [
+const handshakes = [
   { kind: 'hello', versions, clusterId: 'c', from: 'n1@d', to: 'n2@d', nonce: '0f' },
   { kind: 'ask', ask: { versions, peer: 'n1@d', members: ['n1', 'n2'], founds: true } },
   {
@@ -26,15 +26,15 @@ const greetings = [
 const secret = new Uint8Array(16)
 
 export const TARGETS: Targets = {
-  greeting: {
-    samples: greetings.map((greeting) => Buffer.from(JSON.stringify(greeting))),
+  handshake: {
+    samples: handshakes.map((handshake) => Buffer.from(JSON.stringify(handshake))),
     bytesMax: greetingBytesMax,
     rejections: [HandshakeError],
     wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
     decode: (input) => {
-      const greeting = decodeGreeting(input.subarray(0, handshakeLength(input)!))
-      if (greeting.kind === 'ask') parseQuery(greeting.ask)
-      if (greeting.kind === 'answer') parseAnswer(greeting.answer)
+      const handshake = decodeGreeting(input.subarray(0, handshakeLength(input)!))
+      if (handshake.kind === 'ask') parseQuery(handshake.ask)
+      if (handshake.kind === 'answer') parseAnswer(handshake.answer)
     },
   },
   'link frames': {

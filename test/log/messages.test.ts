@@ -254,7 +254,7 @@ t.test('a decoding error names the problem', async (t) => {
     [[MESSAGE.append, 1, 0, 0, 0, 5], /entries must be an array/],
     [[MESSAGE.append, 1, 0, 0, 0, [5]], /entry must be an array/],
     [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, 'text']]], /body must be bytes/],
-    [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, Uint8Array.of(0x91, 0x91, 0x7f)]]], /does not know/],
+    [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, Uint8Array.of(0x91, 0x91, 0x7f)]]], /unknown operation/],
   ]
   for (const [fields, pattern] of cases) refused(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', pattern)
   refused(t, () => decodeForward(pack([9, 1])), 'INVALID_ARGUMENT', /kind/)
