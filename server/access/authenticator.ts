@@ -37,7 +37,7 @@ export interface AuthenticatorOptions {
 export interface Caller {
   readonly address: string
   /** Null if the port does not request client certificates. */
-  readonly visitor: TlsPeer | null
+  readonly tlsPeer: TlsPeer | null
 }
 
 const LOCKED = {
@@ -79,7 +79,7 @@ export class Authenticator {
     this.#pendingChecks++
     return this.#verify(caller, credential)
       .catch((error) => {
-        const presented = credential !== null || (caller.visitor?.certificate ?? null) !== null
+        const presented = credential !== null || (caller.tlsPeer?.certificate ?? null) !== null
         if (presented && error.code === 'UNAUTHENTICATED') this.#failures.count(caller.address, error.message)
         throw error
       })
@@ -91,7 +91,7 @@ export class Authenticator {
   }
 
   /** Accepts a caller from local state and caches alone. Null means undecided, not rejected. */
-  #identifyLocally({ visitor: tlsPeer }: Caller, credential: string | null, name: string): AuthContext | null {
+  #identifyLocally({ tlsPeer }: Caller, credential: string | null, name: string): AuthContext | null {
     const { replica, issuer, awaits } = this.#options
     if (!replica.state.access.enabled)
       return awaits === undefined && !tlsPeer?.error ? new AuthContext(replica, name) : null
@@ -105,7 +105,7 @@ export class Authenticator {
     return context && !context.isInvalid() ? context : null
   }
 
-  async #verify({ visitor: tlsPeer }: Caller, credential: string | null): Promise<AuthContext> {
+  async #verify({ tlsPeer }: Caller, credential: string | null): Promise<AuthContext> {
     const { replica, awaits } = this.#options
     // This member may not have applied the entry that enabled authentication yet.
     if (!replica.state.access.enabled && (awaits !== undefined || credential !== null)) await replica.readBarrier()

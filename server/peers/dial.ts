@@ -2,7 +2,7 @@
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Handshake, HandshakeError } from './handshake.js'
+import { encodeHandshake, type Handshake, HandshakeError } from './handshake.js'
 import { type ReceivedHandshake, readHandshake } from './handshake-reader.js'
 import type { Sockets } from './sockets.js'
 
@@ -40,7 +40,7 @@ export function dial(options: DialOptions, done: (outcome: DialResult | Error) =
       return
     }
     onSend?.()
-    socket.write(encodeGreeting(handshake))
+    socket.write(encodeHandshake(handshake))
   })
   const onResponse = (outcome: ReceivedHandshake | Error) =>
     done(outcome instanceof Error ? sockets.explain(outcome, ready) : { socket, ...outcome })

@@ -1,7 +1,7 @@
 /** Reads the handshake at the start of a connection, in bounded memory and time however slowly it arrives. */
 import type { Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
-import { decodeGreeting, type Handshake, HandshakeError, handshakeLength } from './handshake.js'
+import { decodeHandshake, type Handshake, HandshakeError, handshakeLength } from './handshake.js'
 
 export interface ReceivedHandshake {
   readonly handshake: Handshake
@@ -47,7 +47,7 @@ export function readHandshake(
       chunks = [bytes]
       expectedBytes = handshakeLength(bytes)
       if (expectedBytes === null || bufferedBytes < expectedBytes) return
-      received = { handshake: decodeGreeting(bytes.subarray(0, expectedBytes)), rest: bytes.subarray(expectedBytes) }
+      received = { handshake: decodeHandshake(bytes.subarray(0, expectedBytes)), rest: bytes.subarray(expectedBytes) }
     } catch (error) {
       fail(error as Error)
       return

@@ -76,7 +76,7 @@ export class HandshakeError extends Error {
   override readonly name = 'HandshakeError'
 }
 
-export function encodeGreeting(handshake: Handshake): Uint8Array {
+export function encodeHandshake(handshake: Handshake): Uint8Array {
   const body = Buffer.from(JSON.stringify(handshake), 'utf8')
   if (body.length > PEER_LIMITS.handshakeBytesMax) throw new RangeError(`handshake too large: ${body.length} bytes`)
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + body.length)
@@ -109,7 +109,7 @@ export function handshakeLength(bytes: Uint8Array): number | null {
 }
 
 /** Decodes a complete handshake, including its header. */
-export function decodeGreeting(bytes: Uint8Array): Handshake {
+export function decodeHandshake(bytes: Uint8Array): Handshake {
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8', HEADER_BYTES)
   let value: unknown
   try {

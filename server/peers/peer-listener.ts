@@ -7,7 +7,7 @@ import type { Server, Socket } from 'node:net'
 import { memberOf } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Handshake, type Hello, isTransient, REFUSED, type RefusedCode } from './handshake.js'
+import { encodeHandshake, type Handshake, type Hello, isTransient, REFUSED, type RefusedCode } from './handshake.js'
 import { readHandshake } from './handshake-reader.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import { RateLimitedLog } from './rate-limited-log.js'
@@ -182,7 +182,7 @@ export class PeerListener {
 
   /** Sends the final response, and waits a limited time for the peer to close its side. */
   #respond(socket: Socket, response: Handshake): void {
-    socket.end(encodeGreeting(response))
+    socket.end(encodeHandshake(response))
     const cancelTimer = this.clock.after(this.limits.handshakeMsMax, () => socket.destroy())
     socket.once('close', cancelTimer)
   }

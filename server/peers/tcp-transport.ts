@@ -13,7 +13,7 @@ import { type Address, parseAddress } from './address.js'
 import type { DialResult } from './dial.js'
 import {
   commonVersion,
-  encodeGreeting,
+  encodeHandshake,
   type Hello,
   REFUSED,
   type RefusedCode,
@@ -249,7 +249,7 @@ export class TcpTransport implements Transport {
     if (connection.winsTie) return [REFUSED.simultaneous, 'this member is already dialing']
     const link = new Link(socket, { peer: from, nonce, version }, false, this.#linkOwner, this.#limits)
     connection.accept(link)
-    socket.write(encodeGreeting({ kind: 'welcome', version, clusterId, from: self, nonce: this.#nonce }))
+    socket.write(encodeHandshake({ kind: 'welcome', version, clusterId, from: self, nonce: this.#nonce }))
     link.receive(rest)
     return null
   }

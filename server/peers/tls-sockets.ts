@@ -5,7 +5,7 @@
 import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
 import type { Clock } from '../ports/index.js'
 import { type Credentials, matchesMember, PeerCertificates, PendingHandshakes } from '../tls/index.js'
-import { encodeGreeting, HandshakeError, REFUSED } from './handshake.js'
+import { encodeHandshake, HandshakeError, REFUSED } from './handshake.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import type { Sockets } from './sockets.js'
 
@@ -44,7 +44,7 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
         // Port probes reset the connection; do not log them.
         if (error.code !== 'ECONNRESET')
           failed(raw?.remoteAddress ?? 'a closed connection', plain ? MIXED_TLS : error.message)
-        if (plain) raw?.end(encodeGreeting({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED_TLS }))
+        if (plain) raw?.end(encodeHandshake({ kind: 'refused', code: REFUSED.untrusted, detail: MIXED_TLS }))
         else raw?.destroy()
       })
       server.once(

@@ -15,25 +15,25 @@ export interface CertificateOptions {
 
 type CaOptions = Pick<CertificateOptions, 'uses' | 'fromMs' | 'toMs'>
 
-export interface Made {
+export interface IssuedCertificate {
   readonly cert: string
   readonly key: string
 }
 
-export class Authority implements Made {
+export class CertificateAuthority implements IssuedCertificate {
   readonly cert: string
   readonly key: string
   readonly #name: string
   readonly #keys = keyPair()
 
-  constructor(name: string, options: CaOptions = {}, parent?: Authority) {
+  constructor(name: string, options: CaOptions = {}, parent?: CertificateAuthority) {
     this.#name = name
     this.key = pemOfKey(this.#keys.privateKey)
     this.cert = this.certify(options, parent)
   }
 
   /** A certificate for this CA's name and key: a renewal, or a cross-signature by `parent`. */
-  certify({ uses = [], ...times }: CaOptions, parent: Authority = this): string {
+  certify({ uses = [], ...times }: CaOptions, parent: CertificateAuthority = this): string {
     const extensions = [
       // basicConstraints: CA.
       extension('2.5.29.19', sequence(der(0x01, Buffer.of(0xff))), true),
@@ -48,7 +48,7 @@ export class Authority implements Made {
   issue(
     name: string,
     { names = [name], uris = [], uses = ['server', 'client'], ...times }: CertificateOptions = {},
-  ): Made {
+  ): IssuedCertificate {
     const { publicKey, privateKey } = keyPair()
     const addresses = [Buffer.of(127, 0, 0, 1), Buffer.concat([Buffer.alloc(15), Buffer.of(1)])]
     const all = [

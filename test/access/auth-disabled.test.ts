@@ -1,7 +1,7 @@
 /** With authentication disabled: cross-origin web pages are rejected, and an exposed member serves no requests. */
 import t from 'tap'
 import { awaitedInitializer, originRulesFor } from '#server/member/auth-config.js'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { serve } from '../support/member.js'
 import { AccessFixture } from './fixture.js'
@@ -45,7 +45,7 @@ t.test('--insecure disables the Host and Origin checks, and does not lock the me
 t.test(
   'with TLS on a public address, nothing is served until authentication is enabled from the same machine',
   async (t) => {
-    const authority = new Authority('all')
+    const authority = new CertificateAuthority('all')
     const { cert, key } = new CertificateFiles(t).write('own', authority.issue('n1'), [])
     const fixture = new AccessFixture(t)
     fixture.ca = authority.cert

@@ -7,7 +7,7 @@ import { Issuer } from '#server/access/issuer.js'
 import { parseIssuerKeys } from '#server/access/issuer-keys.js'
 import { toPrincipal } from '#server/access/principals.js'
 import { realClock } from '#server/member/clock.js'
-import { Authority, type CertificateOptions } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type CertificateOptions } from '#server/tls/certificate-authority.js'
 import { inProcess } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RawSession } from '../support/raw-session.js'
@@ -127,7 +127,7 @@ t.test('a key set yields its signature keys and ignores the rest', async (t) => 
     const text = JSON.stringify({ keys: [key, jwk] })
     t.equal(parseIssuerKeys({ path: 'keys', text }).length, used ? 2 : 1, JSON.stringify(key))
   }
-  const text = `issuer\r\n${pem(ec.publicKey).trim()}${new Authority('a').cert.replaceAll('CERT', 'TRUSTED CERT')}`
+  const text = `issuer\r\n${pem(ec.publicKey).trim()}${new CertificateAuthority('a').cert.replaceAll('CERT', 'TRUSTED CERT')}`
   t.equal(parseIssuerKeys({ path: 'keys', text }).length, 2)
 })
 
@@ -137,7 +137,7 @@ t.test('different names are different principals, and none is a pattern', async 
 })
 
 t.test('a client certificate names a principal; a key takes precedence and needs no certificate', async (t) => {
-  const authority = new Authority('all')
+  const authority = new CertificateAuthority('all')
   const fixture = new AccessFixture(t)
   fixture.ca = authority.cert
   await fixture.start({ tls: new CertificateFiles(t).write('own', authority.issue('n1'), [authority]) })
@@ -161,7 +161,7 @@ t.test('a client certificate names a principal; a key takes precedence and needs
     t.equal(await who(null, authority.issue(commonName, options)), principal)
   t.same([await who(fixture.admin), await who(fixture.admin, billing)], ['admin', 'admin'])
   t.match(await who(newKey(), billing), /unknown key/)
-  t.match(await who(null, new Authority('other').issue('billing')), /unknown CA/)
+  t.match(await who(null, new CertificateAuthority('other').issue('billing')), /unknown CA/)
   await fixture.allow('cert:billing', 'lease:hold=a')
   const client = fixture.client({ tls: { ...billing, ca: authority.cert } })
   await t.resolves(client.acquire('a'))

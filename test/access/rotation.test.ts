@@ -3,15 +3,15 @@ import { generateKeyPairSync } from 'node:crypto'
 import { dispatch } from '@leasehold/server/cli'
 import t from 'tap'
 import { loadCredentials } from '#server/member/certificates.js'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { leasehold } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered } from '../support/real.js'
 import { AccessFixture, eventually } from './fixture.js'
 
 t.test("UTF-16 files and byte buffers are accepted, and access init records the caller's certificate", async (t) => {
-  const root = new Authority('root')
-  const middle = new Authority('middle', {}, root)
+  const root = new CertificateAuthority('root')
+  const middle = new CertificateAuthority('middle', {}, root)
   const own = middle.issue('n1')
   const fixture = new AccessFixture(t)
   const wide = (text: string) => Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
@@ -33,14 +33,14 @@ t.test("UTF-16 files and byte buffers are accepted, and access init records the 
 })
 
 t.test('a shared certificate that peers would reject is not loaded for the client port either', async (t) => {
-  const [files, authority] = [new CertificateFiles(t), new Authority('all')]
+  const [files, authority] = [new CertificateFiles(t), new CertificateAuthority('all')]
   const good = authority.issue('n1')
   const paths = files.write('own', good, [authority])
   const both = await loadCredentials(
     { memberId: 'n1', tls: paths, peerTls: paths, telemetry: new Remembered() },
     (close) => t.teardown(close),
   )
-  files.write('own', new Authority('other').issue('n1'), [authority])
+  files.write('own', new CertificateAuthority('other').issue('n1'), [authority])
   for (const port of [both.members!, both.clients!]) {
     await port.reload()
     t.equal(port.context.cert, good.cert.trim())

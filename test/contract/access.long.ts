@@ -9,8 +9,8 @@ import { connect as secure } from 'node:tls'
 import t, { type Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
 import { secretFilesIn } from '#server/cli/commands/dev/plan.js'
-import { decodeGreeting, encodeGreeting, VERSIONS } from '#server/peers/handshake.js'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { decodeHandshake, encodeHandshake, VERSIONS } from '#server/peers/handshake.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { inProcess, leasehold, MAIN, scratch, startLeasehold } from '../cli/support/process.js'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'
@@ -54,7 +54,7 @@ t.test('peer ports reject untrusted and client certificates, and no command line
   const certificates = [
     {},
     { cert: read(files.clientCert), key: read(files.clientKey) },
-    new Authority('other').issue('all', { names: ['n1', 'n2', 'n3'] }),
+    new CertificateAuthority('other').issue('all', { names: ['n1', 'n2', 'n3'] }),
   ]
   for (const [at, to] of peers.entries()) {
     const from = peers.at(at - 1)!
@@ -63,13 +63,13 @@ t.test('peer ports reject untrusted and client certificates, and no command line
       () => plain(address),
       ...certificates.map((credentials) => () => secure({ ...address, ...credentials })),
     ]
-    const hello = encodeGreeting({ kind: 'hello', versions: VERSIONS, clusterId, from, to, nonce: 'ab' })
-    const ask = encodeGreeting({ kind: 'ask', ask: { versions: VERSIONS, peer: from, members: [], founds: false } })
+    const hello = encodeHandshake({ kind: 'hello', versions: VERSIONS, clusterId, from, to, nonce: 'ab' })
+    const ask = encodeHandshake({ kind: 'ask', ask: { versions: VERSIONS, peer: from, members: [], founds: false } })
     for (const dial of dials)
       for (const message of [hello, ask]) {
         const socket = dial()
         socket.write(message)
-        t.match(decodeGreeting(await buffer(socket)), { kind: 'refused', code: 'UNTRUSTED' })
+        t.match(decodeHandshake(await buffer(socket)), { kind: 'refused', code: 'UNTRUSTED' })
       }
   }
   const { LEASEHOLD_CREDENTIAL_FILE: _, ...others } = env

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { inProcess } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
@@ -13,7 +13,7 @@ t.setTimeout(180_000)
 
 t.test('three members with mutual TLS serve clients and survive the loss of the leader', async (t) => {
   const files = new CertificateFiles(t)
-  const [members, clients] = [new Authority('members'), new Authority('clients')]
+  const [members, clients] = [new CertificateAuthority('members'), new CertificateAuthority('clients')]
   const cluster = new TestCluster(t, (name) => {
     const { cert, key, ca } = files.write(name, members.issue(name), [clients])
     const own = files.write(`${name}-peers`, members.issue(name, { names: [`${name}.example`] }), [members])

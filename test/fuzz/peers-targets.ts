@@ -6,7 +6,7 @@ import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import { BULK, decodeBulk, encodeBulk } from '#server/log/snapshot/messages.js'
 import { parseAnswer, parseQuery } from '#server/peers/bootstrap/messages.js'
 import { FrameError, FrameReader } from '#server/peers/frames.js'
-import { decodeGreeting, HandshakeError, handshakeLength, VERSIONS as versions } from '#server/peers/handshake.js'
+import { decodeHandshake, HandshakeError, handshakeLength, VERSIONS as versions } from '#server/peers/handshake.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
 import { decodeKeyMessage, KEY_MESSAGE } from '#server/quota/keyed/messages.js'
 import { MESSAGE } from '#server/raft/types.js'
@@ -32,7 +32,7 @@ export const TARGETS: Targets = {
     rejections: [HandshakeError],
     wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
     decode: (input) => {
-      const handshake = decodeGreeting(input.subarray(0, handshakeLength(input)!))
+      const handshake = decodeHandshake(input.subarray(0, handshakeLength(input)!))
       if (handshake.kind === 'ask') parseQuery(handshake.ask)
       if (handshake.kind === 'answer') parseAnswer(handshake.answer)
     },

@@ -5,7 +5,7 @@ import { type AddressInfo, connect as connectPlain, createConnection, createServ
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import t, { type Test } from 'tap'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
 import { TlsFixture } from './support/tls-fixture.js'
@@ -50,7 +50,7 @@ t.test('a plaintext client gets a helpful error and does not affect others', asy
 
 t.test('the client rejects an untrusted server and explains why', async (t) => {
   const fixture = await TlsFixture.open(t)
-  const other = connectClient(t, fixture, { ca: new Authority('other').cert })
+  const other = connectClient(t, fixture, { ca: new CertificateAuthority('other').cert })
   t.match(await other.get('a', { timeout: 500 }).catch((e) => e), { message: /authority.*tls.ca/ })
   fixture.write(fixture.authority.issue('elsewhere', { names: ['elsewhere'] }))
   const elsewhere = connectClient(t, fixture, {}, fixture.url.replace('127.0.0.1', 'localhost'))
@@ -61,12 +61,12 @@ t.test('the client rejects an untrusted server and explains why', async (t) => {
 })
 
 t.test('if client certificates are required, only health probes work without a valid one', async (t) => {
-  const clients = new Authority('clients')
+  const clients = new CertificateAuthority('clients')
   const fixture = await TlsFixture.open(t, [clients])
   const day = 86_400_000
   const presented = {
     'no certificate was presented': {},
-    'issued by an unknown CA': new Authority('strangers').issue('c'),
+    'issued by an unknown CA': new CertificateAuthority('strangers').issue('c'),
     'has expired': clients.issue('c', { fromMs: Date.now() - 3 * day, toMs: Date.now() - 2 * day }),
     'is not valid yet': clients.issue('c', { fromMs: Date.now() + day, toMs: Date.now() + 2 * day }),
     'extended key usage': clients.issue('c', { uses: ['server'] }),
@@ -116,9 +116,9 @@ async function requestOnce(fixture: TlsFixture, options: ConnectionOptions) {
 }
 
 t.test('TLS sessions are not resumed, so the certificate presented now is the one that counts', async (t) => {
-  const clients = new Authority('clients')
+  const clients = new CertificateAuthority('clients')
   const fixture = await TlsFixture.open(t, [clients])
-  const untrusted = new Authority('strangers').issue('c')
+  const untrusted = new CertificateAuthority('strangers').issue('c')
   for (const [certificate, status] of [
     [{}, 401],
     [untrusted, 401],
@@ -192,12 +192,12 @@ t.test('a new certificate is served without a restart, and an invalid one is nev
 })
 
 t.test('removing a CA closes only the connections that depend on it', async (t) => {
-  const [old, kept] = [new Authority('old'), new Authority('kept')]
+  const [old, kept] = [new CertificateAuthority('old'), new CertificateAuthority('kept')]
   const fixture = await TlsFixture.open(t, [old, kept])
   const presented = old.issue('c')
   const [leaves, stays] = [await openConnection(fixture, presented), await openConnection(fixture, kept.issue('c'))]
   const { session } = await requestOnce(fixture, presented)
-  const fresh = new Authority('fresh')
+  const fresh = new CertificateAuthority('fresh')
   fixture.trust([old, kept, fresh])
   await fixture.credentials.reload()
   t.same(
@@ -221,9 +221,9 @@ t.test('removing a CA closes only the connections that depend on it', async (t) 
 })
 
 t.test('removing a CA is decided by signatures, regardless of extra certificates or their order', async (t) => {
-  const [old, kept] = [new Authority('old'), new Authority('kept')]
-  const upper = new Authority('upper', {}, kept)
-  const lower = new Authority('lower', {}, upper)
+  const [old, kept] = [new CertificateAuthority('old'), new CertificateAuthority('kept')]
+  const upper = new CertificateAuthority('upper', {}, kept)
+  const lower = new CertificateAuthority('lower', {}, upper)
   const fixture = await TlsFixture.open(t, [old, kept])
   const [stale, good] = [old.issue('c'), lower.issue('c')]
   const leaves = await openConnection(fixture, { ...stale, cert: stale.cert + kept.cert })
@@ -238,7 +238,7 @@ t.test('removing a CA is decided by signatures, regardless of extra certificates
 })
 
 t.test('a keep-alive connection is closed gracefully before its certificate can be rejected', async (t) => {
-  const clients = new Authority('clients')
+  const clients = new CertificateAuthority('clients')
   const fixture = await TlsFixture.open(t, [clients])
   let nowMs = Date.now()
   t.intercept(realClock, 'wallMs', { value: () => nowMs })
@@ -246,7 +246,7 @@ t.test('a keep-alive connection is closed gracefully before its certificate can 
     ['young', clients.issue('c'), 59_000, ['200 keep-alive', '200 keep-alive']],
     ['older than a minute', clients.issue('c'), 61_000, ['200 keep-alive', '200 close']],
     ['about to expire', clients.issue('c', { toMs: nowMs + 150_000 }), 40_000, ['200 keep-alive', '200 close']],
-    ['of an unknown CA', new Authority('other').issue('c'), 0, ['401 close', '401 close']],
+    ['of an unknown CA', new CertificateAuthority('other').issue('c'), 0, ['401 close', '401 close']],
     ['without a certificate', {}, 0, ['401 close', '401 close']],
   ]
   for (const [what, presented, laterMs, responses] of cases) {

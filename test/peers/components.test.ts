@@ -7,8 +7,8 @@ import {
   Backoff,
   type BootstrapAnswer,
   commonVersion,
-  decodeGreeting,
-  encodeGreeting,
+  decodeHandshake,
+  encodeHandshake,
   FrameError,
   FrameReader,
   type Handshake,
@@ -72,22 +72,22 @@ t.test('a handshake round-trips, whatever bytes follow it', async (t) => {
   holds(
     t,
     fc.property(handshakes, fc.uint8Array(), (handshake, rest) => {
-      const bytes = encodeGreeting(handshake)
+      const bytes = encodeHandshake(handshake)
       const count = handshakeLength(Uint8Array.of(...bytes, ...rest))
       return (
         count === bytes.length &&
-        same(JSON.parse(JSON.stringify(decodeGreeting(bytes))), JSON.parse(JSON.stringify(handshake)))
+        same(JSON.parse(JSON.stringify(decodeHandshake(bytes))), JSON.parse(JSON.stringify(handshake)))
       )
     }),
   )
-  const hello = encodeGreeting({ kind: 'refused', code: 'VERSION', detail: 'x' })
+  const hello = encodeHandshake({ kind: 'refused', code: 'VERSION', detail: 'x' })
   for (let end = 0; end < 8; end++) t.equal(handshakeLength(hello.subarray(0, end)), null)
   t.throws(() => handshakeLength(Uint8Array.of(0x4c, 0x48, 0x48)), HandshakeError)
   t.throws(
     () => handshakeLength(Buffer.from('HTTP/1.1 400 Bad Request')),
     /sent HTTP: peers use the --peer-listen address/,
   )
-  t.throws(() => encodeGreeting({ kind: 'ask', ask: 'x'.repeat(70_000) }), RangeError)
+  t.throws(() => encodeHandshake({ kind: 'ask', ask: 'x'.repeat(70_000) }), RangeError)
 })
 
 t.test('unknown handshake fields are ignored, and the newest common format is chosen', async (t) => {
@@ -100,9 +100,9 @@ t.test('unknown handshake fields are ignored, and the newest common format is ch
     nonce: 'n',
     mood: 'good',
   }
-  const bytes = encodeGreeting(hello as unknown as Handshake)
+  const bytes = encodeHandshake(hello as unknown as Handshake)
   const { mood, ...known } = hello
-  t.same(decodeGreeting(bytes), { ...known, versions: { min: 1, max: 2 } }, `not ${mood}`)
+  t.same(decodeHandshake(bytes), { ...known, versions: { min: 1, max: 2 } }, `not ${mood}`)
   t.equal(commonVersion({ min: 1, max: 1 }, { min: 1, max: 2 }), 1)
   t.equal(commonVersion({ min: 1, max: 2 }, { min: 2, max: 3 }), 2)
   t.equal(commonVersion({ min: 1, max: 1 }, { min: 2, max: 3 }), null)
@@ -126,7 +126,7 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
   )
   holds(
     t,
-    fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => decodeGreeting(framed(bytes)), HandshakeError)),
+    fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => decodeHandshake(framed(bytes)), HandshakeError)),
     1_000,
   )
   holds(
@@ -139,7 +139,7 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
     t,
     fc.property(fc.oneof(near, fc.jsonValue()), (value) => {
       const bytes = framed(text.encode(JSON.stringify(value)))
-      for (const read of [() => decodeGreeting(bytes), () => parseQuery(value), () => parseAnswer(value)])
+      for (const read of [() => decodeHandshake(bytes), () => parseQuery(value), () => parseAnswer(value)])
         throwsOnly(read, HandshakeError)
     }),
     2_000,

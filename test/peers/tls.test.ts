@@ -3,7 +3,7 @@ import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/
 import { Credentials } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
 import { checkMemberCertificate } from '#server/member/certificates.js'
-import { Authority, type Made } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered, realClock } from '../support/real.js'
 import { testTransportContract } from './compliance.js'
@@ -11,14 +11,19 @@ import { TcpFixture } from './tcp-fixture.js'
 
 const A = 'n1@d1'
 const B = 'n2@d2'
-const authority = new Authority('members')
+const authority = new CertificateAuthority('members')
 /** TLS handshakes need CPU, and the test machine may be busy. */
 const limits = { ...PEER_LIMITS, dialMsMax: 3_000, handshakeMsMax: 3_000 }
 
 /** The tests reload the files explicitly. */
 const NEVER_MS = 3_600_000
 
-async function credentialsOf(files: CertificateFiles, name: string, issued: Made, authorities = [authority]) {
+async function credentialsOf(
+  files: CertificateFiles,
+  name: string,
+  issued: IssuedCertificate,
+  authorities = [authority],
+) {
   const paths = files.write(name, issued, authorities)
   const watching = { clock: realClock, telemetry: new Remembered(), reloadMs: NEVER_MS }
   return Credentials.read({ paths, uses: ['server', 'client'], ...watching })
@@ -48,10 +53,10 @@ async function startPair(t: Test, a: Sockets, b: Sockets) {
 t.test('a member with a wrong or untrusted certificate is rejected, whichever side dials', async (t) => {
   const files = new CertificateFiles(t)
   const good = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
-  const cases: readonly [RegExp, Made][] = [
+  const cases: readonly [RegExp, IssuedCertificate][] = [
     [/the certificate of CN=n2 was issued for n3, n20, not n2/, authority.issue('n2', { names: ['n3', 'n20'] })],
     [/was issued for \*.example, not n2/, authority.issue('n2', { names: ['*.example'] })],
-    [/was issued by an unknown CA/, new Authority('unknown').issue('n2')],
+    [/was issued by an unknown CA/, new CertificateAuthority('unknown').issue('n2')],
   ]
   for (const [why, issued] of cases) {
     const { fixture, one, logged, linked } = await startPair(
@@ -70,8 +75,11 @@ t.test('a member with a wrong or untrusted certificate is rejected, whichever si
 
 t.test('with an intermediate CA as the anchor, a member from a sibling CA is rejected', async (t) => {
   const files = new CertificateFiles(t)
-  const [ours, theirs] = [new Authority('ours', {}, authority), new Authority('theirs', {}, authority)]
-  const member = async (name: string, issuer: Authority, trusted: Authority) => {
+  const [ours, theirs] = [
+    new CertificateAuthority('ours', {}, authority),
+    new CertificateAuthority('theirs', {}, authority),
+  ]
+  const member = async (name: string, issuer: CertificateAuthority, trusted: CertificateAuthority) => {
     const { cert, key } = issuer.issue(name)
     const credentials = await credentialsOf(files, name, { cert: cert + issuer.cert + authority.cert, key }, [trusted])
     return tlsSockets(credentials, realClock)
@@ -103,13 +111,13 @@ t.test('members with and without TLS cannot connect, and both log why', async (t
 
 t.test('CAs rotate without a restart, and removing a CA closes its links', async (t) => {
   const files = new CertificateFiles(t)
-  const next = new Authority('next')
+  const next = new CertificateAuthority('next')
   const [a, b] = [
     await credentialsOf(files, 'n1', authority.issue('n1')),
     await credentialsOf(files, 'n2', authority.issue('n2')),
   ]
   const { fixture, linked, logged } = await startPair(t, tlsSockets(a, realClock), tlsSockets(b, realClock))
-  const change = async (issued: Authority, trusted: Authority[]) => {
+  const change = async (issued: CertificateAuthority, trusted: CertificateAuthority[]) => {
     files.write('n1', issued.issue('n1'), trusted)
     files.write('n2', issued.issue('n2'), trusted)
     await Promise.all([a.reload(), b.reload()])
@@ -127,14 +135,14 @@ t.test('CAs rotate without a restart, and removing a CA closes its links', async
 
 t.test('a member validates its own certificate before presenting it', async (t) => {
   const files = new CertificateFiles(t)
-  const validate = async (issued: Made) => {
+  const validate = async (issued: IssuedCertificate) => {
     const { identity, authorities } = await credentialsOf(files, 'own', issued)
     checkMemberCertificate('n1', identity, authorities)
   }
   await t.resolves(validate(authority.issue('all', { names: ['n1.cluster.local', 'n2'] })))
   await t.rejects(validate(authority.issue('n2')), /own.crt: was issued for n2, not n1: it needs a DNS name/)
   await t.rejects(
-    validate(new Authority('other').issue('n1')),
+    validate(new CertificateAuthority('other').issue('n1')),
     /own.crt: does not chain to a currently valid CA in .*own.ca.crt/,
   )
   const oneWay = authority.issue('n1', { uses: ['server'] })

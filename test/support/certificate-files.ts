@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import type { Authority, Made } from '#server/tls/certificate-authority.js'
+import type { CertificateAuthority, IssuedCertificate } from '#server/tls/certificate-authority.js'
 
 export class CertificateFiles {
   readonly #folder = mkdtempSync(join(tmpdir(), 'leasehold-tls-'))
@@ -15,8 +15,8 @@ export class CertificateFiles {
   /** Writes or overwrites the certificate, key and CA bundle for `name`, and returns their paths. */
   write(
     name: string,
-    { cert, key }: Made,
-    authorities: readonly Authority[],
+    { cert, key }: IssuedCertificate,
+    authorities: readonly CertificateAuthority[],
   ): { cert: string; key: string; ca: string } {
     const paths = { cert: this.path(`${name}.crt`), key: this.path(`${name}.key`), ca: this.path(`${name}.ca.crt`) }
     writeFileSync(paths.cert, cert)

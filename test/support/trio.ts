@@ -53,7 +53,7 @@ class MemberProcess implements Acceptor {
 
   accept(socket: Socket): SocketHandle {
     return this.sessions.accept(socket, (credential, name) =>
-      this.#authenticator.identify({ address: 'test', visitor: null }, credential, name),
+      this.#authenticator.identify({ address: 'test', tlsPeer: null }, credential, name),
     )
   }
 }

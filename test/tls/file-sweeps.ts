@@ -9,7 +9,7 @@ import { pemText } from '@leasehold/protocol'
 import { Credentials } from '@leasehold/server/tls'
 import t from 'tap'
 import { tlsReader } from '#server/cli/api/tls.js'
-import { Authority, type Made } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered, realClock } from '../support/real.js'
 
@@ -17,14 +17,14 @@ const HOUR_MS = 3_600_000
 const EXPIRED = { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS }
 const FUTURE = { fromMs: Date.now() + HOUR_MS, toMs: Date.now() + 2 * HOUR_MS }
 
-const root = new Authority('root')
-const unrelated = new Authority('unrelated')
-const ours = new Authority('ours', {}, root)
-const sibling = new Authority('sibling', {}, root)
-const below = new Authority('below', {}, ours)
+const root = new CertificateAuthority('root')
+const unrelated = new CertificateAuthority('unrelated')
+const ours = new CertificateAuthority('ours', {}, root)
+const sibling = new CertificateAuthority('sibling', {}, root)
+const below = new CertificateAuthority('below', {}, ours)
 
 /** A leaf certificate from `issuer`, followed by `rest`. */
-function chain(issuer: Authority, ...rest: (Authority | string)[]): Made {
+function chain(issuer: CertificateAuthority, ...rest: (CertificateAuthority | string)[]): IssuedCertificate {
   const { cert, key } = issuer.issue('leaf')
   return { cert: cert + rest.map((one) => (typeof one === 'string' ? one : one.cert)).join(''), key }
 }
@@ -65,7 +65,7 @@ const CONSUMERS: Readonly<Record<string, Consumer>> = {
 }
 
 /** Performs a TLS handshake, and returns whether each side accepts the other. The peer trusts only the root. */
-async function handshake(consumer: string, own: TlsOptions & ConnectionOptions, peer: Made) {
+async function handshake(consumer: string, own: TlsOptions & ConnectionOptions, peer: IssuedCertificate) {
   const listens = consumer === 'server'
   const other = { ...peer, ca: root.cert }
   const listener = createServer({ ...(listens ? own : other), requestCert: true, rejectUnauthorized: false })
@@ -87,13 +87,13 @@ async function handshake(consumer: string, own: TlsOptions & ConnectionOptions, 
 const plainPeer = chain(root)
 
 /** As `openssl x509 -trustout` writes it. `settings` is in hex. */
-function trusted({ cert }: Authority, settings: string): string {
+function trusted({ cert }: CertificateAuthority, settings: string): string {
   const body = Buffer.concat([new X509Certificate(cert).raw, Buffer.from(settings, 'hex')]).toString('base64')
   return `${pemText({ label: 'TRUSTED CERTIFICATE', body })}\n`
 }
 const BOTH_USES = '06082b0601050507030106082b06010505070302'
 
-const spiffe = (...cas: Authority[]) =>
+const spiffe = (...cas: CertificateAuthority[]) =>
   JSON.stringify({
     keys: [
       { use: 'jwt-svid', kty: 'EC' },
@@ -179,7 +179,7 @@ function sweepAnchors(consumers: readonly string[]): void {
 
 function sweepRenewals(consumers: readonly string[]): void {
   t.test('a renewal replaces the files in use only if its whole chain works', async (t) => {
-    const renewals: [what: string, files: Made & { ca?: string }, taken: boolean][] = [
+    const renewals: [what: string, files: IssuedCertificate & { ca?: string }, taken: boolean][] = [
       ['the same intermediate', chain(ours, ours), true],
       ['another intermediate', chain(sibling, sibling), true],
       ['issued by the root', chain(root), true],

@@ -3,13 +3,13 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
 import { certificateReader, dnsNamesOf, TlsFault } from '@leasehold/server/tls'
 import t from 'tap'
-import { Authority, type Made } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 
 const HOUR_MS = 3_600_000
-const authority = new Authority('authority')
+const authority = new CertificateAuthority('authority')
 const own = authority.issue('n1', { names: ['n1', 'n1.example'] })
 
-const readIdentity = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', 'client']) =>
+const readIdentity = ({ cert, key }: IssuedCertificate, uses: ('server' | 'client')[] = ['server', 'client']) =>
   certificateReader.identity(
     { path: 'own.crt', text: cert },
     { path: 'own.key', text: key },
@@ -32,7 +32,7 @@ t.test('each certificate or key error names the file', async (t) => {
   } as never) as unknown as string
   const at = (fromMs: number, toMs: number) =>
     authority.issue('n1', { fromMs: Date.now() + fromMs, toMs: Date.now() + toMs })
-  const cases: readonly [RegExp, Made][] = [
+  const cases: readonly [RegExp, IssuedCertificate][] = [
     [/^own.crt: CN=n1 expired at .* GMT, by this machine's clock/, at(-2 * HOUR_MS, -HOUR_MS)],
     [/^own.crt: CN=n1 is not valid before .* GMT, by this/, at(HOUR_MS, 2 * HOUR_MS)],
     [
@@ -71,7 +71,7 @@ t.test('each certificate or key error names the file', async (t) => {
 t.test('a CA file must contain CAs, at least one of them currently valid', async (t) => {
   const authorities = (text: string) =>
     certificateReader.authorities({ path: 'ca.crt', text }, Date.now()).certificates.length
-  const expired = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
+  const expired = new CertificateAuthority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
   t.throws(() => authorities(expired.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
   t.equal(authorities(expired.cert + authority.cert), 2)
   t.throws(() => authorities(own.cert), /CN=n1 is not a CA/)
@@ -79,7 +79,7 @@ t.test('a CA file must contain CAs, at least one of them currently valid', async
 })
 
 t.test('unusable bundles and keys are explained', async (t) => {
-  const [a, b] = [new Authority('a'), new Authority('b')]
+  const [a, b] = [new CertificateAuthority('a'), new CertificateAuthority('b')]
   const bundles: [text: string, message: RegExp][] = [
     ['{"keys":[', /ca.crt: is truncated or damaged: expected PEM or a SPIFFE bundle/],
     ['{"keys":[]}', /ca.crt: the SPIFFE bundle has no key with "use": "x509-svid"/],

@@ -23,7 +23,7 @@ declare module 'fastify' {
 }
 
 export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest): Caller {
-  return { address: socket.remoteAddress ?? 'unknown', visitor: port?.peerOf(socket) ?? null }
+  return { address: socket.remoteAddress ?? 'unknown', tlsPeer: port?.peerOf(socket) ?? null }
 }
 
 /** Call before registering routes, after the hook that creates the span. No body is read before authorization. */

@@ -74,7 +74,7 @@ function initRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const { visitor: tlsPeer } = callerOf(context, request)
+      const { tlsPeer } = callerOf(context, request)
       // Authentication is not enabled yet, but a valid client certificate still identifies the caller.
       if (request.span.auth.authentication === null && tlsPeer?.error === null)
         request.span.principal = principalOfCertificate(tlsPeer.certificate!)

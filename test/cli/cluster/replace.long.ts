@@ -5,7 +5,7 @@
 import { rmSync, writeFileSync } from 'node:fs'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
-import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess as leasehold } from '../support/process.js'
@@ -56,7 +56,7 @@ t.test(
   'with TLS and authentication, forwarding checks permissions, and the leader replaces a member that moved',
   async (t) => {
     const files = new CertificateFiles(t)
-    const authority = new Authority('members')
+    const authority = new CertificateAuthority('members')
     const keyFile = files.path('admin.key')
     const admin = { LEASEHOLD_CREDENTIAL: newKey() }
     writeFileSync(keyFile, admin.LEASEHOLD_CREDENTIAL, { mode: 0o600 })

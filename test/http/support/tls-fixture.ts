@@ -2,7 +2,7 @@
 import { type RequestOptions, request } from 'node:https'
 import { Credentials, TlsClientPort, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
-import { Authority, type Made } from '#server/tls/certificate-authority.js'
+import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { type Served, serve } from '../../support/member.js'
 import { Remembered, realClock } from '../../support/real.js'
@@ -17,16 +17,16 @@ export interface TextResponse {
 
 export class TlsFixture {
   /** The CA that issues the member's certificate. */
-  readonly authority = new Authority('members')
+  readonly authority = new CertificateAuthority('members')
   readonly telemetry = new Remembered()
   readonly #files: CertificateFiles
   #own = this.authority.issue('member')
-  #clients: readonly Authority[]
+  #clients: readonly CertificateAuthority[]
   credentials!: Credentials
   served!: Served
 
   /** If `clients` is not empty, clients need a certificate from one of these CAs. */
-  static async open(t: Test, clients: readonly Authority[] = []): Promise<TlsFixture> {
+  static async open(t: Test, clients: readonly CertificateAuthority[] = []): Promise<TlsFixture> {
     const fixture = new TlsFixture(t, clients)
     const { ca, ...own } = fixture.#write()
     const watching = { clock: realClock, telemetry: fixture.telemetry, reloadMs: NEVER_MS }
@@ -40,18 +40,18 @@ export class TlsFixture {
     return fixture
   }
 
-  private constructor(t: Test, clients: readonly Authority[]) {
+  private constructor(t: Test, clients: readonly CertificateAuthority[]) {
     this.#files = new CertificateFiles(t)
     this.#clients = clients
   }
 
   /** Replaces the member's certificate on disk. */
-  write(own: Made): void {
+  write(own: IssuedCertificate): void {
     this.#own = own
     this.#write()
   }
 
-  trust(clients: readonly Authority[]): void {
+  trust(clients: readonly CertificateAuthority[]): void {
     this.#clients = clients
     this.#write()
   }

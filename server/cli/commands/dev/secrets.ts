@@ -6,7 +6,7 @@ import { X509Certificate } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { newKey } from '../../../access/keys.js'
-import { Authority } from '../../../tls/certificate-authority.js'
+import { CertificateAuthority } from '../../../tls/certificate-authority.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import type { SecretFiles } from './plan.js'
 
@@ -24,7 +24,7 @@ export function ensureSecrets(files: SecretFiles, members: readonly string[]): v
     // The CA file is removed first and written last, so an interrupted run is redone from scratch.
     rmSync(files.ca, { force: true })
     const toMs = Date.now() + VALIDITY_MS
-    const authority = new Authority('leasehold dev', { toMs })
+    const authority = new CertificateAuthority('leasehold dev', { toMs })
     const server = authority.issue('members', { names: [...members, 'localhost'], toMs })
     const client = authority.issue('client', { uses: ['client'], toMs })
     write(files.cert, server.cert)
