@@ -18,7 +18,7 @@ class ReplicaTarget implements ContractTarget {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const pending = inbox.ask(this.#fixture.replica, parseCommand(op, fields, sender), attempt)
+        const pending = inbox.submit(this.#fixture.replica, parseCommand(op, fields, sender), attempt)
         // A batch that holds only queued acquires lingers before it is flushed.
         void this.#fixture.clock.run(REPLICA_LIMITS.waiterLingerMs)
         return pending

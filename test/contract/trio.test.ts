@@ -32,7 +32,7 @@ class TrioTarget implements ContractTarget {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const pending = inbox.ask(replica, parseCommand(op, fields, sender), attempt)
+        const pending = inbox.submit(replica, parseCommand(op, fields, sender), attempt)
         void this.#advance(STEP_MS)
         return pending
       },

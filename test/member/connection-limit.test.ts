@@ -22,7 +22,7 @@ t.test(
   { skip: process.platform === 'linux' ? false : 'only Linux reports the open-file limit' },
   async (t) => {
     const under = ['sh', '-c', 'ulimit -n 200; exec "$@"', 'sh']
-    const server = await ServerProcess.start({ dataPath: t.testdir(), under })
+    const server = await ServerProcess.start({ dataPath: t.testdir(), wrapper: under })
     t.teardown(() => server.end('SIGKILL'))
     const port = Number(new URL(server.url).port)
     const sockets: Socket[] = []

@@ -375,7 +375,7 @@ export class OperatedCluster {
 
   #acquire(replica: ReplicaLifecycle, name: string): void {
     const command = acquire(name, `holder-${++this.#requests}`, { ttlMs: HOUR_MS })
-    void this.#inbox.ask(replica, command).last.then((reply) => {
+    void this.#inbox.submit(replica, command).last.then((reply) => {
       if (reply.code !== OK) return
       const token = tokenOf(reply)
       if (this.#granted.has(name)) this.failures.push(new Error(`${name} has two holders`))

@@ -4,7 +4,7 @@ import { CHANNEL } from '@leasehold/server/ports'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
-import { memberIn, type NetworkSettings, VirtualNetwork, type VirtualTransport } from '../support/virtual-network.js'
+import { memberIdOf, type NetworkSettings, VirtualNetwork, type VirtualTransport } from '../support/virtual-network.js'
 import {
   introduce,
   type Member,
@@ -33,7 +33,7 @@ class VirtualFixture implements TransportFixture {
     const transport = this.network.transport(peer)
     const seen = new Recorder()
     await transport.start(seen)
-    return { peer, address: `${memberIn(peer)}:7421`, transport, seen }
+    return { peer, address: `${memberIdOf(peer)}:7421`, transport, seen }
   }
   async until(holds: () => boolean): Promise<void> {
     for (let ms = 0; !holds(); ms++) {
@@ -45,7 +45,7 @@ class VirtualFixture implements TransportFixture {
     this.clock.advance(ms)
   }
   hold(a: PeerId, b: PeerId): void {
-    this.network.part(a, b)
+    this.network.partition(a, b)
   }
   release(a: PeerId, b: PeerId): void {
     this.network.unblock(a, b)
@@ -91,7 +91,7 @@ t.test('a short partition delays messages and loses none', async (t) => {
   const [fixture, members] = await three(8)
   const [a, b] = members as [Member, Member, Member]
   await fixture.until(() => linked(members) === '011 101 110')
-  fixture.network.part('n1', 'n2')
+  fixture.network.partition('n1', 'n2')
   for (let n = 0; n < 20; n++) a.transport.send(b.peer, CHANNEL.raft, numbered(n, 10))
   fixture.clock.advance(fixture.silenceMsMax * 0.9)
   t.same(b.seen.numbers(CHANNEL.raft), [])
@@ -209,10 +209,10 @@ async function runWithFaults(seed: number, steps: readonly number[]): Promise<re
       members[members.indexOf(from)] = again
       recorders.push(again.seen)
       introduce(...members)
-    } else if (!network.world.frozen(a)) {
+    } else if (!network.env.frozen(a)) {
       for (let i = 0; i < 5; i++) from.transport.send(b, CHANNEL.forward, numbered(++sent, 20 + (step % 5) * 10_000))
     }
-    const frozen = members.filter(({ peer }) => network.world.frozen(peer)).map(({ seen }) => seen)
+    const frozen = members.filter(({ peer }) => network.env.frozen(peer)).map(({ seen }) => seen)
     const eventCounts = frozen.map(({ events }) => events.length)
     clock.advance(step % 97)
     if (frozen.some(({ events }, i) => events.length !== eventCounts[i]))

@@ -7,7 +7,7 @@ import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
 import { acquire, history, release, renew, request, tokenOf } from './support/commands.js'
 
 async function submit(fixture: ReplicaFixture, command: ClientCommand): Promise<Reply> {
-  const { last } = new Inbox().ask(fixture.replica, command)
+  const { last } = new Inbox().submit(fixture.replica, command)
   await fixture.clock.settle()
   return last
 }
@@ -64,7 +64,7 @@ t.test('a crash at any disk operation loses no acknowledged grant (generated)', 
         if (crashed) throw new Error('the process is gone')
       }
       for (let i = 0; i < commands && !crashed; i++) {
-        inbox.ask(fixture.replica, acquire(`n/${i}`, 'h'))
+        inbox.submit(fixture.replica, acquire(`n/${i}`, 'h'))
         if (i % 3 === 0) await fixture.clock.run(20)
       }
       await fixture.clock.settle()
@@ -97,13 +97,13 @@ t.test('a reply waits for the commit of its own batch, which began after it was 
   }
   const inbox = new Inbox()
   const submitted = ++order
-  inbox.ask(fixture.replica, acquire('a', 'h'))
+  inbox.submit(fixture.replica, acquire('a', 'h'))
   await fixture.clock.settle()
   t.same(inbox.replies, [], 'held at the commit: no reply')
   const early = began[0]!
   t.ok(early > submitted)
   const late = ++order
-  inbox.ask(fixture.replica, acquire('b', 'h'))
+  inbox.submit(fixture.replica, acquire('b', 'h'))
   await fixture.clock.settle()
   t.equal(began.length, 1, 'one flush at a time')
   open!()
@@ -124,9 +124,9 @@ t.test('a failed commit is fatal, and no reply is sent', async (t) => {
     if (step.kind === 'commit') throw new Error('EIO')
   }
   const inbox = new Inbox()
-  inbox.ask(fixture.replica, acquire('a', 'h'))
+  inbox.submit(fixture.replica, acquire('a', 'h'))
   await fixture.clock.settle()
-  inbox.ask(fixture.replica, acquire('b', 'h'))
+  inbox.submit(fixture.replica, acquire('b', 'h'))
   await fixture.clock.run(2_000)
   t.match(fixture.fatals, [/EIO/])
   t.same(inbox.replies, [])
@@ -148,8 +148,8 @@ t.test('waiters survive a crash: one that retries keeps its place, and one that 
   const token = tokenOf(await submit(fixture, acquire('a', 'h')))
   const wait = { waitMs: 3_600_000 }
   const before = new Inbox()
-  before.ask(fixture.replica, acquire('a', 'gone', { ...wait, request: request(1) }))
-  before.ask(fixture.replica, acquire('a', 'back', { ...wait, request: request(2) }))
+  before.submit(fixture.replica, acquire('a', 'gone', { ...wait, request: request(1) }))
+  before.submit(fixture.replica, acquire('a', 'back', { ...wait, request: request(2) }))
   await fixture.clock.run(5)
   t.same(
     before.replies.map(({ reply }) => reply.code),
@@ -159,7 +159,7 @@ t.test('waiters survive a crash: one that retries keeps its place, and one that 
   t.equal(fixture.replica.status.waiters, 2)
   await fixture.clock.run(2_000)
   const after = new Inbox()
-  const { last } = after.ask(fixture.replica, acquire('a', 'back', { ...wait, request: request(2) }), 2)
+  const { last } = after.submit(fixture.replica, acquire('a', 'back', { ...wait, request: request(2) }), 2)
   await fixture.clock.run(6_000)
   t.equal(fixture.replica.status.waiters, 1, 'the other one was kept 5 s')
   await submit(fixture, release('a', token))
@@ -194,7 +194,7 @@ t.test('the event feed matches the stored history under load', async (t) => {
   const from = fixture.replica.audit.last
   const inbox = new Inbox()
   for (let i = 0; i < 300; i++) {
-    inbox.ask(fixture.replica, acquire(`n/${i % 20}`, `h${i}`, { ttlMs: 100 }))
+    inbox.submit(fixture.replica, acquire(`n/${i % 20}`, `h${i}`, { ttlMs: 100 }))
     if (i % 4 === 0) await fixture.clock.run(13)
   }
   await fixture.clock.run(2_000)
@@ -206,9 +206,9 @@ t.test('the event feed matches the stored history under load', async (t) => {
 t.test('a shutdown under load completes accepted commands and rejects new ones', async (t) => {
   const fixture = await ReplicaFixture.serving()
   const inbox = new Inbox()
-  const submitted = Array.from({ length: 500 }, (_, i) => inbox.ask(fixture.replica, acquire(`n/${i}`, 'h')))
+  const submitted = Array.from({ length: 500 }, (_, i) => inbox.submit(fixture.replica, acquire(`n/${i}`, 'h')))
   const closing = fixture.replica.close()
-  const rejected = inbox.ask(fixture.replica, acquire('late', 'h'))
+  const rejected = inbox.submit(fixture.replica, acquire('late', 'h'))
   await fixture.clock.settle()
   await closing
   const replies = await Promise.all(submitted.map(({ last }) => last))

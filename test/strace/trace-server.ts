@@ -29,7 +29,7 @@ export async function traceServer(program: readonly string[]): Promise<TraceResu
   const dataPath = join(folder, 'data')
   try {
     const under = ['strace', '-f', '-yy', '-s', '0', '-e', CALLS, '-o', trace]
-    const server = await ServerProcess.start({ dataPath, under, program })
+    const server = await ServerProcess.start({ dataPath, wrapper: under, program })
     try {
       await Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => runClient(server.url, i)))
     } finally {

@@ -29,7 +29,7 @@ export class Inbox implements Recipient {
     this.flushes++
   }
 
-  ask(replica: Replica, command: ClientCommand, attempt = 1, deadlineMs = NEVER) {
+  submit(replica: Replica, command: ClientCommand, attempt = 1, deadlineMs = NEVER) {
     const id = this.#nextId++
     const first = new Promise<Reply>((resolve) => this.#first.set(id, resolve))
     const last = new Promise<Reply>((resolve) => this.#last.set(id, resolve))

@@ -10,7 +10,7 @@ export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', im
 export interface ServerOptions {
   readonly dataPath: string
   /** A wrapper command, such as a tracer. */
-  readonly under?: readonly string[]
+  readonly wrapper?: readonly string[]
   /** Node's arguments for the server program. Defaults to MAIN; tests override it to inject a bug. */
   readonly program?: readonly string[]
   /** Extra flags. */
@@ -42,7 +42,7 @@ export class ServerProcess {
   static async start(options: ServerOptions): Promise<ServerProcess> {
     const program = [...WITHOUT_RUNNER, process.execPath, ...(options.program ?? [MAIN])]
     const flags = ['serve', '--listen', '127.0.0.1:0', '--data', options.dataPath, '--log-format', 'json']
-    const [command, ...args] = [...(options.under ?? []), ...program, ...flags, ...(options.flags ?? [])]
+    const [command, ...args] = [...(options.wrapper ?? []), ...program, ...flags, ...(options.flags ?? [])]
     const child = spawn(command!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
     const stderr: string[] = []
     child.stderr!.on('data', (data) => stderr.push(String(data)))

@@ -56,7 +56,7 @@ export const NETWORK_DEFAULTS: NetworkSettings = {
 }
 
 /** Returns the member ID, given either a peer ID (`n1@d1`) or a member ID (`n1`). */
-export function memberIn(name: string): string {
+export function memberIdOf(name: string): string {
   const at = name.indexOf('@')
   return at < 0 ? name : name.slice(0, at)
 }
@@ -67,7 +67,7 @@ export class VirtualNetwork {
   readonly counts: NetworkCounts = { messages: 0, linksUp: 0, linksDown: 0, severed: 0, refused: 0 }
   /** Called with the sender whenever a message breaks its link. */
   onLinkBroken: (from: string) => void = () => {}
-  readonly world: LinkEnvironment
+  readonly env: LinkEnvironment
   readonly #transports = new Map<string, VirtualTransport>()
   /** `from>to`, by member. */
   readonly #blocked = new Set<string>()
@@ -78,7 +78,7 @@ export class VirtualNetwork {
     const blocked = this.#blocked
     const frozen = this.#frozen
     this.settings = own
-    this.world = {
+    this.env = {
       get nowMs() {
         return clock.monotonicMs()
       },
@@ -93,14 +93,14 @@ export class VirtualNetwork {
         return base + bytes / own.bytesPerMs
       },
       // These run for every message, and the sets are almost always empty.
-      blocked: (from, to) => blocked.size > 0 && blocked.has(`${memberIn(from)}>${memberIn(to)}`),
-      frozen: (peer) => frozen.size > 0 && frozen.has(memberIn(peer)),
+      blocked: (from, to) => blocked.size > 0 && blocked.has(`${memberIdOf(from)}>${memberIdOf(to)}`),
+      frozen: (peer) => frozen.size > 0 && frozen.has(memberIdOf(peer)),
     }
   }
 
   /** Creates the transport of a new process. The member's previous transport must be closed or crashed. */
   transport(self: PeerId): VirtualTransport {
-    const member = memberIn(self)
+    const member = memberIdOf(self)
     if (this.#transports.has(member)) throw new Error(`${member} already has a transport`)
     const transport = new VirtualTransport(self, this, () => this.#transports.delete(member))
     this.#transports.set(member, transport)
@@ -109,32 +109,32 @@ export class VirtualNetwork {
 
   /** Returns the transport of the running process with exactly this peer ID. */
   find(peer: PeerId): VirtualTransport | null {
-    const transport = this.#transports.get(memberIn(peer))
+    const transport = this.#transports.get(memberIdOf(peer))
     return transport?.self === peer ? transport : null
   }
 
   /** Whether the link between two processes is up and unblocked in both directions. */
   isConnected(a: PeerId, b: PeerId): boolean {
-    if (this.world.blocked(a, b) || this.world.blocked(b, a)) return false
+    if (this.env.blocked(a, b) || this.env.blocked(b, a)) return false
     return this.find(a)?.isLinked(b) === true && this.find(b)?.isLinked(a) === true
   }
 
   /** Blocks traffic in one direction. */
   block(from: string, to: string): void {
-    this.#blocked.add(`${memberIn(from)}>${memberIn(to)}`)
+    this.#blocked.add(`${memberIdOf(from)}>${memberIdOf(to)}`)
     this.#routeChanged(from, to)
   }
   unblock(from: string, to: string): void {
-    if (this.#blocked.delete(`${memberIn(from)}>${memberIn(to)}`)) this.#routeChanged(from, to)
+    if (this.#blocked.delete(`${memberIdOf(from)}>${memberIdOf(to)}`)) this.#routeChanged(from, to)
   }
   /** Blocks traffic in both directions. */
-  part(a: string, b: string): void {
+  partition(a: string, b: string): void {
     this.block(a, b)
     this.block(b, a)
   }
   /** Partitions a member from all of `others`. */
   isolate(member: string, others: readonly string[]): void {
-    for (const other of others) if (memberIn(other) !== memberIn(member)) this.part(member, other)
+    for (const other of others) if (memberIdOf(other) !== memberIdOf(member)) this.partition(member, other)
   }
   /** Unblocks all routes. Frozen members stay frozen. */
   heal(): void {
@@ -146,11 +146,11 @@ export class VirtualNetwork {
 
   /** Simulates a paused process: incoming messages wait and peers see silence. The caller must pause its timers. */
   freeze(member: string): void {
-    this.#frozen.add(memberIn(member))
+    this.#frozen.add(memberIdOf(member))
     this.#allRoutesChanged(member)
   }
   thaw(member: string): void {
-    if (this.#frozen.delete(memberIn(member))) this.#allRoutesChanged(member)
+    if (this.#frozen.delete(memberIdOf(member))) this.#allRoutesChanged(member)
   }
 
   /** Breaks the link between two members. A random prefix of the messages in flight still arrives. */
@@ -164,30 +164,31 @@ export class VirtualNetwork {
 
   /** Simulates a process crash. With `silent` the machine dies too, so peers notice only by timeout. */
   crash(member: string, { silent = false }: { silent?: boolean } = {}): void {
-    this.#transports.get(memberIn(member))?.end(silent)
+    this.#transports.get(memberIdOf(member))?.end(silent)
   }
 
   #end(a: string, b: string): LinkEnd | null {
-    for (const end of this.#transports.get(memberIn(a))?.ends ?? []) if (memberIn(end.peer) === memberIn(b)) return end
+    for (const end of this.#transports.get(memberIdOf(a))?.ends ?? [])
+      if (memberIdOf(end.peer) === memberIdOf(b)) return end
     return null
   }
 
   #routeChanged(from: string, to: string): void {
     const streams = new Set<LinkEnd>()
-    for (const end of this.#transports.get(memberIn(from))?.all ?? []) {
-      if (memberIn(end.peer) === memberIn(to)) streams.add(end)
+    for (const end of this.#transports.get(memberIdOf(from))?.all ?? []) {
+      if (memberIdOf(end.peer) === memberIdOf(to)) streams.add(end)
     }
     // If the sender has crashed, its stream is reachable only through the receiving end.
-    for (const end of this.#transports.get(memberIn(to))?.all ?? []) {
-      if (memberIn(end.peer) === memberIn(from)) streams.add(end.other)
+    for (const end of this.#transports.get(memberIdOf(to))?.all ?? []) {
+      if (memberIdOf(end.peer) === memberIdOf(from)) streams.add(end.other)
     }
     for (const stream of streams) stream.routeChanged()
   }
 
   #allRoutesChanged(member: string): void {
     const others = new Set(this.#transports.keys())
-    for (const end of this.#transports.get(memberIn(member))?.all ?? []) others.add(memberIn(end.peer))
-    others.delete(memberIn(member))
+    for (const end of this.#transports.get(memberIdOf(member))?.all ?? []) others.add(memberIdOf(end.peer))
+    others.delete(memberIdOf(member))
     for (const other of others) {
       this.#routeChanged(member, other)
       this.#routeChanged(other, member)
@@ -243,7 +244,7 @@ export class VirtualTransport implements Transport, EndOwner {
       const wasUp = end.state === 'up'
       this.#ends.delete(peer)
       end.finish()
-      if (wasUp) this.#network.world.after(0, () => this.#emit((listener) => listener.linkDown(peer)))
+      if (wasUp) this.#network.env.after(0, () => this.#emit((listener) => listener.linkDown(peer)))
     }
     for (const peer of named) {
       if (this.#peers.has(peer)) continue
@@ -256,7 +257,7 @@ export class VirtualTransport implements Transport, EndOwner {
   setMinFormat(): void {}
 
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean {
-    const { settings, counts, world: env } = this.#network
+    const { settings, counts, env } = this.#network
     if (bytes.length > settings.frameBytesMax) throw new RangeError(`message too large: ${bytes.length} bytes`)
     const end = this.#ends.get(to)
     if (end?.state !== 'up') return false
@@ -265,7 +266,7 @@ export class VirtualTransport implements Transport, EndOwner {
     else counts.refused++
     if (settings.breakChance > 0 && env.random() < settings.breakChance) {
       this.#network.sever(this.self, to)
-      this.#network.onLinkBroken(memberIn(this.self))
+      this.#network.onLinkBroken(memberIdOf(this.self))
     }
     return taken
   }
@@ -328,12 +329,12 @@ export class VirtualTransport implements Transport, EndOwner {
   #retryMs(): number {
     const { min, max } = this.#network.settings.retryMs
     // Skew toward short delays, like the real transport's exponential backoff.
-    return min + (max - min) * this.#network.world.random() ** 3
+    return min + (max - min) * this.#network.env.random() ** 3
   }
 
   #scheduleDial(peer: PeerId, delayMs: number): void {
     if (this.#closed || !this.#peers.has(peer) || this.#retries.has(peer)) return
-    const { world: env } = this.#network
+    const { env } = this.#network
     const stop = env.after(delayMs + env.delayMs(1), () => {
       this.#retries.delete(peer)
       if (!this.#ends.has(peer) && !this.#dial(peer)) this.#scheduleDial(peer, this.#retryMs())
@@ -342,7 +343,7 @@ export class VirtualTransport implements Transport, EndOwner {
   }
 
   #dial(peer: PeerId): boolean {
-    const { world: env, settings } = this.#network
+    const { env, settings } = this.#network
     const remote = this.#network.find(peer)
     if (remote === null || !remote.#knows(this.self) || env.frozen(this.self) || env.frozen(peer)) return false
     if (env.blocked(this.self, peer) || env.blocked(peer, this.self)) return false

@@ -9,7 +9,7 @@ const FULL = ERRORS.LIMIT_REACHED.wire
 t.test('at the limit on idempotency records, only commands that add none are accepted', async (t) => {
   const fixture = await ReplicaFixture.serving({ dedupRecordsMax: 4 })
   const submit = async (command: ClientCommand) => {
-    const { last } = new Inbox().ask(fixture.replica, command)
+    const { last } = new Inbox().submit(fixture.replica, command)
     await fixture.clock.settle()
     return last
   }
@@ -33,7 +33,7 @@ t.test('at the limit on idempotency records, only commands that add none are acc
 
 t.test('records expire even if no lease is held and nothing else is written', async (t) => {
   const fixture = await ReplicaFixture.serving({ dedupRecordsMax: 1 })
-  new Inbox().ask(fixture.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
+  new Inbox().submit(fixture.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
   await fixture.clock.settle()
   t.equal(fixture.replica.state.recordCount, 1)
   await fixture.clock.run(LIMITS.retentionMs + 5_000)

@@ -129,7 +129,7 @@ export class Member {
   }
 
   submit(command: ClientCommand, attempt = 1, deadlineMs?: number) {
-    return this.inbox.ask(this.replica, command, attempt, deadlineMs)
+    return this.inbox.submit(this.replica, command, attempt, deadlineMs)
   }
 
   /** Submits a command, and runs the cluster until its final reply arrives. */

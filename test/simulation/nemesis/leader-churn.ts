@@ -73,13 +73,13 @@ export class LeaderChurn {
     const reached = others.length > 2 && this.#rng.chance(0.5) ? this.#rng.pick(others) : null
     const partitioned = others.filter((other) => other !== reached)
     const part = (): void => {
-      for (const other of partitioned) network.part(member.name, other.name)
+      for (const other of partitioned) network.partition(member.name, other.name)
     }
     // Breaking the links first lets the others notice at once and elect a leader before the old one steps down.
     const broken = this.#rng.chance(0.5)
     if (broken) for (const other of partitioned) network.sever(member.name, other.name)
     else part()
-    const stop = broken ? network.world.after(NOTICED_MS, part) : null
+    const stop = broken ? network.env.after(NOTICED_MS, part) : null
     return () => {
       stop?.()
       for (const other of partitioned) {
