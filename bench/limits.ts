@@ -1,26 +1,26 @@
-/** Bounds of the bench itself, and how its measurements are shaped. Nothing here is a target: those stand in the scenarios. */
+/** Limits and measurement settings of the benchmark harness. Performance targets are in the scenarios. */
 export const BENCH = {
   secondsDefault: 5,
   secondsMax: 3_600,
   repeats: 3,
   repeatsMax: 100,
-  /** What runs before anything counts, as a share of the measured seconds: code is compiled and caches fill meanwhile. */
+  /** Length of the unmeasured warm-up (JIT, caches), as a fraction of the measured time. */
   warmShare: 0.5,
-  /** Slots of one load: units begun and not finished. */
+  /** Maximum units in flight in one load. */
   inFlightMax: 65_536,
-  /** What an open loop may be asked for. */
+  /** Maximum rate of an open loop. */
   ratePerSMax: 1_000_000,
-  /** How long a load waits for its last units. What is unfinished then counts with the time it took so far. */
+  /** How long a load waits for its last units. Unfinished units are then recorded with their latency so far. */
   drainMs: 10_000,
-  /** The longest latency that a histogram holds; longer ones count as this. */
+  /** Upper bound of the latency histograms; longer latencies are clamped to it. */
   latencyMsMax: 3_600_000,
 
-  /** Connections that a load is spread over: a service has more than one process. */
+  /** Connections that a load is spread over, since a real service has several processes. */
   connections: 8,
-  /** Pending requests of one raw session; a power of two. */
+  /** Size of a raw session's table of pending requests. Must be a power of two. */
   sessionPendingMax: 8_192,
 
-  /** Samples of each raw limit per measurement; several measurements are pooled in a run. */
+  /** Samples per baseline measurement. A repeat pools the samples of several measurements. */
   rawSamples: 200,
   rawWarmSamples: 30,
   rawBytes: 100,
@@ -29,6 +29,6 @@ export const BENCH = {
   stopMsMax: 15_000,
   rssEveryMs: 100,
   serverLogBytesMax: 64 * 1_024,
-  /** Functions that a profile's summary lists. */
+  /** Number of functions in a profile summary. */
   profileRowsMax: 25,
 } as const

@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: runs scenarios against real server processes, beside the machine's raw limits, and reports. Exit
- * codes: 0 done, 1 a target was missed (only with --assert) or a run failed, 2 usage.
+ * Entry point of `npm run bench`: runs scenarios against real server processes and prints a report. Exit codes: 0 on
+ * success, 1 if a run failed or (with --assert) a target was missed, 2 for a usage error.
  */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -25,7 +25,7 @@ async function run(options: Options): Promise<number> {
   const stopProfile = options.profile === undefined ? null : await profileDriver(options.profile)
   const reports: ScenarioReport[] = []
   const given = { ...options, rawSamples: BENCH.rawSamples }
-  // A profile is of this process and of the servers.
+  // `all` isolates each scenario in a child process, unless profiling: only this process and the servers are profiled.
   const here = options.scenario !== 'all' || options.profile !== undefined
   try {
     for (const scenario of SCENARIOS) {
@@ -72,7 +72,7 @@ async function main(argv: readonly string[]): Promise<number> {
 
 const NETWORK_MEMBERS = 3
 
-/** Whether the whole run is to move into a network that can be cut. */
+/** Whether to re-run this program inside network namespaces, so that the scenario can partition the members. */
 function wantsNetwork({ scenario, members }: Options): boolean {
   const wants = SCENARIOS.some(({ name, network }) => name === scenario && network === true)
   return wants && members !== 1 && networkHere() === null && networkMissing() === null

@@ -1,21 +1,21 @@
-/** The bench's command line. All that is wrong is named at once. Pure. */
+/** Parses the benchmark's command line, and reports all usage errors at once. */
 import { parseArgs } from 'node:util'
 import { BENCH } from './limits.js'
 
 export interface Options {
   readonly scenario: string
   readonly seconds: number
-  /** Undefined: the scenario's own number. */
+  /** Undefined for the scenario's default. */
   readonly repeats: number | undefined
-  /** Servers of a cluster. Undefined: the scenario's own number. */
+  /** Cluster size. Undefined for the scenario's default. */
   readonly members: number | undefined
   readonly json: string | undefined
   readonly markdown: string | undefined
-  /** Where CPU profiles of both sides are written. */
+  /** Directory for the CPU profiles of the driver and the servers. */
   readonly profile: string | undefined
   /** Exit 1 when a target is missed. */
   readonly assert: boolean
-  /** Divides the sizes of `million` and `expire`: for trying them out. Targets are not judged then. */
+  /** Divides the scenarios' sizes, for a quick trial. Targets mean little if it is above 1. */
   readonly shrink: number
 }
 
@@ -28,16 +28,16 @@ export function usage(scenarios: readonly (readonly [string, string])[], apart: 
     'Usage: npm run bench -- SCENARIO [--seconds S] [--repeats N] [--json FILE] [--markdown FILE] [--members 1 or 3] [--assert] [--profile DIR] [--shrink N]',
     '',
     ...scenarios.map(([name, about]) => `  ${name.padEnd(8)} ${about}`),
-    `  all      every one of them, in this order, but for ${apart.join(', ')}`,
+    `  all      all of the above in order, except ${apart.join(', ')}`,
     '',
-    `--seconds S    measured seconds of each load (default ${BENCH.secondsDefault}); half as much goes before as warm-up, for contend as much`,
-    `--repeats N    runs of the scenario, each beside the raw limits; medians are reported (default ${BENCH.repeats}; million, expire and those that all leaves out 1 or 3)`,
-    '--json FILE    writes the report there as well',
-    '--markdown FILE  the same, as tables',
-    '--members N    servers of a cluster, 1 or 3 (default 1; those that all leaves out 3)',
-    '--assert       exit code 1 when a target is missed',
-    '--profile DIR  CPU profiles of the driver and the server, and their top functions (the figures are then not representative)',
-    '--shrink N     sizes of million and expire divided by N, to try them out; their targets then mean little',
+    `--seconds S      measured seconds per load (default ${BENCH.secondsDefault}), after a warm-up half as long (contend: equally long)`,
+    `--repeats N      runs per scenario, each with its own baseline; medians are reported (default ${BENCH.repeats} or 1, by scenario)`,
+    '--json FILE      also write the report as JSON',
+    '--markdown FILE  also write the report as Markdown, with SVG charts next to it',
+    '--members N      cluster size, 1 or 3 (default depends on the scenario; 1 for those in "all")',
+    '--assert         exit with code 1 if a target is missed',
+    '--profile DIR    write CPU profiles of the driver and the servers, and print their top functions (skews the figures)',
+    '--shrink N       divide scenario sizes by N for a quick trial (targets then mean little)',
   ].join('\n')
 }
 
@@ -62,7 +62,7 @@ const FLAGS = {
   help: { type: 'boolean' },
 } as const
 
-/** Returns null when help is asked for. Throws UsageError. */
+/** Returns null for --help. Throws UsageError for invalid arguments. */
 export function parseOptions(argv: readonly string[], scenarios: readonly string[]): Options | null {
   const { values, positionals, tokens } = parseArgs({
     args: [...argv],
@@ -79,12 +79,12 @@ export function parseOptions(argv: readonly string[], scenarios: readonly string
     return typeof value === 'string' && value !== '' ? value : undefined
   }
   for (const token of tokens)
-    if (token.kind === 'option' && !(token.name in FLAGS)) problems.push(`${token.rawName}: there is no such flag`)
+    if (token.kind === 'option' && !(token.name in FLAGS)) problems.push(`${token.rawName}: unknown flag`)
 
   const [scenario, ...more] = positionals
   if (scenario === undefined) problems.push('SCENARIO is missing')
-  else if (scenario !== 'all' && !scenarios.includes(scenario)) problems.push(`there is no scenario "${scenario}"`)
-  if (more.length > 0) problems.push(`one scenario at a time, got also "${more.join(' ')}"`)
+  else if (scenario !== 'all' && !scenarios.includes(scenario)) problems.push(`unknown scenario "${scenario}"`)
+  if (more.length > 0) problems.push(`one scenario at a time, but also got "${more.join(' ')}"`)
   const members = text('members')
   if (members !== undefined && members !== '1' && members !== '3')
     problems.push(`--members: expects 1 or 3, got "${members}"`)

@@ -1,6 +1,6 @@
 /**
- * Runs one scenario, repeat by repeat, each with fresh servers and with the raw limits measured before and after.
- * Whatever it opened is closed when a repeat ends, however it ends.
+ * Runs the repeats of one scenario. Each repeat gets fresh servers and a baseline measured before and after it, and
+ * closes everything that it opened, even on failure.
  */
 
 import { RawLimits } from './measure/baseline.js'
@@ -12,20 +12,20 @@ import type { Network } from './system/network.js'
 
 export interface RunOptions {
   readonly seconds: number
-  /** Undefined: the scenario's own number. */
+  /** Undefined for the scenario's default. */
   readonly repeats: number | undefined
   readonly shrink: number
-  /** Undefined: the scenario's own number. */
+  /** Undefined for the scenario's default. */
   readonly members: number | undefined
-  /** The network that this process is in the hub of; null: none. */
+  /** The network in whose hub namespace this process runs, if any. */
   readonly network: Network | null
   readonly profile: string | undefined
-  /** Samples of each raw limit per measurement. */
+  /** Samples per baseline measurement. */
   readonly rawSamples: number
   readonly say: (text: string) => void
 }
 
-/** What a scenario shows beside its figures, over all repeats. */
+/** The notes and charts of a scenario, collected over all repeats. */
 interface Shown {
   readonly notes: Set<string>
   readonly pictures: Map<string, Picture>
@@ -64,7 +64,7 @@ async function runOnce(scenario: Scenario, options: RunOptions, parent: string, 
   }
 }
 
-/** `parent` is the folder that the data directories, and the raw limits' LevelDB, are made in. */
+/** `parent` is the directory for the servers' data and the baseline's LevelDB. */
 export async function runScenario(scenario: Scenario, options: RunOptions, parent: string): Promise<ScenarioReport> {
   const repeats: Repeat[] = []
   const shown: Shown = { notes: new Set(), pictures: new Map() }

@@ -1,4 +1,4 @@
-/** What a scenario is, and what it is given. */
+/** The interface that a benchmark scenario implements, and the context that it runs in. */
 
 import type { Figure } from './report/report.js'
 import type { Picture } from './report/svg-chart.js'
@@ -8,39 +8,42 @@ import type { ServerProcess } from './system/server.js'
 
 export interface Bench {
   readonly seconds: number
-  /** Divides large sizes. */
+  /** Divisor for the scenario's large sizes. */
   readonly shrink: number
-  /** Another sample of the raw limits; called between loads, while nothing runs. (Before and after a repeat it is done anyway.) */
+  /** Takes extra baseline samples, besides those before and after each repeat. Call it only between loads. */
   measureRaw(): Promise<void>
-  /** Servers of a cluster: 1 or 3. */
+  /** Cluster size: 1 or 3. */
   readonly members: number
-  /** What can be cut between members; null where the machine cannot, or the scenario did not ask. */
+  /** Partitions the members. Null if the machine does not support it or the scenario did not request it. */
   readonly network: Network | null
-  /** Where folders may be made: on the same volume as the servers' directories. */
+  /** Directory for temporary files, on the same volume as the servers' data. */
   readonly parent: string
-  /** A fresh cluster of its own; it is ended with the repeat at the latest. `flags`: what else each member is told; `inspect`: their inspectors listen. */
+  /**
+   * Starts a new cluster, which is stopped at the latest when the repeat ends. `flags` are extra `serve` flags for each
+   * member; `inspect` enables their Node inspectors.
+   */
   startCluster(flags?: readonly string[], inspect?: boolean): Promise<Cluster>
-  /** A fresh cluster of its own, of which the leader alone is of interest. */
+  /** Starts a new cluster and returns its leader. */
   startServer(): Promise<ServerProcess>
-  /** A line under the table: what was compared, how it was loaded. Repeated lines appear once. */
+  /** Adds a note on the method under the table. Duplicates appear once. */
   note(text: string): void
-  /** Curves for the report as a page. Of several repeats, the last one's are shown: they go by their titles. */
+  /** Adds a chart to the Markdown report. It replaces an earlier repeat's chart with the same title. */
   draw(picture: Picture): void
-  /** A line of progress, for a person who waits. */
+  /** Prints a progress line. */
   say(text: string): void
 }
 
 export interface Scenario {
   readonly name: string
   readonly about: string
-  /** How often it is run unless told otherwise. */
+  /** Default number of repeats. */
   readonly repeats: number
-  /** Servers of a cluster unless told otherwise. Default 1. */
+  /** Default cluster size; 1 if omitted. */
   readonly members?: number
-  /** Members live in a network that can be cut, where the machine can make one. */
+  /** Runs the members in network namespaces that can be partitioned, if the machine supports it. */
   readonly network?: boolean
-  /** Not among those that `all` runs. */
+  /** Runs only when named, not as part of `all`. */
   readonly apart?: boolean
-  /** Runs once, and brings the same figures each time. */
+  /** Runs one repeat. Must return the same figure names in the same order each time. */
   run(bench: Bench): Promise<Figure[]>
 }

@@ -1,6 +1,6 @@
 /**
- * A process full of clients of the library, each with a lease of its own that it wants to keep. They come when they are told. Later their connections
- * are cut, all at once: then each client comes back as the library does, and asks whether it still has its lease. The process ends with its parent.
+ * Child process of `ConnectionBurst`: runs many library clients, each holding its own lease. They connect on command.
+ * Later all their connections are cut at once, and each client reconnects and renews its lease. Exits with its parent.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import type { ClientRequest } from 'node:http'
@@ -11,58 +11,56 @@ import { type Client, createClient, type Lease } from '@leasehold/client'
 
 export interface GuestsAsked {
   readonly urls: readonly string[]
-  /** Numbers of the clients, those of all processes together: they come in this order. */
+  /** This process's client numbers, unique across all processes. Clients connect in this order. */
   readonly numbers: readonly number[]
-  /** The key exchange that they offer over TLS. Left out: as the system is set up. */
+  /** The TLS key exchange that the clients offer. Default: the system's configuration. */
   readonly curve?: string | undefined
 }
-/** `withinMs`: all of them come, evenly over this time. */
+/** `withinMs`: connect all clients, spread evenly over this time. `cut`: destroy all their connections. */
 export type GuestsTask = { readonly withinMs: number } | 'cut'
 
 export interface GuestsTold {
-  /** For each client that was served, from when it was to begin, or was cut, until it had its lease, or heard that it still has it. */
+  /** For each client that succeeded: time from its scheduled start (or the cut) to its acquire (or renewal). */
   readonly tookMs: readonly number[]
-  /** What the others heard instead. */
+  /** The errors of the clients that failed. */
   readonly troubles: readonly string[]
-  /** Connections that were made. */
+  /** Number of connection attempts. */
   readonly dials: number
-  /** How late the last client began. */
+  /** How far behind schedule the last client started. */
   readonly lateMs: number
 }
 
-/** Longer than anybody waits here: no lease ends because its holder has nothing to do. */
+/** Longer than the scenario, so that no lease expires while its holder is idle. */
 const TTL = '1h'
-/** So long a client tries. */
 const PATIENCE = '60s'
 
-// Elsewhere they would take no processor time from the members.
+// Real clients run on other machines and take no CPU from the members.
 setPriority(10)
 
 const leases: Lease[] = []
 const sockets = new Set<Socket>()
-/** Connections that were made. */
 let dials = 0
 
-// Whatever this process connects to is for its clients.
+// Every connection that this process opens belongs to one of its clients.
 subscribe('http.client.request.start', (message) => {
   dials++
   const { socket } = (message as { request: ClientRequest }).request
-  if (socket === null) throw new Error('a request began without its connection')
+  if (socket === null) throw new Error('an HTTP request started without a socket')
   sockets.add(socket)
   socket.once('close', () => sockets.delete(socket))
 })
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** All are made before any of them comes: elsewhere each would have a processor of its own for that. */
+/** Created before the burst: real clients would each have their own CPU for that. */
 const clients: (readonly [name: string, client: Client])[] = []
 
 async function prepare({ urls: endpoints, numbers, curve }: GuestsAsked): Promise<void> {
   if (curve !== undefined) tls.DEFAULT_ECDH_CURVE = curve
-  // Clients of a process that name the same authority share what they know of it.
+  // Clients in one process share a TLS context if they name the same CA.
   const { NODE_EXTRA_CA_CERTS: ca } = process.env
   const options = { endpoints, ...(ca !== undefined && { tls: { ca } }) }
-  // Both sides have met before: their code is compiled.
+  // Warm up the JIT on both sides.
   for (let round = 0; round < numbers.length / 50; round++) {
     const some = Array.from({ length: 10 }, (_, i) => createClient({ ...options, name: `early-${i}` }))
     await Promise.all(
@@ -82,7 +80,7 @@ async function prepare({ urls: endpoints, numbers, curve }: GuestsAsked): Promis
 
 async function come([name, client]: (typeof clients)[number]): Promise<void> {
   const lease = await client.acquire(`bench/${name}`, { ttl: TTL })
-  // Whoever wants to hear of its end at once stays connected.
+  // A client stays connected while a lease's lost signal is in use.
   lease.lostSignal()
   leases.push(lease)
 }

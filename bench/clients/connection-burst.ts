@@ -1,4 +1,4 @@
-/** Thousands of clients of the library that come at once, over a few processes. */
+/** A thundering herd: thousands of library clients, spread over a few child processes, that connect at once. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
@@ -9,46 +9,48 @@ const PROCESSES = 2
 
 export class ConnectionBurst {
   readonly #children: readonly ChildProcess[]
-  /** Ends only by a process that ended before its time, which nobody would answer for. */
-  readonly #gone: Promise<never>
+  /** Rejects when a child exits, so that a request to it cannot hang. */
+  readonly #exited: Promise<never>
 
   private constructor() {
     this.#children = Array.from({ length: PROCESSES }, () =>
       fork(MAIN, { stdio: 'inherit', execArgv: ['--disable-warning=LeaseholdWarning'] }),
     )
-    this.#gone = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
-      throw new Error(`a process of guests ended with ${code}`)
+    this.#exited = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
+      throw new Error(`a connection burst process exited with code ${code}`)
     })
-    this.#gone.catch(() => {})
+    this.#exited.catch(() => {})
   }
 
-  /** Resolves once all of them could come. */
+  /** Resolves once all clients are created and ready to connect. */
   static async start(urls: readonly string[], count: number, curve?: string): Promise<ConnectionBurst> {
     const guests = new ConnectionBurst()
     const all = Array.from({ length: count }, (_, i) => i)
     const numbersOf = (process: number) => all.filter((number) => number % PROCESSES === process)
-    await Promise.all(guests.#children.map((child, i) => guests.#answer(child, { urls, numbers: numbersOf(i), curve })))
+    await Promise.all(
+      guests.#children.map((child, i) => guests.#request(child, { urls, numbers: numbersOf(i), curve })),
+    )
     return guests
   }
 
-  /** All of them come, evenly over this time. Resolves once each has its lease, or has given up. */
+  /** Connects all clients evenly over `withinMs`. Resolves once each has acquired its lease or given up. */
   come(withinMs: number): Promise<GuestsTold> {
-    return this.#ask({ withinMs })
+    return this.#runTask({ withinMs })
   }
 
-  /** Their connections end, all at once. Resolves once each has heard of its lease again, or has given up. */
+  /** Cuts all connections at once. Resolves once each client has renewed its lease or given up. */
   cut(): Promise<GuestsTold> {
-    return this.#ask('cut')
+    return this.#runTask('cut')
   }
 
-  async #answer(child: ChildProcess, message: GuestsAsked | GuestsTask): Promise<unknown> {
+  async #request(child: ChildProcess, message: GuestsAsked | GuestsTask): Promise<unknown> {
     const answer = once(child, 'message')
     child.send(message)
-    return (await Promise.race([answer, this.#gone]))[0]
+    return (await Promise.race([answer, this.#exited]))[0]
   }
 
-  async #ask(task: GuestsTask): Promise<GuestsTold> {
-    const all = (await Promise.all(this.#children.map((child) => this.#answer(child, task)))) as GuestsTold[]
+  async #runTask(task: GuestsTask): Promise<GuestsTold> {
+    const all = (await Promise.all(this.#children.map((child) => this.#request(child, task)))) as GuestsTold[]
     return {
       tookMs: all.flatMap(({ tookMs }) => tookMs),
       troubles: all.flatMap(({ troubles }) => troubles),

@@ -1,4 +1,4 @@
-/** Many clients of the library, with its defaults, that take leases and give them back. */
+/** A fleet of library clients with default settings that acquire and release leases. */
 import { type Client, createClient, LeaseholdError } from '@leasehold/client'
 import type { Callers } from '../load/disturbed-load.js'
 import type { Done, Unit } from '../load/driver.js'
@@ -8,21 +8,21 @@ import { ENDS } from '../raw/flood.js'
 const TTL_MS = 5_000
 
 export interface FleetOptions {
-  /** So many clients have one name, as those of one machine do. */
+  /** How many clients share one client name, as those on one machine do. */
   readonly perName?: number
-  /** What each request may take. Left out: the library's default. */
+  /** Timeout of each request. Default: the library's. */
   readonly timeoutMs?: number
-  /** What begins in one turn of the loop goes through one client, and shares frames. */
+  /** Sends the cycles that start in one event-loop iteration through one client, so that they share frames. */
   readonly together?: boolean
 }
 
-const [SERVED, REFUSED, LATE, FAILED] = (['served', 'refused', 'late', 'failed'] as const).map((end) =>
+const [SERVED, REJECTED, LATE, FAILED] = (['served', 'rejected', 'late', 'failed'] as const).map((end) =>
   ENDS.indexOf(end),
 ) as [number, number, number, number]
 const ENDS_OF: Readonly<Record<string, number>> = {
-  OVERLOADED: REFUSED,
-  LIMIT_REACHED: REFUSED,
-  NO_QUORUM: REFUSED,
+  OVERLOADED: REJECTED,
+  LIMIT_REACHED: REJECTED,
+  NO_QUORUM: REJECTED,
   UNREACHABLE: LATE,
   OUTCOME_UNKNOWN: LATE,
 }
@@ -30,16 +30,16 @@ const ENDS_OF: Readonly<Record<string, number>> = {
 export class Fleet implements Callers {
   readonly #clients: readonly Client[]
   readonly #prefix: string
-  readonly #turns: Turns | null
+  readonly #roundRobin: Turns | null
   #next = 0
 
   private constructor(clients: readonly Client[], prefix: string, together: boolean) {
-    this.#turns = together ? new Turns(clients.length) : null
+    this.#roundRobin = together ? new Turns(clients.length) : null
     this.#clients = clients
     this.#prefix = prefix
   }
 
-  /** Resolves once all of them are connected. */
+  /** Resolves once all clients are connected. */
   static async open(
     urls: readonly string[],
     count: number,
@@ -62,7 +62,7 @@ export class Fleet implements Callers {
 
   readonly cycle: Unit = (_slot: number, done: Done) => {
     const number = this.#next++
-    const client = this.#clients[this.#turns?.next() ?? number % this.#clients.length]!
+    const client = this.#clients[this.#roundRobin?.next() ?? number % this.#clients.length]!
     void this.#cycle(client, this.#prefix + number).then((end) => done(end === SERVED, end))
   }
 

@@ -1,7 +1,7 @@
 /**
- * The process of those who hold leases while others overload the cluster. They renew in time, and come back when they are told. The process
- * also asks each member whether it lives, as a supervisor would, and how soon it serves one more cycle. It says what it saw when it is asked, and
- * ends with its parent.
+ * Child process of `Holders`: holds and renews leases while other clients overload the cluster, honoring retry-after
+ * hints. It also polls each member's /healthz, as a supervisor would, and probes each member with acquire/release
+ * cycles. Reports its statistics on request, and exits with its parent.
  */
 import { get } from 'node:http'
 import { get as getOverTls } from 'node:https'
@@ -15,22 +15,22 @@ export interface HoldersAsked {
   readonly urls: readonly string[]
   readonly count: number
   readonly ttlMs: number
-  /** A lease is renewed so long after it was renewed. */
+  /** Range of the random interval between two renewals of a lease. */
   readonly renewMs: readonly [number, number]
 }
 
-/** Since it was asked before. */
+/** Statistics since the previous report. */
 export interface HoldersTold {
-  /** From the moment when a lease was to be renewed until it was, with all attempts. */
+  /** Time from when a renewal was due until it succeeded, including retries. */
   readonly renewals: Percentiles
-  readonly refusals: number
+  readonly rejections: number
   readonly late: number
-  /** Grants that had ended when their holder wanted to renew them, or before he heard that he had. */
+  /** Leases that ended before their renewal was executed, or before its reply arrived. */
   readonly lost: number
   readonly health: Percentiles
-  /** Questions to /healthz without an answer in time. */
+  /** /healthz requests that failed or timed out. */
   readonly missed: number
-  /** When one more cycle was begun (as `wallMs` tells), and how long it took; null: it was not served. */
+  /** Start time (`wallMs`) and duration of each probe cycle. The duration is null if the cycle failed. */
   readonly probes: readonly (readonly [atMs: number, tookMs: number | null])[]
 }
 
@@ -47,32 +47,32 @@ const between = ([from, to]: readonly [number, number]) => from + Math.random() 
 class Sights {
   renewals = new Latency()
   health = new Latency()
-  refusals = 0
+  rejections = 0
   late = 0
   lost = 0
   missed = 0
   probes: [number, number | null][] = []
 
   told(): HoldersTold {
-    const { refusals, late, lost, missed, probes } = this
+    const { rejections, late, lost, missed, probes } = this
     const [renewals, health] = [this.renewals.percentiles(), this.health.percentiles()]
-    return { renewals, refusals, late, lost, health, missed, probes }
+    return { renewals, rejections, late, lost, health, missed, probes }
   }
 }
 let seen = new Sights()
 
-/** Resolves with the answer's code and fields. */
+/** Sends one request, and resolves with the reply's code and fields. */
 function asked(ask: (answer: (code: number, fields: readonly unknown[]) => void) => void) {
   return new Promise<readonly [number, readonly unknown[]]>((resolve) => {
     ask((code, fields) => resolve([code, fields]))
   })
 }
 
-/** How long to wait before another attempt. */
+/** Counts a failed attempt, and returns the delay before the retry. */
 function pauseMs(code: number, fields: readonly unknown[]): number {
   if (code === LATE) seen.late++
   if (code !== ERRORS.OVERLOADED.wire) return AGAIN_MS
-  seen.refusals++
+  seen.rejections++
   return fields[1] as number
 }
 
@@ -84,13 +84,13 @@ async function acquired(line: Redialed, name: string, ttlMs: number): Promise<nu
   }
 }
 
-/** Holds one lease for as long as the process lives. One that was lost is acquired again. */
+/** Holds one lease for the life of the process, and acquires it again if it is lost. */
 async function hold(line: Redialed, name: string, { ttlMs, renewMs }: HoldersAsked, held: () => void): Promise<void> {
   for (let first = true; ; first = false) {
     let token = await acquired(line, name, ttlMs)
     let endsMs = performance.now() + ttlMs
     if (first) held()
-    // The first pause is a part of one: they did not all begin at the same time.
+    // Stagger the first renewals: real holders do not all start at the same time.
     await sleep(first ? Math.random() * renewMs[1] : between(renewMs))
     while (token !== 0) {
       const dueMs = performance.now()
@@ -107,7 +107,7 @@ async function hold(line: Redialed, name: string, { ttlMs, renewMs }: HoldersAsk
   }
 }
 
-/** Until when the lease lasts now; null: it was lost. */
+/** Returns the lease's new expiry time, or null if the lease was lost. */
 async function renew(line: Redialed, name: string, token: number, ttlMs: number): Promise<number | null> {
   for (;;) {
     const sentMs = performance.now()
@@ -118,7 +118,7 @@ async function renew(line: Redialed, name: string, token: number, ttlMs: number)
   }
 }
 
-/** On a connection of its own each time, as supervisors do. */
+/** Requests /healthz on a new connection each time, as supervisors do. */
 function lives(url: string): void {
   const startMs = performance.now()
   let over = false
@@ -172,8 +172,8 @@ async function begin(told: HoldersAsked): Promise<void> {
   }, PROBE_EVERY_MS)
 }
 
-process.on('message', async (message: HoldersAsked | 'tell') => {
-  if (message === 'tell') {
+process.on('message', async (message: HoldersAsked | 'report') => {
+  if (message === 'report') {
     process.send!(seen.told())
     seen = new Sights()
     return

@@ -1,4 +1,4 @@
-/** Those who hold leases while others overload the cluster: a process of their own, and what it saw. */
+/** Lease holders that run in a child process while other clients overload the cluster. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
@@ -8,33 +8,33 @@ const MAIN = fileURLToPath(new URL('./holders.child.js', import.meta.url))
 
 export class Holders {
   readonly #child: ChildProcess
-  /** Ends only when the process ends before its time, which nobody would answer for. */
-  readonly #gone: Promise<never>
+  /** Rejects when the child exits, so that a request to it cannot hang. */
+  readonly #exited: Promise<never>
 
   private constructor() {
     this.#child = fork(MAIN, { stdio: 'inherit' })
-    this.#gone = once(this.#child, 'exit').then(([code]) => {
-      throw new Error(`the process of holders ended with ${code}`)
+    this.#exited = once(this.#child, 'exit').then(([code]) => {
+      throw new Error(`the lease holders process exited with code ${code}`)
     })
-    this.#gone.catch(() => {})
+    this.#exited.catch(() => {})
   }
 
-  /** Resolves once all of them hold their leases. */
+  /** Resolves once all leases are held. */
   static async start(asked: HoldersAsked): Promise<Holders> {
     const holders = new Holders()
-    await holders.#answer(asked)
+    await holders.#request(asked)
     return holders
   }
 
-  /** What they saw since the last call. */
+  /** Returns the statistics since the previous call. */
   async told(): Promise<HoldersTold> {
-    return (await this.#answer('tell')) as HoldersTold
+    return (await this.#request('report')) as HoldersTold
   }
 
-  async #answer(message: HoldersAsked | 'tell'): Promise<unknown> {
+  async #request(message: HoldersAsked | 'report'): Promise<unknown> {
     const answer = once(this.#child, 'message')
     this.#child.send(message)
-    return (await Promise.race([answer, this.#gone]))[0]
+    return (await Promise.race([answer, this.#exited]))[0]
   }
 
   close(): void {
@@ -42,12 +42,12 @@ export class Holders {
   }
 }
 
-/** So many good probes in a row say that a member is itself again. */
+/** A member has recovered after this many consecutive good probes. */
 const IN_A_ROW = 10
 
 /**
- * How long after a moment one more cycle was served soon again, and went on to be; NaN: it never was. Of several members, whose probes
- * come in turns, it is that of the last.
+ * Time from `sinceMs` to the start of the first run of good probes, or NaN if there is none. A probe is good if it took
+ * at most `thresholdMs`. Probes of several members are interleaved, so the last member to recover decides.
  */
 export function backAfterMs(probes: HoldersTold['probes'], sinceMs: number, soonMs: number): number {
   const after = probes.filter(([atMs]) => atMs >= sinceMs).sort(([a], [b]) => a - b)

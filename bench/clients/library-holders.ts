@@ -1,19 +1,19 @@
-/** Those who hold leases through the library while something befalls the cluster: they use them, and want to lose none. */
+/** Library clients that hold and use leases during a fault, and count the leases they lose. */
 import { type Client, createClient, type Lease, LeaseLostError } from '@leasehold/client'
 
 const CLIENTS = 20
 const TTL = '10s'
-/** So often each lease is used: that renews it when half of its time is gone. */
+/** How often each lease is used. Using a lease renews it once half of its TTL has passed. */
 const USED_EVERY_MS = 500
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 export class Keepers {
-  /** Leases that had ended when their holders wanted to use them. */
+  /** Leases that had ended when their holder tried to use them. */
   lost = 0
   readonly #clients: readonly Client[]
   #loops: readonly Promise<void>[] = []
-  #over = false
+  #closed = false
 
   private constructor(clients: readonly Client[]) {
     this.#clients = clients
@@ -30,19 +30,19 @@ export class Keepers {
       return [client, await client.acquire(`bench/keepers/${i}`, { ttl: TTL })]
     }
     const held = await Promise.all(Array.from({ length: count }, (_, i) => take(i)))
-    keepers.#loops = held.map(([client, lease]) => keepers.#keep(client, lease))
+    keepers.#loops = held.map(([client, lease]) => keepers.#hold(client, lease))
     return keepers
   }
 
-  async #keep(client: Client, first: Lease): Promise<void> {
+  async #hold(client: Client, first: Lease): Promise<void> {
     let lease: Lease | null = first
     await sleep(Math.random() * USED_EVERY_MS)
-    while (!this.#over) {
+    while (!this.#closed) {
       try {
         lease ??= await client.acquire(first.name, { ttl: TTL })
         await lease.ensure()
       } catch (error) {
-        // Anything else is the cluster's trouble, as long as the lease is there.
+        // Other errors are expected during a fault, and the lease may still be valid.
         if (error instanceof LeaseLostError) {
           this.lost++
           lease = null
@@ -53,7 +53,7 @@ export class Keepers {
   }
 
   async close(): Promise<void> {
-    this.#over = true
+    this.#closed = true
     await Promise.all(this.#clients.map((client) => client.close()))
     await Promise.all(this.#loops)
   }

@@ -1,6 +1,7 @@
 /**
- * A process full of clients that watch one pool: sockets alone, since what is measured is what the cluster sends. It counts frames and bytes,
- * and says when the last of them has heard of a version. Whoever loses its member goes to the next one, after a moment of his own.
+ * Child process of `PoolWatchers`: many clients that watch one pool. They are bare sockets, because only what the
+ * cluster sends is measured. Counts frames and bytes, and records when the last client received each map version. A
+ * client that loses its connection moves to the next member after a random delay.
  */
 import { randomBytes } from 'node:crypto'
 import { decodeMap, encodeHello, FRAME_KIND, OP, openFrame, RequestFrameWriter } from '@leasehold/protocol'
@@ -15,10 +16,10 @@ export interface WatchersAsked {
 export interface WatchersTold {
   readonly frames: number
   readonly bytes: number
-  /** Writes, as each client reads them: frames that arrive together are one. */
+  /** Estimate of the server's socket writes: frames that reach a client together count as one. */
   readonly reads: number
   readonly open: number
-  /** By version, when the last client had it; clients that have not are left out. */
+  /** For each map version: how many clients received it, and when the last of them did. */
   readonly versions: readonly (readonly [version: number, clients: number, lastMs: number])[]
   readonly dials: number
 }
@@ -67,8 +68,8 @@ function watch({ urls, pool }: WatchersAsked, number: number): void {
   dial()
 }
 
-process.on('message', (asked: WatchersAsked | 'tell') => {
-  if (asked !== 'tell') {
+process.on('message', (asked: WatchersAsked | 'report') => {
+  if (asked !== 'report') {
     for (let i = 0; i < asked.count; i++) setTimeout(() => watch(asked, i), (i * 4_000) / asked.count)
     return
   }

@@ -1,4 +1,4 @@
-/** Thousands of clients that watch one pool, over a few processes. */
+/** Thousands of clients that watch one pool, spread over a few child processes. */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
@@ -11,8 +11,8 @@ const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 export class PoolWatchers {
   readonly #children: readonly ChildProcess[]
-  /** Ends only by a process that ended before its time, which nobody would answer for. */
-  readonly #gone: Promise<never>
+  /** Rejects when a child exits, so that a request to it cannot hang. */
+  readonly #exited: Promise<never>
   readonly count: number
 
   constructor(asked: WatchersAsked, processes: number) {
@@ -23,19 +23,19 @@ export class PoolWatchers {
       child.send({ ...asked, count: each })
       return child
     })
-    this.#gone = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
-      throw new Error(`a process of watchers ended with ${code}`)
+    this.#exited = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
+      throw new Error(`a pool watchers process exited with code ${code}`)
     })
-    this.#gone.catch(() => {})
+    this.#exited.catch(() => {})
   }
 
-  /** Of all of them together. */
+  /** Returns the totals over all processes. */
   async told(): Promise<WatchersTold> {
     const all = await Promise.all(
       this.#children.map(async (child) => {
         const answer = once(child, 'message')
-        child.send('tell')
-        return (await Promise.race([answer, this.#gone]))[0] as WatchersTold
+        child.send('report')
+        return (await Promise.race([answer, this.#exited]))[0] as WatchersTold
       }),
     )
     const sum = (of: (one: WatchersTold) => number) => all.reduce((total, one) => total + of(one), 0)
@@ -49,7 +49,7 @@ export class PoolWatchers {
     }
   }
 
-  /** When the last client had a map of this version or a later one, as `Date.now()` tells. Throws where some have none in time. */
+  /** Waits until all clients have this map version or a later one. Returns when the last got it (`Date.now()`). */
   async lastToHave(version: number): Promise<number> {
     const untilMs = Date.now() + READY_MS_MAX
     for (;;) {
@@ -57,7 +57,7 @@ export class PoolWatchers {
       const later = versions.filter(([one]) => one >= version)
       const clients = later.reduce((total, [, count]) => total + count, 0)
       if (clients >= this.count) return Math.max(...later.map(([, , lastMs]) => lastMs))
-      if (Date.now() > untilMs) throw new Error(`${clients} of ${this.count} clients have map ${version}`)
+      if (Date.now() > untilMs) throw new Error(`only ${clients} of ${this.count} clients got map ${version} in time`)
       await sleep(200)
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Many clients as they are written in a hurry: whatever is refused, or not answered within a second, is asked again at once, up to four times. Each has a
- * connection of its own.
+ * Naive clients that cause a retry storm: a request that is rejected, or gets no reply within a second, is retried up
+ * to four times with no backoff. Each client has its own connection.
  */
 import { ERRORS, OK } from '@leasehold/protocol'
 import type { Callers } from '../load/disturbed-load.js'
@@ -11,7 +11,7 @@ import type { Answer, RawSession } from '../raw/session.js'
 
 const ATTEMPTS = 5
 const PATIENCE_MS = 1_000
-/** What was granted too late for anybody to notice ends by itself. */
+/** Short, so that leases granted after the client gave up expire soon. */
 const TTL_MS = 5_000
 const FAILED = ENDS.indexOf('failed')
 
@@ -19,12 +19,12 @@ type Ask = (session: RawSession, attempt: number, answer: Answer) => void
 
 export class RetryStorm implements Callers {
   readonly made = { requests: 0, attempts: 0 }
-  readonly #lines: readonly Redialed[]
+  readonly #connections: readonly Redialed[]
   readonly #prefix: string
   #next = 0
 
   private constructor(lines: readonly Redialed[], prefix: string) {
-    this.#lines = lines
+    this.#connections = lines
     this.#prefix = prefix
   }
 
@@ -35,22 +35,22 @@ export class RetryStorm implements Callers {
 
   readonly cycle: Unit = (_slot: number, done: Done) => {
     const number = this.#next++
-    const line = this.#lines[number % this.#lines.length]!
-    // An attempt that nobody heard of may have been granted: each wants a name of its own.
+    const line = this.#connections[number % this.#connections.length]!
+    // An attempt that timed out may have been granted, so each attempt uses a new name.
     const nameOf = (attempt: number) => `${this.#prefix}${number}/${attempt}`
     let name = ''
     const acquire: Ask = (session, attempt, answer) => {
       name = nameOf(attempt)
       session.acquire(name, 'holder', TTL_MS, answer)
     }
-    this.#insist(line, acquire, (code, fields) => {
+    this.#sendWithRetries(line, acquire, (code, fields) => {
       if (code !== OK) return done(false, endOf(code))
       const token = fields[0] as number
-      this.#insist(
+      this.#sendWithRetries(
         line,
         (session, _attempt, answer) => session.release(name, token, answer),
         (ended) => {
-          // One that was not answered was executed all the same.
+          // The lease is already gone if an earlier attempt timed out but was executed.
           const released = ended === OK || ended === ERRORS.LEASE_LOST.wire || ended === ERRORS.LEASE_NOT_FOUND.wire
           done(released, endOf(released ? OK : ended))
         },
@@ -58,7 +58,7 @@ export class RetryStorm implements Callers {
     })
   }
 
-  #insist(line: Redialed, ask: Ask, over: Answer): void {
+  #sendWithRetries(line: Redialed, ask: Ask, over: Answer): void {
     this.made.requests++
     const attempt = (number: number) => {
       this.made.attempts++
@@ -72,6 +72,6 @@ export class RetryStorm implements Callers {
   }
 
   async close(): Promise<void> {
-    for (const line of this.#lines) line.close()
+    for (const line of this.#connections) line.close()
   }
 }

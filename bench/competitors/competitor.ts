@@ -1,21 +1,21 @@
-/** What another service can do of the same work: a cluster of three of its own, and connections to its leader. */
+/** Interface to a competing service under the same workload: a three-member cluster, with connections to its leader. */
 import type { Unit } from '../load/driver.js'
 
 export interface PeerCluster {
-  /** Units of one whole cycle each: take something under a name of its own that ends with its owner, and give it back. */
+  /** Each unit is one cycle: acquire a lock that ends with its owner, under a new name, and release it. */
   cycles(label: string): Unit
-  /** Units of one renewal each, of `count` leases that are taken first; null: the service has none like ours. */
+  /** Acquires `count` leases; each unit then renews one. Null if the service has no comparable renewal. */
   renewals(count: number): Promise<Unit | null>
   close(): Promise<void>
 }
 
 export interface Peer {
   readonly name: string
-  /** How it was driven, for the note under the table. */
+  /** How the service is set up and driven, for the note under the table. */
   readonly about: string
-  /** What is missing on this machine; null: nothing. */
+  /** Returns why the service cannot run on this machine, or null if it can. */
   missing(): string | null
-  /** Folders of its members go under `parent`. */
+  /** Starts a cluster with its data directories under `parent`. */
   start(parent: string, connections: number): Promise<PeerCluster>
 }
 

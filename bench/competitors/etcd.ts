@@ -1,7 +1,7 @@
 /**
- * etcd: three members from Debian's etcd-server with their defaults, driven over gRPC as its client libraries do. A cycle
- * is what a lock with a lease takes there: grant a lease, put the key under it if nobody has it, revoke the lease. A
- * renewal is a keepalive on a stream; the leader answers it from memory and replicates nothing.
+ * Driver for etcd: three members of Debian's etcd-server with default settings, driven over gRPC like its client
+ * libraries do. A cycle is a lock with a lease: grant a lease, put the key under it if absent, revoke the lease. A
+ * renewal is a keepalive on a stream, which the leader answers from memory without replicating it.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -25,7 +25,7 @@ const RPC = {
 const VERSION = 0
 const EQUAL = 0
 
-/** Put the key under the lease, if there is no such key: compare its version with 0. */
+/** Encodes a transaction that puts the key under the lease if the key does not exist (its version is 0). */
 function putIfNew(key: string, lease: number): Uint8Array {
   const compare = message([1, EQUAL], [2, VERSION], [3, key], [4, 0])
   const put = message([1, key], [2, 'x'], [3, lease])
@@ -33,22 +33,22 @@ function putIfNew(key: string, lease: number): Uint8Array {
 }
 
 class EtcdCluster implements PeerCluster {
-  readonly #programs: readonly Program[]
+  readonly #processes: readonly Program[]
   readonly #folder: string
-  readonly #links: readonly Grpc[]
-  /** Leases are numbered here, so that their numbers stay small. */
-  #lease = 1_000_000
+  readonly #connections: readonly Grpc[]
+  /** The next lease ID. The driver chooses IDs so that they fit in a JavaScript number. */
+  #nextLeaseId = 1_000_000
 
   constructor(programs: readonly Program[], folder: string, links: readonly Grpc[]) {
-    this.#programs = programs
+    this.#processes = programs
     this.#folder = folder
-    this.#links = links
+    this.#connections = links
   }
 
   cycles(label: string): Unit {
     return (slot: number, done: Done) => {
-      const link = this.#links[slot % this.#links.length]!
-      const lease = this.#lease++
+      const link = this.#connections[slot % this.#connections.length]!
+      const lease = this.#nextLeaseId++
       this.#grant(link, lease, (granted) => {
         if (!granted) return done(false)
         link.call(RPC.txn, putIfNew(`${label}/${lease}`, lease), (reply) => {
@@ -64,12 +64,12 @@ class EtcdCluster implements PeerCluster {
   }
 
   async renewals(count: number): Promise<Unit> {
-    const first = this.#lease
-    this.#lease += count
-    const linkOf = (n: number) => n % this.#links.length
-    await fill(count, 64, (n, done) => this.#grant(this.#links[linkOf(n)]!, first + n, done))
+    const first = this.#nextLeaseId
+    this.#nextLeaseId += count
+    const linkOf = (n: number) => n % this.#connections.length
+    await fill(count, 64, (n, done) => this.#grant(this.#connections[linkOf(n)]!, first + n, done))
     const waiting = new Map<number, Done>()
-    const streams = this.#links.map((link) =>
+    const streams = this.#connections.map((link) =>
       link.stream(RPC.keepAlive, (reply) => {
         const lease = Number(fieldOf(reply, 2) ?? 0n)
         const done = waiting.get(lease)
@@ -86,13 +86,13 @@ class EtcdCluster implements PeerCluster {
   }
 
   async close(): Promise<void> {
-    for (const link of this.#links) link.close()
-    await Promise.all(this.#programs.map((program) => program.close()))
+    for (const link of this.#connections) link.close()
+    await Promise.all(this.#processes.map((program) => program.close()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
-/** The client address of the leader; null while there is none. */
+/** Returns the leader's client URL, or null if there is no leader yet. */
 async function leaderOf(urls: readonly string[]): Promise<string | null> {
   for (const url of urls) {
     const link = await Grpc.open(url)
@@ -109,7 +109,7 @@ async function leaderOf(urls: readonly string[]): Promise<string | null> {
 export const etcd: Peer = {
   name: 'etcd',
   about:
-    "etcd: Debian's etcd-server, defaults, gRPC over Node's HTTP/2 to the leader; a cycle is LeaseGrant + Txn + LeaseRevoke, a renewal a LeaseKeepAlive",
+    "etcd: Debian's etcd-server with default settings, gRPC over Node's HTTP/2 to the leader. A cycle is LeaseGrant + Txn + LeaseRevoke; a renewal is a LeaseKeepAlive.",
   missing: () => (spawnSync('etcd', ['--version']).status === 0 ? null : 'etcd is not installed (Debian: etcd-server)'),
   async start(parent, connections) {
     const folder = await mkdtemp(join(parent, 'etcd-'))

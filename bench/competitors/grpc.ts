@@ -1,6 +1,6 @@
 /**
- * As much of gRPC as a load driver needs, over Node's own HTTP/2: calls with one message each way, and one stream of
- * messages both ways. No retries, no deadlines: whatever fails is reported as such.
+ * Minimal gRPC client over Node's HTTP/2, with unary calls and bidirectional streams. It has no retries or deadlines:
+ * failures go straight to the caller.
  */
 import { once } from 'node:events'
 import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2'
@@ -15,7 +15,7 @@ function framed(message: Uint8Array): Buffer {
   return frame
 }
 
-/** Cuts what comes in into messages. */
+/** Splits a byte stream into messages. */
 class Frames {
   #rest: Buffer = Buffer.alloc(0)
 
@@ -24,7 +24,7 @@ class Frames {
     let bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     while (bytes.length >= HEAD_BYTES) {
       const end = HEAD_BYTES + bytes.readUInt32BE(1)
-      if (end > MESSAGE_BYTES_MAX) throw new Error('a message is too long')
+      if (end > MESSAGE_BYTES_MAX) throw new Error('gRPC message is too long')
       if (bytes.length < end) break
       messages.push(bytes.subarray(HEAD_BYTES, end))
       bytes = bytes.subarray(end)
@@ -62,7 +62,7 @@ export class Grpc {
     })
   }
 
-  /** `answer` is called once: with the message, or null where it failed. */
+  /** Makes a unary call. Calls `onReply` once, with the reply or with null on failure. */
   call(path: string, message: Uint8Array, answer: (reply: Buffer | null) => void): void {
     const stream = this.#stream(path)
     const frames = new Frames()
@@ -82,7 +82,7 @@ export class Grpc {
     stream.end(framed(message))
   }
 
-  /** Sends messages with the returned function; `received` gets each that comes back. */
+  /** Opens a stream and returns its send function. Calls `received` with each incoming message. */
   stream(path: string, received: (message: Buffer) => void): (message: Uint8Array) => void {
     const stream = this.#stream(path)
     const frames = new Frames()

@@ -1,4 +1,4 @@
-/** The services that this one is measured beside. */
+/** The services that the `peers` scenario compares Leasehold with. */
 
 import type { Peer } from './competitor.js'
 import { etcd } from './etcd.js'

@@ -1,6 +1,6 @@
 /**
- * ZooKeeper's wire format (jute), as far as ephemeral nodes need it: frames of a length and big-endian fields. One
- * session, requests in flight numbered by xid; the server answers each session in order.
+ * Minimal ZooKeeper client, for ephemeral nodes only. The wire format (jute) is length-prefixed frames of big-endian
+ * fields. Requests are numbered by xid, and the server replies to each session in order.
  */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
@@ -16,63 +16,63 @@ const FRAME_BYTES_MAX = 1 << 20
 
 class Writer {
   #bytes: Buffer
-  #at = 4
+  #offset = 4
   constructor(bytesMax: number) {
     this.#bytes = Buffer.alloc(bytesMax + 4)
   }
   int(value: number): this {
-    this.#at = this.#bytes.writeInt32BE(value, this.#at)
+    this.#offset = this.#bytes.writeInt32BE(value, this.#offset)
     return this
   }
   long(value: bigint): this {
-    this.#at = this.#bytes.writeBigInt64BE(value, this.#at)
+    this.#offset = this.#bytes.writeBigInt64BE(value, this.#offset)
     return this
   }
   bytes(value: Uint8Array): this {
     this.int(value.length)
-    this.#bytes.set(value, this.#at)
-    this.#at += value.length
+    this.#bytes.set(value, this.#offset)
+    this.#offset += value.length
     return this
   }
   text(value: string): this {
     return this.bytes(Buffer.from(value))
   }
   frame(): Buffer {
-    this.#bytes.writeInt32BE(this.#at - 4, 0)
-    return this.#bytes.subarray(0, this.#at)
+    this.#bytes.writeInt32BE(this.#offset - 4, 0)
+    return this.#bytes.subarray(0, this.#offset)
   }
 }
 
-/** Zero: done. Else the server's error, or 1 where the connection is gone. */
+/** `error` is 0 on success, 1 if the connection was lost, and otherwise the server's error code. */
 export type Answer = (error: number) => void
 
 export class ZooSession {
   readonly #socket: Socket
   #rest: Buffer = Buffer.alloc(0)
   #xid = 1
-  #waiting = new Map<number, Answer>()
-  #gathered: Buffer[] = []
-  #greeted: () => void = () => {}
+  #pending = new Map<number, Answer>()
+  #outgoing: Buffer[] = []
+  #onHandshake: () => void = () => {}
   #open = false
   readonly #pings: NodeJS.Timeout
 
   private constructor(socket: Socket) {
     this.#socket = socket
     socket.setNoDelay(true)
-    socket.on('data', (chunk: Buffer) => this.#take(chunk))
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk))
     socket.on('error', () => socket.destroy())
-    socket.on('close', () => this.#lost())
+    socket.on('close', () => this.#onClose())
     this.#pings = setInterval(() => this.#write(new Writer(8).int(PING_XID).int(OP.ping).frame()), PING_EVERY_MS)
   }
 
-  /** Rejects when the server closes before it has greeted: it serves nobody yet. */
+  /** Rejects if the server closes the connection during the handshake, which it does until it is serving. */
   static async open(port: number): Promise<ZooSession> {
     const socket = connect(port, '127.0.0.1')
     await once(socket, 'connect')
     const session = new ZooSession(socket)
     const greeted = new Promise<void>((resolve, reject) => {
-      session.#greeted = resolve
-      socket.once('close', () => reject(new Error('closed before the greeting')))
+      session.#onHandshake = resolve
+      socket.once('close', () => reject(new Error('ZooKeeper closed the connection during the handshake')))
     })
     socket.write(new Writer(64).int(0).long(0n).int(SESSION_MS).long(0n).bytes(new Uint8Array(16)).frame())
     await greeted
@@ -96,21 +96,21 @@ export class ZooSession {
 
   #request(op: number, bytesMax: number, answer: Answer): Writer {
     const xid = this.#xid++
-    this.#waiting.set(xid, answer)
+    this.#pending.set(xid, answer)
     return new Writer(bytesMax).int(xid).int(op)
   }
 
-  /** All of one turn travel together. */
+  /** Coalesces the frames of one event-loop iteration into one write. */
   #write(frame: Buffer): void {
-    this.#gathered.push(frame)
-    if (this.#gathered.length > 1) return
+    this.#outgoing.push(frame)
+    if (this.#outgoing.length > 1) return
     queueMicrotask(() => {
-      this.#socket.write(Buffer.concat(this.#gathered))
-      this.#gathered = []
+      this.#socket.write(Buffer.concat(this.#outgoing))
+      this.#outgoing = []
     })
   }
 
-  #take(chunk: Buffer): void {
+  #onData(chunk: Buffer): void {
     let bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     while (bytes.length >= 4) {
       const end = 4 + bytes.readInt32BE(0)
@@ -120,7 +120,7 @@ export class ZooSession {
       }
       if (bytes.length < end) break
       if (this.#open) this.#reply(bytes.readInt32BE(4), bytes.readInt32BE(16))
-      else this.#greeted()
+      else this.#onHandshake()
       this.#open = true
       bytes = bytes.subarray(end)
     }
@@ -128,15 +128,15 @@ export class ZooSession {
   }
 
   #reply(xid: number, error: number): void {
-    const answer = this.#waiting.get(xid)
-    this.#waiting.delete(xid)
+    const answer = this.#pending.get(xid)
+    this.#pending.delete(xid)
     answer?.(error)
   }
 
-  #lost(): void {
+  #onClose(): void {
     clearInterval(this.#pings)
-    for (const answer of this.#waiting.values()) answer(1)
-    this.#waiting.clear()
+    for (const answer of this.#pending.values()) answer(1)
+    this.#pending.clear()
   }
 
   close(): void {

@@ -1,7 +1,4 @@
-/**
- * One process of another service, beside which this one is measured: with a folder of its own, ended by its process id.
- * What it writes is kept for a person, bounded.
- */
+/** One server process of a competing service. Keeps the tail of its output for error messages. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { BENCH } from '../limits.js'
@@ -25,7 +22,7 @@ export class Program {
     return this.#child.pid !== undefined && this.#child.exitCode === null && this.#child.signalCode === null
   }
 
-  /** The end of what it wrote. */
+  /** The tail of its stdout and stderr. */
   get lastOutput(): string {
     return this.#output.slice(-4_000)
   }
@@ -40,12 +37,12 @@ export class Program {
   }
 }
 
-/** Asks until it says yes. Throws with the last outputs when one of them ends before, or it takes too long. */
+/** Polls `ready` until it returns true. Throws, with the processes' output, on timeout or if one of them exits. */
 export async function untilReady(programs: readonly Program[], ready: () => Promise<boolean>): Promise<void> {
   const untilMs = performance.now() + BENCH.readyMsMax
   while (performance.now() < untilMs && programs.every(({ alive }) => alive)) {
     if (await ready().catch(() => false)) return
     await new Promise((resolve) => setTimeout(resolve, 50))
   }
-  throw new Error(`it did not become ready:\n${programs.map(({ lastOutput }) => lastOutput).join('\n')}`)
+  throw new Error(`the competitor did not become ready:\n${programs.map(({ lastOutput }) => lastOutput).join('\n')}`)
 }

@@ -1,6 +1,6 @@
 /**
- * As much of the protocol buffers' wire format as etcd's lease requests need: whole numbers, bytes and messages. Numbers
- * are below 2^53; those that come back larger are not read as numbers.
+ * The subset of the Protocol Buffers wire format that etcd's lease requests need: integers, bytes and nested messages.
+ * Integers to encode must be below 2^53; decoded integers are bigints.
  */
 
 const VARINT = 0
@@ -10,7 +10,7 @@ const FIXED32 = 5
 
 export type Field = readonly [number: number, value: number | string | Uint8Array]
 
-/** A message of these fields, in their order. */
+/** Encodes the fields in the given order. */
 export function message(...fields: readonly Field[]): Uint8Array {
   const out: number[] = []
   for (const [number, value] of fields) {
@@ -33,14 +33,14 @@ function varint(out: number[], value: number): void {
   out.push(rest)
 }
 
-/** The first field of this number: a varint as a bigint, anything else as its bytes. Undefined where there is none. */
+/** Returns the first field with this number, if any: a varint as a bigint, any other type as its bytes. */
 export function fieldOf(bytes: Uint8Array, wanted: number): bigint | Uint8Array | undefined {
   let at = 0
   const next = (): bigint => {
     let [value, shift] = [0n, 0n]
     for (;;) {
       const byte = bytes[at++]
-      if (byte === undefined) throw new Error('a message ends too soon')
+      if (byte === undefined) throw new Error('truncated protobuf message')
       value |= BigInt(byte & 0x7f) << shift
       if (byte < 0x80) return value
       shift += 7n
@@ -55,7 +55,7 @@ export function fieldOf(bytes: Uint8Array, wanted: number): bigint | Uint8Array 
       continue
     }
     const length = kind === BYTES ? Number(next()) : kind === FIXED64 ? 8 : kind === FIXED32 ? 4 : -1
-    if (length < 0 || at + length > bytes.length) throw new Error('a message is not understood')
+    if (length < 0 || at + length > bytes.length) throw new Error('malformed protobuf message')
     if (head >> 3 === wanted) return bytes.subarray(at, at + length)
     at += length
   }

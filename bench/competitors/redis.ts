@@ -1,6 +1,6 @@
 /**
- * Redis with a token bucket in Lua: one server from Debian's redis-server, appendonly with a sync every second (a crash forgets up to a
- * second of decisions). Driven over its own protocol, pipelined: what is asked for in one turn of the loop travels together.
+ * Driver for Redis with a Lua token bucket: one Debian redis-server, appendonly with an fsync every second (so a crash
+ * loses up to a second of decisions). Speaks RESP directly, and pipelines the requests of one event-loop iteration.
  */
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -13,7 +13,7 @@ import { Program, untilReady } from './process.js'
 const REDIS = '/usr/bin/redis-server'
 const CRLF = '\r\n'
 
-/** Tokens and the time of the last refill in a hash; times by the server's clock, in microseconds. Answers 1 or 0. */
+/** Keeps the level and last refill time (server clock, microseconds) in a hash. Returns 1 if admitted, else 0. */
 const BUCKET = `
 local t = redis.call('TIME')
 local now = t[1] * 1000000 + t[2]
@@ -27,11 +27,11 @@ if admitted == 1 then level = level - cost end
 redis.call('HSET', KEYS[1], 'level', level, 'at', now)
 return admitted`
 
-/** One connection. Answers are lines: whole numbers, simple texts, or one bulk text. */
+/** One RESP connection. Parses only single-line replies: integers, simple strings and bulk strings. */
 class Connection {
   readonly #socket: Socket
   readonly #pending: ((answer: string) => void)[] = []
-  #taken = 0
+  #head = 0
   #out = ''
   #text = ''
   readonly #flush = () => {
@@ -43,7 +43,7 @@ class Connection {
     this.#socket = socket
     socket.setNoDelay(true)
     socket.setEncoding('latin1')
-    socket.on('data', (text: string) => this.#received(text))
+    socket.on('data', (text: string) => this.#onData(text))
     socket.on('error', () => socket.destroy())
   }
 
@@ -62,20 +62,20 @@ class Connection {
     this.#out += command
   }
 
-  #received(text: string): void {
+  #onData(text: string): void {
     this.#text += text
     let from = 0
     for (let at = this.#text.indexOf(CRLF, from); at >= 0; at = this.#text.indexOf(CRLF, from)) {
       const line = this.#text.slice(from, at)
       from = at + 2
-      // The length of the bulk text that follows.
+      // Skip the length prefix of a bulk string.
       if (line.startsWith('$')) continue
-      this.#pending[this.#taken++]!(line.startsWith(':') || line.startsWith('+') ? line.slice(1) : line)
+      this.#pending[this.#head++]!(line.startsWith(':') || line.startsWith('+') ? line.slice(1) : line)
     }
     this.#text = this.#text.slice(from)
-    if (this.#taken < 4_096) return
-    this.#pending.splice(0, this.#taken)
-    this.#taken = 0
+    if (this.#head < 4_096) return
+    this.#pending.splice(0, this.#head)
+    this.#head = 0
   }
 
   close(): void {
@@ -84,13 +84,13 @@ class Connection {
 }
 
 export class RedisBuckets {
-  readonly #program: Program
+  readonly #process: Program
   readonly #folder: string
   readonly #connections: readonly Connection[]
   readonly #script: string
 
   private constructor(program: Program, folder: string, connections: readonly Connection[], script: string) {
-    this.#program = program
+    this.#process = program
     this.#folder = folder
     this.#connections = connections
     this.#script = script
@@ -121,7 +121,7 @@ export class RedisBuckets {
     }
   }
 
-  /** Units of one decision each, on the buckets of these keys in turn. */
+  /** Each unit is one rate-limit decision, on the bucket that `key` names. */
   takes(key: (turn: number) => string, ratePerS: number, burst: number): Unit {
     let turn = 0
     const [rate, full] = [String(ratePerS), String(burst)]
@@ -133,7 +133,7 @@ export class RedisBuckets {
 
   async close(): Promise<void> {
     for (const connection of this.#connections) connection.close()
-    await this.#program.close()
+    await this.#process.close()
     await rm(this.#folder, { recursive: true, force: true })
   }
 }

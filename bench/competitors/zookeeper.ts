@@ -1,7 +1,7 @@
 /**
- * ZooKeeper: three members from Debian's zookeeper with its example configuration, driven over its own protocol. A cycle
- * is an ephemeral node created and deleted. What ends a node is its session, and a session is kept alive as a whole: there is
- * no renewal to compare.
+ * Driver for ZooKeeper: three members of Debian's zookeeper with its example configuration, driven over its wire
+ * protocol. A cycle creates and deletes an ephemeral node. Such nodes end with their session, which is kept alive as a
+ * whole, so there is no renewal to compare.
  */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
@@ -17,13 +17,13 @@ const JAR = '/usr/share/java/zookeeper.jar'
 const JAVA = '/usr/bin/java'
 
 class ZooCluster implements PeerCluster {
-  readonly #programs: readonly Program[]
+  readonly #processes: readonly Program[]
   readonly #folder: string
   readonly #sessions: readonly ZooSession[]
   #next = 0
 
   constructor(programs: readonly Program[], folder: string, sessions: readonly ZooSession[]) {
-    this.#programs = programs
+    this.#processes = programs
     this.#folder = folder
     this.#sessions = sessions
   }
@@ -45,12 +45,11 @@ class ZooCluster implements PeerCluster {
 
   async close(): Promise<void> {
     for (const session of this.#sessions) session.close()
-    await Promise.all(this.#programs.map((program) => program.close()))
+    await Promise.all(this.#processes.map((program) => program.close()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
-/** Whether the member at this port says that it leads. */
 function leads(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => socket.end('srvr'))
@@ -95,9 +94,9 @@ async function startMember(member: Member, all: readonly Member[], folder: strin
 export const zookeeper: Peer = {
   name: 'zookeeper',
   about:
-    "zookeeper: Debian's zookeeper, its example configuration, jute over TCP to the leader; a cycle is an ephemeral create + delete, renewals it has none",
+    "zookeeper: Debian's zookeeper with its example configuration, jute over TCP to the leader. A cycle is an ephemeral create + delete; there is no per-node renewal.",
   missing: () =>
-    existsSync(JAR) && existsSync(JAVA) ? null : 'ZooKeeper is not installed (Debian: zookeeper and a Java)',
+    existsSync(JAR) && existsSync(JAVA) ? null : 'ZooKeeper is not installed (Debian: zookeeper and a JRE)',
   async start(parent, connections) {
     const folder = await mkdtemp(join(parent, 'zookeeper-'))
     const ports = await freePorts(3 * PEER_MEMBERS)

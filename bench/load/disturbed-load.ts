@@ -1,4 +1,4 @@
-/** An open loop that goes on while something befalls the cluster, and what those who asked saw of it. */
+/** Runs an open-loop load before, during and after a fault, and reports what the clients saw. */
 
 import type { Keepers } from '../clients/library-holders.js'
 import { Goodput } from '../measure/goodput.js'
@@ -8,11 +8,11 @@ import type { Figure } from '../report/report.js'
 import type { Picture } from '../report/svg-chart.js'
 import { openLoop, type Unit } from './driver.js'
 
-/** Whoever asks: how a refusal is taken, and how often it is tried again, is their affair. */
+/** The clients that generate the load. Each implementation has its own retry policy. */
 export interface Callers {
-  /** One cycle of acquire and release. It ends as one of ENDS. */
+  /** One acquire/release cycle. Its `kind` is an index into OUTCOMES. */
   readonly cycle: Unit
-  /** Requests that were made so far, and attempts that went over the wire for them. */
+  /** Requests made so far, and the attempts sent for them. */
   readonly made: { readonly requests: number; readonly attempts: number }
   close(): Promise<void>
 }
@@ -21,37 +21,37 @@ export interface CoursePlan {
   readonly callers: Callers
   readonly keepers: Keepers
   readonly ratePerS: number
-  /** How long all is well, how long the trouble lasts, and how long it is watched what comes after it. */
-  readonly seconds: readonly [before: number, trouble: number, after: number]
+  /** Durations of the three phases: before, during and after the fault. */
+  readonly seconds: readonly [before: number, fault: number, after: number]
   readonly begin: () => Promise<void>
   readonly end: () => Promise<void>
 }
 
 export interface DisturbedLoad {
-  /** Of cycles that were served soon. */
+  /** Counts the cycles served within GOODPUT_LATENCY_MS. */
   readonly goodput: Goodput
   readonly fromMs: number
   readonly beganMs: number
   readonly endedMs: number
   readonly overMs: number
-  /** Served soon before the trouble. */
+  /** Goodput before the fault. */
   readonly beforePerS: number
-  /** Of cycles that were to begin when the trouble had, or later. */
+  /** Latencies by outcome, of the cycles scheduled from the start of the fault onward. */
   readonly ends: Readonly<Record<(typeof ENDS)[number], Percentiles>>
   readonly attemptsPerRequest: number
   readonly leasesLost: number
 }
 
-/** Whoever is served later than this after the moment at which his cycle was to begin is no part of the goodput. */
+/** A cycle counts as goodput only if it is served within this time of its scheduled start. */
 const SOON_MS = 1_000
 const SLOTS = 65_536
 const LATE = ENDS.indexOf('late')
-/** So much of the goodput from before is as before. */
+/** The cluster has recovered when goodput reaches this fraction of its level before the fault. */
 const AS_BEFORE = 0.95
 
 const until = (atMs: number) => new Promise((resolve) => setTimeout(resolve, atMs - performance.now()))
 
-/** Warms up for half of `before`, and then counts. */
+/** Runs the three phases, after a warm-up half as long as the first. */
 export async function takeCourse({
   callers,
   keepers,
@@ -102,27 +102,29 @@ export async function takeCourse({
   }
 }
 
-/** Goodput over time. */
+/** Charts goodput over time, with one line for each load. */
 export function goodputPicture(title: string, courses: ReadonlyMap<string, DisturbedLoad>, stretchMs: number): Picture {
   const [first] = courses.values()
   return {
     title,
     x: { label: 'seconds' },
-    y: { label: 'cycles a second, served within a second' },
+    y: { label: 'cycles/s served within 1 s' },
     lines: [...courses].map(([name, { goodput }]) => ({ name, points: goodput.curve(stretchMs) })),
     marks: [
-      { at: (first!.beganMs - first!.fromMs) / 1_000, name: 'begins' },
-      { at: (first!.endedMs - first!.fromMs) / 1_000, name: 'ends' },
+      { at: (first!.beganMs - first!.fromMs) / 1_000, name: 'fault starts' },
+      { at: (first!.endedMs - first!.fromMs) / 1_000, name: 'fault ends' },
     ],
   }
 }
 
 export interface Judgement {
-  /** From this moment it may take `backS` until all is as before; */
+  /** Recovery time is measured from this moment. */
   readonly sinceMs: number
+  /** Target for the recovery time. */
   readonly backS: number
-  /** and until this one it is looked for, over stretches of `stretchMs`. */
+  /** End of the period that is searched for the recovery. */
   readonly untilMs: number
+  /** Goodput is averaged over intervals of this length. */
   readonly stretchMs: number
 }
 
@@ -140,18 +142,18 @@ export function courseFigures(
     ...(atMost === undefined ? {} : { target: { sense: 'at most', times: atMost, of: 'absolute' } }),
   })
   return [
-    figure('goodput before', beforePerS, '/s'),
-    figure('goodput meanwhile', goodput.perS(beganMs, endedMs), '/s'),
-    figure('goodput afterwards', goodput.perS(endedMs, overMs), '/s'),
-    figure('as before again after', backMs / 1_000, 's', backS),
-    figure('served, p50', ends.served.p50, 'ms'),
-    figure('served, p99', ends.served.p99, 'ms'),
-    figure('refused', ends.refused.count, ''),
-    figure('refused, p50', ends.refused.p50, 'ms'),
-    figure('refused, p99', ends.refused.p99, 'ms'),
-    figure('not answered in time', ends.late.count + ends.gone.count, ''),
-    figure('failed otherwise', ends.failed.count, '', 0),
-    figure('attempts a request', course.attemptsPerRequest, 'x'),
+    figure('goodput before the fault', beforePerS, '/s'),
+    figure('goodput during the fault', goodput.perS(beganMs, endedMs), '/s'),
+    figure('goodput after the fault', goodput.perS(endedMs, overMs), '/s'),
+    figure('recovery time', backMs / 1_000, 's', backS),
+    figure('served cycle, p50', ends.served.p50, 'ms'),
+    figure('served cycle, p99', ends.served.p99, 'ms'),
+    figure('rejected cycles', ends.rejected.count, ''),
+    figure('rejected cycle, p50', ends.rejected.p50, 'ms'),
+    figure('rejected cycle, p99', ends.rejected.p99, 'ms'),
+    figure('timed-out cycles', ends.late.count + ends.gone.count, ''),
+    figure('other failures', ends.failed.count, '', 0),
+    figure('attempts per request', course.attemptsPerRequest, 'x'),
     figure('leases lost', course.leasesLost, '', 0),
   ]
 }

@@ -1,23 +1,23 @@
 /**
- * Puts load on something and measures it.
+ * Load driver: runs units of work in an open or a closed loop, and records their throughput and latency.
  *
- * Open loop: unit k is intended to begin at `start + k / rate`, whatever the target does, and its latency counts from
- * that moment. A target that stalls therefore shows in the percentiles with every unit that should have begun
- * meanwhile (leaving those out is known as coordinated omission). Closed loop: a fixed number of units in flight, each
- * followed at once by the next; it says how much a target can do, and its latencies are those of a saturated target.
+ * Open loop: unit k is scheduled at `start + k / rate` regardless of the target, and its latency counts from then. A
+ * stall therefore shows in the percentiles with every unit that was due during it (no coordinated omission). A unit is
+ * never started early, and never dropped for being late.
  *
- * It must never start a unit before its intended time, nor drop one that is late.
+ * Closed loop: a fixed number of units is in flight, each followed immediately by the next. This measures capacity;
+ * the latencies are those of a saturated target.
  */
 
 import { BENCH } from '../limits.js'
 import { Latency, type Percentiles } from '../measure/latency.js'
 
-/** Ends the unit of this slot. `kind` is an index into the load's kinds. To be called once per unit, and not before the unit has returned. */
+/** Completes a unit. Call it exactly once, and never synchronously. `kind` is an index into the load's `kinds`. */
 export type Done = (ok: boolean, kind?: number) => void
-/** Begins one unit of work. Slots are numbered from 0; a slot has at most one unit, and always the same `done`. */
+/** Starts one unit of work. Slots are numbered from 0; each runs one unit at a time, always with the same `done`. */
 export type Unit = (slot: number, done: Done) => void
 
-/** The driver's own world, so that its arithmetic can be tested in virtual time. */
+/** The driver's clock and timers, injectable so that tests can run in virtual time. */
 export interface Timing {
   now(): number
   later(delayMs: number, task: () => void): void
@@ -28,17 +28,17 @@ export const realTiming: Timing = {
   later: (delayMs, task) => void setTimeout(task, delayMs),
 }
 
-/** A nanosecond: sums of fractions that differ by less are the same moment. */
+/** One nanosecond: the tolerance for floating-point error when comparing times. */
 const NS_MS = 1e-6
 
 interface Shape {
   readonly unit: Unit
-  /** Names of what units can turn out to be; latencies are kept for each. */
+  /** Names of the possible kinds of result. Each gets its own latency histogram. */
   readonly kinds?: readonly string[]
   readonly seconds: number
   readonly warmSeconds?: number
   readonly timing?: Timing
-  /** Every counted unit, for a scenario that cuts the run into windows of its own. Times of `timing`; no kind: it never ended. */
+  /** Called for every measured unit, with times from `timing`. `kind` is undefined if the unit never finished. */
   readonly observe?: (intendedMs: number, latencyMs: number, ok: boolean, kind?: number) => void
 }
 export interface ClosedShape extends Shape {
@@ -46,26 +46,26 @@ export interface ClosedShape extends Shape {
 }
 export interface OpenShape extends Shape {
   readonly ratePerS: number
-  /** Units that may be in flight; more of them wait their turn, and their clocks run. */
+  /** Maximum units in flight. Further units wait for a slot, and the wait counts toward their latency. */
   readonly inFlightMax: number
 }
 
 export interface LoadResult {
   readonly loop: 'open' | 'closed'
-  /** In flight (closed) or per second (open). */
+  /** Units in flight (closed loop) or units per second (open loop). */
   readonly load: number
   readonly seconds: number
-  /** Units that went well within the measured seconds, and per second. */
+  /** Units that succeeded within the measured time. */
   readonly units: number
   readonly perS: number
-  /** All units that ended, the warm-up's included. */
+  /** All units that finished, including failures and the warm-up. */
   readonly ended: number
   readonly failed: number
-  /** Not finished when the load gave up waiting; counted with the time they took until then. */
+  /** Units still unfinished after the drain timeout. They are recorded with their latency so far. */
   readonly unfinished: number
   readonly latency: Percentiles
   readonly byKind: Readonly<Record<string, Percentiles>>
-  /** How late units began, for the driver's timers or for want of a slot (open loop). A part of their latencies. */
+  /** Open loop only: start delay caused by timers or by waiting for a slot. It is included in the latency. */
   readonly late: Percentiles
 }
 
@@ -76,11 +76,14 @@ function check(name: string, value: number, max: number): void {
 interface Window {
   readonly fromMs: number
   readonly untilMs: number
-  /** A closed loop counts what ends within its seconds (and the latency of its last units), an open one what was intended within them. */
+  /**
+   * True for a closed loop, which counts the units that finish within the window (and the latency of its last units).
+   * An open loop counts the units scheduled within it.
+   */
   readonly byEnd: boolean
 }
 
-/** What both loops share: slots, what they began when, and the counting. */
+/** Slot bookkeeping and statistics, shared by both loops. */
 class Slots {
   readonly intendedMs: Float64Array
   readonly done: Done[] = []
@@ -89,7 +92,7 @@ class Slots {
   readonly #fromMs: number
   readonly #untilMs: number
   readonly #byEnd: boolean
-  readonly #freed: (slot: number) => void
+  readonly #onFree: (slot: number) => void
   readonly #unit: Unit
   readonly #observe: Shape['observe']
   readonly #timing: Timing
@@ -98,7 +101,7 @@ class Slots {
   readonly #latency = new Latency()
   readonly late = new Latency()
   inFlight = 0
-  #began = false
+  #starting = false
   #units = 0
   #failed = 0
   #ended = 0
@@ -108,7 +111,7 @@ class Slots {
     this.#fromMs = window.fromMs
     this.#untilMs = window.untilMs
     this.#byEnd = window.byEnd
-    this.#freed = freed
+    this.#onFree = freed
     this.#unit = shape.unit
     this.#observe = shape.observe
     this.#timing = timing
@@ -124,20 +127,20 @@ class Slots {
     this.#busy[slot] = 1
     this.intendedMs[slot] = intendedMs
     this.inFlight++
-    this.#began = true
+    this.#starting = true
     this.#unit(slot, this.done[slot]!)
-    this.#began = false
+    this.#starting = false
   }
 
   #finish(slot: number, ok: boolean, kind: number): void {
-    if (this.#busy[slot] === 0) throw new Error(`the unit of slot ${slot} ended twice`)
-    if (this.#began) throw new Error('a unit must not end before it has returned')
+    if (this.#busy[slot] === 0) throw new Error(`the unit in slot ${slot} called done() twice`)
+    if (this.#starting) throw new Error('a unit must not call done() synchronously')
     this.#busy[slot] = 0
     this.inFlight--
     this.#ended++
     const nowMs = this.#timing.now()
     this.#count(this.intendedMs[slot]!, nowMs, ok, kind)
-    this.#freed(slot)
+    this.#onFree(slot)
   }
 
   #count(intendedMs: number, endMs: number, ok: boolean, kind: number): void {
@@ -150,7 +153,7 @@ class Slots {
     this.#observe?.(intendedMs, latencyMs, ok, kind)
   }
 
-  /** For units that never ended. */
+  /** Records a unit that never finished. */
   giveUp(intendedMs: number, nowMs: number): void {
     if (!this.#byEnd && (intendedMs < this.#fromMs || intendedMs >= this.#untilMs)) return
     this.#unfinished++
@@ -188,7 +191,7 @@ function times(shape: Shape, timing: Timing): { startMs: number; fromMs: number;
   return { startMs, fromMs, untilMs: fromMs + shape.seconds * 1_000 }
 }
 
-/** Keeps `inFlight` units going. The warm-up comes in addition to the seconds. */
+/** Keeps `inFlight` units running. The warm-up is in addition to `seconds`. */
 export function closedLoop(shape: ClosedShape): Promise<LoadResult> {
   check('inFlight', shape.inFlight, BENCH.inFlightMax)
   const timing = shape.timing ?? realTiming
@@ -212,7 +215,7 @@ export function closedLoop(shape: ClosedShape): Promise<LoadResult> {
   })
 }
 
-/** Begins `ratePerS` units a second, evenly. The warm-up comes in addition to the seconds. */
+/** Starts `ratePerS` units per second, evenly spaced. The warm-up is in addition to `seconds`. */
 export function openLoop(shape: OpenShape): Promise<LoadResult> {
   check('ratePerS', shape.ratePerS, BENCH.ratePerSMax)
   check('inFlightMax', shape.inFlightMax, BENCH.inFlightMax)
@@ -231,7 +234,7 @@ export function openLoop(shape: OpenShape): Promise<LoadResult> {
       for (; next < total; next++) slots.giveUp(startMs + next * periodMs, nowMs)
       resolve(slots.result('open', shape.ratePerS))
     }
-    /** Begins all that is due, as far as slots go. */
+    /** Starts all units that are due, while there are free slots. */
     const begin = () => {
       const nowMs = timing.now()
       while (next < total && slots.free.length > 0) {
@@ -242,7 +245,7 @@ export function openLoop(shape: OpenShape): Promise<LoadResult> {
         slots.begin(slots.free.pop()!, intendedMs)
       }
     }
-    /** Without a free slot nothing is awaited: the unit that frees one goes on. */
+    /** No timer is set while all slots are busy: the next unit to finish resumes the loop. */
     let awaiting = false
     const pump = () => {
       if (over) return

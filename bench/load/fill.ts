@@ -1,9 +1,9 @@
-/** Does something a fixed number of times, with a bounded number of them in flight: for preparing what a load needs. */
+/** Runs a fixed number of operations with bounded concurrency, to set up the state that a load needs. */
 
-/** Begins item `n`; `done` is called exactly once, and not before this has returned. */
+/** Starts item `n`. Must call `done` exactly once, and never synchronously. */
 export type Item = (n: number, done: (ok: boolean) => void) => void
 
-/** Resolves when all have ended well; rejects at the end when some have not. */
+/** Settles once all items have finished. Rejects if any failed. */
 export function fill(count: number, inFlight: number, item: Item): Promise<void> {
   return new Promise((resolve, reject) => {
     let next = 0
@@ -14,7 +14,7 @@ export function fill(count: number, inFlight: number, item: Item): Promise<void>
       if (!ok) failed++
       if (next < count) item(next++, done)
       else if (ended === count && failed === 0) resolve()
-      else if (ended === count) reject(new Error(`${failed} of ${count} failed while the load was prepared`))
+      else if (ended === count) reject(new Error(`${failed} of ${count} setup operations failed`))
     }
     if (count === 0) resolve()
     const first = Math.min(count, inFlight)

@@ -1,24 +1,23 @@
-/** Whose turn it is. What begins in one turn of the loop goes to the same sender, and shares frames, as far as they go. */
+/** Round-robin choice of a sender. Units that start in one event-loop iteration share a sender, up to a full frame. */
 const FRAME_UNITS_MAX = 32
 
 export class Turns {
-  readonly #count: number
-  #at = 0
+  readonly #senders: number
+  #current = 0
   #inFrame = 0
-  readonly #turned = () => {
+  readonly #endFrame = () => {
     this.#inFrame = 0
   }
 
-  /** `count`: of senders. */
   constructor(count: number) {
-    this.#count = count
+    this.#senders = count
   }
 
-  /** The sender of the next unit. */
+  /** Returns the index of the sender for the next unit. */
   next(): number {
-    if (this.#inFrame === 0) queueMicrotask(this.#turned)
-    if (this.#inFrame % FRAME_UNITS_MAX === 0) this.#at = (this.#at + 1) % this.#count
+    if (this.#inFrame === 0) queueMicrotask(this.#endFrame)
+    if (this.#inFrame % FRAME_UNITS_MAX === 0) this.#current = (this.#current + 1) % this.#senders
     this.#inFrame++
-    return this.#at
+    return this.#current
   }
 }

@@ -1,16 +1,16 @@
 /**
- * Judges admissions on one clock that stands outside: over no window may more have been admitted than burst + rate x length. All windows at
- * once: they hold exactly where a bucket that starts full, and flows at the written rate, never runs short. What is in doubt is
- * never counted as admitted, so the judge errs towards silence, by less than a millionth of the burst.
+ * Checks the rate-limit bound on an external clock: no window may admit more than burst + rate × length. That holds
+ * for all windows exactly if a token bucket that starts full and refills at the configured rate never goes negative.
+ * An excess below a millionth of the burst is ignored as rounding error.
  */
 import type { Bandwidth } from '@leasehold/protocol'
 
 const SLACK = 1e-6
 
-/** A bucket has room for a twentieth of a token above its burst: steady traffic at the limit passes. */
+/** A bucket holds up to 1/20 of a token above its burst, so that steady traffic exactly at the limit passes. */
 const roomOf = ({ tokens, perMs, burst }: Bandwidth): number => burst + Math.min(0.05, (1_000 * tokens) / perMs)
 
-/** How much was admitted too much, of which bandwidth. */
+/** A violation of the bound: the bandwidth, and the tokens admitted in excess of it. */
 export interface Overdraft {
   readonly bandwidth: Bandwidth
   readonly tokens: number
@@ -20,11 +20,11 @@ export interface Overdraft {
 export class Admissions {
   readonly #buckets: { readonly bandwidth: Bandwidth; level: number; atMs: number; least: number }[]
   admitted = 0
-  readonly #fast: number
+  readonly #clockRate: number
 
-  /** `fast`: the cluster's clocks may run so much faster than this one. */
+  /** `clockRate` is the factor by which the cluster's clocks may run faster than this one. */
   constructor(bandwidths: readonly Bandwidth[], fromMs: number, fast = 1) {
-    this.#fast = fast
+    this.#clockRate = fast
     this.#buckets = bandwidths.map((bandwidth) => ({
       bandwidth,
       level: roomOf(bandwidth),
@@ -33,14 +33,14 @@ export class Admissions {
     }))
   }
 
-  /** In the order of time. Null where it was within the bound. */
+  /** Records an admission, and returns the worst violation, or null if there is none. Calls must be in time order. */
   admit(tokens: number, atMs: number): Overdraft | null {
     this.admitted += tokens
     let worst: Overdraft | null = null
     for (const bucket of this.#buckets) {
       const { bandwidth } = bucket
       if (atMs < bucket.atMs) throw new Error(`${atMs} comes before ${bucket.atMs}`)
-      const flown = (this.#fast * (atMs - bucket.atMs) * bandwidth.tokens) / bandwidth.perMs
+      const flown = (this.#clockRate * (atMs - bucket.atMs) * bandwidth.tokens) / bandwidth.perMs
       bucket.level = Math.min(roomOf(bandwidth), bucket.level + flown) - tokens
       bucket.atMs = atMs
       bucket.least = Math.min(bucket.least, bucket.level)
@@ -50,7 +50,7 @@ export class Admissions {
     return worst
   }
 
-  /** How near to the bound it ever came: what was left of the burst at the worst moment, of the tightest bandwidth, in tokens. */
+  /** The lowest level that any bucket has reached, in tokens: how close admissions came to the bound. */
   get least(): number {
     return Math.min(...this.#buckets.map(({ least }) => least))
   }

@@ -1,7 +1,7 @@
 /**
- * The machine's raw limits, measured beside the load and in the same run: one synced LevelDB put of 100 bytes, in the
- * file system that the server's data is in, and one round trip over a loopback WebSocket to another process. All
- * targets are ratios against their medians, so that a figure means the same on a slow disk and on a fast one.
+ * Measures the machine's baseline in the same run as the load: one synced LevelDB put of 100 bytes on the file system
+ * of the server's data ("synced batch"), and one round trip to another process over a loopback WebSocket. Targets can
+ * be ratios to their medians, so that they mean the same on a slow disk and on a fast one.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -34,7 +34,7 @@ export class RawLimits {
     this.#socket = socket
   }
 
-  /** Opens a LevelDB in a new folder under `parent`, and an echo process. */
+  /** Opens a LevelDB in a new directory under `parent`, and starts an echo process. */
   static async open(parent: string): Promise<RawLimits> {
     const folder = await mkdtemp(join(parent, 'raw-'))
     const db = new Level<string, Uint8Array>(folder, { keyEncoding: 'utf8', valueEncoding: 'view' })
@@ -48,7 +48,7 @@ export class RawLimits {
     return new RawLimits(folder, db, echo, socket)
   }
 
-  /** Adds samples to those since the last `take`. To be called while nothing else is under load. */
+  /** Adds samples. Call it only while no load is running. */
   async measure(samples: number = BENCH.rawSamples): Promise<void> {
     const bytes = new Uint8Array(BENCH.rawBytes).fill(7)
     for (let i = -BENCH.rawWarmSamples; i < samples; i++) {
@@ -70,7 +70,7 @@ export class RawLimits {
     })
   }
 
-  /** What was measured since the last call. */
+  /** Returns the percentiles since the previous call, and resets them. */
   take(): RawFigures {
     const figures = { syncedPut: this.#put.percentiles(), roundTrip: this.#trip.percentiles() }
     this.#put = new Latency()

@@ -1,6 +1,6 @@
 /**
- * Processor time of both sides over one load. Unlike throughput it hardly depends on what else the machine does, so it
- * tells where a limit is even while others use the same cores.
+ * Measures the CPU time of the server and the driver during one load. Unlike throughput, it barely depends on other
+ * activity on the machine, so it shows the bottleneck even on shared cores.
  */
 import type { LoadResult } from '../load/driver.js'
 import type { Figure } from '../report/report.js'
@@ -12,7 +12,7 @@ export interface Costed {
   readonly driverUs: number
 }
 
-/** Runs the load and divides both sides' processor time by the units that ended, warm-up included. */
+/** Runs the load, and divides each side's CPU time by the units that finished, including the warm-up. */
 export async function costed(server: ServerProcess, run: () => Promise<LoadResult>): Promise<Costed> {
   const own = process.cpuUsage()
   const beforeMs = await server.cpuMs()
@@ -25,7 +25,7 @@ export async function costed(server: ServerProcess, run: () => Promise<LoadResul
 
 export function costFigures({ serverUs, driverUs }: Costed, what: string): Figure[] {
   return [
-    { name: `server processor time a ${what}`, value: serverUs, unit: 'us' },
-    { name: `driver processor time a ${what}`, value: driverUs, unit: 'us' },
+    { name: `server CPU time per ${what}`, value: serverUs, unit: 'us' },
+    { name: `driver CPU time per ${what}`, value: driverUs, unit: 'us' },
   ]
 }

@@ -1,4 +1,4 @@
-/** The other end of the round trip: a process that sends every message back. It ends with its parent. */
+/** WebSocket echo server for the baseline's round trip. Exits with its parent. */
 import type { AddressInfo } from 'node:net'
 import { WebSocketServer } from 'ws'
 

@@ -1,4 +1,4 @@
-/** What the acquires of this process's clients took that ended with their first attempt: no pause of a client's is in it. */
+/** Measures the latency of this process's acquires that finished on the first attempt, so it excludes any backoff. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { RequestEvent } from '@leasehold/client'
 import { Latency, type Percentiles } from './latency.js'
@@ -7,14 +7,14 @@ const CHANNEL = 'leasehold:request'
 
 export interface FirstAnswers {
   readonly accepted: Percentiles
-  readonly refused: Percentiles
-  /** Accepted ones, those of the warm-up among them. */
+  readonly rejected: Percentiles
+  /** Accepted acquires, including those during the warm-up. */
   readonly withOnset: Percentiles
 }
 
-/** Listens while `run` lasts. */
+/** Records acquires while `run` is in progress. */
 export async function firstAnswers<T>(warmMs: number, run: () => Promise<T>): Promise<[T, FirstAnswers]> {
-  const [accepted, refused, withOnset] = [new Latency(), new Latency(), new Latency()]
+  const [accepted, rejected, withOnset] = [new Latency(), new Latency(), new Latency()]
   const fromMs = performance.now() + warmMs
   const heard = (message: unknown) => {
     const { request, outcome, attempts, durationMs } = message as RequestEvent
@@ -22,13 +22,13 @@ export async function firstAnswers<T>(warmMs: number, run: () => Promise<T>): Pr
     if (outcome === 'ok') withOnset.record(durationMs)
     if (performance.now() - durationMs < fromMs) return
     if (outcome === 'ok') accepted.record(durationMs)
-    else if (outcome === 'OVERLOADED') refused.record(durationMs)
+    else if (outcome === 'OVERLOADED') rejected.record(durationMs)
   }
   subscribe(CHANNEL, heard)
   try {
     return [
       await run(),
-      { accepted: accepted.percentiles(), refused: refused.percentiles(), withOnset: withOnset.percentiles() },
+      { accepted: accepted.percentiles(), rejected: rejected.percentiles(), withOnset: withOnset.percentiles() },
     ]
   } finally {
     unsubscribe(CHANNEL, heard)

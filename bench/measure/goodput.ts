@@ -1,21 +1,21 @@
-/** How much of a load was served, moment by moment, and when it was as much as before again. Pure: times are the caller's. */
+/** Tracks goodput over time, and finds when it recovered. The caller supplies all times. */
 
-/** Fine enough to say when it was. */
+/** Time resolution. */
 const WINDOW_MS = 100
-/** What is served of an even load in so many stretches in a row is no chance. */
+/** Recovery needs this many consecutive good intervals, to rule out chance. */
 const STRETCHES = 3
 
 export class Goodput {
   readonly #fromMs: number
   readonly #served: Uint32Array
 
-  /** For units that are to begin from `fromMs` on, and before `untilMs`. */
+  /** Covers the units scheduled in [fromMs, untilMs). */
   constructor(fromMs: number, untilMs: number) {
     this.#fromMs = fromMs
     this.#served = new Uint32Array(Math.ceil((untilMs - fromMs) / WINDOW_MS) + 1)
   }
 
-  /** A unit was served that was to begin at this moment. */
+  /** Counts a served unit at its scheduled start time. */
   count(intendedMs: number): void {
     this.#served[this.#windowOf(intendedMs)]!++
   }
@@ -24,14 +24,14 @@ export class Goodput {
     return Math.min(this.#served.length - 1, Math.max(0, Math.floor((atMs - this.#fromMs) / WINDOW_MS)))
   }
 
-  /** In whole windows: the one that `fromMs` is in counts, the one of `untilMs` does not. */
+  /** Goodput over whole windows: includes the window of `fromMs`, excludes that of `untilMs`. */
   perS(fromMs: number, untilMs: number): number {
     const [first, end] = [this.#windowOf(fromMs), this.#windowOf(untilMs)]
     const sum = this.#served.subarray(first, end).reduce((a, b) => a + b, 0)
     return (sum * 1_000) / (Math.max(1, end - first) * WINDOW_MS)
   }
 
-  /** For a picture: each stretch's goodput at its middle, in seconds from the beginning. */
+  /** Chart points: the goodput of each interval, at its midpoint in seconds from the start. */
   curve(stretchMs: number): [atS: number, perS: number][] {
     const count = Math.floor(((this.#served.length - 1) * WINDOW_MS) / stretchMs)
     return Array.from({ length: count }, (_, i) => {
@@ -41,8 +41,8 @@ export class Goodput {
   }
 
   /**
-   * How long after `sinceMs` so many a second were served again: in each of three stretches in a row, and on the whole from then on. Where that never was, all the
-   * time until `untilMs`.
+   * Time from `sinceMs` until goodput is at least `perS` again, both in each of three consecutive intervals and on
+   * average from then on. Returns the whole time to `untilMs` if it never is.
    */
   backAfterMs(perS: number, sinceMs: number, untilMs: number, stretchMs: number): number {
     for (let atMs = sinceMs; atMs + STRETCHES * stretchMs <= untilMs; atMs += WINDOW_MS) {

@@ -1,16 +1,16 @@
 /**
- * What a server process holds in memory once everything that is garbage is gone. Asked through node's inspector, which the process was
- * started with: it collects first. Resident memory cannot say this, since V8 lets its spaces grow as it likes.
+ * Measures a server's live memory through the Node inspector, after forcing a garbage collection. RSS cannot show
+ * this, because V8 grows its heap spaces at its own discretion.
  */
 import { once } from 'node:events'
 import WebSocket from 'ws'
 
-/** For the command line of node. */
+/** The Node flag that enables the inspector on this port. */
 export const inspected = (port: number): string => `--inspect=127.0.0.1:${port}`
 
 const HELD = 'JSON.stringify(process.memoryUsage())'
 
-/** Bytes of the heap and of buffers, after a full collection. Rejects where nobody listens on that port. */
+/** Returns heap plus buffer bytes after a full collection. Rejects if no inspector listens on the port. */
 export async function heldBytes(port: number): Promise<number> {
   const list = (await (await fetch(`http://127.0.0.1:${port}/json/list`)).json()) as { webSocketDebuggerUrl: string }[]
   const socket = new WebSocket(list[0]!.webSocketDebuggerUrl)

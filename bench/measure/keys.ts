@@ -1,10 +1,10 @@
 /**
- * What became of takes under keys, on the driver's one clock: who was below half of the limit all the time, and was denied all the same; and how much
- * the keys that ask for more than their limit were admitted.
+ * Tracks takes on a per-key quota, on the driver's clock. Counts denials of keys that always stayed below half of the
+ * limit, and the requests and admissions of the hottest keys.
  */
 import type { Bandwidth } from '@leasehold/protocol'
 
-/** Of a key that is watched one by one. */
+/** Counters of one individually tracked key. */
 export interface Watched {
   asked: number
   admitted: number
@@ -12,37 +12,36 @@ export interface Watched {
 
 export class Keys {
   readonly #half: { readonly tokenMs: number; readonly depthMs: number }
-  /** For each key: when a bucket of half the burst and half the rate would be full again, since the start. */
+  /** For each key: when a bucket with half the burst and half the rate would be full again, in ms since the start. */
   readonly #fullMs: Float64Array
-  /** It asked for more than half of the limit once. */
-  readonly #above: Uint8Array
+  /** For each key: 1 if it has ever exceeded half of the limit. */
+  readonly #exceededHalf: Uint8Array
   readonly #seen: Uint8Array
-  /** Those with the lowest numbers. */
+  /** Counters of the lowest-numbered keys, which the Zipf distribution makes the hottest. */
   watched: Watched[]
   distinct = 0
   above = 0
-  /** Denied, and never above half. */
+  /** Denials of keys that had never exceeded half of the limit. */
   wronged = 0
 
   constructor(keys: number, watched: number, { tokens, perMs, burst }: Bandwidth) {
     const tokenMs = (2 * perMs) / tokens
     this.#half = { tokenMs, depthMs: (burst / 2) * tokenMs }
     this.#fullMs = new Float64Array(keys)
-    this.#above = new Uint8Array(keys)
+    this.#exceededHalf = new Uint8Array(keys)
     this.#seen = new Uint8Array(keys)
-    this.watched = Keys.#fresh(watched)
+    this.watched = Keys.#newCounters(watched)
   }
 
-  static #fresh(count: number): Watched[] {
+  static #newCounters(count: number): Watched[] {
     return Array.from({ length: count }, () => ({ asked: 0, admitted: 0 }))
   }
 
-  /** Counts of the watched ones begin anew. */
   watchAgain(): void {
-    this.watched = Keys.#fresh(this.watched.length)
+    this.watched = Keys.#newCounters(this.watched.length)
   }
 
-  /** One token is asked for under this key. */
+  /** Records a request for one token under this key. */
   ask(key: number, sinceMs: number): void {
     if (this.#seen[key] === 0) {
       this.#seen[key] = 1
@@ -53,8 +52,8 @@ export class Keys {
     const { tokenMs, depthMs } = this.#half
     const fullMs = Math.max(sinceMs, this.#fullMs[key]!) + tokenMs
     this.#fullMs[key] = fullMs
-    if (fullMs - sinceMs <= depthMs || this.#above[key] === 1) return
-    this.#above[key] = 1
+    if (fullMs - sinceMs <= depthMs || this.#exceededHalf[key] === 1) return
+    this.#exceededHalf[key] = 1
     this.above++
   }
 
@@ -64,11 +63,11 @@ export class Keys {
   }
 
   denied(key: number): void {
-    if (this.#above[key] === 0) this.wronged++
+    if (this.#exceededHalf[key] === 0) this.wronged++
   }
 }
 
-/** A key's number by its share of all: the k-th is asked for 1 / k as often as the first (Zipf, exponent 1), up to `keys`. */
+/** Maps a uniform `random` in [0, 1) to a key index with Zipf exponent 1: key k is 1/k as frequent as the first. */
 export function zipf(keys: number, random: number): number {
   return Math.min(keys, Math.floor((keys + 1) ** random)) - 1
 }

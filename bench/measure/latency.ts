@@ -1,11 +1,11 @@
-/** Latencies in an HDR histogram (three significant figures). It never averages away a tail: only percentiles leave it. */
+/** Records latencies in an HDR histogram with three significant figures. Reports percentiles, never averages. */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks'
 import { BENCH } from '../limits.js'
 
 const NS_PER_MS = 1e6
 const NS_MAX = BENCH.latencyMsMax * NS_PER_MS
 
-/** All in milliseconds, but the count. */
+/** All fields except `count` are in milliseconds. */
 export interface Percentiles {
   readonly count: number
   readonly p50: number
@@ -18,7 +18,7 @@ export interface Percentiles {
 export class Latency {
   readonly #histogram: RecordableHistogram = createHistogram({ lowest: 1, highest: NS_MAX, figures: 3 })
 
-  /** Counts below a nanosecond as one, and above the histogram's end as its end. */
+  /** Clamps the value to the histogram's range, which starts at 1 ns. */
   record(ms: number): void {
     const ns = Math.round(ms * NS_PER_MS)
     this.#histogram.record(ns < 1 ? 1 : ns > NS_MAX ? NS_MAX : ns)
@@ -28,14 +28,14 @@ export class Latency {
     return this.#histogram.count
   }
 
-  /** Zeros where nothing was recorded. */
+  /** Returns zeros if nothing was recorded. */
   percentiles(): Percentiles {
     const at = (percent: number) => (this.count === 0 ? 0 : this.#histogram.percentile(percent) / NS_PER_MS)
     return { count: this.count, p50: at(50), p90: at(90), p99: at(99), p999: at(99.9), max: at(100) }
   }
 }
 
-/** The middle one; of an even count the mean of the two in the middle. NaN for nothing. */
+/** For an even count, the mean of the two middle values. NaN for an empty array. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b)
   const half = sorted.length >> 1

@@ -1,4 +1,4 @@
-/** CPU profiles: the driver's own is taken here; the server's is written by its process. Both end as a list of functions by self time. */
+/** Takes the driver's CPU profile, and summarizes it and the servers' profiles as functions by self time. */
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { Session } from 'node:inspector/promises'
 import { basename, join } from 'node:path'
@@ -27,7 +27,7 @@ export async function profileDriver(folder: string): Promise<() => Promise<void>
   }
 }
 
-/** Self time by function, largest first, as shares of the time that was not idle. */
+/** Self time by function, largest first, as a fraction of non-idle time. */
 export function topFunctions(profile: CpuProfile): { name: string; share: number }[] {
   const names = new Map<number, string>()
   for (const { id, callFrame } of profile.nodes) {
@@ -55,7 +55,7 @@ export async function profilesText(folder: string): Promise<string> {
   const parts: string[] = []
   for (const file of (await readdir(folder)).filter((name) => name.endsWith('.cpuprofile')).sort()) {
     const profile = JSON.parse(await readFile(join(folder, file), 'utf8')) as CpuProfile
-    const rows = topFunctions(profile).map(({ name, share }) => [`${(share * 100).toFixed(1)} %`, name])
+    const rows = topFunctions(profile).map(({ name, share }) => [`${(share * 100).toFixed(1)}%`, name])
     parts.push(`${basename(file)}: self time\n${table(rows)}\n`)
   }
   return parts.join('\n')

@@ -1,2 +1,2 @@
-/** Time that processes of one machine share, in milliseconds. It is as fine as `performance.now()`, and does not follow a clock that is set. */
+/** Monotonic time in ms that is comparable across processes on one machine, as precise as `performance.now()`. */
 export const wallMs = (): number => performance.timeOrigin + performance.now()

@@ -1,4 +1,4 @@
-/** Units of a whole cycle each over raw sessions: a lease acquired under a name never used before, and released. */
+/** Acquire/release cycles over raw sessions. Each unit acquires a lease under a new name and releases it. */
 import { OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import type { RawSession } from './session.js'

@@ -1,6 +1,6 @@
 /**
- * Cycles of acquire and release over raw sessions that do not cooperate: nobody cares when he may come back, and each request has a second. What
- * begins in one turn of the loop shares frames, so that the one process that offers all this is faster than whoever serves it.
+ * Floods a cluster with acquire/release cycles over raw sessions that ignore retry-after hints. Each request has a 1 s
+ * deadline. Cycles that start in one event-loop iteration share frames, so that one driver can outpace the server.
  */
 import { ERRORS, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
@@ -10,18 +10,18 @@ import { GONE, LATE, type RawSession } from './session.js'
 
 const SESSIONS = 32
 const PATIENCE_MS = 1_000
-/** What was granted too late for anybody to notice ends by itself. */
+/** Short, so that leases granted after the client gave up expire soon. */
 const TTL_MS = 5_000
 
-/** What a cycle can turn out to be. `failed`: any other answer, and none is expected. */
-export const ENDS = ['served', 'refused', 'late', 'gone', 'failed'] as const
-const [SERVED, REFUSED, TOO_LATE, LOST, FAILED] = [0, 1, 2, 3, 4]
-const REFUSALS: ReadonlySet<number> = new Set([ERRORS.OVERLOADED.wire, ERRORS.LIMIT_REACHED.wire])
+/** Possible outcomes of a cycle. `gone` is a lost connection; `failed` is any unexpected reply. */
+export const ENDS = ['served', 'rejected', 'late', 'gone', 'failed'] as const
+const [SERVED, REJECTED, TOO_LATE, LOST, FAILED] = [0, 1, 2, 3, 4]
+const REJECTIONS: ReadonlySet<number> = new Set([ERRORS.OVERLOADED.wire, ERRORS.LIMIT_REACHED.wire])
 
-/** An index into ENDS. */
+/** Maps a reply code to an index into OUTCOMES. */
 export function endOf(code: number): number {
   if (code === OK) return SERVED
-  if (REFUSALS.has(code)) return REFUSED
+  if (REJECTIONS.has(code)) return REJECTED
   if (code === LATE) return TOO_LATE
   return code === GONE ? LOST : FAILED
 }
@@ -29,16 +29,16 @@ export function endOf(code: number): number {
 export class RawFlood {
   readonly #sessions: readonly Redialed[]
   readonly #prefix: string
-  readonly #turns: Turns
+  readonly #roundRobin: Turns
   #next = 0
 
   private constructor(sessions: readonly Redialed[], prefix: string) {
     this.#sessions = sessions
-    this.#turns = new Turns(sessions.length)
+    this.#roundRobin = new Turns(sessions.length)
     this.#prefix = prefix
   }
 
-  /** Sessions are spread over all the urls. `name`: of this load, and the beginning of its clients' names; `alone`: all of it is one client's. */
+  /** Spreads sessions over `urls`. `name` prefixes lease and client names; with `singleClient`, all share one name. */
   static async open(
     urls: readonly string[],
     name: string,
@@ -48,13 +48,13 @@ export class RawFlood {
     return new RawFlood(await Promise.all(Array.from({ length: sessions }, (_, i) => one(i))), `bench/${name}/`)
   }
 
-  /** How often a session was closed by the other side. */
+  /** How many times the server closed a session. */
   get lost(): number {
     return this.#sessions.reduce((sum, { lost }) => sum + lost, 0)
   }
 
   #session(): RawSession {
-    return this.#sessions[this.#turns.next()]!.session
+    return this.#sessions[this.#roundRobin.next()]!.session
   }
 
   readonly cycle: Unit = (_slot: number, done: Done) => {
@@ -66,10 +66,10 @@ export class RawFlood {
     })
   }
 
-  /** An acquire whose time is over when it comes, which a member turns away by its header. It ends well when it is refused. */
-  readonly refusal: Unit = (_slot: number, done: Done) => {
+  /** An acquire whose deadline has already passed, which the server rejects from its header. Succeeds if rejected. */
+  readonly rejection: Unit = (_slot: number, done: Done) => {
     const name = this.#prefix + this.#next++
-    this.#session().acquire(name, 'holder', TTL_MS, (code) => done(endOf(code) === REFUSED, endOf(code)), 0)
+    this.#session().acquire(name, 'holder', TTL_MS, (code) => done(endOf(code) === REJECTED, endOf(code)), 0)
   }
 
   close(): void {

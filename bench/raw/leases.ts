@@ -1,4 +1,4 @@
-/** Many leases held over raw sessions: their tokens in one array, so that a million of them cost the driver little. */
+/** Many leases held over raw sessions. Their fencing tokens are in one typed array, so a million are cheap. */
 import { OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
@@ -10,7 +10,7 @@ export class RawLeases {
   readonly #prefix: string
   readonly #nameBytes: number
 
-  /** Names are `prefix` and a number, filled up with zeros to `nameBytes`. */
+  /** Each name is `prefix` plus a number, zero-padded to `nameBytes`. */
   constructor(sessions: readonly RawSession[], count: number, prefix: string, nameBytes: number) {
     this.#sessions = sessions
     this.tokens = new Float64Array(count)
@@ -26,7 +26,7 @@ export class RawLeases {
     return this.#sessions[at % this.#sessions.length]!
   }
 
-  /** Acquires all of them, each for a holder of its own. */
+  /** Acquires all leases, each with a distinct holder. */
   acquireAll(inFlight: number, ttlMs: (at: number) => number): Promise<void> {
     return fill(this.tokens.length, inFlight, (at, done) => {
       this.#session(at).acquire(this.name(at), `holder-${at}`, ttlMs(at), (code, fields) => {
@@ -36,7 +36,7 @@ export class RawLeases {
     })
   }
 
-  /** Renews each of them once. */
+  /** Renews each lease once. */
   renewAll(inFlight: number): Promise<void> {
     return fill(this.tokens.length, inFlight, (at, done) => this.renew(at, done))
   }
@@ -45,7 +45,7 @@ export class RawLeases {
     this.#session(at).renew(this.name(at), this.tokens[at]!, (code) => done(code === OK))
   }
 
-  /** Units that renew one lease after the other, round and round. */
+  /** Each unit renews the next lease, round-robin. */
   renewals(): Unit {
     let next = 0
     return (_slot: number, done: Done) => {

@@ -1,4 +1,4 @@
-/** Raw sessions to all members of a cluster, for loads that go on while members are killed. */
+/** Raw sessions to every member of a cluster, for loads that continue while members are killed. */
 import type { Cluster } from '../system/cluster.js'
 import type { ServerProcess } from '../system/server.js'
 import { openSessions, type RawSession } from './session.js'
@@ -8,7 +8,7 @@ const EACH = 4
 export class MemberSessions {
   readonly #cluster: Cluster
   readonly #name: string
-  /** In the order of the cluster's servers; none for a member that is gone. */
+  /** Indexed like the cluster's servers. Empty for a member that is down. */
   readonly #open: RawSession[][]
   #round = 0
 
@@ -23,14 +23,14 @@ export class MemberSessions {
     return new MemberSessions(cluster, name, open)
   }
 
-  /** Members take turns, and so do the sessions of each. */
+  /** Picks a session round-robin among the live members. */
   next(): RawSession {
     const there = this.#open.filter(({ length }) => length > 0)
     const member = there[++this.#round % there.length]!
     return member[this.#round % member.length]!
   }
 
-  /** Kills a member with -9, starts it again at once, and goes on with it as soon as it is ready. */
+  /** Kills a member with SIGKILL, restarts it immediately, and reconnects once it is ready. */
   async kill(server: ServerProcess, killed = () => {}): Promise<void> {
     const at = this.#cluster.servers.indexOf(server)
     const lost = this.#open[at]!

@@ -1,60 +1,60 @@
 /**
- * A raw session with deadlines that is opened again, at the next of its addresses, whenever it was closed. What is sent meanwhile is late: it must
- * never fail at once, or a load would spin.
+ * A raw session that enforces request deadlines, and reconnects to its next URL whenever it is closed. Requests sent
+ * while it is disconnected time out. They must not fail immediately, or a load would spin.
  */
 import { RawSession } from './session.js'
 
-/** How often it is looked for requests whose time is over. */
+/** Interval between checks for timed-out requests. */
 const LOOK_MS = 5
 const AGAIN_MS = 50
 
 export class Redialed {
   readonly #urls: readonly string[]
   readonly #name: string
-  readonly #patienceMs: number
+  readonly #timeoutMs: number
   readonly #timer: NodeJS.Timeout
   #session: RawSession
-  #at = 0
+  #urlIndex = 0
   #closed = false
-  /** How often the other side closed it. */
+  /** How many times the server closed the session. */
   lost = 0
 
   private constructor(urls: readonly string[], name: string, patienceMs: number, session: RawSession) {
     this.#urls = urls
     this.#name = name
-    this.#patienceMs = patienceMs
+    this.#timeoutMs = patienceMs
     this.#session = session
     this.#timer = setInterval(() => this.#session.giveUpLate(), LOOK_MS)
-    this.#watch()
+    this.#reconnectOnClose()
   }
 
-  /** The first of `urls` must answer. */
+  /** Rejects unless the first of `urls` is reachable. */
   static async open(urls: readonly string[], name: string, patienceMs: number): Promise<Redialed> {
     return new Redialed(urls, name, patienceMs, await RawSession.open(urls[0]!, name, patienceMs))
   }
 
-  /** To be asked for anew for each request. */
+  /** The current session. Read it for each request, because a reconnect replaces it. */
   get session(): RawSession {
     return this.#session
   }
 
-  #watch(): void {
+  #reconnectOnClose(): void {
     this.#session.onceClosed(() => {
       if (this.#closed) return
       this.lost++
-      void this.#again()
+      void this.#reconnect()
     })
   }
 
-  async #again(): Promise<void> {
+  async #reconnect(): Promise<void> {
     while (!this.#closed) {
       await new Promise((resolve) => setTimeout(resolve, AGAIN_MS))
-      const url = this.#urls[++this.#at % this.#urls.length]!
-      const session = await RawSession.open(url, this.#name, this.#patienceMs).catch(() => null)
+      const url = this.#urls[++this.#urlIndex % this.#urls.length]!
+      const session = await RawSession.open(url, this.#name, this.#timeoutMs).catch(() => null)
       if (session === null) continue
       this.#session = session
       if (this.#closed) session.close()
-      else this.#watch()
+      else this.#reconnectOnClose()
       return
     }
   }
@@ -66,7 +66,7 @@ export class Redialed {
   }
 }
 
-/** The addresses, beginning with another one for each number. */
+/** Rotates the URLs by `number`, so that different clients start at different members. */
 export function urlsFrom(urls: readonly string[], number: number): string[] {
   return urls.map((_, i) => urls[(i + number) % urls.length]!)
 }

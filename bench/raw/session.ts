@@ -1,7 +1,7 @@
 /**
- * A session that speaks the frame codec directly, without the client library: for loads that the library's manners
- * exist to prevent (it renews only when half the ttl is gone, and only what somebody uses). Requests made in one turn
- * of the loop travel in one frame, as the library's do. No retries, no reconnects: whatever fails is reported as such.
+ * A session that uses the frame codec directly, for loads that the client library is designed to prevent (it renews
+ * only leases in use, and only after half of the TTL). Like the library, it sends the requests of one event-loop
+ * iteration in one frame. It never retries or reconnects: failures go straight to the caller.
  */
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -21,18 +21,19 @@ import {
 import WebSocket from 'ws'
 import { BENCH } from '../limits.js'
 
-/** The final answer to one request: `code` is OK, OFFERED, or an error's number on the wire; -1 when the connection is gone. */
+/** Receives the final reply to a request. `code` is OK, OFFERED, an error's wire number, GONE or LATE. */
 export type Answer = (code: number, fields: readonly unknown[]) => void
 
+/** The connection was lost. */
 export const GONE = -1
-/** Not answered within the session's patience; what comes later is dropped. */
+/** No reply within the session's timeout. A later reply is dropped. */
 export const LATE = -2
 const MASK = BENCH.sessionPendingMax - 1
 const PATIENCE_MS = 30_000
-/** Well under half the time that a session's known time may lag behind the cluster's. */
+/** How often to refresh cluster time: well under half of the lag that the server tolerates. */
 const KNOWN_EVERY_MS = 60_000
 
-/** What a session shows, and whom it trusts. */
+/** The credential that a session presents, and the CA that it trusts. */
 export interface Shown {
   readonly credential: string
   readonly ca: string
@@ -44,35 +45,35 @@ export class RawSession {
   #sequences = new Float64Array(BENCH.sessionPendingMax)
   #inFlight = 0
   readonly #sentMs = new Float64Array(BENCH.sessionPendingMax)
-  /** All requests before this one are settled. */
+  /** All requests with a lower ID are settled. */
   #oldestId = 1
   #nextId = 1
   #nextSequence = 1
-  #lowest = 1
+  #lowestUnanswered = 1
   #answered = new Uint8Array(BENCH.sessionPendingMax)
   #knownMs: number
   #knownAtMs = performance.now()
-  #asksTime = false
+  #refreshingTime = false
   #writer = new RequestFrameWriter()
   #flushing = false
   readonly #socket: WebSocket
-  readonly #patienceMs: number
+  readonly #timeoutMs: number
   readonly welcome: Welcome
   readonly #flush = () => this.#send()
 
   private constructor(socket: WebSocket, welcome: Welcome, patienceMs: number) {
     this.#socket = socket
     this.welcome = welcome
-    this.#patienceMs = patienceMs
+    this.#timeoutMs = patienceMs
     this.#knownMs = welcome.clusterMs
-    socket.on('message', (data: Buffer) => this.#received(data))
-    socket.on('close', () => this.#lost())
+    socket.on('message', (data: Buffer) => this.#onFrame(data))
+    socket.on('close', () => this.#onClose())
     socket.on('error', () => socket.terminate())
   }
 
   /**
-   * Rejects when the server does not answer with a welcome. `url` is the server's http one. `patienceMs`: what each request's header says that it
-   * has left; see `giveUpLate`.
+   * Connects to the server's HTTP `url`, and rejects if the handshake fails. `timeoutMs` is the deadline sent in each
+   * request's header; see `expireRequests`.
    */
   static async open(url: string, name: string, patienceMs = PATIENCE_MS, shown?: Shown): Promise<RawSession> {
     const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, {
@@ -97,15 +98,15 @@ export class RawSession {
     return this.#inFlight
   }
 
-  /** Calls back when the connection is gone, whoever ended it. */
+  /** Calls back once the connection is closed, by either side. */
   onceClosed(gone: () => void): void {
     if (this.#socket.readyState === WebSocket.CLOSED) gone()
     else this.#socket.once('close', gone)
   }
 
-  /** Answers LATE to all that has waited for longer than the session's patience. A load with deadlines calls it every few milliseconds. */
+  /** Fails timed-out requests with LATE. A load with deadlines calls this every few milliseconds. */
   giveUpLate(): void {
-    const sentBeforeMs = performance.now() - this.#patienceMs
+    const sentBeforeMs = performance.now() - this.#timeoutMs
     for (; this.#oldestId < this.#nextId; this.#oldestId++) {
       const at = this.#oldestId & MASK
       const answer = this.#pending[at]
@@ -116,15 +117,16 @@ export class RawSession {
     }
   }
 
-  /** `remainingMs`: for a request that says something else than the session's patience. */
-  acquire(name: string, holder: string, ttlMs: number, answer: Answer, remainingMs = this.#patienceMs): void {
+  /** `remainingMs` overrides the deadline in the request's header. */
+  acquire(name: string, holder: string, ttlMs: number, answer: Answer, remainingMs = this.#timeoutMs): void {
     const sequence = this.#nextSequence
-    if (sequence - this.#lowest >= BENCH.sessionPendingMax) throw new RangeError('a request hangs: too many after it')
+    if (sequence - this.#lowestUnanswered >= BENCH.sessionPendingMax)
+      throw new RangeError('too many acquires after an unanswered one')
     this.#nextSequence++
     this.#answered[sequence & MASK] = 0
-    const fields = [sequence, this.#lowest, this.#knownMs, name, holder, ttlMs, 0, 0, 0, null]
+    const fields = [sequence, this.#lowestUnanswered, this.#knownMs, name, holder, ttlMs, 0, 0, 0, null]
     this.#add(OP.acquire, fields, sequence, answer, remainingMs)
-    if (performance.now() - this.#knownAtMs > KNOWN_EVERY_MS) this.#askTime()
+    if (performance.now() - this.#knownAtMs > KNOWN_EVERY_MS) this.#refreshTime()
   }
 
   renew(name: string, token: number, answer: Answer): void {
@@ -139,23 +141,23 @@ export class RawSession {
     this.#add(OP.get, [name], 0, answer)
   }
 
-  /** One decision of the member's: `key` for a quota that has one bucket for each. */
+  /** Requests one rate-limit decision from the member. `key` is null unless the quota is per-key. */
   take(quota: string, cost: number, key: string | null, answer: Answer): void {
     this.#add(OP.take, [TAKE.all, quota, cost, key], 0, answer)
   }
 
-  #askTime(): void {
-    if (this.#asksTime) return
-    this.#asksTime = true
+  #refreshTime(): void {
+    if (this.#refreshingTime) return
+    this.#refreshingTime = true
     this.#add(OP.time, [], 0, (code, fields) => {
-      this.#asksTime = false
+      this.#refreshingTime = false
       if (code !== OK) return
       this.#knownMs = fields[0] as number
       this.#knownAtMs = performance.now()
     })
   }
 
-  #add(op: number, fields: readonly unknown[], sequence: number, answer: Answer, remainingMs = this.#patienceMs): void {
+  #add(op: number, fields: readonly unknown[], sequence: number, answer: Answer, remainingMs = this.#timeoutMs): void {
     if (this.#inFlight >= BENCH.sessionPendingMax / 2) throw new RangeError('too many requests in flight')
     let id = this.#nextId
     while (this.#pending[id & MASK] !== undefined) id++
@@ -181,9 +183,9 @@ export class RawSession {
     if (this.#socket.readyState === WebSocket.OPEN) this.#socket.send(frame)
   }
 
-  #received(frame: Buffer): void {
+  #onFrame(frame: Buffer): void {
     if (openFrame(frame).kind !== FRAME_KIND.replies) return
-    const sentBeforeMs = performance.now() - this.#patienceMs
+    const sentBeforeMs = performance.now() - this.#timeoutMs
     for (const [id, , code, fields] of decodeReplies(frame)) {
       const at = id & MASK
       const answer = this.#pending[at]
@@ -199,10 +201,11 @@ export class RawSession {
     const sequence = this.#sequences[at]!
     if (sequence === 0) return
     this.#answered[sequence & MASK] = 1
-    while (this.#lowest < this.#nextSequence && this.#answered[this.#lowest & MASK] === 1) this.#lowest++
+    while (this.#lowestUnanswered < this.#nextSequence && this.#answered[this.#lowestUnanswered & MASK] === 1)
+      this.#lowestUnanswered++
   }
 
-  #lost(): void {
+  #onClose(): void {
     for (let at = 0; at <= MASK; at++) {
       const answer = this.#pending[at]
       if (answer === undefined) continue
@@ -211,7 +214,7 @@ export class RawSession {
     }
   }
 
-  /** Closes without a farewell; what is in flight is answered GONE. */
+  /** Closes without a close handshake. Requests in flight fail with GONE. */
   close(): void {
     this.#socket.terminate()
   }

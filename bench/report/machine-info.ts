@@ -1,4 +1,4 @@
-/** Facts about the machine and the code, so that a report can be judged later. */
+/** Describes the machine and the code revision, for the report's header. */
 import { execFileSync } from 'node:child_process'
 import { cpus, loadavg, platform, release, totalmem } from 'node:os'
 import type { Machine } from './report.js'

@@ -1,6 +1,6 @@
 /**
- * What a run found, for people (a table) and for programs (JSON): figures, and targets as ratios against the raw limits
- * of the same run. Pure: it measures nothing.
+ * Aggregates a run's figures, checks them against their targets, and formats the report as text or Markdown. `Report`
+ * is also the schema of the JSON output.
  */
 import { join, parse } from 'node:path'
 import type { RawFigures } from '../measure/baseline.js'
@@ -8,19 +8,19 @@ import { median } from '../measure/latency.js'
 import { drawn, type Picture } from './svg-chart.js'
 
 /**
- * What a figure is held against: the p50 of one synced batch, of one round trip, their sum (all in ms), how many
- * synced batches follow each other in a second, or a plain number.
+ * What a figure is divided by before it is compared with its target: the baseline p50 of one synced batch, of one round
+ * trip or their sum (all in ms), the number of sequential synced batches per second, or 1.
  */
 export type Base = 'synced batch' | 'round trip' | 'synced batch + round trip' | '1 / synced batch' | 'absolute'
 
 export interface Target {
   readonly sense: 'at most' | 'at least'
-  /** Times the base. */
+  /** The threshold, as a multiple of the base. */
   readonly times: number
   readonly of: Base
 }
 
-/** One number of one repeat. */
+/** One measured value of one repeat. */
 export interface Figure {
   readonly name: string
   readonly value: number
@@ -50,7 +50,7 @@ export interface Machine {
   readonly loadAverage: number
   readonly platform: string
   readonly node: string
-  /** The commit, with `+` where the checkout has changes; `unknown` outside a repository. */
+  /** The commit, with `+` if there are uncommitted changes; `unknown` outside a repository. */
   readonly revision: string
 }
 
@@ -93,10 +93,10 @@ export function meets(target: Target, ratio: number): boolean {
   return target.sense === 'at most' ? ratio <= target.times : ratio >= target.times
 }
 
-/** Every repeat must bring the same figures in the same order. */
+/** Every repeat must have the same figures in the same order. */
 export function summarise(repeats: readonly Repeat[]): Finding[] {
   const first = repeats[0]
-  if (first === undefined) throw new RangeError('nothing was repeated')
+  if (first === undefined) throw new RangeError('no repeats to summarize')
   return first.figures.map((figure, at) => {
     const values = repeats.map((repeat) => {
       const same = repeat.figures[at]
@@ -134,7 +134,7 @@ export function scenarioReport(
   }
 }
 
-/** Three significant figures, and thousands set apart. */
+/** Formats with three significant figures and thousands separators. */
 export function readable(value: number): string {
   if (!Number.isFinite(value)) return 'not measured'
   const rounded = Number(value.toPrecision(3))
@@ -174,7 +174,7 @@ function markdownRow(cells: readonly string[]): string {
   return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`
 }
 
-/** The report as files: a page with a table for each scenario, and beside it the pictures that it shows. `path`: of the page. */
+/** Returns the contents by path of the Markdown report at `path` and of the SVG charts next to it. */
 export function reportFiles(report: Report, path: string): ReadonlyMap<string, string> {
   const { dir, name } = parse(path)
   const pictures = new Map<Picture, string>()
@@ -194,7 +194,7 @@ function pageOf(report: Report, files: ReadonlyMap<Picture, string>): string {
     return [
       `## ${scenario.scenario}: ${scenario.about}`,
       '',
-      `${scenario.repeats} x ${scenario.seconds} s. Synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50 of the same run).`,
+      `${scenario.repeats} x ${scenario.seconds} s. Baseline: synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50, measured in the same run).`,
       '',
       ...[...rows, ...scenario.findings.map(rowOf)].map(markdownRow),
       '',
@@ -202,7 +202,7 @@ function pageOf(report: Report, files: ReadonlyMap<Picture, string>): string {
       ...scenario.pictures.map((picture) => `\n![${picture.title}](${encodeURI(files.get(picture)!)})`),
     ].join('\n')
   })
-  return `# Figures of ${report.at.slice(0, 10)}\n\n${machineText(report.machine)}\n\n${parts.join('\n\n')}\n`
+  return `# Benchmark results, ${report.at.slice(0, 10)}\n\n${machineText(report.machine)}\n\n${parts.join('\n\n')}\n`
 }
 
 export function scenarioText(report: ScenarioReport): string {
@@ -210,7 +210,7 @@ export function scenarioText(report: ScenarioReport): string {
   const rows = [['figure', 'median', 'ratio', 'target', ''], ...report.findings.map(rowOf)]
   return [
     `${report.scenario}: ${report.about}`,
-    `  ${report.repeats} x ${report.seconds} s; raw limits of this run: synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50)`,
+    `  ${report.repeats} x ${report.seconds} s; baseline: synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50)`,
     table(rows),
     ...report.notes.map((note) => `  ${note}`),
     '',

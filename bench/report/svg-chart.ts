@@ -1,6 +1,6 @@
 /**
- * Curves as an SVG picture, for people who read a report. Its colours follow the reader's setting for light or dark, and lines differ in their dashes
- * as well as in their colours. Pure: it draws what it is given, and nothing between two points is made up but a straight line.
+ * Renders line charts as SVG. Colors follow the reader's light or dark preference, and lines differ in dash pattern as
+ * well as color. Points are joined by straight lines, without smoothing.
  */
 
 export interface Axis {
@@ -11,18 +11,17 @@ export interface Axis {
 
 export interface Line {
   readonly name: string
-  /** From left to right. What could not be measured (NaN) is a gap; on a logarithmic axis, what is not above zero is one as well. */
+  /** In order of x. NaN leaves a gap, and so does a value of zero or less on a logarithmic axis. */
   readonly points: readonly (readonly [x: number, y: number])[]
 }
 
-/** What a scenario shows beside its figures: over load, over time. */
 export interface Picture {
   readonly title: string
   readonly x: Axis
   readonly y: Axis
   /** At most six. */
   readonly lines: readonly Line[]
-  /** Moments or loads at which something is to be seen: a thin upright line with a word. */
+  /** Labeled vertical lines at notable x values. */
   readonly marks?: readonly { readonly at: number; readonly name: string }[]
 }
 
@@ -32,7 +31,7 @@ const [LEFT, RIGHT, BOTTOM] = [76, 36, 52]
 const TITLE_Y = 24
 const LEGEND_Y = 48
 const ROW = 18
-/** Of a letter at the size of the legend, on the generous side. */
+/** Generous estimate of the width of one character in the legend. */
 const LETTER = 7
 const KEY = 30
 /** With more points than this, a line has no dots. */
@@ -44,8 +43,8 @@ const DASHES = ['', '7 4', '2 4', '10 4 2 4', '4 2', '12 6']
 
 const STYLE = [
   'svg{font:12px system-ui,sans-serif;--paper:#fff;--ink:#24292f;--faint:#d5dae0}',
-  `svg{${LIGHT.map((colour, i) => `--c${i}:${colour}`).join(';')}}`,
-  `@media(prefers-color-scheme:dark){svg{--paper:#0d1117;--ink:#e6edf3;--faint:#343b44;${DARK.map((colour, i) => `--c${i}:${colour}`).join(';')}}}`,
+  `svg{${LIGHT.map((color, i) => `--c${i}:${color}`).join(';')}}`,
+  `@media(prefers-color-scheme:dark){svg{--paper:#0d1117;--ink:#e6edf3;--faint:#343b44;${DARK.map((color, i) => `--c${i}:${color}`).join(';')}}}`,
   'text{fill:var(--ink)}.title{font-size:14px;font-weight:600}.grid{stroke:var(--faint)}.mark{stroke:var(--ink);stroke-dasharray:1 3}',
   '.line{fill:none;stroke-width:2;stroke-linejoin:round}',
   ...LIGHT.map(
@@ -58,13 +57,13 @@ const escaped = (text: string): string => text.replace(/[&<>"]/g, (sign) => ESCA
 const short = (place: number): string => String(Math.round(place * 100) / 100)
 const number = (value: number): string => value.toLocaleString('en-US', { maximumSignificantDigits: 6 })
 
-/** 1, 2 or 5 times a power of ten: the steps from `min` to `max` are about `count`. */
+/** Returns 1, 2 or 5 times a power of ten, so that there are about `count` steps from zero to `max`. */
 function stepOf(max: number, count: number): number {
   const power = 10 ** Math.floor(Math.log10(max / count))
   return power * ([1, 2, 5].find((times) => max / (times * power) <= count) ?? 10)
 }
 
-/** Where a value stands between the two ends of an axis, and the values that are written beside it. */
+/** An axis's tick values, and its mapping from values to pixel positions. */
 interface Scale {
   readonly ticks: readonly number[]
   place(value: number): number
@@ -101,7 +100,7 @@ function logarithmic(values: readonly number[], from: number, to: number): Scale
   return { ticks, place: (value) => from + (Math.log(value / low) / Math.log(high / low)) * (to - from) }
 }
 
-/** The legend's rows, as wide as the picture. */
+/** Lays out the legend, wrapping at the chart's width. */
 function legend(lines: readonly Line[]): { readonly rows: number; readonly text: string[] } {
   let [x, row] = [LEFT, 0]
   const text = lines.map(({ name }, i) => {
@@ -134,7 +133,7 @@ function drawnLine({ name, points }: Line, i: number, x: Scale, y: Scale): strin
   return [`<path class="line l${i}" d="${path}"/>`, ...(dots.length > DOTS_MAX ? [] : dots)]
 }
 
-/** Throws RangeError where there are more lines than can be told apart. */
+/** Throws RangeError if there are more lines than line styles. */
 export function drawn({ title, x: xAxis, y: yAxis, lines, marks = [] }: Picture): string {
   if (lines.length > LIGHT.length) throw new RangeError(`${title}: more than ${LIGHT.length} lines`)
   const { rows, text } = legend(lines)

@@ -1,4 +1,4 @@
-/** What TLS and access cost a renewal: two servers side by side, one with both and one with neither, loaded in turn. */
+/** Measures what TLS and authentication cost a renewal, by alternating load between a secured and a plain server. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { newKey } from '#server/access/keys.js'
@@ -22,7 +22,7 @@ interface Side {
   readonly shown?: Shown
 }
 
-/** A server with TLS and access on, and the key of a principal who has as many rules as a role may. */
+/** Starts a server with TLS and authentication, and creates an API key whose role has the maximum number of rules. */
 async function guarded(bench: Bench, folder: string, { cert, key }: Certificate): Promise<Side> {
   const [credential, file] = [newKey(), join(folder, 'admin.key')]
   await writeFile(file, credential)
@@ -48,7 +48,7 @@ async function guarded(bench: Bench, folder: string, { cert, key }: Certificate)
 
 export const access: Scenario = {
   name: 'access',
-  about: 'renewals over TLS with access on, against the same without',
+  about: 'renewal throughput with and without TLS and authentication',
   repeats: 1,
   apart: true,
   async run(bench) {
@@ -62,7 +62,7 @@ export const access: Scenario = {
     }
     try {
       const certificate = certificateIn(folder)
-      if (skips(bench, certificate === null ? 'there is no openssl to make a certificate' : null)) return []
+      if (skips(bench, certificate === null ? 'cannot create a certificate without openssl' : null)) return []
       const open = await held({ url: (await bench.startCluster()).urls[0]! })
       const shut = await held(await guarded(bench, folder, certificate!))
       for (let turn = 0; turn < TURNS; turn++)
@@ -70,13 +70,13 @@ export const access: Scenario = {
           rates.push((await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: bench.seconds / 2 })).perS)
       const ratios = shut.rates.map((perS, turn) => perS / open.rates[turn]!)
       bench.note(
-        `Raw sessions, ${IN_FLIGHT} in flight, a role of ${RULES} rules. The turns: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}.`,
+        `Raw sessions, ${IN_FLIGHT} in flight, a role with ${RULES} rules. Ratio in each round: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}.`,
       )
       return [
-        { name: 'renewals without', value: median(open.rates), unit: '/s' },
-        { name: 'renewals over TLS, with access on', value: median(shut.rates), unit: '/s' },
+        { name: 'renewals, plain', value: median(open.rates), unit: '/s' },
+        { name: 'renewals, TLS and authentication', value: median(shut.rates), unit: '/s' },
         {
-          name: 'with / without',
+          name: 'secured / plain',
           value: median(ratios),
           unit: 'x',
           target: { sense: 'at least', times: 0.75, of: 'absolute' },

@@ -1,6 +1,6 @@
 /**
- * A follower comes back after half a million commands that it missed, while the cluster serves 30 % of what it can: how
- * soon it has caught up, and what the clients of the others notice of it.
+ * Measures how fast a restarted follower catches up on 500,000 missed commands while the cluster runs at 30% of its
+ * capacity, and how that affects client latency.
  */
 
 import { BENCH } from '../limits.js'
@@ -45,12 +45,12 @@ async function caughtUp(follower: ServerProcess, leader: ServerProcess): Promise
 
 export const catchup: Scenario = {
   name: 'catchup',
-  about: 'a follower comes back after 500,000 commands, while the others serve',
+  about: 'a restarted follower catches up on 500,000 commands under load',
   repeats: 1,
   members: 3,
   apart: true,
   async run(bench) {
-    if (bench.members === 1) throw new RangeError('one member has nobody to catch up with')
+    if (bench.members === 1) throw new RangeError('catchup needs a follower: use --members 3')
     const cluster = await bench.startCluster()
     const leader = await cluster.leader()
     const follower = cluster.servers.find((server) => server !== leader)!
@@ -82,14 +82,14 @@ export const catchup: Scenario = {
       }
       await back
       const p99Ms = during.percentiles().p99
-      bench.note('All load goes to the leader; the open loops have 30 % of the rate of the closed one.')
+      bench.note('All load goes to the leader. The open loops run at 30% of the closed-loop throughput.')
       return [
-        { name: `cycles, ${IN_FLIGHT} in flight, all members there`, value: full.perS, unit: '/s' },
-        { name: 'caught up after', value: (backMs - startMs) / 1_000, unit: 's' },
-        { name: 'a cycle, p99, all members there', value: before.latency.p99, unit: 'ms' },
-        { name: 'a cycle, p99, while one catches up', value: p99Ms, unit: 'ms' },
+        { name: `cycles, ${IN_FLIGHT} in flight, all members up`, value: full.perS, unit: '/s' },
+        { name: 'catch-up time', value: (backMs - startMs) / 1_000, unit: 's' },
+        { name: 'cycle p99, all members up', value: before.latency.p99, unit: 'ms' },
+        { name: 'cycle p99, during catch-up', value: p99Ms, unit: 'ms' },
         {
-          name: 'p99 to p99',
+          name: 'p99 during catch-up / before',
           value: p99Ms / before.latency.p99,
           unit: 'x',
           target: { sense: 'at most', times: 2, of: 'absolute' },

@@ -1,4 +1,4 @@
-/** The check on a service's critical path: `lease.remainingMs()` against the clock readings that it cannot do without. */
+/** Compares `lease.remainingMs()`, the check on a service's critical path, with the two clock reads that it needs. */
 import { createClient } from '@leasehold/client'
 import { BENCH } from '../limits.js'
 import { median } from '../measure/latency.js'
@@ -8,7 +8,7 @@ const ROUNDS = 60
 const WARM_ROUNDS = 10
 const CALLS = 20_000
 
-/** Nanoseconds of one call. The sum keeps the calls from being optimised away. */
+/** Returns nanoseconds per call. The sum keeps the calls from being optimized away. */
 function timeCalls(call: () => number): number {
   let sum = 0
   const startMs = performance.now()
@@ -20,7 +20,7 @@ function timeCalls(call: () => number): number {
 
 export const check: Scenario = {
   name: 'check',
-  about: 'lease.remainingMs() against one performance.now() and one Date.now()',
+  about: 'lease.remainingMs() compared with one performance.now() and one Date.now()',
   repeats: BENCH.repeats,
   async run(bench) {
     const server = await bench.startServer()
@@ -37,12 +37,12 @@ export const check: Scenario = {
         clocks.push(clockNs)
       }
       await lease.release()
-      bench.note(`${ROUNDS} rounds of ${CALLS} calls of each, in turn; the ratio is the median of the rounds' ratios.`)
+      bench.note(`${ROUNDS} rounds of ${CALLS} calls each, alternating. The ratio is the median over rounds.`)
       return [
         { name: 'remainingMs()', value: median(checks), unit: 'ns' },
         { name: 'performance.now() and Date.now()', value: median(clocks), unit: 'ns' },
         {
-          name: 'check / clocks',
+          name: 'remainingMs() / clock reads',
           value: median(checks.map((ns, i) => ns / clocks[i]!)),
           unit: 'x',
           target: { sense: 'at most', times: 3, of: 'absolute' },

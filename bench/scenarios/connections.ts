@@ -1,6 +1,7 @@
 /**
- * Five thousand clients come to a member within one second, as when everything is deployed anew; later all of their connections are cut at once, as
- * when a network fails, and they come back. Others renew their leases all the while, and must not notice.
+ * Measures connection storms: 5,000 clients connect within one second, as after a full redeploy. Later all their
+ * connections are cut at once, as in a network failure, and they reconnect. Existing holders renew their leases
+ * throughout, and must not be affected.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -19,25 +20,25 @@ const WITHIN_MS = 1_000
 const HOLDERS = 1_000
 const TTL_MS = 10_000
 const RENEW_MS = [3_000, 4_000] as const
-/** Connected and at rest, memory is what it will be after so long. */
+/** Time for memory to settle once all clients are connected and idle. */
 const REST_MS = 5_000
 const MB = 1_048_576
 
-/** How the member is met. */
+/** One server configuration to test. */
 interface Way {
   readonly name: string
-  /** Of a core; null: as much as it likes. */
+  /** CPU limit in cores, or null for no limit. */
   readonly cores: number | null
   readonly tls?: boolean
-  /** Left out: the key exchange that the system prefers, which may cost several times as much as OpenSSL's own first choice. */
+  /** TLS key exchange. Default: the system's preference, which can cost several times as much as OpenSSL's. */
   readonly curve?: string
 }
 
 const WAYS: readonly Way[] = [
-  { name: 'whole core', cores: null },
+  { name: 'no CPU limit', cores: null },
   { name: 'TLS', cores: null, tls: true },
   { name: 'TLS with X25519', cores: null, tls: true, curve: 'X25519' },
-  { name: 'quarter of a core', cores: 0.25 },
+  { name: '0.25 cores', cores: 0.25 },
 ]
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
@@ -55,25 +56,30 @@ function figuresOf(bench: Bench, what: string, { guests, holders, memoryBytes, r
   for (const ms of guests.tookMs) served.record(ms)
   const { p50, max } = served.percentiles()
   const [trouble = 'none'] = guests.troubles
-  const { renewals, lost, refusals, late, health, missed } = holders
+  const { renewals, lost, rejections, late, health, missed } = holders
   bench.say(
-    `${what}: ${served.count} served, p50 ${p50.toFixed(0)} ms, last ${max.toFixed(0)} ms, ${guests.dials} dials, trouble: ${trouble}; ` +
-      `renewals p99 ${renewals.p99.toFixed(0)} ms, worst ${renewals.max.toFixed(0)} ms, ${lost} lost`,
+    `${what}: ${served.count} served, p50 ${p50.toFixed(0)} ms, last ${max.toFixed(0)} ms, ${guests.dials} dials, first error: ${trouble}; ` +
+      `renewals p99 ${renewals.p99.toFixed(0)} ms, max ${renewals.max.toFixed(0)} ms, ${lost} lost`,
   )
   return [
-    { name: `${what}: half are served within`, value: p50 / 1_000, unit: 's' },
-    { name: `${what}: all are served within`, value: max / 1_000, unit: 's', ...atMost(10) },
-    { name: `${what}: not served`, value: guests.troubles.length, unit: '', ...atMost(0) },
-    { name: `${what}: connections made for each`, value: guests.dials / (served.count || 1), unit: 'x' },
-    { name: `${what}: the last one began late by`, value: guests.lateMs, unit: 'ms' },
-    { name: `${what}: renewals of others, p99`, value: renewals.p99, unit: 'ms', ...atMost(1_000) },
-    { name: `${what}: renewals of others, worst`, value: renewals.max, unit: 'ms' },
-    { name: `${what}: renewals refused or late`, value: refusals + late, unit: '' },
-    { name: `${what}: leases of others lost`, value: lost, unit: '', ...atMost(0) },
-    { name: `${what}: /healthz, worst`, value: health.max, unit: 'ms' },
-    { name: `${what}: /healthz without an answer`, value: missed, unit: '', ...atMost(0) },
-    { name: `${what}: memory, most`, value: memoryBytes / MB, unit: 'MB' },
-    { name: `${what}: memory, most / at rest with all`, value: memoryBytes / restBytes, unit: 'x', ...atMost(1.5) },
+    { name: `${what}: time until served, p50`, value: p50 / 1_000, unit: 's' },
+    { name: `${what}: time until served, max`, value: max / 1_000, unit: 's', ...atMost(10) },
+    { name: `${what}: clients not served`, value: guests.troubles.length, unit: '', ...atMost(0) },
+    { name: `${what}: connection attempts per client`, value: guests.dials / (served.count || 1), unit: 'x' },
+    { name: `${what}: start delay of the last client`, value: guests.lateMs, unit: 'ms' },
+    { name: `${what}: renewals by existing holders, p99`, value: renewals.p99, unit: 'ms', ...atMost(1_000) },
+    { name: `${what}: renewals by existing holders, max`, value: renewals.max, unit: 'ms' },
+    { name: `${what}: renewals rejected or timed out`, value: rejections + late, unit: '' },
+    { name: `${what}: leases lost by existing holders`, value: lost, unit: '', ...atMost(0) },
+    { name: `${what}: /healthz latency, max`, value: health.max, unit: 'ms' },
+    { name: `${what}: /healthz failures`, value: missed, unit: '', ...atMost(0) },
+    { name: `${what}: peak RSS`, value: memoryBytes / MB, unit: 'MB' },
+    {
+      name: `${what}: peak RSS / RSS with all clients idle`,
+      value: memoryBytes / restBytes,
+      unit: 'x',
+      ...atMost(1.5),
+    },
   ]
 }
 
@@ -95,7 +101,7 @@ async function meet(bench: Bench, { name, cores, curve }: Way, certificate: Cert
       await holders!.told()
       for (const server of servers) server.watchRss()
       const told = await act()
-      // The last ones to renew were due while the others came.
+      // Wait for the renewals that fell due during the burst.
       await sleep(bench.seconds * 1_000)
       const memoryBytes = most(servers.map((server) => server.rssBytesMax))
       return { guests: told, holders: await holders!.told(), memoryBytes }
@@ -105,8 +111,8 @@ async function meet(bench: Bench, { name, cores, curve }: Way, certificate: Cert
     const restBytes = await rss()
     const back = await during(() => guests!.cut())
     return [
-      ...figuresOf(bench, `${name}, they come`, { ...came, restBytes }),
-      ...figuresOf(bench, `${name}, all cut`, { ...back, restBytes }),
+      ...figuresOf(bench, `${name}, connect`, { ...came, restBytes }),
+      ...figuresOf(bench, `${name}, reconnect`, { ...back, restBytes }),
     ]
   } finally {
     for (const limit of limits) limit.release()
@@ -118,16 +124,16 @@ async function meet(bench: Bench, { name, cores, curve }: Way, certificate: Cert
 
 export const connections: Scenario = {
   name: 'connections',
-  about: '5,000 clients come within a second, and later come back all at once, while others renew',
+  about: '5,000 clients connect within a second and later reconnect at once, while others renew',
   repeats: 1,
   apart: true,
   async run(bench) {
     const missing = cpuLimitMissing()
-    if (missing !== null) bench.note(`Left out, with a part of a core: ${missing}.`)
+    if (missing !== null) bench.note(`Skipped the CPU-limited variant: ${missing}.`)
     const folder = await mkdtemp(join(bench.parent, 'tls-'))
     const certificate = certificateIn(folder)
-    if (certificate === null) bench.note('Left out, over TLS: there is no openssl to make a certificate.')
-    // Clients are processes of their own, and trust it from their start.
+    if (certificate === null) bench.note('Skipped the TLS variants: cannot create a certificate without openssl.')
+    // The clients run in child processes, which read this variable at startup.
     else process.env.NODE_EXTRA_CA_CERTS = certificate.cert
     const figures: Figure[] = []
     try {
@@ -140,7 +146,7 @@ export const connections: Scenario = {
       await rm(folder, { recursive: true, force: true })
     }
     bench.note(
-      'Each client of the library has a connection and a lease of its own. It is served once it has its lease, or has renewed it.',
+      'Each library client has its own connection and lease. It counts as served once it has acquired the lease (connect) or renewed it (reconnect).',
     )
     return figures
   },

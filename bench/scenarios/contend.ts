@@ -1,4 +1,4 @@
-/** Many clients on one name, waiting in the queue: how soon the successor works once its predecessor lets go. */
+/** Measures handoff latency on one contended lease: the time from a release until the next waiter holds it. */
 import { setMaxListeners } from 'node:events'
 import { type Client, createClient } from '@leasehold/client'
 import { BENCH } from '../limits.js'
@@ -8,27 +8,27 @@ import { ofOneServer } from './notes.js'
 
 const CLIENTS = 64
 const NAME = 'bench/contend'
-/** The raw limits are measured between slices of the load, while one holder keeps the lease: both see the machine in the same minutes. */
+/** The load runs in slices, with baseline measurements between them, so that both see the same machine conditions. */
 const SLICES = 4
-/** So long what is on its way may take to come to rest. */
+/** Time for requests in flight to finish after the load is paused. */
 const SETTLE_MS = 100
 
-/** What all contenders share. They live in one process, and so under one clock. */
+/** State shared by all contenders. They run in one process, so they share a clock. */
 interface Contest {
   releasedMs: number
   measuring: boolean
   over: boolean
-  /** The holder of the moment keeps the lease until this resolves. */
+  /** The current holder keeps the lease until this resolves. */
   paused: Promise<void> | null
   handovers: number
   readonly latency: Latency
 }
 
-/** Waits for the name, checks the lease, lets go at once, and joins the queue again. */
+/** Repeatedly waits for the lease, checks it and releases it immediately. */
 async function contend(client: Client, contest: Contest, signal: AbortSignal): Promise<void> {
   while (!contest.over) {
     const lease = await client.acquire(NAME, { ttl: '10s', wait: '5m', signal })
-    if (lease.remainingMs() <= 0) throw new Error('a lease came that was not valid')
+    if (lease.remainingMs() <= 0) throw new Error('acquire returned an expired lease')
     const nowMs = performance.now()
     if (contest.paused !== null) {
       await contest.paused
@@ -43,7 +43,7 @@ async function contend(client: Client, contest: Contest, signal: AbortSignal): P
   }
 }
 
-/** Runs `work` while nothing is handed over. */
+/** Runs `work` while handoffs are paused. */
 async function between(contest: Contest, work: () => Promise<void>): Promise<void> {
   let resume = () => {}
   contest.paused = new Promise((resolve) => (resume = resolve))
@@ -57,7 +57,7 @@ const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 export const contend64: Scenario = {
   name: 'contend',
-  about: `${CLIENTS} clients on one name, each waiting in the queue, holding it no longer than one check`,
+  about: `${CLIENTS} clients queue for one lease; each checks it and releases it immediately`,
   repeats: BENCH.repeats,
   async run(bench) {
     const server = await bench.startServer()
@@ -82,7 +82,7 @@ export const contend64: Scenario = {
         }),
       )
       const all = Promise.all(contenders)
-      // A handover takes long, so that code is compiled late: what goes before takes as long as what counts.
+      // Handoffs are sequential, so the JIT warms up slowly: the warm-up is as long as the measurement.
       await Promise.race([all, sleep(bench.seconds * 1_000)])
       let seconds = 0
       for (let slice = 0; slice < SLICES; slice++) {
@@ -98,19 +98,19 @@ export const contend64: Scenario = {
       await all
       const latency = contest.latency.percentiles()
       bench.note(
-        `${SLICES} slices, the raw limits between them. Load through the client library, ${CLIENTS} clients (a connection each) in one process. Handover: from just before release() is called to ` +
-          "the successor's first valid remainingMs(); in between are the release, the offer, and its claim.",
+        `${SLICES} slices, with baseline measurements between them. ${CLIENTS} library clients (one connection each) in one process. Handoff latency runs from just before release() to ` +
+          "the next holder's first valid remainingMs(), and covers the release, the offer and the claim.",
       )
       return [
-        { name: 'handovers', value: contest.handovers / seconds, unit: '/s' },
+        { name: 'handoffs', value: contest.handovers / seconds, unit: '/s' },
         {
-          name: 'release to successor, p50',
+          name: 'handoff latency, p50',
           value: latency.p50,
           unit: 'ms',
           ...ofOneServer(bench, { sense: 'at most', times: 4, of: 'synced batch + round trip' }),
         },
-        { name: 'release to successor, p99', value: latency.p99, unit: 'ms' },
-        { name: 'release to successor, longest', value: latency.max, unit: 'ms' },
+        { name: 'handoff latency, p99', value: latency.p99, unit: 'ms' },
+        { name: 'handoff latency, max', value: latency.max, unit: 'ms' },
       ]
     } finally {
       contest.over = true

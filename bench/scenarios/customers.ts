@@ -1,6 +1,6 @@
 /**
- * Ten a day for each of 300,000 customers, while members are killed and the limit is changed: nobody gets more than his ten and what a killed
- * leader had not passed on, and nobody gets less.
+ * Checks a per-key quota of ten per day for 300,000 customers, while members are killed and the limit is changed. No
+ * customer may get fewer than ten, or more than ten plus the admissions that a killed leader had not yet replicated.
  */
 import { createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
@@ -14,24 +14,24 @@ const CUSTOMERS = 300_000
 const QUOTA = 'bench/customers'
 const DAY_MS = 86_400_000
 const A_DAY = 10
-/** Before the limit is changed: too few for anybody to have used them up by then. */
+/** The limit before the change. No customer can exhaust it by then. */
 const FIRST_A_DAY = 8
 const IN_FLIGHT = 192
 const ROUNDS = 14
-/** A leader passes on once a second what was used; its answers and that frame are on their way for a moment. */
+/** Usage that a killed leader may lose: it replicates once per second, plus a margin for messages in flight. */
 const FORGOTTEN_MS = 1_500
 const RECENT = 1 << 18
-/** A round of few customers takes at least so long, so that one killed leader forgets one round of them at most. */
+/** Minimum length of a round, so that even with few customers a killed leader loses at most one round. */
 const ROUND_MS_MIN = 2_000
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** What each customer was given, as the driver saw it. */
+/** Per-customer counts, as observed by the driver. */
 class Customers {
   readonly given: Uint8Array
-  /** Asked for, and the member died before it answered: may have been given. */
+  /** Requests whose member died before replying. They may have been admitted. */
   readonly unknown: Uint8Array
-  /** Given so shortly before its leader was killed that the next one may not know of it. */
+  /** Requests admitted so shortly before the leader was killed that its successor may not know of them. */
   readonly forgotten: Uint8Array
   readonly #recent = new Int32Array(RECENT)
   readonly #recentMs = new Float64Array(RECENT)
@@ -67,7 +67,7 @@ class Customers {
   }
 }
 
-/** Everybody asks once, through whichever member. Resolves with how many got no decision. */
+/** Sends one request per customer, spread over the members. Resolves with the number that got no decision. */
 function round(customers: Customers, sessions: MemberSessions): Promise<number> {
   const count = customers.given.length
   let [next, answered, undecided] = [0, 0, 0]
@@ -110,7 +110,7 @@ async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions)
     for (let turn = 1; turn <= ROUNDS; turn++) {
       const [lost] = await Promise.all([round(customers, sessions), meanwhile[turn]?.(), sleep(ROUND_MS_MIN)])
       undecided += lost
-      bench.say(`everybody asked ${turn} of ${ROUNDS} times`)
+      bench.say(`round ${turn} of ${ROUNDS} done`)
     }
     const seconds = (performance.now() - startMs) / 1_000
     const { given, unknown, forgotten } = customers
@@ -119,14 +119,14 @@ async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions)
     const tooMany = customers.count((one) => given[one]! > A_DAY + forgotten[one]!)
     const tooFew = customers.count((one) => given[one]! + unknown[one]! < A_DAY)
     bench.note(
-      `${count} customers asked ${ROUNDS} times each. ${undecided} requests got no decision, most of them because their member died.`,
+      `${count} customers sent ${ROUNDS} requests each. ${undecided} requests got no decision, mostly because their member was killed.`,
     )
     return [
-      { name: 'decisions, over three members', value: (ROUNDS * count) / seconds, unit: '/s' },
-      { name: 'given more than their ten', value: over, unit: '' },
-      { name: 'most that anybody was given', value: most, unit: '' },
-      ...none('given more than their ten and the stated extra', tooMany),
-      ...none('given less than their ten', tooFew),
+      { name: 'decisions, three members', value: (ROUNDS * count) / seconds, unit: '/s' },
+      { name: 'customers above the limit of 10', value: over, unit: '' },
+      { name: 'most admissions for one customer', value: most, unit: '' },
+      ...none('customers above the limit plus the failover allowance', tooMany),
+      ...none('customers below the limit of 10', tooFew),
     ]
   } finally {
     await client.close()
@@ -139,7 +139,7 @@ const none = (name: string, value: number): Figure[] => [
 
 export const customers: Scenario = {
   name: 'customers',
-  about: 'ten a day for each of 300,000 customers, while members are killed and the limit changes',
+  about: 'a limit of 10 per day for each of 300,000 customers, while members are killed and the limit changes',
   repeats: 1,
   members: 3,
   apart: true,

@@ -1,6 +1,6 @@
 /**
- * Ten million commands, and what they leave behind: memory of the processes, entries in the log and bytes on disk at the end, against
- * those at two million. The audit is limited to 64 MiB, or it would grow by itself.
+ * Checks for unbounded growth: compares memory, log entries and disk usage after ten million commands with their
+ * values after two million. The history is capped at 64 MiB, since it would otherwise grow by design.
  */
 import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -18,7 +18,7 @@ const COMMANDS_A_CYCLE = 2
 const IN_FLIGHT = 512
 const AUDIT_BYTES = 64 * 1_048_576
 const MB = 1_048_576
-/** Sizes go up and down with compactions and collections: the median of so many looks, so far apart. */
+/** Sizes fluctuate with compaction and garbage collection, so each is the median of this many samples. */
 const LOOKS = 11
 const LOOK_EVERY_MS = 500
 const GROWTH_MAX = 1.1
@@ -27,7 +27,7 @@ async function bytesIn(folder: string): Promise<number> {
   let bytes = 0
   for (const entry of await readdir(folder, { withFileTypes: true })) {
     const path = join(folder, entry.name)
-    // LevelDB deletes files while they are counted.
+    // LevelDB may delete a file during the scan.
     bytes += entry.isDirectory()
       ? await bytesIn(path)
       : await lstat(path).then(
@@ -44,7 +44,7 @@ interface Sizes {
   readonly diskMB: number
 }
 
-/** Of all members together, once the load has ended. */
+/** Returns the totals over all members. Call it after the load has ended. */
 async function sizesOf(servers: readonly ServerProcess[]): Promise<Sizes> {
   const [memory, log, disk]: [number[], number[], number[]] = [[], [], []]
   for (let look = 0; look < LOOKS; look++) {
@@ -63,7 +63,7 @@ const middle = (values: number[]): number => values.sort((a, b) => a - b)[values
 
 export const endure: Scenario = {
   name: 'endure',
-  about: 'ten million commands: memory, log and disk at the end against those at two million',
+  about: 'memory, log and disk size after 10 million commands, compared with 2 million',
   repeats: 1,
   members: 3,
   apart: true,
@@ -83,7 +83,7 @@ export const endure: Scenario = {
       await until(EARLY_COMMANDS, LATE_COMMANDS)
       const late = await sizesOf(cluster.servers)
       bench.note(
-        `${bench.members} members, all sizes together; acquire and release of names never used before; audit limited to 64 MiB.`,
+        `${bench.members} members; sizes are totals over all members. Acquire and release of distinct names, with the history capped at 64 MiB.`,
       )
       return [
         ...compared('memory', 'MB', early.memoryMB, late.memoryMB),
@@ -98,10 +98,10 @@ export const endure: Scenario = {
 
 function compared(what: string, unit: Figure['unit'], early: number, late: number): Figure[] {
   return [
-    { name: `${what} at 2 million`, value: early, unit },
-    { name: `${what} at 10 million`, value: late, unit },
+    { name: `${what} after 2 million commands`, value: early, unit },
+    { name: `${what} after 10 million commands`, value: late, unit },
     {
-      name: `${what}, the one to the other`,
+      name: `${what}, 10 million / 2 million`,
       value: late / early,
       unit: 'x',
       target: { sense: 'at most', times: GROWTH_MAX, of: 'absolute' },

@@ -1,6 +1,6 @@
 /**
- * A hundred thousand leases due in the same second: how soon all have ended, and what the others feel of it. Renewals of
- * other leases go on in an open loop over raw sessions, first while nothing is due, then while the sweep works.
+ * Measures mass expiry: how fast 100,000 leases due in the same second end, and the effect on other clients. Other
+ * leases are renewed in an open loop over raw sessions, first while nothing is due and then during the sweep.
  */
 
 import { BENCH } from '../limits.js'
@@ -19,11 +19,11 @@ const FILL_IN_FLIGHT = 512
 const RENEWALS_PER_S = 2_000
 const IN_FLIGHT_MAX = 8_192
 const POLL_MS = 100
-/** The load goes on this long after the first lease is due: twice what is asked for. */
+/** How long the load continues after the first lease is due: twice the target. */
 const WATCH_SECONDS = 10
-/** Where the sizes are shrunk to try it out. */
+/** Replaces WATCH_SECONDS under --shrink. */
 const SHORT_WATCH_SECONDS = 1.5
-/** Time to acquire them all before the first one is due. */
+/** Time allowed for acquiring all leases before the first is due. */
 const FILL_MS = 15_000
 
 interface Sample {
@@ -32,7 +32,7 @@ interface Sample {
   readonly stallMs: number
 }
 
-/** Reads the gauges every 100 ms until told to stop. The stall is the longest since the reading before. */
+/** Samples the gauges every 100 ms until stopped. The stall gauge is the maximum since the previous sample. */
 function poll(server: ServerProcess): { samples: Sample[]; stop(): Promise<void> } {
   const samples: Sample[] = []
   let stopped = false
@@ -63,7 +63,7 @@ interface Watched {
   readonly units: readonly (readonly [intendedMs: number, latencyMs: number])[]
 }
 
-/** Renewals in an open loop, each unit noted, beside the readings of the gauges. */
+/** Runs renewals in an open loop, recording each one, while sampling the gauges. */
 async function watched(server: ServerProcess, kept: RawLeases, seconds: number, warmSeconds: number): Promise<Watched> {
   const units: (readonly [number, number])[] = []
   const polling = poll(server)
@@ -89,11 +89,11 @@ async function measure(bench: Bench, server: ServerProcess, sessions: readonly R
   const dueMs =
     performance.now() + FILL_MS / Math.sqrt(bench.shrink) + idleSeconds * 1_000 * (1 + BENCH.warmShare) + 1_000
   const endsMs = (at: number) => dueMs + (DUE_WITHIN_MS * at) / count
-  bench.say(`acquiring ${count} leases that end together`)
+  bench.say(`acquiring ${count} leases that expire together`)
   await due.acquireAll(FILL_IN_FLIGHT, (at) => Math.ceil(endsMs(at) - performance.now()))
   const idle = await watched(server, kept, idleSeconds, idleSeconds * BENCH.warmShare)
   if (performance.now() > dueMs - 100)
-    throw new Error('acquiring them took too long: the leases were due before the idle load was over')
+    throw new Error('setup took too long: the leases were due before the idle phase ended')
   const warmSeconds = (dueMs - performance.now()) / 1_000
   const busy = await watched(server, kept, bench.shrink > 1 ? SHORT_WATCH_SECONDS : WATCH_SECONDS, warmSeconds)
   const endedMs = busy.samples.find((s) => s.atMs > dueMs && s.leases <= KEPT)?.atMs ?? Number.NaN
@@ -102,7 +102,7 @@ async function measure(bench: Bench, server: ServerProcess, sessions: readonly R
 
 export const expire: Scenario = {
   name: 'expire',
-  about: 'a hundred thousand leases due in the same second, while others are renewed',
+  about: '100,000 leases expire in the same second while others are renewed',
   repeats: 1,
   async run(bench) {
     const server = await bench.startServer()
@@ -116,33 +116,33 @@ export const expire: Scenario = {
       const idleP99 = idle.load.latency.p99
       bench.note(
         `Raw sessions, ${BENCH.connections} connections; ${RENEWALS_PER_S} renewals/s of ${KEPT} other leases in an open loop, latency from the intended ` +
-          'start. Idle: before anything is due. During: intended between the first lease due and the gauge leasehold_leases back at the others alone (read every 100 ms).',
+          'start. "Idle" is before any lease is due. "During expiry" is from the first due time until leasehold_leases (sampled every 100 ms) shows that all have expired.',
       )
       bench.note(
-        'Loop stall: measured inside the server, by its gauge leasehold_loop_stall_seconds (the longest since the reading before), while the leases ended.',
+        'Event-loop stalls are measured inside the server, by leasehold_loop_stall_seconds (the maximum since the previous sample).',
       )
       const sweeping = busy.samples.filter((s) => s.atMs >= dueMs && !(s.atMs > endedMs + POLL_MS))
       return [
         {
-          name: 'first due to all ended',
+          name: 'time until all have expired',
           value: (endedMs - dueMs) / 1_000,
           unit: 's',
           target: { sense: 'at most', times: 5, of: 'absolute' },
         },
         { name: 'renewal p50, idle', value: idle.load.latency.p50, unit: 'ms' },
         { name: 'renewal p99, idle', value: idleP99, unit: 'ms' },
-        { name: 'renewal p50, during', value: sweep.p50, unit: 'ms' },
-        { name: 'renewal p99, during', value: sweep.p99, unit: 'ms' },
-        { name: 'renewal longest, during', value: sweep.max, unit: 'ms' },
+        { name: 'renewal p50, during expiry', value: sweep.p50, unit: 'ms' },
+        { name: 'renewal p99, during expiry', value: sweep.p99, unit: 'ms' },
+        { name: 'renewal max, during expiry', value: sweep.max, unit: 'ms' },
         {
-          name: 'p99 during / idle',
+          name: 'renewal p99, during expiry / idle',
           value: sweep.p99 / idleP99,
           unit: 'x',
           target: { sense: 'at most', times: 20, of: 'absolute' },
         },
-        { name: 'loop stall, idle', value: longestStall(idle.samples), unit: 'ms' },
+        { name: 'longest event-loop stall, idle', value: longestStall(idle.samples), unit: 'ms' },
         {
-          name: 'loop stall, during',
+          name: 'longest event-loop stall, during expiry',
           value: longestStall(sweeping),
           unit: 'ms',
           target: { sense: 'at most', times: 50, of: 'absolute' },

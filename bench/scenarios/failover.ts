@@ -1,7 +1,7 @@
 /**
- * The leader fails while clients write: how long each of them goes without an acknowledged write, from the last one before to
- * the first one after. Three kinds of failing: killed with -9, paused, and cut off from the other members while clients
- * still reach it. The clients are the library's, with its defaults, and know all members.
+ * Measures failover as each client sees it: the gap between its last acknowledged write before the leader fails and
+ * its first one after. The leader is killed with SIGKILL, paused, or partitioned from the other members while clients
+ * can still reach it. Clients use the library's defaults and know all members.
  */
 import { type Client, createClient } from '@leasehold/client'
 import { gapMs } from '../measure/gaps.js'
@@ -13,13 +13,13 @@ import type { ServerProcess } from '../system/server.js'
 
 const TIMES = 20
 const CLIENTS = 8
-/** Of each client. */
+/** Cycles in flight per client. */
 const IN_FLIGHT = 4
 const STEADY_MS = 1_500
-/** How long a paused or cut off leader stays so, and how long silences are looked for after an event. */
+/** How long each fault lasts, and how long after its start gaps are counted. */
 const TROUBLE_MS = 3_000
 
-/** Begins the trouble; the returned function ends it. */
+/** Injects a fault, and returns the function that heals it. */
 type Trouble = (bench: Bench, cluster: Cluster, leader: ServerProcess) => Promise<() => Promise<void>>
 
 const killed: Trouble = async (_bench, _cluster, leader) => {
@@ -43,42 +43,42 @@ const cutOff: Trouble = async ({ network }, { servers }, leader) => {
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** One client that writes without pause, and when it was told that a write stands. */
+/** A client that writes continuously and records the time of each acknowledgment. */
 class Writer {
   acknowledgedMs: number[] = []
-  #over = false
+  #closed = false
   readonly #client: Client
   readonly #loops: Promise<void>[]
 
   constructor(urls: readonly string[], number: number) {
-    // Each begins at another member.
+    // Each client starts at a different member.
     const endpoints = urls.map((_, i) => urls[(i + number) % urls.length]!)
     this.#client = createClient({ endpoints, name: `bench-failover-${number}` })
     this.#loops = Array.from({ length: IN_FLIGHT }, (_, i) => this.#write(`bench/failover/${number}/${i}`))
   }
 
   async #write(prefix: string): Promise<void> {
-    for (let turn = 0; !this.#over; turn++) {
+    for (let turn = 0; !this.#closed; turn++) {
       try {
         const lease = await this.#client.acquire(`${prefix}/${turn}`, { ttl: '1m' })
         this.acknowledgedMs.push(performance.now())
         await lease.release()
         this.acknowledgedMs.push(performance.now())
       } catch {
-        // It failed within the library's patience: a part of the gap.
+        // The library gave up retrying. The failure shows up as part of the gap.
         await sleep(1)
       }
     }
   }
 
   async close(): Promise<void> {
-    this.#over = true
+    this.#closed = true
     await this.#client.close()
     await Promise.all(this.#loops)
   }
 }
 
-/** The gaps of all clients, event by event. */
+/** Injects the fault repeatedly, and returns the gaps of all clients for each injection. */
 async function gapsOf(bench: Bench, cluster: Cluster, trouble: Trouble, what: string): Promise<number[][]> {
   const times = Math.max(1, Math.round(TIMES / bench.shrink))
   const writers = Array.from({ length: CLIENTS }, (_, i) => new Writer(cluster.urls, i))
@@ -105,19 +105,19 @@ function figures(what: string, gaps: readonly (readonly number[])[], medianMs: n
   const all = gaps.flat()
   return [
     {
-      name: `${what}: gap of a client, median`,
+      name: `${what}: write gap per client, median`,
       value: median(all),
       unit: 'ms',
       target: { sense: 'at most', times: medianMs, of: 'absolute' },
     },
     {
-      name: `${what}: gap of a client, worst`,
+      name: `${what}: write gap per client, max`,
       value: Math.max(...all),
       unit: 'ms',
       target: { sense: 'at most', times: worstMs, of: 'absolute' },
     },
     {
-      name: `${what}: worst client of each time, median`,
+      name: `${what}: longest write gap per failover, median`,
       value: median(gaps.map((one) => Math.max(...one))),
       unit: 'ms',
     },
@@ -126,20 +126,20 @@ function figures(what: string, gaps: readonly (readonly number[])[], medianMs: n
 
 export const failover: Scenario = {
   name: 'failover',
-  about: `the leader is killed, paused, cut off, ${TIMES} times each, while clients write`,
+  about: `the leader is killed, paused and partitioned, ${TIMES} times each, while clients write`,
   repeats: 1,
   members: 3,
   apart: true,
   network: true,
   async run(bench) {
     const cluster = await bench.startCluster()
-    const all = figures('killed', await gapsOf(bench, cluster, killed, 'kill'), 250, 1_000)
-    all.push(...figures('paused', await gapsOf(bench, cluster, paused, 'pause'), 800, 2_000))
-    if (bench.network === null) bench.note('Left out: the leader cut off, which needs network namespaces.')
-    else all.push(...figures('cut off', await gapsOf(bench, cluster, cutOff, 'cut'), 800, 2_000))
+    const all = figures('leader killed', await gapsOf(bench, cluster, killed, 'kill'), 250, 1_000)
+    all.push(...figures('leader paused', await gapsOf(bench, cluster, paused, 'pause'), 800, 2_000))
+    if (bench.network === null) bench.note('Skipped the partition, which needs network namespaces.')
+    else all.push(...figures('leader partitioned', await gapsOf(bench, cluster, cutOff, 'partition'), 800, 2_000))
     bench.note(
-      `${CLIENTS} clients of the library in one process, ${IN_FLIGHT} cycles of acquire and release in flight each; ` +
-        'a gap is from the last acknowledged write to the first one after.',
+      `${CLIENTS} library clients in one process, each with ${IN_FLIGHT} acquire/release cycles in flight. ` +
+        'A write gap runs from the last acknowledged write before the fault to the first one after it.',
     )
     return all
   },

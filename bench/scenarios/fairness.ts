@@ -1,6 +1,6 @@
 /**
- * Whether a limit is used as well as it is kept: how much of it is admitted where all want more, and after a failover; and what the tenants of one
- * parent feel when one of them asks for a hundred times its share.
+ * Measures quota utilization and fairness: how much of a limit is admitted under full demand and after a failover, and
+ * how the tenants of one parent quota fare when one of them requests 100x its share.
  */
 import { type Client, createClient, LeaseholdError, type Quota } from '@leasehold/client'
 import { type LoadResult, openLoop, type Unit } from '../load/driver.js'
@@ -11,12 +11,13 @@ import type { Bench, Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
 
 const CLIENTS = 6
-/** B >= 2 (rate x draw cycle + what is parked), by far. */
+/** The burst is well above 2 × (rate × draw cycle + prefetched tokens), which full utilization needs. */
 const FULL = { name: 'bench/fairness/full', tokens: 1_000, perMs: 1_000, burst: 1_000 }
 const PARENT = { name: 'bench/fairness/parent', tokens: 1_000, perMs: 1_000, burst: 1_000 }
 const TENANTS = 5
-/** Of its fair share, each tenant asks for so much; then one of them for so many times its share. */
+/** Fraction of its fair share that a normal tenant requests. */
 const MODEST = 0.9
+/** Multiple of its fair share that the greedy tenant requests. */
 const GREED = 100
 const ADMITTED_AT_LEAST = 0.97
 const AFTER_AT_LEAST = 0.95
@@ -30,7 +31,7 @@ const SHORT_MS = 200
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Takes one after the other, as soon as it can, until it is over. */
+/** Takes tokens one at a time, as fast as possible, until stopped. */
 async function greedy(quota: Quota, state: { over: boolean }, admitted: () => void): Promise<void> {
   while (!state.over) {
     try {
@@ -55,7 +56,7 @@ async function full(bench: Bench, cluster: Cluster, clients: readonly Client[]):
   }
   const loops = clients.map((client) => greedy(client.quota(name), state, admit))
   const perS = (1_000 * tokens) / perMs
-  /** What is admitted in so long, in parts of what flows in. */
+  /** Tokens admitted over the next `ms`, as a fraction of the refill. */
   const share = async (ms: number) => {
     const [before, startMs] = [book.admitted, performance.now()]
     await sleep(ms)
@@ -72,11 +73,13 @@ async function full(bench: Bench, cluster: Cluster, clients: readonly Client[]):
   await Promise.all(loops)
   leader.respawn()
   await leader.ready()
-  bench.note(`Full demand: ${CLIENTS} clients of the library take one token after the other, of ${perS} a second.`)
+  bench.note(
+    `Full demand: ${CLIENTS} library clients take single tokens as fast as they can, from a limit of ${perS}/s.`,
+  )
   return [
     judged('full demand: admitted / limit', steady, 'at least', ADMITTED_AT_LEAST),
-    { name: 'leader killed: admitted / limit, first second of the new one', value: first, unit: 'x' },
-    judged('leader killed: admitted / limit, from then on', after, 'at least', AFTER_AT_LEAST),
+    { name: 'leader killed: admitted / limit, first second with the new leader', value: first, unit: 'x' },
+    judged('leader killed: admitted / limit, after the first second', after, 'at least', AFTER_AT_LEAST),
     judged('tokens above the bound, worst window', state.worst, 'at most', 0),
   ]
 }
@@ -85,7 +88,7 @@ function judged(name: string, value: number, sense: 'at most' | 'at least', time
   return { name, value, unit: 'x', target: { sense, times, of: 'absolute' } }
 }
 
-/** Takes at a pace; who is denied fails. */
+/** Takes tokens at a fixed rate. A denial counts as a failure. */
 function pace(quota: Quota, ratePerS: number, seconds: number): Promise<LoadResult> {
   return openLoop({
     unit: (_, done) => {
@@ -124,7 +127,7 @@ async function tenants(bench: Bench, clients: readonly Client[]): Promise<Figure
   let greed = 0
   const hungry = (async () => {
     while (!state.over) {
-      // So many in a hundredth of a second; what is not there is denied.
+      // 10 ms worth of requests. Denied ones are not retried.
       for (let i = 0; i < (fairPerS * GREED) / 100; i++) if (quotas[0]!.tryTake().ok) greed++
       await sleep(10)
     }
@@ -141,18 +144,18 @@ async function tenants(bench: Bench, clients: readonly Client[]): Promise<Figure
   const kept = Math.min(...during.map(({ perS }, i) => perS / others[i]!.perS))
   const p99s = (loads: readonly LoadResult[]) => Math.max(...loads.map(({ latency }) => latency.p99))
   bench.note(
-    `${TENANTS} tenants of one parent, each at ${MODEST} of its fair share of ${fairPerS} a second, in open loops; then one of them asks for ${GREED} x its share.`,
+    `${TENANTS} tenants share a parent quota. Each requests ${MODEST}x its fair share of ${fairPerS}/s in an open loop; then one requests ${GREED}x its share.`,
   )
   return [
-    { name: 'the greedy tenant is admitted, in shares', value: greedPerS / fairPerS, unit: 'x' },
-    judged('others: admitted of what they had, worst', kept, 'at least', OTHERS_AT_LEAST),
-    { name: 'others: p99 before, worst', value: p99s(others), unit: 'ms' },
-    { name: 'others: p99 meanwhile, worst', value: p99s(during), unit: 'ms' },
-    judged('others: p99 meanwhile / before', p99s(during) / p99s(others), 'at most', P99_TIMES),
+    { name: 'greedy tenant: admitted / fair share', value: greedPerS / fairPerS, unit: 'x' },
+    judged('other tenants: admitted during / before, worst', kept, 'at least', OTHERS_AT_LEAST),
+    { name: 'other tenants: p99 before, worst', value: p99s(others), unit: 'ms' },
+    { name: 'other tenants: p99 during, worst', value: p99s(during), unit: 'ms' },
+    judged('other tenants: p99 during / before', p99s(during) / p99s(others), 'at most', P99_TIMES),
   ]
 }
 
-/** Decisions of members, who make nobody wait: what is not there in time is denied. */
+/** Fairness with server-side decisions (`admit`), which deny a request rather than wait for tokens. */
 async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[]): Promise<Figure[]> {
   const fairPerS = (1_000 * PARENT.tokens) / PARENT.perMs / TENANTS
   const seconds = bench.seconds * 2
@@ -182,13 +185,13 @@ async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[
   const others = await Promise.all(Array.from({ length: TENANTS - 1 }, (_, i) => admits(i + 1)))
   state.over = true
   for (const session of sessions) session.close()
-  bench.say(`decided by members: ${others.map((share) => share.toFixed(3)).join(', ')}`)
+  bench.say(`server-side decisions: ${others.map((share) => share.toFixed(3)).join(', ')}`)
   bench.note(
-    `Decided by members: the same tenants ask a member for each token; the greedy one asks all three without pause, ${GREEDY_SLOTS} at a time each.`,
+    `Server-side decisions: the same tenants request each token from a member. The greedy tenant keeps ${GREEDY_SLOTS} requests in flight at each of the three members.`,
   )
   return [
     judged(
-      'decided by members: others admitted of what they ask, worst',
+      'server-side decisions: other tenants, admitted / requested, worst',
       Math.min(...others),
       'at least',
       OTHERS_AT_LEAST,
@@ -196,7 +199,7 @@ async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[
   ]
 }
 
-/** Each request needs all that the bucket holds; several members are asked at once. */
+/** Utilization when each request needs the whole burst, and several members get requests concurrently. */
 async function whole(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
   const { name, tokens, perMs, burst } = WHOLE
   await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
@@ -215,14 +218,14 @@ async function whole(bench: Bench, clients: readonly Client[]): Promise<Figure[]
   state.over = true
   await Promise.all(asks)
   bench.note(
-    `Whole: ${clients.length} clients ask for ${burst} tokens at a time, of a burst of ${burst} that ${tokens} a second fill.`,
+    `Full-burst requests: ${clients.length} clients request ${burst} tokens at a time, from a quota with a burst of ${burst} and a rate of ${tokens}/s.`,
   )
-  return [judged('whole: admitted / limit', share, 'at least', WHOLE_AT_LEAST)]
+  return [judged('full-burst requests: admitted / limit', share, 'at least', WHOLE_AT_LEAST)]
 }
 
 export const fairness: Scenario = {
   name: 'fairness',
-  about: 'how much of a limit is admitted, also after a failover; and what others feel of a greedy tenant',
+  about: 'quota utilization before and after a failover, and isolation from a greedy tenant',
   repeats: 1,
   members: 3,
   apart: true,

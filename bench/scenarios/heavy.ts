@@ -1,6 +1,6 @@
 /**
- * Who asks for most, counted alone and in one thread: whether they are found, and how wrong their rates are against what is said of them; memory, and
- * updates a second. Over Zipf's streams, and over one that is made to hide somebody.
+ * Measures the heavy-hitter sketch on its own, in one thread: recall, actual against reported error, memory and updates
+ * per second. The inputs are Zipf streams, and an adversarial stream designed to hide a heavy key.
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -10,19 +10,19 @@ import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
-/** A full collection, so that what is held can be told from what is garbage. */
+// Forced garbage collection separates live memory from garbage.
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
 const KEYS = 10_000_000
 const UPDATES = 6_000_000
 const MEMBERS = 3
-/** Of the stream, which is as if it came in so fast. */
+/** Simulated request rate of the stream. */
 const PER_S = 100_000
 const TOP = 100
 const ROUNDS = 5
 
-/** Keys of one request each, but for one that is asked for often enough that it may not be missed. */
+/** The one repeated key in a stream of unique keys. It is frequent enough that the sketch must find it. */
 const HIDDEN = 1_000_000_000
 const HIDDEN_EVERY = 4_000
 
@@ -31,7 +31,7 @@ interface Stream {
   key(n: number): number
 }
 
-/** Decayed counts, exactly. */
+/** Exact exponentially decayed counts, as the ground truth. */
 class Exact {
   readonly #weights = new Map<number, number>()
   #scale = 1
@@ -84,7 +84,7 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   const meanS = QUOTA_LIMITS.topKeyHalfLifeMs / Math.LN2 / 1_000
   const perS = 1 / (meanS * (1 - Math.exp(-Math.max(1, nowMs / 1_000) / meanS)))
   const { topKeysSentMax: talkersToldMax, keyBytesMax } = QUOTA_LIMITS
-  // As one member sees them: its own, and what the others tell.
+  // One member's view: its own full summary, and the truncated summaries that the others send.
   const summaries: Summary[] = members.map((one, at) =>
     at === 0
       ? one.summary(QUOTA_LIMITS.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
@@ -93,7 +93,7 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   const { keys } = mergeSummaries(summaries, 'q', TOP)
   const found = new Set(keys.map(({ key }) => key))
   const errorPerS = keys[0]?.errorPerS ?? 0
-  // Only who is heavier than what may be missed has to be found; with fewer than the top there is nobody else to be told from.
+  // The sketch guarantees to find only keys whose rate is above the reported error.
   const truly = [...exact.heaviest(TOP)].filter(([, weight]) => weight * perS > errorPerS)
   const recall = truly.filter(([key]) => found.has(`customer-${key}`)).length / Math.max(1, truly.length)
   const least = [...exact.heaviest(TOP)].at(-1)?.[1] ?? 0
@@ -103,20 +103,20 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   for (const { key, ratePerS, errorPerS: error } of keys) {
     const rate = exact.of(Number(key.slice('customer-'.length))) * perS
     if (rate >= least * perS * (1 - 1e-9)) right++
-    // A millisecond is what time is counted in.
+    // The 0.1% tolerance allows for millisecond time resolution.
     if (rate > ratePerS * 1.001 || rate < (ratePerS - error) * 0.999) outside++
     worst = Math.max(worst, Math.abs(ratePerS - rate))
   }
   const bound = (exact.all * perS) / QUOTA_LIMITS.topKeyCounters
   bench.note(
-    `${stream.name}: ${updates} requests, as if ${PER_S} a second over ${MEMBERS} members. Of the ${TOP} heaviest, ${truly.length} ask for more than the error that is told.`,
+    `${stream.name}: ${updates} requests at a simulated ${PER_S}/s over ${MEMBERS} members. ${truly.length} of the top ${TOP} keys have a rate above the reported error.`,
   )
   return [
-    judged(`${stream.name}: recall of those above the error`, recall, 'at least', 1),
-    { name: `${stream.name}: precision of the first ${TOP}`, value: right / keys.length, unit: 'x' },
-    judged(`${stream.name}: rates outside what is told`, outside, 'at most', 0),
-    { name: `${stream.name}: worst error / (all / counters)`, value: worst / bound, unit: 'x' },
-    { name: `${stream.name}: error that is told / (all / counters)`, value: errorPerS / bound, unit: 'x' },
+    judged(`${stream.name}: recall of keys above the reported error`, recall, 'at least', 1),
+    { name: `${stream.name}: precision of the top ${TOP}`, value: right / keys.length, unit: 'x' },
+    judged(`${stream.name}: rates outside the reported range`, outside, 'at most', 0),
+    { name: `${stream.name}: worst error / (total rate / counters)`, value: worst / bound, unit: 'x' },
+    { name: `${stream.name}: reported error / (total rate / counters)`, value: errorPerS / bound, unit: 'x' },
   ]
 }
 
@@ -124,7 +124,7 @@ function judged(name: string, value: number, sense: 'at most' | 'at least', time
   return { name, value, unit: '', target: { sense, times, of: 'absolute' } }
 }
 
-/** Updates a second, as a member makes one for each request; and what it holds. */
+/** Measures updates per second (a member makes one per request) and the sketch's memory. */
 function speed(keys: number, updates: number): Figure[] {
   const rates: number[] = []
   const all = Array.from({ length: updates }, () => `customer-${zipf(keys, Math.random())}`)
@@ -143,7 +143,7 @@ function speed(keys: number, updates: number): Figure[] {
     collect()
     const { heapUsed, arrayBuffers } = process.memoryUsage()
     held = Math.max(held, heapUsed + arrayBuffers - before.heapUsed - before.arrayBuffers)
-    // Still in use.
+    // Keep the sketch reachable during the collection above.
     talkers.summary(1, 1_000, 0)
   }
   return [
@@ -154,17 +154,17 @@ function speed(keys: number, updates: number): Figure[] {
 
 export const heavy: Scenario = {
   name: 'heavy',
-  about: 'who asks for most: how wrong, how much memory, how fast',
+  about: 'accuracy, memory and speed of the heavy-hitter sketch',
   repeats: 1,
   apart: true,
   async run(bench) {
     const keys = Math.max(1_000, Math.round(KEYS / bench.shrink))
     const updates = Math.max(50_000, Math.round(UPDATES / bench.shrink))
     const flat: Stream = { name: 'Zipf 1.0', key: () => zipf(keys, Math.random()) }
-    // Steeper: the same ranks, drawn from the square root on.
+    // The square root of the rank gives a steeper distribution.
     const steep: Stream = { name: 'Zipf, steep', key: () => Math.floor(zipf(keys, Math.random()) ** 0.5) }
-    // Every key once, and again only after all the others; somebody is to be hidden among them.
-    const flood: Stream = { name: 'a flood', key: (n) => (n % HIDDEN_EVERY === 0 ? HIDDEN : n) }
+    // Every key is unique, except for the hidden one.
+    const flood: Stream = { name: 'unique-key flood', key: (n) => (n % HIDDEN_EVERY === 0 ? HIDDEN : n) }
     return [
       ...[flat, steep, flood].flatMap((stream) => talkersOver(bench, stream, updates)),
       ...speed(keys, Math.min(updates, 1_000_000)),

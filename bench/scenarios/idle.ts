@@ -1,6 +1,6 @@
 /**
- * What a cluster costs that nobody uses: processor time and memory of each member, first with an empty state, then with one lease held, which
- * keeps cluster time going. Members compile what they run often for a while after their start: that does not count.
+ * Measures the CPU time and memory of each member of an idle cluster: first with empty state, then with one lease held,
+ * which keeps cluster time advancing. JIT compilation after startup is excluded by a warm-up.
  */
 
 import type { Figure } from '../report/report.js'
@@ -8,7 +8,7 @@ import type { Bench, Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
 import type { ServerProcess } from '../system/server.js'
 
-/** Processor time comes in steps of 10 ms, and a second of a member at rest takes about as much: so each look lasts this many times as long as a load. */
+/** Multiplies --seconds, because CPU time has a resolution of 10 ms, about what an idle member uses per second. */
 const LONGER = 12
 const MB = 1_048_576
 /** Longer than any run. */
@@ -23,7 +23,7 @@ interface Cost {
   readonly memoryMB: number
 }
 
-/** Of the leader, and of its followers on average: processor time a second, and resident memory at the end. */
+/** Returns CPU time per second and final RSS, for the leader and for the average follower. */
 async function costs({ servers }: Cluster, leader: ServerProcess, seconds: number): Promise<readonly [Cost, Cost]> {
   const beganMs = performance.now()
   const before = await Promise.all(servers.map((server) => server.cpuMs()))
@@ -43,12 +43,12 @@ async function holdLease(leader: ServerProcess): Promise<void> {
     headers: { 'content-type': 'application/json', 'leasehold-client': 'bench', 'idempotency-key': 'idle' },
     body: JSON.stringify({ holder: 'bench', ttlMs: TTL_MS }),
   })
-  if (!answer.ok) throw new Error(`no lease: ${await answer.text()}`)
+  if (!answer.ok) throw new Error(`cannot acquire the lease: ${await answer.text()}`)
 }
 
 export const idle: Scenario = {
   name: 'idle',
-  about: 'processor time and memory of members that nobody uses',
+  about: 'CPU time and memory of an idle cluster',
   repeats: 1,
   members: 3,
   apart: true,
@@ -61,12 +61,12 @@ export const idle: Scenario = {
     await holdLease(leader)
     const held = await costs(cluster, leader, seconds)
     bench.note(
-      `${bench.members} members, left alone for ${seconds} s first. 10 ms of processor time a second are 1 % of a core.`,
+      `${bench.members} members, after an idle warm-up of ${seconds} s. 10 ms of CPU time per second is 1% of a core.`,
     )
     return ['leader', 'follower'].flatMap((role, i): Figure[] => [
-      { name: `${role}: processor time a second`, value: unused[i]!.cpuMs, unit: 'ms', target: atMost(CPU_MS_MAX) },
-      { name: `${role}: memory`, value: unused[i]!.memoryMB, unit: 'MB', target: atMost(MEMORY_MB_MAX) },
-      { name: `${role}: processor time a second, one lease held`, value: held[i]!.cpuMs, unit: 'ms' },
+      { name: `${role}: CPU time per second`, value: unused[i]!.cpuMs, unit: 'ms', target: atMost(CPU_MS_MAX) },
+      { name: `${role}: RSS`, value: unused[i]!.memoryMB, unit: 'MB', target: atMost(MEMORY_MB_MAX) },
+      { name: `${role}: CPU time per second, one lease held`, value: held[i]!.cpuMs, unit: 'ms' },
     ])
   },
 }

@@ -1,6 +1,6 @@
 /**
- * A limit for each of ten million keys, over a cluster: who is below half of it is never denied, who is above it is held to it, also while the
- * leader is killed; and what all that costs in memory.
+ * Checks a per-key quota with ten million keys on a cluster, and measures its memory. Keys below half of the limit must
+ * never be denied, and keys above the limit must be held to it, even when the leader is killed.
  */
 
 import { createClient } from '@leasehold/client'
@@ -17,22 +17,23 @@ const KEYS = 10_000_000
 const QUOTA = 'bench/per-key'
 const LIMIT = { tokens: 100, perMs: 1_000, burst: 100 }
 const IN_FLIGHT = 1_024
-/** Of all requests, so many go through the keys one after the other, so that each is asked for; the others are Zipf's. */
+/** Fraction of requests that scan the keys in order, so that every key is used. The rest follow a Zipf distribution. */
 const EACH_SHARE = 0.5
-/** Held to the limit are those that ask for so many times as much. */
+/** A key is hot if it requests at least this multiple of its limit. */
 const ABOVE = 2
 const WATCHED = 64
 const WITHIN = 0.03
-/** Of waiting for a key that asks for as much. */
+/** How many times to poll for a hot key before giving up. */
 const MOST_TURNS = 100
-/** Of the warm-up, and of the time after the leader was killed, in times of `--seconds`. */
+/** Length of the warm-up, as a multiple of --seconds. */
 const WARM = 2
+/** Length of the phase after the leader is killed, as a multiple of --seconds. */
 const KILL = 4
 const MEMORY_MB = 32
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Takes without pause from all members that are there, spread evenly. */
+/** A closed loop of takes, spread evenly over the live members. */
 class Load {
   readonly keys: Keys
   readonly #startMs = performance.now()
@@ -42,7 +43,7 @@ class Load {
   over = false
   answered = 0
   gone = 0
-  refused = 0
+  rejected = 0
   #inFlight = 0
 
   constructor(keys: Keys, count: number, sessions: MemberSessions) {
@@ -52,7 +53,7 @@ class Load {
   }
 
   start(): void {
-    for (let slot = 0; slot < IN_FLIGHT; slot++) this.#one()
+    for (let slot = 0; slot < IN_FLIGHT; slot++) this.#sendNext()
   }
 
   async end(): Promise<void> {
@@ -66,14 +67,14 @@ class Load {
     return this.#next
   }
 
-  #one(): void {
+  #sendNext(): void {
     const key = this.#key()
     this.#inFlight++
     this.keys.ask(key, performance.now() - this.#startMs)
     this.#sessions.next().take(QUOTA, 1, `customer-${key}`, (code) => {
       this.#inFlight--
       this.#settle(key, code)
-      if (!this.over) this.#one()
+      if (!this.over) this.#sendNext()
     })
   }
 
@@ -82,11 +83,11 @@ class Load {
     if (code === OK) this.keys.admitted(key)
     else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.keys.denied(key)
     else if (code === GONE) this.gone++
-    else this.refused++
+    else this.rejected++
   }
 }
 
-/** Of the keys that asked for more than their limit: admitted, in parts of what the limit allows in that time. */
+/** The range of admissions over the hot keys, as fractions of what the limit allows in the period. */
 interface Held {
   readonly least: number
   readonly most: number
@@ -94,7 +95,7 @@ interface Held {
   readonly seconds: number
 }
 
-/** Since the keys are watched. Where none has asked for enough yet, as at the start of a short run, it waits some turns for one. */
+/** Measures the hot keys since `fromMs`. If no key is hot yet, as early in a short run, waits for one. */
 async function held(keys: Keys, fromMs: number, turnMs: number): Promise<Held> {
   for (let turn = 0; turn < MOST_TURNS; turn++) {
     const seconds = (performance.now() - fromMs) / 1_000
@@ -104,10 +105,10 @@ async function held(keys: Keys, fromMs: number, turnMs: number): Promise<Held> {
     if (hot.length > 0) return { least: Math.min(...shares), most: Math.max(...shares), count: hot.length, seconds }
     await sleep(turnMs)
   }
-  throw new Error('no key asked for more than its limit: the load was too small')
+  throw new Error('no key exceeded its limit: the load was too small')
 }
 
-/** Once garbage is collected, and what is resident all the same. */
+/** Live memory after a garbage collection, and RSS, for each server. */
 async function memoryMB(servers: readonly ServerProcess[]): Promise<{ held: number; resident: number }[]> {
   return Promise.all(
     servers.map(async (server) => {
@@ -117,7 +118,7 @@ async function memoryMB(servers: readonly ServerProcess[]): Promise<{ held: numb
   )
 }
 
-/** The same load without keys, so that what a loaded server needs anyway is there. */
+/** Runs the same load without keys, so that the memory baseline includes what any loaded server needs. */
 async function warm(bench: Bench, cluster: Cluster, sessions: MemberSessions): Promise<void> {
   let over = false
   let inFlight = 0
@@ -153,7 +154,8 @@ async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions)
   do {
     await sleep(turnMs)
     if (early === null && keys.distinct >= count / 4) early = await memoryMB(cluster.servers)
-    if (++turns % 10 === 0) bench.say(`${keys.distinct} keys, ${load.answered} decisions, ${keys.wronged} wronged`)
+    if (++turns % 10 === 0)
+      bench.say(`${keys.distinct} keys, ${load.answered} decisions, ${keys.wronged} false denials`)
   } while (keys.distinct < count)
   const steady = await held(keys, fromMs, turnMs)
   const perS = (load.answered - startAnswered) / steady.seconds
@@ -161,7 +163,7 @@ async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions)
   const worst = (since: typeof idle, kind: 'held' | 'resident') =>
     Math.max(...late.map((now, i) => now[kind] - since[i]![kind]))
 
-  bench.say('the leader is killed')
+  bench.say('killing the leader')
   keys.watchAgain()
   const killedMs = performance.now()
   await sessions.kill(await cluster.leader())
@@ -171,27 +173,27 @@ async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions)
   const allowed = LIMIT.tokens * changed.seconds
   const extra = (changed.most - 1 - WITHIN) * allowed
   bench.note(
-    `${count} keys, half of all requests one key after the other and half of them Zipf's (exponent 1), ${IN_FLIGHT} in flight over three members; ${load.gone} requests died with the leader, ${load.refused} got no decision.`,
+    `${count} keys, ${IN_FLIGHT} requests in flight over three members. Half scan the keys in order; half follow a Zipf distribution (exponent 1). ${load.gone} requests were lost with the leader, and ${load.rejected} others got no decision.`,
   )
   bench.note(
-    `Held: the ${steady.count} keys that asked for at least ${ABOVE} x their limit. Above half: ${keys.above} of ${keys.distinct} keys at any time.`,
+    `Hot keys are the ${steady.count} that requested at least ${ABOVE}x their limit. ${keys.above} of ${keys.distinct} keys exceeded half of the limit at some point.`,
   )
   return [
-    { name: 'decisions, over three members', value: perS, unit: '/s' },
-    { name: 'keys that were asked for', value: keys.distinct, unit: '' },
-    ...target('denied, and never above half of the limit', keys.wronged, '', 'at most', 0),
-    ...target('held: least admitted / limit', steady.least, 'x', 'at least', 1 - WITHIN),
-    ...target('held: most admitted / limit', steady.most, 'x', 'at most', 1 + WITHIN),
+    { name: 'decisions, three members', value: perS, unit: '/s' },
+    { name: 'distinct keys', value: keys.distinct, unit: '' },
+    ...target('denials of keys below half of the limit', keys.wronged, '', 'at most', 0),
+    ...target('hot keys: admitted / limit, min', steady.least, 'x', 'at least', 1 - WITHIN),
+    ...target('hot keys: admitted / limit, max', steady.most, 'x', 'at most', 1 + WITHIN),
     ...target(
-      'leader killed: most above the limit and 3 %, in bursts',
+      'leader killed: max excess over limit + 3%, in bursts',
       Math.max(0, extra / LIMIT.burst),
       'x',
       'at most',
       1,
     ),
-    ...target('memory beyond idle, worst member', worst(idle, 'held'), 'MB', 'at most', MEMORY_MB),
-    { name: 'of it: grown over the last three quarters', value: worst(early ?? late, 'held'), unit: 'MB' },
-    { name: 'resident beyond idle, worst member', value: worst(idle, 'resident'), unit: 'MB' },
+    ...target('live memory added by keys, worst member', worst(idle, 'held'), 'MB', 'at most', MEMORY_MB),
+    { name: 'live memory added by the last 75% of keys', value: worst(early ?? late, 'held'), unit: 'MB' },
+    { name: 'RSS added by keys, worst member', value: worst(idle, 'resident'), unit: 'MB' },
   ]
 }
 
@@ -207,7 +209,7 @@ function target(
 
 export const keyed: Scenario = {
   name: 'keyed',
-  about: 'a limit for each of ten million keys: who is below half, who is above, a killed leader, memory',
+  about: 'a per-key quota with 10 million keys: accuracy, failover and memory',
   repeats: 1,
   members: 3,
   apart: true,

@@ -1,4 +1,4 @@
-/** Acquire and release of distinct names through the client library: what an uncontended lease costs. */
+/** Measures uncontended leases: acquire and release of distinct names through the client library. */
 import { type Client, createClient, type Lease } from '@leasehold/client'
 import { BENCH } from '../limits.js'
 import { closedLoop, type Done, openLoop, type Unit } from '../load/driver.js'
@@ -11,7 +11,7 @@ const KINDS = ['acquire', 'release'] as const
 const ACQUIRED = 0
 const RELEASED = 1
 
-/** Each slot acquires a name never used before, then releases it, and so on: every unit is one committed command. */
+/** Each slot alternates between acquiring a new name and releasing it, so every unit is one committed command. */
 function acquireAndRelease(clients: readonly Client[], label: string): Unit {
   const held: (Lease | undefined)[] = []
   let next = 0
@@ -50,7 +50,7 @@ export const lease: Scenario = {
       return closedLoop({ unit, kinds: KINDS, inFlight, seconds })
     }
     try {
-      // One alone is too seldom to have a new server's code compiled: it comes after those that do.
+      // One request in flight is too little to warm up a new server's JIT, so the 64 run first.
       const some = await load(64)
       await bench.measureRaw()
       const alone = await load(1)
@@ -63,17 +63,17 @@ export const lease: Scenario = {
       const half = await openLoop({ unit, kinds: KINDS, ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
       loadNote(bench, 'the client library', [alone, some, full, half])
       bench.note(
-        'Commands: acquires and releases, each committed and acknowledged. One alone: on a server that has served the 64 before.',
+        'A command is one committed and acknowledged acquire or release. The 64-in-flight load runs first and warms up the server.',
       )
       return [
         {
-          name: 'one acquire alone, p50',
+          name: 'acquire, 1 in flight, p50',
           value: alone.byKind.acquire!.p50,
           unit: 'ms',
           target: { sense: 'at most', times: bench.members === 1 ? 2.5 : 3.5, of: 'synced batch + round trip' },
         },
-        { name: 'one acquire alone, p99', value: alone.byKind.acquire!.p99, unit: 'ms' },
-        { name: 'one release alone, p50', value: alone.byKind.release!.p50, unit: 'ms' },
+        { name: 'acquire, 1 in flight, p99', value: alone.byKind.acquire!.p99, unit: 'ms' },
+        { name: 'release, 1 in flight, p50', value: alone.byKind.release!.p50, unit: 'ms' },
         { name: 'commands, 64 in flight', value: some.perS, unit: '/s' },
         { name: 'acquire, 64 in flight, p50', value: some.byKind.acquire!.p50, unit: 'ms' },
         { name: 'acquire, 64 in flight, p99', value: some.byKind.acquire!.p99, unit: 'ms' },
@@ -86,9 +86,9 @@ export const lease: Scenario = {
         { name: `acquire, ${IN_FLIGHT} in flight, p50`, value: full.byKind.acquire!.p50, unit: 'ms' },
         { name: `acquire, ${IN_FLIGHT} in flight, p99`, value: full.byKind.acquire!.p99, unit: 'ms' },
         ...costFigures(cost, 'command'),
-        { name: 'open loop at half of that, p50', value: half.latency.p50, unit: 'ms' },
-        { name: 'open loop at half of that, p99', value: half.latency.p99, unit: 'ms' },
-        { name: 'of it units began late by, p99', value: half.late.p99, unit: 'ms' },
+        { name: 'open loop at 50% of peak, p50', value: half.latency.p50, unit: 'ms' },
+        { name: 'open loop at 50% of peak, p99', value: half.latency.p99, unit: 'ms' },
+        { name: 'open loop start delay, p99', value: half.late.p99, unit: 'ms' },
       ]
     } finally {
       await Promise.all(clients.map((client) => client.close()))

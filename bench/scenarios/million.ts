@@ -1,6 +1,6 @@
 /**
- * A million live leases: what they weigh, how soon they are back after kill -9, and whether renewals are slower than on
- * an empty server. Raw sessions. Everything that is alive stays alive: the ttl is an hour.
+ * Measures a server with a million live leases: memory, recovery time after SIGKILL, and renewal throughput relative to
+ * a nearly empty server. Uses raw sessions. The TTL is an hour, so no lease expires during the run.
  */
 import { OK } from '@leasehold/protocol'
 import { BENCH } from '../limits.js'
@@ -16,7 +16,7 @@ const LEASES = 1_000_000
 const NAME_BYTES = 40
 const IN_FLIGHT = 512
 const TTL_MS = 3_600_000
-/** Many and short: the machine's own speed changes from one second to the next, and their median is to stand still. */
+/** Many short pairs give a stable median, although the machine's speed varies from second to second. */
 const PAIRS = 12
 const PAIR_SHARE = 0.5
 const RETRY_MS = 20
@@ -36,7 +36,7 @@ async function side(bench: Bench, count: number): Promise<Side> {
   return { server, sessions, leases }
 }
 
-/** Renewals per second of the one and the other, turn by turn. */
+/** Measures renewals per second, alternating between the two servers. */
 async function comparePairs(
   bench: Bench,
   seconds: number,
@@ -67,7 +67,7 @@ async function tryWrite(url: string, attempt: number): Promise<boolean> {
   return code === OK
 }
 
-/** Milliseconds from kill -9 to the first write that the new process acknowledged. Throws with the server's last words where none is. */
+/** Milliseconds from SIGKILL to the first write that the new process acknowledges. Throws if there is none. */
 async function killToWrite(server: ServerProcess): Promise<number> {
   const killedMs = await server.killAndRespawn()
   for (let attempt = 0; server.alive && performance.now() - killedMs < RECOVERY_MS_MAX; attempt++) {
@@ -77,7 +77,7 @@ async function killToWrite(server: ServerProcess): Promise<number> {
   throw new Error(`no write was acknowledged after kill -9:\n${server.lastOutput}`)
 }
 
-/** Renews a sample with the tokens from before the kill: throws when one is gone. */
+/** Renews a sample of leases with their fencing tokens from before the kill. Throws if one was lost. */
 async function verifySurvivors(url: string, before: RawLeases): Promise<void> {
   const session = await RawSession.open(url, 'bench-verify')
   const step = Math.max(1, Math.floor(before.tokens.length / 1_000))
@@ -93,7 +93,7 @@ async function verifySurvivors(url: string, before: RawLeases): Promise<void> {
 
 export const million: Scenario = {
   name: 'million',
-  about: 'a million live leases (40-byte names, a holder each): memory, recovery, renewals against an empty server',
+  about: 'a million live leases (40-byte names, distinct holders): memory, recovery time and renewal throughput',
   repeats: 1,
   async run(bench) {
     const count = Math.ceil(LEASES / bench.shrink)
@@ -115,19 +115,19 @@ export const million: Scenario = {
     const recoveryMs = await killToWrite(full.server)
     await verifySurvivors(full.server.url, full.leases)
     bench.note(
-      `Two servers live side by side: one holds ${IN_FLIGHT} leases, the other ${count}. ${PAIRS} pairs of loads of ${seconds} s in ` +
-        `turn (the one, the other), each renews all leases of its server round and round, ${IN_FLIGHT} in flight; the figure is the median of the pairs' ratios.`,
+      `Two servers run side by side: "empty" holds ${IN_FLIGHT} leases, "full" holds ${count}. They are loaded alternately, ${PAIRS} times for ${seconds} s ` +
+        `each, with round-robin renewals and ${IN_FLIGHT} in flight. The ratio is the median over pairs.`,
     )
     bench.note(
-      'Resident: the largest VmRSS seen every 100 ms while each lease was renewed once and during those loads. Kill -9 to write: ' +
-        'the page cache is warm, attempts to connect and acquire follow each other; afterwards 1,000 leases are renewed with their old tokens.',
+      'Peak RSS is sampled every 100 ms during those loads and while each lease is renewed once. Recovery after kill -9 has ' +
+        'a warm page cache, and ends with the first successful acquire. Then 1,000 leases are renewed with their old fencing tokens.',
     )
     const ratios = perS.full.map((value, i) => value / perS.empty[i]!)
     return [
-      { name: 'acquired while filling', value: fillPerS, unit: '/s' },
-      { name: 'resident after filling', value: rssFilled / 1e6, unit: 'MB' },
+      { name: 'acquires while filling', value: fillPerS, unit: '/s' },
+      { name: 'RSS after filling', value: rssFilled / 1e6, unit: 'MB' },
       {
-        name: 'resident under renewals',
+        name: 'peak RSS under renewals',
         value: rssMax / 1e6,
         unit: 'MB',
         target: { sense: 'at most', times: 900, of: 'absolute' },
@@ -135,7 +135,7 @@ export const million: Scenario = {
       { name: 'renewals, empty server', value: median(perS.empty), unit: '/s' },
       { name: 'renewals, full server', value: median(perS.full), unit: '/s' },
       {
-        name: 'full / empty',
+        name: 'renewals, full / empty',
         value: median(ratios),
         unit: 'x',
         target: { sense: 'at least', times: 0.85, of: 'absolute' },

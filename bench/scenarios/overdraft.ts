@@ -1,6 +1,6 @@
 /**
- * Whether anything is ever admitted too much: a fleet of clients takes all that it can, while members are killed with -9 in turn, the leader
- * among them. Every admission is written down on the one clock of this process, which stands outside, and judged over every window.
+ * Checks that quotas never over-admit: clients take all that they can while members, including the leader, are killed
+ * with SIGKILL. Every admission is timed on this process's clock and checked against the bound over every window.
  */
 import { type Client, createClient } from '@leasehold/client'
 import { Admissions } from '../measure/admissions.js'
@@ -10,18 +10,17 @@ import type { Bench, Scenario } from '../scenario.js'
 const CLIENTS = 6
 const TIMES = 10
 const EVERY_MS = 4_000
-/** Small and large, slow and fast. */
 const QUOTAS = [
   { name: 'bench/overdraft/small', tokens: 100, perMs: 1_000, burst: 25 },
   { name: 'bench/overdraft/large', tokens: 50_000, perMs: 1_000, burst: 100_000 },
   { name: 'bench/overdraft/slow', tokens: 600, perMs: 60_000, burst: 50 },
 ] as const
-/** For the two that are fast: of what may be had at most, at least so much, failovers included. */
+/** Minimum utilization of the two fast quotas, including failovers. */
 const ADMITTED_AT_LEAST = 0.5
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Takes all it can of one quota, until it is over. */
+/** Takes as many tokens as possible from one quota, until stopped. */
 async function greedy(
   client: Client,
   name: string,
@@ -43,7 +42,7 @@ async function greedy(
 
 export const overdraft: Scenario = {
   name: 'overdraft',
-  about: 'admitted against the bound over every window, while members are killed',
+  about: 'checks that quotas never over-admit in any window while members are killed',
   repeats: 1,
   members: 3,
   apart: true,
@@ -74,14 +73,14 @@ export const overdraft: Scenario = {
         victim.respawn()
         await victim.ready()
         bench.say(
-          `kill ${time + 1} of ${times}: ${books.map(({ admitted }) => admitted).join(' ')} admitted, ${state.worst} too many`,
+          `kill ${time + 1} of ${times}: ${books.map(({ admitted }) => admitted).join(' ')} admitted, ${state.worst} above the bound`,
         )
       }
       state.over = true
       await Promise.all(loops)
       const seconds = (performance.now() - startMs) / 1_000
       bench.note(
-        `${CLIENTS} clients of the library in one process take all they can for ${Math.round(seconds)} s; a member is killed with -9 every ${EVERY_MS / 1_000} s, every other time the leader.`,
+        `${CLIENTS} library clients in one process take as many tokens as they can for ${Math.round(seconds)} s. Every ${EVERY_MS / 1_000} s a member gets kill -9, alternating between the leader and a follower.`,
       )
       const figures: Figure[] = [
         {

@@ -1,35 +1,35 @@
-/** What `overload` shows as curves: how much is served, and how soon, over what is offered. */
+/** Charts of the `overload` scenario: goodput and latency against offered load. */
 import type { Line, Picture } from '../report/svg-chart.js'
 
-/** What was seen at one load. */
+/** The results at one offered load. */
 export interface Point {
   readonly offeredPerS: number
   readonly goodputPerS: number
-  /** Of what was let in. */
+  /** Latency of admitted requests. */
   readonly p99Ms: number
 }
 
-/** `perS`: what the member can do. */
+/** `perS` is the member's capacity. */
 export function pictures(perS: number, library: readonly Point[], others: readonly Point[]): Picture[] {
   const lines = (of: (point: Point) => number): Line[] =>
     [
-      { name: 'clients of the library', points: library },
-      { name: 'sessions that do not cooperate', points: others },
+      { name: 'library clients', points: library },
+      { name: 'uncooperative clients', points: others },
     ].map(({ name, points }) => ({ name, points: points.map((point) => [point.offeredPerS, of(point)] as const) }))
-  const x = { label: 'offered, cycles a second', scale: 'log' } as const
+  const x = { label: 'offered load, cycles/s', scale: 'log' } as const
   const marks = [{ at: perS, name: 'C' }]
   return [
     {
-      title: 'Goodput over offered load',
+      title: 'Goodput vs. offered load',
       x,
-      y: { label: 'served, cycles a second' },
+      y: { label: 'goodput, cycles/s' },
       lines: lines((p) => p.goodputPerS),
       marks,
     },
     {
-      title: 'p99 over offered load',
+      title: 'p99 vs. offered load',
       x,
-      y: { label: 'p99 of what was let in, ms' },
+      y: { label: 'p99 of admitted requests, ms' },
       lines: lines((p) => p.p99Ms),
       marks,
     },

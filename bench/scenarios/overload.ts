@@ -1,7 +1,7 @@
 /**
- * A member is offered up to ten times what it can do: by clients of the library, by sessions that do not cooperate, and by one client who wants a
- * hundred times as much as each of the others. It is held to a quarter of a core, so that the rest of the machine is able to offer that much.
- * Meanwhile a thousand others hold leases, which they have to keep.
+ * Offers a member up to 10x its capacity C: from library clients, from uncooperative raw sessions, and from one greedy
+ * client that sends 100x as much as each of the others. The member is limited to a quarter of a core, so that the rest
+ * of the machine can generate that load. Meanwhile, 1,000 holders must keep their leases.
  */
 
 import { Fleet } from '../clients/fleet.js'
@@ -26,44 +26,45 @@ const RENEW_MS = [3_000, 4_000] as const
 const CLIENTS = 32
 const PATIENCE_MS = 1_000
 const IN_FLIGHT = 256
-/** C is measured for as long as a load lasts, in so many parts of a second at least: they show how steady the machine is. */
+/** C is the median of this many measurements, each at least 1 s long. Their spread shows how steady the machine is. */
 const MEASUREMENTS = 3
 const SLOTS = 65_536
 const LIBRARY_TIMES = [0.8, 0.9, 2, 5, 10]
 const RAW_TIMES = [2, 5, 10]
-/** One client wants so many times what each of the others has; they are so many, and ask for this part of C. */
+/** The greedy client sends this multiple of each other client's rate. */
 const GREED = 100
 const OTHERS = 50
+/** Combined rate of the other clients, as a fraction of C. */
 const OTHERS_SHARE = 0.5
-/** So long, as a part of what is measured, clients and member take to find out about each other. */
+/** Time for the clients and the member to adapt to a load, as a fraction of the measured time. */
 const WARM_SHARE = 0.5
-/** Warm-ups take no more `seconds` than these. */
+/** Cap on the --seconds value that warm-ups are derived from. */
 const BRIEF_SECONDS = 10
-/** Served so soon, a probe finds the member to be itself. */
+/** A probe served within this time counts toward recovery. */
 const SOON_MS = 100
 const SETTLE_MS = 10_000
 const MB = 1_048_576
 
 const brief = (seconds: number): number => Math.min(seconds, BRIEF_SECONDS)
 const warmOf = (seconds: number): number => brief(seconds) * WARM_SHARE
-/** What others are held against has to have its share of collections and compactions, which come once or twice a minute. */
+/** Reference loads run longer, to include garbage collections and compactions, which occur once or twice a minute. */
 const ample = (seconds: number): number => Math.max(seconds, 2 * brief(seconds))
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** What a member can do, in cycles a second, and the processor time of all members for a cycle and for a refusal. */
+/** Capacity in cycles per second, and the CPU time of all members per served cycle and per rejection. */
 interface Ability {
   readonly perS: number
   readonly servedUs: number
-  readonly refusedUs: number
+  readonly rejectedUs: number
 }
 
-/** What can still be served where the rest of what is offered has to be refused, which takes time as well. */
-export function ceilingPerS({ perS, servedUs, refusedUs }: Ability, offeredPerS: number): number {
+/** The highest possible goodput, given that rejecting the rest of the offered load also costs CPU time. */
+export function ceilingPerS({ perS, servedUs, rejectedUs }: Ability, offeredPerS: number): number {
   if (offeredPerS <= perS) return offeredPerS
-  return Math.max(0, (perS * servedUs - offeredPerS * refusedUs) / (servedUs - refusedUs))
+  return Math.max(0, (perS * servedUs - offeredPerS * rejectedUs) / (servedUs - rejectedUs))
 }
 
-/** Processor time of all members for each unit that ended. */
+/** Runs the load, and also returns the CPU time of all members per finished unit. */
 async function costUs({ servers }: Cluster, run: () => Promise<LoadResult>): Promise<[LoadResult, number]> {
   const spentMs = async () => (await Promise.all(servers.map((server) => server.cpuMs()))).reduce((a, b) => a + b, 0)
   const beforeMs = await spentMs()
@@ -79,19 +80,19 @@ interface Floods {
 async function abilityOf(bench: Bench, cluster: Cluster, { library, raw }: Floods): Promise<Ability> {
   const seconds = Math.max(bench.seconds / MEASUREMENTS, 1)
   const shape = { inFlight: IN_FLIGHT, seconds, warmSeconds: 0, kinds: ENDS }
-  // While it is slow, it compiles for longer what it has not met before.
+  // Warm up again: under the CPU limit, compiling new code paths takes longer.
   await closedLoop({ ...shape, seconds: brief(bench.seconds), unit: library.cycle })
   const loads: [LoadResult, number][] = []
   for (let i = 0; i < MEASUREMENTS; i++)
     loads.push(await costUs(cluster, () => closedLoop({ ...shape, unit: library.cycle })))
-  const [refused, refusedUs] = await costUs(cluster, () =>
-    closedLoop({ ...shape, seconds: brief(bench.seconds) / 2, unit: raw.refusal }),
+  const [rejected, rejectedUs] = await costUs(cluster, () =>
+    closedLoop({ ...shape, seconds: brief(bench.seconds) / 2, unit: raw.rejection }),
   )
   const rates = loads.map(([{ perS }]) => perS)
-  const ability = { perS: median(rates), servedUs: median(loads.map(([, us]) => us)), refusedUs }
+  const ability = { perS: median(rates), servedUs: median(loads.map(([, us]) => us)), rejectedUs }
   bench.say(
-    `can do ${rates.map(Math.round).join(', ')} cycles/s, or ${Math.round(refused.perS)} refusals/s; ` +
-      `${ability.servedUs.toFixed(1)} and ${refusedUs.toFixed(1)} us each`,
+    `capacity ${rates.map(Math.round).join(', ')} cycles/s, or ${Math.round(rejected.perS)} rejections/s; ` +
+      `${ability.servedUs.toFixed(1)} and ${rejectedUs.toFixed(1)} us each`,
   )
   return ability
 }
@@ -104,7 +105,7 @@ interface Seen {
   readonly backMs: number
 }
 
-/** One open loop, and what the holders saw of it. */
+/** Runs one open loop, collects the holders' statistics, and waits for the member to recover. */
 async function offer(
   { servers }: Cluster,
   holders: Holders,
@@ -135,28 +136,28 @@ const timeFigures = (what: string, { p50, p99 }: Percentiles): Figure[] => [
   { name: `${what}, p99`, value: p99, unit: 'ms' },
 ]
 
-/** What must hold for the holders and for supervisors, whoever else asks. */
+/** What holders and health checks must get, regardless of other load. */
 function keptFigures(at: string, times: number, { holders, memoryMB, backMs }: Seen): Figure[] {
   const renewals = times === 10 ? { target: absolute('at most', 1_000) } : {}
   return [
     { name: `${at}: renewals, p99`, value: holders.renewals.p99, unit: 'ms', ...renewals },
     { name: `${at}: leases lost`, value: holders.lost, unit: '', target: absolute('at most', 0) },
-    { name: `${at}: /healthz, worst`, value: holders.health.max, unit: 'ms' },
-    { name: `${at}: /healthz without an answer`, value: holders.missed, unit: '', target: absolute('at most', 0) },
-    { name: `${at}: memory, most`, value: memoryMB, unit: 'MB' },
-    { name: `${at}: itself again after`, value: backMs, unit: 'ms' },
+    { name: `${at}: /healthz latency, max`, value: holders.health.max, unit: 'ms' },
+    { name: `${at}: /healthz failures`, value: holders.missed, unit: '', target: absolute('at most', 0) },
+    { name: `${at}: peak RSS`, value: memoryMB, unit: 'MB' },
+    { name: `${at}: recovery time`, value: backMs, unit: 'ms' },
   ]
 }
 
 function say(bench: Bench, at: string, { load, holders, offeredPerS, backMs }: Seen): void {
-  const { refused, late } = load.byKind
+  const { rejected, late } = load.byKind
   bench.say(
-    `${at}: offered ${Math.round(offeredPerS)}/s, served ${Math.round(load.perS)}/s, refused ${refused!.count}, late ${late!.count}, ` +
-      `renewal p99 ${holders.renewals.p99.toFixed(0)} ms, ${holders.lost} lost, /healthz worst ${holders.health.max.toFixed(0)} ms, back after ${Math.round(backMs)} ms`,
+    `${at}: offered ${Math.round(offeredPerS)}/s, served ${Math.round(load.perS)}/s, rejected ${rejected!.count}, timed out ${late!.count}, ` +
+      `renewal p99 ${holders.renewals.p99.toFixed(0)} ms, ${holders.lost} lost, /healthz max ${holders.health.max.toFixed(0)} ms, recovered in ${Math.round(backMs)} ms`,
   )
 }
 
-/** The least goodput of clients of the library, as a part of C. */
+/** Minimum goodput of library clients as a fraction of C, by multiple of C offered. */
 const LEAST: ReadonlyMap<number, number> = new Map([
   [2, 0.9],
   [5, 0.8],
@@ -174,7 +175,7 @@ async function byLibrary(
   let calmP99 = Number.NaN
   const ours = (target: Target | undefined) => (target === undefined ? {} : ofOneServer(bench, target))
   for (const times of LIBRARY_TIMES) {
-    const at = `${times} x`
+    const at = `${times}x`
     const sentBefore = library.made.attempts
     const seconds = times < 1 ? ample(bench.seconds) : bench.seconds
     const [seen, first] = await firstAnswers(warmOf(seconds) * 1_000, () =>
@@ -186,38 +187,38 @@ async function byLibrary(
     if (times === 0.9) calmP99 = p99
     say(bench, at, seen)
     const least = LEAST.get(times)
-    const refused = load.byKind.refused!.count / load.seconds
+    const rejected = load.byKind.rejected!.count / load.seconds
     points.push({ offeredPerS, goodputPerS: load.perS, p99Ms: p99 })
     figures.push(
       { name: `${at}: offered`, value: offeredPerS, unit: '/s' },
       { name: `${at}: goodput`, value: load.perS, unit: '/s' },
       {
-        name: `${at}: goodput / the lesser of C and what was offered`,
+        name: `${at}: goodput / min(C, offered)`,
         value: load.perS / Math.min(ability.perS, offeredPerS),
         unit: 'x',
         ...ours(least === undefined ? undefined : absolute('at least', least)),
       },
-      { name: `${at}: attempts a cycle`, value: sent, unit: '' },
+      { name: `${at}: attempts per cycle`, value: sent, unit: '' },
       {
-        name: `${at}: told to come back later`,
-        value: refused,
+        name: `${at}: rejected`,
+        value: rejected,
         unit: '/s',
         ...ours(times < 0.9 ? absolute('at most', 0) : undefined),
       },
-      ...timeFigures(`${at}: an acquire that the member refused`, first.refused),
-      ...timeFigures(`${at}: an acquire that was let in`, first.accepted),
-      { name: `${at}: the same with the load's onset, p99`, value: first.withOnset.p99, unit: 'ms' },
+      ...timeFigures(`${at}: rejected acquire`, first.rejected),
+      ...timeFigures(`${at}: admitted acquire`, first.accepted),
+      { name: `${at}: admitted acquire including warm-up, p99`, value: first.withOnset.p99, unit: 'ms' },
       ...(least === undefined
         ? []
         : [
             {
-              name: `${at}: that p99 / at 0.9 x`,
+              name: `${at}: admitted acquire p99 / p99 at 0.9x`,
               value: p99 / calmP99,
               unit: 'x',
               ...ours(absolute('at most', 2)),
             } as const,
           ]),
-      { name: `${at}: units began late by, p99`, value: load.late.p99, unit: 'ms' },
+      { name: `${at}: start delay, p99`, value: load.late.p99, unit: 'ms' },
       ...keptFigures(at, times, seen),
     )
   }
@@ -234,37 +235,37 @@ async function byOthers(
   const figures: Figure[] = []
   const points: Point[] = []
   for (const times of RAW_TIMES) {
-    const at = `${times} x by others`
+    const at = `${times}x uncooperative`
     const lostBefore = raw.lost
     const { seconds } = bench
     const seen = await offer(cluster, holders, { unit: raw.cycle, ratePerS: times * ability.perS, seconds })
     const { load, offeredPerS } = seen
-    // Where refusals alone would take all, a tenth of C is asked for all the same.
+    // Even if rejections alone would use all the CPU, require a tenth of C.
     const ceiling = Math.max(ability.perS / 10, ceilingPerS(ability, offeredPerS))
-    const { served, refused, late } = load.byKind
+    const { served, rejected, late } = load.byKind
     say(bench, at, seen)
     points.push({ offeredPerS, goodputPerS: load.perS, p99Ms: served!.p99 })
     figures.push(
       { name: `${at}: offered`, value: offeredPerS, unit: '/s' },
       { name: `${at}: goodput`, value: load.perS, unit: '/s' },
       {
-        name: `${at}: goodput / what refusals leave`,
+        name: `${at}: goodput / ceiling`,
         value: load.perS / ceiling,
         unit: 'x',
         ...ofOneServer(bench, absolute('at least', 0.9)),
       },
       ...timeFigures(`${at}: served`, served!),
-      { name: `${at}: refused`, value: refused!.count / load.seconds, unit: '/s' },
-      ...timeFigures(`${at}: refused`, refused!),
-      { name: `${at}: not answered in time`, value: (late!.count + load.unfinished) / load.seconds, unit: '/s' },
-      { name: `${at}: sessions that were closed`, value: raw.lost - lostBefore, unit: '' },
+      { name: `${at}: rejected`, value: rejected!.count / load.seconds, unit: '/s' },
+      ...timeFigures(`${at}: rejected`, rejected!),
+      { name: `${at}: timed out`, value: (late!.count + load.unfinished) / load.seconds, unit: '/s' },
+      { name: `${at}: sessions closed by the server`, value: raw.lost - lostBefore, unit: '' },
       ...keptFigures(at, times, seen),
     )
   }
   return [figures, points]
 }
 
-/** Many who ask for little, alone and beside one who asks for a hundred times as much as each of them. None of them cooperates. */
+/** Measures many light clients, first alone and then next to a greedy one. All use uncooperative raw sessions. */
 async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promise<Figure[]> {
   const others = await RawFlood.open(cluster.urls, 'overload-others', { sessions: OTHERS })
   const one = await RawFlood.open(cluster.urls, 'overload-greedy', { alone: true })
@@ -281,20 +282,20 @@ async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promis
     ])
     const p99 = [before, beside].map(({ byKind }) => byKind.served!.p99) as [number, number]
     bench.say(
-      `${OTHERS} others: ${Math.round(before.perS)}/s, p99 ${p99[0].toFixed(0)} ms; beside one who wants ${GREED} times as much: ${Math.round(beside.perS)}/s, p99 ${p99[1].toFixed(0)} ms`,
+      `${OTHERS} light clients: ${Math.round(before.perS)}/s, p99 ${p99[0].toFixed(0)} ms; with a ${GREED}x greedy client: ${Math.round(beside.perS)}/s, p99 ${p99[1].toFixed(0)} ms`,
     )
     return [
-      { name: 'one of many wants 100 x: he gets', value: his.perS, unit: '/s' },
-      { name: 'the others: goodput before', value: before.perS, unit: '/s' },
+      { name: 'greedy client (100x): goodput', value: his.perS, unit: '/s' },
+      { name: 'light clients: goodput alone', value: before.perS, unit: '/s' },
       {
-        name: 'the others: goodput beside him / before',
+        name: 'light clients: goodput with greedy client / alone',
         value: beside.perS / before.perS,
         unit: 'x',
         ...ofOneServer(bench, absolute('at least', 0.95)),
       },
-      { name: 'the others: served, p99 before', value: p99[0], unit: 'ms' },
+      { name: 'light clients: p99 alone', value: p99[0], unit: 'ms' },
       {
-        name: 'the others: p99 beside him / before',
+        name: 'light clients: p99 with greedy client / alone',
         value: p99[1] / p99[0],
         unit: 'x',
         ...ofOneServer(bench, absolute('at most', 2)),
@@ -308,7 +309,7 @@ async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promis
 
 export const overload: Scenario = {
   name: 'overload',
-  about: 'goodput of a member that is offered up to ten times what it can do',
+  about: 'goodput of a member that is offered up to 10x its capacity',
   repeats: 1,
   apart: true,
   async run(bench) {
@@ -325,25 +326,25 @@ export const overload: Scenario = {
     try {
       const count = Math.ceil(HOLDERS / bench.shrink)
       holders = await Holders.start({ urls: cluster.urls, count, ttlMs: TTL_MS, renewMs: RENEW_MS })
-      // Its code is compiled while it has the processor: that is no part of what a slow one can do.
+      // Warm up the JIT before limiting the CPU, so that compilation does not lower the measured capacity.
       for (const unit of [raw.cycle, library.cycle])
         await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: brief(bench.seconds) / 2 })
       for (const server of cluster.servers) limits.push(new CpuLimit(server.pid, CORES))
       for (const limit of limits) limit.pin()
       const ability = await abilityOf(bench, cluster, { library, raw })
       const [ours, ourPoints] = await byLibrary(bench, cluster, holders, library, ability)
-      // Before the floods: what they leave behind would count as what the others are used to.
+      // Run this before the floods, whose aftereffects would distort its reference load.
       const fairness = await greedy(bench, cluster, ability)
       const [theirs, theirPoints] = await byOthers(bench, cluster, holders, raw, ability)
       for (const picture of pictures(ability.perS, ourPoints, theirPoints)) bench.draw(picture)
       bench.note(
-        `Each member has ${CORES} of a core, beside ${count} holders. C: ${IN_FLIGHT} cycles in flight through the library, the median of ${MEASUREMENTS} measurements. ` +
-          'Then open loops with a deadline of 1 s a request: through the library with its defaults, and ("by others") over raw sessions that ask whatever they are told.',
+        `Each member is limited to ${CORES} cores, and ${count} holders renew leases throughout. Capacity C is the median of ${MEASUREMENTS} closed loops with ${IN_FLIGHT} cycles in flight through the library. ` +
+          'Open loops at multiples of C follow, with a 1 s request deadline: through the library with its defaults, and over raw sessions that ignore retry-after hints ("uncooperative"). The ceiling is the goodput still possible after the CPU cost of rejections, and at least C / 10.',
       )
       return [
-        { name: 'C: cycles of acquire and release', value: ability.perS, unit: '/s' },
-        { name: 'processor time a cycle', value: ability.servedUs, unit: 'us' },
-        { name: 'processor time a refusal', value: ability.refusedUs, unit: 'us' },
+        { name: 'capacity C, acquire/release cycles', value: ability.perS, unit: '/s' },
+        { name: 'CPU time per cycle', value: ability.servedUs, unit: 'us' },
+        { name: 'CPU time per rejection', value: ability.rejectedUs, unit: 'us' },
         ...ours,
         ...theirs,
         ...fairness,

@@ -1,7 +1,7 @@
 /**
- * The same work on this service and on others, side by side in one run on one machine: cycles of taking and giving back
- * under names of their own, and renewals. Every service has three members, each with its data on the same volume, and all
- * load goes to its leader. Services that are not installed are named and left out.
+ * Compares Leasehold with its competitors in one run on one machine: acquire/release cycles on distinct names, and
+ * renewals. Each service has three members with their data on the same volume, and all load goes to its leader. A
+ * competitor that is not installed is skipped, with a note.
  */
 
 import type { Peer, PeerCluster } from '../competitors/competitor.js'
@@ -17,15 +17,15 @@ import type { Bench, Scenario } from '../scenario.js'
 const IN_FLIGHT = [64, 512] as const
 const RENEWED = 512
 const TTL_MS = 3_600_000
-/** A just-in-time compiler beside us needs longer than we do. */
+/** A full-length warm-up, because the JVM's JIT needs longer than Node's. */
 const WARM_SHARE = 1
 
-/** Of this service's cycles to the other's, at least. */
+/** Minimum ratio of Leasehold's cycle throughput to each competitor's. */
 const CYCLES_AT_LEAST: Readonly<Record<string, number>> = { etcd: 8, zookeeper: 2 }
 const RENEWALS_AT_LEAST = 1
 
 interface Measured {
-  /** Cycles a second, by how many were in flight. */
+  /** One result for each value of IN_FLIGHT. */
   readonly cycles: readonly LoadResult[]
   readonly renewals: LoadResult | null
 }
@@ -70,7 +70,7 @@ function figures(name: string, measured: Measured): Figure[] {
   const { cycles, renewals } = measured
   const all: Figure[] = cycles.flatMap(({ load, perS, latency }) => [
     { name: `${name}: cycles, ${load} in flight`, value: perS, unit: '/s' as const },
-    { name: `${name}: a cycle, ${load} in flight, p50`, value: latency.p50, unit: 'ms' as const },
+    { name: `${name}: cycle latency, ${load} in flight, p50`, value: latency.p50, unit: 'ms' as const },
   ])
   if (renewals !== null) all.push({ name: `${name}: renewals, ${RENEWED} in flight`, value: renewals.perS, unit: '/s' })
   return all
@@ -79,14 +79,14 @@ function figures(name: string, measured: Measured): Figure[] {
 function ratios(name: string, ours: Measured, other: Measured): Figure[] {
   const times = CYCLES_AT_LEAST[name] ?? 1
   const all: Figure[] = ours.cycles.map(({ load, perS }, i) => ({
-    name: `cycles to ${name}'s, ${load} in flight`,
+    name: `cycles, leasehold / ${name}, ${load} in flight`,
     value: perS / other.cycles[i]!.perS,
     unit: 'x',
     target: { sense: 'at least', times, of: 'absolute' },
   }))
   if (ours.renewals !== null && other.renewals !== null)
     all.push({
-      name: `renewals to ${name}'s, ${RENEWED} in flight`,
+      name: `renewals, leasehold / ${name}, ${RENEWED} in flight`,
       value: ours.renewals.perS / other.renewals.perS,
       unit: 'x',
       target: { sense: 'at least', times: RENEWALS_AT_LEAST, of: 'absolute' },
@@ -96,7 +96,7 @@ function ratios(name: string, ours: Measured, other: Measured): Figure[] {
 
 export const peers: Scenario = {
   name: 'peers',
-  about: 'the same work on etcd and ZooKeeper, side by side',
+  about: 'the same workload on Leasehold, etcd and ZooKeeper',
   repeats: BENCH.repeats,
   members: 3,
   apart: true,
@@ -107,8 +107,8 @@ export const peers: Scenario = {
     for (const peer of PEERS) {
       const missing = peer.missing()
       if (missing !== null) {
-        bench.say(`LEFT OUT: ${missing}`)
-        bench.note(`Left out: ${missing}. scripts/install-test-tools.sh installs it.`)
+        bench.say(`SKIPPED: ${missing}`)
+        bench.note(`Skipped: ${missing}. scripts/install-test-tools.sh installs it.`)
         continue
       }
       const other = await theirs(bench, peer)
@@ -116,10 +116,10 @@ export const peers: Scenario = {
       bench.note(peer.about)
     }
     bench.note(
-      `leasehold: ${bench.members} members, raw sessions to the leader; a cycle is acquire + release, a renewal is committed by a majority.`,
+      `leasehold: ${bench.members} members, raw sessions to the leader. A cycle is acquire + release; a renewal is committed by a majority.`,
     )
     bench.note(
-      `${BENCH.connections} connections each, closed loops, all in one driver process; warm-up as long as what is measured.`,
+      `${BENCH.connections} connections per service, closed loops, one driver process. The warm-up is as long as the measurement.`,
     )
     return all
   },

@@ -1,6 +1,7 @@
 /**
- * Constant work: thousands of clients watch a pool of 100 workers, and cost the cluster the same bytes and writes each second whether nothing, one
- * worker or all of them change. Then a member is killed, and its clients come back elsewhere.
+ * Checks that publishing pool maps is constant work: thousands of clients watch a pool of 100 workers, and must cost
+ * the same bytes and writes per second whether no worker, one worker or all workers change. Then a member is killed,
+ * and its clients reconnect to the others.
  */
 import { type Client, createClient, type PoolWorker } from '@leasehold/client'
 import { PoolWatchers } from '../clients/pool-watchers.js'
@@ -13,9 +14,9 @@ const POOL = 'bench/push'
 const CLIENTS = 10_000
 const PROCESSES = 4
 const WORKERS = 100
-/** Maps come once in so long: each window has as many of them. */
+/** Interval between maps. Each phase lasts a whole number of intervals, so all contain the same number of maps. */
 const CADENCE_MS = 10_000
-/** A map that comes ahead of its turn is missing in the next one. */
+/** A map sent early replaces the next scheduled one, so a phase must span several intervals. */
 const WINDOWS_MIN = 3
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
@@ -25,7 +26,7 @@ interface Change {
   act(): Promise<void>
 }
 
-/** The three kinds of windows, on a fleet that starts with all of its workers. */
+/** Creates the pool with all its workers, and returns the change to make in each of the three phases. */
 async function changesOf(client: Client): Promise<Change[]> {
   const pool = client.pool(POOL)
   const workers: PoolWorker[] = []
@@ -61,7 +62,7 @@ interface Stage {
   cluster: Cluster
 }
 
-/** What one window cost: its figures, and the bytes that a client got in a second. */
+/** Runs one phase. Returns its figures, and the bytes per client per second. */
 async function windowOf(
   { bench, client, watchers, cluster }: Stage,
   { what, act }: Change,
@@ -79,12 +80,12 @@ async function windowOf(
   const share = ((await cpuOf(cluster.servers)) - cpuBefore) / seconds / 1_000 / cluster.servers.length
   const each = (of: 'bytes' | 'reads') => (after[of] - before[of]) / seconds / watchers.count
   const figures: Figure[] = [
-    { name: `${what}: bytes a client and second`, value: each('bytes'), unit: '' },
-    { name: `${what}: writes a client and second`, value: each('reads'), unit: '' },
-    { name: `${what}: processor, of a core, a member`, value: share, unit: 'x' },
+    { name: `${what}: bytes per client per second`, value: each('bytes'), unit: '' },
+    { name: `${what}: writes per client per second`, value: each('reads'), unit: '' },
+    { name: `${what}: CPU cores per member`, value: share, unit: 'x' },
   ]
   const lastS = ((await watchers.lastToHave(version)) - startMs) / 1_000
-  if (lastS > 0) figures.push({ name: `${what}: until the last client has it`, value: lastS, unit: 's' })
+  if (lastS > 0) figures.push({ name: `${what}: time to reach the last client`, value: lastS, unit: 's' })
   return [figures, each('bytes')]
 }
 
@@ -99,14 +100,14 @@ async function memberKilled({ bench, watchers, cluster }: Stage): Promise<Figure
   const again = (await watchers.told()).dials - dials
   const lost = watchers.count / cluster.servers.length
   return [
-    { name: 'a member killed: all clients are back after', value: backS, unit: 's' },
-    { name: 'a member killed: dials for each client that lost it', value: again / lost, unit: 'x' },
+    { name: 'member killed: time until all clients reconnect', value: backS, unit: 's' },
+    { name: 'member killed: connection attempts per affected client', value: again / lost, unit: 'x' },
   ]
 }
 
 export const push: Scenario = {
   name: 'push',
-  about: 'maps of workers to 10,000 clients: bytes, writes and processor time while nothing, one worker and all change',
+  about: 'pool maps pushed to 10,000 clients: bytes, writes and CPU time as no, one or all workers change',
   repeats: 1,
   members: 3,
   apart: true,
@@ -128,7 +129,7 @@ export const push: Scenario = {
       }
       const [quiet, , busy] = bytes as [number, number, number]
       figures.push({
-        name: 'bytes while all change / while nothing does',
+        name: 'bytes, all workers change / nothing changes',
         value: busy / quiet,
         unit: 'x',
         target: { sense: 'at most', times: 1.05, of: 'absolute' },
@@ -144,7 +145,7 @@ export const push: Scenario = {
   },
 }
 
-/** Milliseconds of processor time that all of them have used. */
+/** Total CPU time that the servers have used, in milliseconds. */
 async function cpuOf(servers: readonly ServerProcess[]): Promise<number> {
   let sum = 0
   for (const server of servers) sum += await server.cpuMs()

@@ -1,6 +1,6 @@
 /**
- * What a decision costs: in the client, from tokens that it holds; asked of a member, one by one, beside Redis with a token bucket in Lua;
- * and what the log sees of it: entries a second at a thousand decisions and at full speed.
+ * Measures the cost of a rate-limit decision: in the client from prefetched tokens, and on the server compared with a
+ * Lua token bucket in Redis. Also measures log entries per second, at 1,000 decisions per second and at full speed.
  */
 import { type Client, createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
@@ -17,9 +17,8 @@ const ROUNDS = 60
 const WARM_ROUNDS = 10
 const CALLS = 20_000
 const IN_FLIGHT = 64
-/** So much that nothing is ever denied: the price of a decision is asked for, not of a denial. */
+/** High enough that nothing is denied, so that only admissions are measured. */
 const PLENTY = { tokens: 1_000_000_000, perMs: 1_000, burst: 1_000_000_000 }
-/** Of each key. */
 const PER_KEY = { tokens: 100, perMs: 1_000, burst: 100 }
 const KEYS = [1, 1_000, 1_000_000] as const
 const AS_REDIS: Target = { sense: 'at least', times: 1, of: 'absolute' }
@@ -28,7 +27,7 @@ const TURNS = 5
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Nanoseconds of one call; the count keeps the calls from being optimised away. */
+/** Returns nanoseconds per call. The count keeps the calls from being optimized away. */
 function timeCalls(call: () => boolean | number): number {
   let good = 0
   const startMs = performance.now()
@@ -45,7 +44,7 @@ async function inClient(bench: Bench, client: Client): Promise<Figure[]> {
   const clocks: number[] = []
   await quota.take(1)
   for (let round = -WARM_ROUNDS; round < ROUNDS; round++) {
-    // What it draws ahead follows what was asked for: a moment for that.
+    // The prefetch follows demand, so create demand until the client holds enough tokens for a round.
     while (quota.peek() < CALLS) {
       await quota.take(Math.min(CALLS, 1_000))
       await sleep(1)
@@ -57,7 +56,7 @@ async function inClient(bench: Bench, client: Client): Promise<Figure[]> {
     clocks.push(clockNs)
   }
   bench.note(
-    `tryTake: ${ROUNDS} rounds of ${CALLS} calls, in turn with as many of performance.now(); the ratio is the median of the rounds' ratios.`,
+    `tryTake: ${ROUNDS} rounds of ${CALLS} calls, alternating with as many calls of performance.now(). The ratio is the median over rounds.`,
   )
   return [
     { name: 'tryTake()', value: median(takes), unit: 'ns' },
@@ -70,7 +69,7 @@ async function inClient(bench: Bench, client: Client): Promise<Figure[]> {
   ]
 }
 
-/** One decision a unit; a denial is one, too. */
+/** Each unit is one decision. A denial also counts as a success. */
 function takes(sessions: readonly RawSession[], quota: string): Unit {
   return (slot: number, done: Done) => {
     const answer = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
@@ -78,7 +77,7 @@ function takes(sessions: readonly RawSession[], quota: string): Unit {
   }
 }
 
-/** The same by key, one after the other. */
+/** Each unit is one decision on the per-key quota, cycling through the keys. */
 function takesOf(sessions: readonly RawSession[], keys: readonly string[]): Unit {
   let next = 0
   return (slot: number, done: Done) => {
@@ -94,10 +93,10 @@ async function atMember(bench: Bench, sessions: readonly RawSession[]): Promise<
   for (const keys of KEYS) {
     const names = Array.from({ length: keys }, (_, n) => `customer-${n}`)
     const { perS } = await decisions(takesOf(sessions, names), seconds)
-    const name = `by key, ${keys.toLocaleString('en')} of them`
-    figures.push({ name: `the same ${name}`, value: perS, unit: '/s' })
+    const name = `per-key decisions, ${keys.toLocaleString('en')} ${keys === 1 ? 'key' : 'keys'}`
+    figures.push({ name, value: perS, unit: '/s' })
     if (redisPerS !== null)
-      figures.push({ name: `${name}, to Redis's`, value: perS / redisPerS, unit: 'x', target: AS_REDIS })
+      figures.push({ name: `${name}, leasehold / Redis`, value: perS / redisPerS, unit: 'x', target: AS_REDIS })
   }
   return figures
 }
@@ -108,7 +107,7 @@ async function decisions(unit: Unit, seconds: number): Promise<LoadResult> {
   return load
 }
 
-/** In turn, so that a machine whose pace changes meanwhile changes it for both. */
+/** Alternates between Leasehold and Redis, so that changes in the machine's speed affect both. */
 async function besideRedis(bench: Bench, unit: Unit): Promise<{ figures: Figure[]; redisPerS: number | null }> {
   const missing = RedisBuckets.missing()
   const redis = missing === null ? await RedisBuckets.start(bench.parent, BENCH.connections) : null
@@ -126,23 +125,23 @@ async function besideRedis(bench: Bench, unit: Unit): Promise<{ figures: Figure[
   }
   const of = (loads: readonly LoadResult[], figure: (load: LoadResult) => number) => median(loads.map(figure))
   const all: Figure[] = [
-    { name: `asked of a member, ${IN_FLIGHT} in flight`, value: of(ours, ({ perS }) => perS), unit: '/s' },
-    { name: 'of these: p50', value: of(ours, ({ latency }) => latency.p50), unit: 'ms' },
-    { name: 'of these: p99', value: of(ours, ({ latency }) => latency.p99), unit: 'ms' },
+    { name: `server-side decisions, ${IN_FLIGHT} in flight`, value: of(ours, ({ perS }) => perS), unit: '/s' },
+    { name: 'server-side decision, p50', value: of(ours, ({ latency }) => latency.p50), unit: 'ms' },
+    { name: 'server-side decision, p99', value: of(ours, ({ latency }) => latency.p99), unit: 'ms' },
   ]
   if (missing !== null) {
-    bench.say(`LEFT OUT: ${missing}`)
-    bench.note(`Left out: ${missing}. scripts/install-test-tools.sh installs it.`)
+    bench.say(`SKIPPED: ${missing}`)
+    bench.note(`Skipped: ${missing}. scripts/install-test-tools.sh installs it.`)
     return { figures: all, redisPerS: null }
   }
   bench.note(
-    `Redis: Debian's redis-server, one process, appendonly with a sync every second, EVALSHA pipelined over as many connections; ${TURNS} times in turn with the member, and the ratio is the median of the turns' ratios.`,
+    `Redis: Debian's redis-server, one process, appendonly with an fsync every second, EVALSHA pipelined over the same number of connections. It alternates with Leasehold for ${TURNS} rounds, and the ratio is the median over rounds.`,
   )
   const redisPerS = of(theirs, ({ perS }) => perS)
   const ratio = median(ours.map(({ perS }, turn) => perS / theirs[turn]!.perS))
   all.push(
-    { name: `Redis with a bucket in Lua, ${IN_FLIGHT} in flight`, value: redisPerS, unit: '/s' },
-    { name: "decisions to Redis's", value: ratio, unit: 'x', target: AS_REDIS },
+    { name: `Redis with a Lua token bucket, ${IN_FLIGHT} in flight`, value: redisPerS, unit: '/s' },
+    { name: 'decisions, leasehold / Redis', value: ratio, unit: 'x', target: AS_REDIS },
   )
   return { figures: all, redisPerS }
 }
@@ -152,7 +151,7 @@ async function commitIndex(server: ServerProcess): Promise<number> {
   return ((await answer.json()) as { commitIndex: number }).commitIndex
 }
 
-/** Entries a second that come into the log meanwhile. */
+/** Log entries committed per second during the load. */
 async function entriesPerS(server: ServerProcess, load: () => Promise<unknown>): Promise<number> {
   const [before, startMs] = [await commitIndex(server), performance.now()]
   await load()
@@ -161,7 +160,7 @@ async function entriesPerS(server: ServerProcess, load: () => Promise<unknown>):
 
 async function inLog(bench: Bench, server: ServerProcess, client: Client): Promise<Figure[]> {
   const { seconds } = bench
-  // Of its own: another one may hold what lasts for long at this pace.
+  // Use a new quota: the client may have prefetched enough of another one to last the whole measurement.
   await client.setQuota('bench/slow', { bandwidths: [PLENTY] })
   const slowly = client.quota('bench/slow')
   await slowly.take(1)
@@ -180,11 +179,11 @@ async function inLog(bench: Bench, server: ServerProcess, client: Client): Promi
   })
   const perS = (decisions * 1_000) / (performance.now() - startMs)
   return [
-    { name: `entries in the log at ${SLOW_PER_S} decisions/s`, value: slow, unit: '/s' },
-    { name: 'decisions of one process, without pause', value: perS, unit: '/s' },
-    { name: 'entries in the log at that', value: fast, unit: '/s' },
+    { name: `log entries at ${SLOW_PER_S} decisions/s`, value: slow, unit: '/s' },
+    { name: 'client-side decisions at full speed, one process', value: perS, unit: '/s' },
+    { name: 'log entries at full speed', value: fast, unit: '/s' },
     {
-      name: 'entries at full speed / at a thousand',
+      name: 'log entries, full speed / 1000 decisions/s',
       value: fast / slow,
       unit: 'x',
       target: { sense: 'at most', times: 1.5, of: 'absolute' },
@@ -194,7 +193,7 @@ async function inLog(bench: Bench, server: ServerProcess, client: Client): Promi
 
 export const quota: Scenario = {
   name: 'quota',
-  about: 'decisions in the client, and at a member beside Redis; and what the log sees of them',
+  about: 'rate-limit decisions in the client and on the server (compared with Redis), and the log traffic they cause',
   repeats: BENCH.repeats,
   apart: true,
   async run(bench) {

@@ -1,6 +1,6 @@
 /**
- * Reads of one lease each, over raw sessions: at the leader, and spread over all members. Every one is answered behind a
- * read barrier: what it says was so at some moment after it was sent.
+ * Measures linearizable reads of single leases over raw sessions, at the leader and spread over all members. Every read
+ * waits for a read barrier.
  */
 import { OK } from '@leasehold/protocol'
 import { BENCH } from '../limits.js'
@@ -29,8 +29,8 @@ async function measure(bench: Bench, where: string, unit: Unit): Promise<Figure[
   const full = await closedLoop({ unit, inFlight: IN_FLIGHT, seconds })
   loadNote(bench, 'raw sessions', [alone, full])
   return [
-    { name: `${where}: alone, p50`, value: alone.latency.p50, unit: 'ms' },
-    { name: `${where}: alone, p99`, value: alone.latency.p99, unit: 'ms' },
+    { name: `${where}: 1 in flight, p50`, value: alone.latency.p50, unit: 'ms' },
+    { name: `${where}: 1 in flight, p99`, value: alone.latency.p99, unit: 'ms' },
     { name: `${where}: ${IN_FLIGHT} in flight`, value: full.perS, unit: '/s' },
     { name: `${where}: ${IN_FLIGHT} in flight, p99`, value: full.latency.p99, unit: 'ms' },
   ]
@@ -61,7 +61,7 @@ export const reads: Scenario = {
   },
 }
 
-/** So that slots in a row go to members in turn. */
+/** Reorders the sessions so that consecutive slots go to different members. */
 function interleaved(sessions: readonly RawSession[]): RawSession[] {
   const { connections } = BENCH
   return sessions.map(

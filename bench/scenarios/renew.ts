@@ -1,4 +1,4 @@
-/** Renewals of held leases, over the raw session: the library itself renews only when half of a ttl is gone. */
+/** Measures lease renewals. Uses raw sessions, because the library renews only after half of the TTL. */
 
 import { BENCH } from '../limits.js'
 import { closedLoop, openLoop } from '../load/driver.js'
@@ -13,7 +13,7 @@ const TTL_MS = 3_600_000
 
 export const renew: Scenario = {
   name: 'renew',
-  about: 'renewals of held leases, each renewed by its own session',
+  about: 'renewals of held leases, over raw sessions',
   repeats: BENCH.repeats,
   async run(bench) {
     const server = await bench.startServer()
@@ -31,8 +31,8 @@ export const renew: Scenario = {
       const half = await openLoop({ unit: leases.renewals(), ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
       loadNote(bench, 'raw sessions', [alone, full, half])
       return [
-        { name: 'alone, p50', value: alone.latency.p50, unit: 'ms' },
-        { name: 'alone, p99', value: alone.latency.p99, unit: 'ms' },
+        { name: '1 in flight, p50', value: alone.latency.p50, unit: 'ms' },
+        { name: '1 in flight, p99', value: alone.latency.p99, unit: 'ms' },
         {
           name: `${IN_FLIGHT} in flight`,
           value: full.perS,
@@ -42,9 +42,9 @@ export const renew: Scenario = {
         { name: `${IN_FLIGHT} in flight, p50`, value: full.latency.p50, unit: 'ms' },
         { name: `${IN_FLIGHT} in flight, p99`, value: full.latency.p99, unit: 'ms' },
         ...costFigures(cost, 'renewal'),
-        { name: 'open loop at half of that, p50', value: half.latency.p50, unit: 'ms' },
-        { name: 'open loop at half of that, p99', value: half.latency.p99, unit: 'ms' },
-        { name: 'of it units began late by, p99', value: half.late.p99, unit: 'ms' },
+        { name: 'open loop at 50% of peak, p50', value: half.latency.p50, unit: 'ms' },
+        { name: 'open loop at 50% of peak, p99', value: half.latency.p99, unit: 'ms' },
+        { name: 'open loop start delay, p99', value: half.late.p99, unit: 'ms' },
       ]
     } finally {
       for (const session of sessions) session.close()

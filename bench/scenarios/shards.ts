@@ -1,4 +1,4 @@
-/** Assignments of tenants to workers: how many a second, what a client's look-up costs, and who moves when somebody joins. */
+/** Measures shuffle sharding: assignments per second, client lookup cost, and the tenants moved when a worker joins. */
 import { createClient } from '@leasehold/client'
 import { type Card, Deck, WORKER } from '@leasehold/protocol'
 import { median } from '../measure/latency.js'
@@ -13,7 +13,7 @@ const CALLS = 5_000
 const fleet = (count: number): Card[] =>
   Array.from({ length: count }, (_, i) => ({ id: `worker-${i}`, zone: `zone-${i % 3}`, weight: 1, state: WORKER.up }))
 
-/** One shard after the other, as a service that starts would need them. */
+/** Computes every tenant's shard in sequence, as a service would at startup. */
 function dealt(workers: number, tenants: number): { perS: number; ms: number } {
   const deck = new Deck(fleet(workers), 4, 2)
   for (let i = 0; i < 2_000; i++) deck.shardOf(`warm-${i}`)
@@ -25,7 +25,7 @@ function dealt(workers: number, tenants: number): { perS: number; ms: number } {
   return { perS: (tenants * 1_000) / ms, ms }
 }
 
-/** Of all tenants, how many have another shard once somebody has joined, and by how many members. */
+/** Measures how many tenants' shards change when a worker joins, and by how many workers at most. */
 function joined(tenants: number): Figure[] {
   const [before, after] = [new Deck(fleet(100), 4, 2), new Deck(fleet(101), 4, 2)]
   let [moved, most] = [0, 0]
@@ -36,9 +36,9 @@ function joined(tenants: number): Figure[] {
     most = Math.max(most, fresh)
   }
   return [
-    { name: 'one joins 100 workers: tenants with another shard', value: moved / tenants, unit: 'x' },
+    { name: 'one worker joins 100: fraction of tenants whose shard changes', value: moved / tenants, unit: 'x' },
     {
-      name: 'members of any shard that changed',
+      name: 'most workers replaced in one shard',
       value: most,
       unit: '',
       target: { sense: 'at most', times: 1, of: 'absolute' },
@@ -51,11 +51,11 @@ function nsOf(call: (i: number) => number): number {
   const startMs = performance.now()
   for (let i = 0; i < CALLS; i++) sum += call(i)
   const ns = ((performance.now() - startMs) * 1e6) / CALLS
-  if (!(sum > 0)) throw new Error('nothing was found')
+  if (!(sum > 0)) throw new Error('all lookups returned empty shards')
   return ns
 }
 
-/** In the client: a tenant that was asked for lately, and one that was not. */
+/** Measures cached and uncached lookups in the client. */
 async function looked(bench: Bench): Promise<Figure[]> {
   const server = await bench.startServer()
   const client = createClient({ endpoints: [server.url], name: 'bench-shards' })
@@ -97,21 +97,21 @@ async function full(pool: ReturnType<ReturnType<typeof createClient>['pool']>): 
 
 export const shards: Scenario = {
   name: 'shards',
-  about: 'shuffle shards: assignments a second, the look-up in the client, and who moves when a worker joins',
+  about: 'shuffle shards: assignments per second, client lookup cost, and tenants moved when a worker joins',
   repeats: 1,
   apart: true,
   async run(bench) {
     const tenants = Math.round(TENANTS / bench.shrink)
     const hundred = dealt(100, tenants)
     return [
-      { name: '100 workers', value: hundred.perS, unit: '/s' },
+      { name: 'assignments, 100 workers', value: hundred.perS, unit: '/s' },
       {
-        name: `${tenants} tenants, 100 workers`,
+        name: `time to assign ${tenants} tenants, 100 workers`,
         value: hundred.ms / 1_000,
         unit: 's',
         target: { sense: 'at most', times: 5 / bench.shrink, of: 'absolute' },
       },
-      { name: '2000 workers', value: dealt(2_000, Math.round(tenants / 20)).perS, unit: '/s' },
+      { name: 'assignments, 2000 workers', value: dealt(2_000, Math.round(tenants / 20)).perS, unit: '/s' },
       ...joined(tenants),
       ...(await looked(bench)),
     ]

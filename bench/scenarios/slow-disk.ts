@@ -1,6 +1,6 @@
 /**
- * Three members do nearly all that they can, and something befalls one of them: its disk becomes slow, or it is killed with -9 and comes back later. How soon is the
- * load served as before, while that lasts? The clients are the library's, with its defaults.
+ * Measures how fast goodput recovers while one of three members, at 90% of capacity, has a slow disk or is down after a
+ * SIGKILL. Clients use the library's defaults.
  */
 
 import { Fleet } from '../clients/fleet.js'
@@ -17,19 +17,19 @@ import { SlowSyncs, slowSyncsMissing } from '../system/slow-fsync.js'
 import { skips } from './notes.js'
 
 const CORES = 0.25
-/** A sync takes so much longer. */
+/** Delay added to each fsync. */
 const SLOWER_MS = 100
-/** Of what the members can do. */
+/** Offered load, as a fraction of capacity. */
 const OFFERED = 0.9
 const CLIENTS = 200
 const IN_FLIGHT = 256
 const LEASES = 200
-/** The trouble lasts for so many times `seconds`; */
+/** Length of each fault, as a multiple of --seconds. */
 const LASTS = 3
-/** and this soon all is to be as before. */
+/** Target for the recovery time, from the start of the fault. */
 const BACK_S = 10
 
-/** Members that have a part of a core each, also when they were started again. */
+/** The CPU limits of the members. A restarted member needs `apply` again. */
 class Held {
   readonly #limits = new Map<ServerProcess, CpuLimit>()
 
@@ -47,9 +47,9 @@ class Held {
 
 interface Trouble {
   readonly name: string
-  /** Whom it befalls. */
+  /** Whether the fault hits the leader or a follower. */
   readonly leads: boolean
-  /** Begins it; the returned function ends it. */
+  /** Injects the fault, and returns the function that heals it. */
   readonly begin: (member: ServerProcess, held: Held) => Promise<() => Promise<void>>
 }
 
@@ -67,13 +67,13 @@ const killed: Trouble['begin'] = async (member, held) => {
 }
 
 const TROUBLES: readonly Trouble[] = [
-  { name: "a follower's disk is slow", leads: false, begin: slow },
-  { name: "the leader's disk is slow", leads: true, begin: slow },
-  { name: 'a follower is killed', leads: false, begin: killed },
-  { name: 'the leader is killed', leads: true, begin: killed },
+  { name: 'slow follower disk', leads: false, begin: slow },
+  { name: 'slow leader disk', leads: true, begin: slow },
+  { name: 'follower killed', leads: false, begin: killed },
+  { name: 'leader killed', leads: true, begin: killed },
 ]
 
-/** Where there is no follower, it befalls the leader. */
+/** Falls back to the leader if there is no follower. */
 async function whom(cluster: Cluster, { leads }: Trouble): Promise<ServerProcess> {
   const leader = await cluster.leader()
   return leads ? leader : (cluster.servers.find((server) => server !== leader) ?? leader)
@@ -81,7 +81,7 @@ async function whom(cluster: Cluster, { leads }: Trouble): Promise<ServerProcess
 
 export const slowdisk: Scenario = {
   name: 'slowdisk',
-  about: 'how soon three members serve as before when the disk of one is slow, or one is lost',
+  about: 'goodput recovery when one of three members has a slow disk or is killed',
   repeats: 1,
   members: 3,
   apart: true,
@@ -99,15 +99,15 @@ export const slowdisk: Scenario = {
         closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: times * seconds, kinds: ENDS })
       const count = Math.ceil(LEASES / shrink)
       keepers = await Keepers.start(cluster.urls, count)
-      // Their code is compiled while they have the processor.
+      // Warm up the JIT before limiting the CPU.
       await able()
       for (const server of cluster.servers) held.hold(server)
       const { perS, latency } = await able()
-      bench.say(`can do ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)
-      const all: Figure[] = [{ name: 'C, cycles of acquire and release', value: perS, unit: '/s' }]
+      bench.say(`capacity ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)
+      const all: Figure[] = [{ name: 'capacity C, acquire/release cycles', value: perS, unit: '/s' }]
       const courses = new Map<string, DisturbedLoad>()
       for (const trouble of TROUBLES) {
-        // Each trouble finds the cluster as it was measured: all members warm, and the clients spread over them.
+        // Start each fault from the state in which capacity was measured: members warm, clients spread over them.
         held.release()
         await callers.close()
         callers = await open(courses.size + 1)
@@ -138,10 +138,10 @@ export const slowdisk: Scenario = {
         courses.set(trouble.name, course)
       }
       bench.note(
-        `Each member has ${CORES} of a core. C: ${IN_FLIGHT} cycles in flight. Then open loops at ${OFFERED} x C through ${Math.ceil(CLIENTS / shrink)} clients, beside ${count} leases that ` +
-          `are held. A slow disk takes ${SLOWER_MS} ms longer for each sync. Each trouble lasts ${LASTS * seconds} s; "as before" counts from its beginning.`,
+        `Each member is limited to ${CORES} cores. Capacity C is measured with ${IN_FLIGHT} cycles in flight. Open loops then offer ${OFFERED} x C through ${Math.ceil(CLIENTS / shrink)} clients, while ${count} leases ` +
+          `are held. A slow disk adds ${SLOWER_MS} ms to each fsync. Each fault lasts ${LASTS * seconds} s, and recovery time counts from its start.`,
       )
-      bench.draw(goodputPicture('Something befalls one of three members', courses, stretchMs))
+      bench.draw(goodputPicture('Goodput during a fault on one of three members', courses, stretchMs))
       return all
     } finally {
       held.release()

@@ -1,6 +1,6 @@
 /**
- * A member has less of its processor for a while, and then as much as before: how soon it serves as before. What could keep it from that is what has piled
- * up, and those who ask again and again. So it is done twice: with clients of the library, and with some that were written in a hurry.
+ * Measures how fast a member recovers from a temporary loss of CPU. A backlog or a retry storm could keep it
+ * overloaded, so the scenario runs twice: with library clients, and with naive clients that retry without backoff.
  */
 
 import { Fleet } from '../clients/fleet.js'
@@ -16,22 +16,23 @@ import { CpuLimit, cpuLimitMissing } from '../system/cpu-limit.js'
 import { skips } from './notes.js'
 
 const CORES = 0.5
-/** What is left of it in the storm, which lasts so many times `seconds`. */
+/** Fraction of CORES that remains during the fault. */
 const LEFT = 0.4
+/** Length of the fault, as a multiple of --seconds. */
 const LASTS = 2
-/** Of what the member can do. */
+/** Offered load, as a fraction of capacity. */
 const OFFERED = 0.7
 const CLIENTS = 200
-/** Several for each client. With fewer, C is so low that larger batches alone weather the storm. */
+/** Several per client. With fewer, the measured capacity is so low that larger batches alone absorb the fault. */
 const IN_FLIGHT = 1_024
 const LEASES = 200
 
 interface Kind {
   readonly name: string
   readonly open: (urls: readonly string[], count: number, name: string) => Promise<Callers>
-  /** So long after the storm all is to be as before; */
+  /** Target for the recovery time, from the end of the fault. */
   readonly backS: number
-  /** and so many times `seconds` it is looked for. */
+  /** Length of the phase after the fault, as a multiple of --seconds. */
   readonly watched: number
 }
 
@@ -46,7 +47,7 @@ interface Scene {
   readonly keepers: Keepers
 }
 
-/** What is judged stretch by stretch, of a run with this many `seconds`. */
+/** The interval over which goodput is averaged: a fifth of --seconds. */
 const stretchMsOf = ({ seconds }: Bench): number => seconds * 200
 
 async function weather(
@@ -64,7 +65,7 @@ async function weather(
       warmSeconds: seconds,
       kinds: ENDS,
     })
-    say(`${kind.name}: can do ${Math.round(able.perS)} cycles/s (p99 ${able.latency.p99.toFixed(0)} ms)`)
+    say(`${kind.name}: capacity ${Math.round(able.perS)} cycles/s (p99 ${able.latency.p99.toFixed(0)} ms)`)
     const course = await takeCourse({
       callers,
       keepers,
@@ -74,9 +75,9 @@ async function weather(
       end: async () => limit.set(CORES),
     })
     const judged = { sinceMs: course.endedMs, backS: kind.backS, untilMs: course.overMs, stretchMs: stretchMsOf(bench) }
-    const ability: Figure = { name: `${kind.name}: C, cycles of acquire and release`, value: able.perS, unit: '/s' }
+    const ability: Figure = { name: `${kind.name}: capacity C, acquire/release cycles`, value: able.perS, unit: '/s' }
     const felt: Figure = {
-      name: `${kind.name}: it was a storm: goodput meanwhile / offered`,
+      name: `${kind.name}: goodput during the fault / offered (confirms overload)`,
       value: course.goodput.perS(course.beganMs, course.endedMs) / (OFFERED * able.perS),
       unit: 'x',
       target: { sense: 'at most', times: 0.9, of: 'absolute' },
@@ -89,14 +90,14 @@ async function weather(
 
 export const storm: Scenario = {
   name: 'storm',
-  about: 'how soon a member serves as before that had less of its processor for a while',
+  about: 'goodput recovery after a member temporarily loses CPU, with library and naive clients',
   repeats: 1,
   apart: true,
   async run(bench) {
     if (skips(bench, cpuLimitMissing())) return []
     const cluster = await bench.startCluster()
     const warm = await Fleet.open(cluster.urls, 8, 'storm-warm')
-    // Its code is compiled while it has the processor: that is no part of what a slow one can do.
+    // Warm up the JIT before limiting the CPU, so that compilation does not lower the measured capacity.
     await closedLoop({ unit: warm.cycle, inFlight: IN_FLIGHT, seconds: bench.seconds })
     await warm.close()
     const count = Math.ceil(LEASES / bench.shrink)
@@ -110,10 +111,10 @@ export const storm: Scenario = {
         all.push(...figures)
         courses.set(kind.name, course)
       }
-      bench.draw(goodputPicture('A member has less of its processor for a while', courses, stretchMsOf(bench)))
+      bench.draw(goodputPicture('Goodput during a temporary loss of CPU', courses, stretchMsOf(bench)))
       bench.note(
-        `The member has ${CORES} of a core, and ${LEFT} of that for ${LASTS * bench.seconds} s. C: ${IN_FLIGHT} cycles in flight. Then an open loop at ${OFFERED} x C, ` +
-          `through ${Math.ceil(CLIENTS / bench.shrink)} connections, beside ${count} leases that are held. "naive": what is refused, or not answered within a second, is asked again at once, up to four times.`,
+        `The member is limited to ${CORES} cores, and to ${LEFT}x that for ${LASTS * bench.seconds} s. Capacity C is measured with ${IN_FLIGHT} cycles in flight. An open loop then offers ${OFFERED} x C ` +
+          `through ${Math.ceil(CLIENTS / bench.shrink)} connections, while ${count} leases are held. Naive clients retry immediately, up to four times, after a rejection or a 1 s timeout.`,
       )
       return all
     } finally {

@@ -1,14 +1,14 @@
-/** A certificate for servers on loopback, and its key, made by openssl for one run. */
+/** Creates a temporary self-signed certificate for loopback servers, using openssl. */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 
 export interface Certificate {
-  /** Paths. It is its own authority. */
+  /** Path of the certificate, which is also its own CA. */
   readonly cert: string
   readonly key: string
 }
 
-/** Null where there is no openssl that makes one. */
+/** Returns null if openssl is missing or fails. */
 export function certificateIn(folder: string): Certificate | null {
   const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')]
   const { status } = spawnSync('openssl', [

@@ -1,4 +1,4 @@
-/** Servers under load that are one cluster: one, or three that know each other. They end together. */
+/** A cluster of one or three server processes, started and stopped together. */
 
 import { BENCH } from '../limits.js'
 import { memberAddress, type Network } from './network.js'
@@ -6,21 +6,21 @@ import { freePorts } from './ports.js'
 import { ServerProcess } from './server.js'
 
 export interface ClusterOptions {
-  /** Where the data directories are made. */
+  /** Parent of the data directories. */
   readonly parent: string
   readonly profile?: string | undefined
   readonly members: number
-  /** Null: all of them on loopback. */
+  /** If null, all members listen on loopback. */
   readonly network: Network | null
-  /** What else each member is told. */
+  /** Extra `serve` flags for each member. */
   readonly flags?: readonly string[]
-  /** Their inspectors listen, for what they hold in memory. */
+  /** Enables the members' Node inspectors, for measuring live memory. */
   readonly inspect?: boolean
 }
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Who leads, says this member; null where it does not answer soon, or knows of none. */
+/** Returns the leader according to this member, or null if it knows none or does not reply in time. */
 async function leaderBy(server: ServerProcess): Promise<string | null> {
   try {
     const answer = await fetch(`${server.url}/v1/cluster`, { signal: AbortSignal.timeout(ASK_MS) })
@@ -38,7 +38,7 @@ export class Cluster {
     this.servers = servers
   }
 
-  /** Resolves once all of them are ready. */
+  /** Resolves once all members are ready. */
   static async start({
     parent,
     profile,
@@ -75,7 +75,7 @@ export class Cluster {
     return this.servers.map(({ url }) => url)
   }
 
-  /** The member that another, or it itself, names as the leader. `except` is neither asked nor taken. Waits for one. */
+  /** Waits until some member names a leader, and returns that leader. `except` is neither queried nor returned. */
   async leader(except?: ServerProcess): Promise<ServerProcess> {
     const untilMs = performance.now() + BENCH.readyMsMax
     while (performance.now() < untilMs) {
@@ -87,7 +87,7 @@ export class Cluster {
       }
       await sleep(20)
     }
-    throw new Error('no member has a leader')
+    throw new Error('timed out waiting for a leader')
   }
 
   async close(): Promise<void> {

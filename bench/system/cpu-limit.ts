@@ -1,6 +1,7 @@
 /**
- * Holds a process to a part of a core (a quota of cgroup v1), so that the rest of the machine can offer it many times what it can do.
- * Linux and root are needed. The group carries the id of its process, so that what a killed bench left behind is found and removed.
+ * Limits a process to a fraction of a core with a cgroup v1 quota, so that the rest of the machine can offer it many
+ * times its capacity. Needs Linux and root. The cgroup is named after the PID, so that leftovers of a killed run can be
+ * found and removed.
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, rmdirSync, writeFileSync } from 'node:fs'
@@ -11,25 +12,25 @@ import { lives } from './process-alive.js'
 const ROOT = '/sys/fs/cgroup/cpu'
 const NAME = /^leasehold-bench-(\d+)$/
 const nameOf = (pid: number): string => `leasehold-bench-${pid}`
-/** A used-up quota stands still until the next period: short ones are nearer to a slow processor than to one that stops and goes. */
+/** A process that exhausts its quota is paused until the next period, so a short period better mimics a slow CPU. */
 const PERIOD_US = 20_000
-/** The kernel takes no less. */
+/** The kernel's minimum. */
 const QUOTA_US_MIN = 1_000
 
-/** Why no process can be held back here; null: it can. */
+/** Returns why CPU limits are unavailable on this machine, or null if they work. */
 export function cpuLimitMissing(): string | null {
-  if (process.platform !== 'linux') return 'processor quotas need Linux'
+  if (process.platform !== 'linux') return 'CPU limits need Linux'
   const tried = join(ROOT, nameOf(process.pid))
   try {
     mkdirSync(tried)
   } catch (error) {
-    return `processor quotas need root, and cgroup v1 at ${ROOT}: ${(error as Error).message}`
+    return `CPU limits need root, and cgroup v1 at ${ROOT}: ${(error as Error).message}`
   }
   try {
     writeQuota(tried, 1)
     return null
   } catch (error) {
-    return `no processor quota can be set: ${(error as Error).message}`
+    return `cannot set a CPU limit: ${(error as Error).message}`
   } finally {
     rmdirSync(tried)
   }
@@ -46,7 +47,7 @@ export class CpuLimit {
   #pinned = false
   #released = false
 
-  /** Holds the process, with all its threads, to so many cores from now on. Throws where `cpuLimitMissing` has a reason. */
+  /** Limits all threads of the process to `cores`. Throws if CPU limits are unavailable. */
   constructor(pid: number, cores: number) {
     removeLeftovers()
     this.#pid = pid
@@ -66,15 +67,15 @@ export class CpuLimit {
   }
 
   /**
-   * All its threads share one processor from now on. A small quota is otherwise handed out whole to the processor that asks first: while a thread
-   * collects garbage there, the others stand still for many periods.
+   * Pins all threads to one CPU. Otherwise the first CPU to run can get all of a small quota, and while one thread
+   * collects garbage there, the others stall for many periods.
    */
   pin(): void {
     this.#pinned = true
     runOn(this.#pid, String(this.#pid % cpus().length))
   }
 
-  /** The process may do as it likes again, or has ended. May be called twice. */
+  /** Removes the limit. Idempotent, and safe after the process has exited. */
   release(): void {
     if (this.#released) return
     this.#released = true
@@ -90,7 +91,7 @@ function runOn(pid: number, processors: string): void {
   execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', processors, String(pid)], { stdio: 'ignore' })
 }
 
-/** Groups whose process is gone. */
+/** Removes the cgroups of processes that have exited. */
 function removeLeftovers(): void {
   for (const name of readdirSync(ROOT)) {
     const pid = Number(NAME.exec(name)?.[1] ?? 0)

@@ -1,4 +1,4 @@
-/** The process of one scenario. It ends with its parent. */
+/** Child process that runs one scenario and sends back its report. Exits with its parent. */
 
 import { runScenario } from '../run.js'
 import { SCENARIOS } from '../scenarios/index.js'

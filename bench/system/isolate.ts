@@ -1,23 +1,20 @@
-/**
- * A scenario in a process of its own: it finds neither the heap nor the compiled code that others have left behind, so that its figures do
- * not depend on what ran before it.
- */
+/** Runs a scenario in its own process, so that the heap and JIT state of earlier scenarios cannot affect it. */
 import { fork, type StdioOptions } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { ScenarioReport } from '../report/report.js'
 import type { RunOptions } from '../run.js'
 
-/** What the process is asked for; it answers with the report. */
+/** The message sent to the child, which replies with the report. */
 export interface Asked {
   readonly scenario: string
   readonly options: Omit<RunOptions, 'say' | 'network'>
   readonly parent: string
 }
 
-/** So much of what it said last on standard error comes with a failure. */
+/** Length of the stderr tail included in an error. */
 const SAID_CHARS = 4_000
 
-/** `under`: put in front of its command. Rejects where the process ends without a report, with what it said on standard error. */
+/** `commandPrefix` wraps the child's command. Rejects, with the child's stderr, if it exits without a report. */
 export function inOwnProcess(asked: Asked, under: readonly string[] = []): Promise<ScenarioReport> {
   return new Promise((resolve, reject) => {
     const [execPath, ...execArgv] = [...under, process.execPath]
@@ -36,7 +33,7 @@ export function inOwnProcess(asked: Asked, under: readonly string[] = []): Promi
     child.once('error', reject)
     child.once('close', (code, signal) => {
       if (report !== null && code === 0) resolve(report)
-      else reject(new Error(`the process of ${asked.scenario} ended with ${signal ?? code}: ${said.trim()}`))
+      else reject(new Error(`scenario ${asked.scenario} exited with ${signal ?? code}: ${said.trim()}`))
     })
     child.send(asked)
   })

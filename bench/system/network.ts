@@ -1,10 +1,10 @@
 /**
- * A network that can be cut, of network namespaces: one for each member, all linked to a hub that forwards between them, and
- * in which clients live. What one member sends to another is dropped by the hub in silence, direction by direction,
- * as a broken network would; clients reach everybody all the while. Linux, root and iproute2 are needed.
+ * A partitionable network built from network namespaces: one for each member, all linked to a hub namespace that routes
+ * between them and hosts the clients. To partition two members, the hub silently drops their packets in one or both
+ * directions; clients still reach every member. Needs Linux, root and iproute2.
  *
- * Whoever makes the network stays outside; whatever uses it runs inside the hub. Names carry the maker's process
- * id, so that what a killed maker left behind is found and removed by the next one.
+ * The process that creates the network stays outside it, and its users run inside the hub. Namespace names include the
+ * creator's PID, so that the next run can find and remove the leftovers of a killed one.
  */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -18,26 +18,26 @@ const ip = (...args: string[]): string =>
 
 export const hubName = (pid: number): string => `leasehold-${pid}-hub`
 export const memberSpace = (pid: number, member: number): string => `leasehold-${pid}-m${member}`
-/** Of the member, and of the hub on the member's link. Members are numbered from 1. */
+/** A member's IP address. Members are numbered from 1. */
 export const memberAddress = (member: number): string => `10.77.${member}.2`
 const hubAddress = (member: number): string => `10.77.${member}.1`
 
-/** Why no such network can be made here; null: it can. */
+/** Returns why such a network cannot be created on this machine, or null if it can. */
 export function networkMissing(): string | null {
   if (process.platform !== 'linux') return 'network namespaces need Linux'
   if (process.getuid?.() !== 0) return 'network namespaces need root'
   const tried = hubName(process.pid)
   const made = spawnSync('ip', ['netns', 'add', tried], { encoding: 'utf8' })
   if (made.error !== undefined) return 'network namespaces need iproute2 (ip)'
-  if (made.status !== 0) return `no network namespace can be made: ${made.stderr.trim()}`
+  if (made.status !== 0) return `cannot create a network namespace: ${made.stderr.trim()}`
   const ruled = spawnSync('ip', ['-n', tried, 'rule', 'add', 'from', '10.77.1.2', 'to', '10.77.2.2', 'blackhole'], {
     encoding: 'utf8',
   })
   ip('netns', 'del', tried)
-  return ruled.status === 0 ? null : `nothing can be dropped: ${ruled.stderr.trim()}`
+  return ruled.status === 0 ? null : `cannot add a blackhole rule: ${ruled.stderr.trim()}`
 }
 
-/** The namespaces and links of a network, from outside. */
+/** Creates and removes a network's namespaces and links, from outside it. */
 export class NetworkMaker {
   readonly hub = hubName(process.pid)
   readonly #members: number
@@ -70,7 +70,7 @@ export class NetworkMaker {
     ip('-n', space, 'route', 'add', 'default', 'via', hubAddress(member))
   }
 
-  /** Ends whatever still runs inside, by process id, and removes everything. May be called twice. */
+  /** Kills any processes still inside the namespaces, and removes the namespaces. Idempotent. */
   close(): void {
     if (this.#closed) return
     this.#closed = true
@@ -85,13 +85,13 @@ function remove(space: string): void {
     try {
       process.kill(Number(pid), 'SIGKILL')
     } catch {
-      // It has ended meanwhile.
+      // The process has already exited.
     }
   }
   spawnSync('ip', ['netns', 'del', space])
 }
 
-/** Namespaces whose maker is gone. */
+/** Removes the namespaces whose creator has exited. */
 function removeLeftovers(): void {
   for (const line of ip('netns', 'list').split('\n')) {
     const space = line.split(' ')[0] ?? ''
@@ -100,16 +100,16 @@ function removeLeftovers(): void {
   }
 }
 
-/** The environment's word for the process id that made the network in whose hub a program runs. */
+/** Environment variable that passes the creator's PID to the program in the hub. */
 const MAKER = 'TEST_NETWORK_MAKER'
 
-/** The network in whose hub this process runs; null: none. */
+/** Returns the network in whose hub this process runs, or null. */
 export function networkHere(): Network | null {
   const maker = Number(process.env[MAKER] ?? 0)
   return maker > 0 ? new Network(maker) : null
 }
 
-/** Runs this very program once more, in the hub of a network made for it. Resolves with its exit code; nothing is left. */
+/** Re-runs this program in the hub of a new network, then removes the network. Resolves with the exit code. */
 export async function insideNetwork(members: number): Promise<number> {
   const maker = new NetworkMaker(members)
   process.once('exit', () => maker.close())
@@ -124,25 +124,24 @@ export async function insideNetwork(members: number): Promise<number> {
   }
 }
 
-/** What can be done to the network from inside its hub. */
+/** Partitions and heals the network, from inside its hub. */
 export class Network {
-  readonly #maker: number
+  readonly #creatorPid: number
   #cuts: string[][] = []
 
-  /** `maker`: the process id that made it. */
   constructor(maker: number) {
-    this.#maker = maker
+    this.#creatorPid = maker
   }
 
-  /** Put in front of a command, so that it runs where this member lives. The process id stays the command's. */
+  /** Command prefix that runs a command in this member's namespace. It execs, so the child's PID is the command's. */
   under(member: number): string[] {
-    return ['ip', 'netns', 'exec', memberSpace(this.#maker, member)]
+    return ['ip', 'netns', 'exec', memberSpace(this.#creatorPid, member)]
   }
 
-  /** Nothing that the one sends reaches the other any more. */
+  /** Drops all packets from member `from` to member `to`. */
   cutOneWay(from: number, to: number): void {
     const rule = ['from', memberAddress(from), 'to', memberAddress(to), 'blackhole']
-    ip('-n', hubName(this.#maker), 'rule', 'add', ...rule)
+    ip('-n', hubName(this.#creatorPid), 'rule', 'add', ...rule)
     this.#cuts.push(rule)
   }
 
@@ -152,6 +151,6 @@ export class Network {
   }
 
   heal(): void {
-    for (const rule of this.#cuts.splice(0)) ip('-n', hubName(this.#maker), 'rule', 'del', ...rule)
+    for (const rule of this.#cuts.splice(0)) ip('-n', hubName(this.#creatorPid), 'rule', 'del', ...rule)
   }
 }

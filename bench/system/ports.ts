@@ -1,23 +1,23 @@
 /**
- * Ports of loopback that are free at this moment, for processes that must be told theirs. They lie below those that systems hand out to
- * whoever connects, so that no connection takes one before its process does; and each process that asks looks among others than its
- * neighbours, so that neither do they.
+ * Finds free loopback ports for child processes that need their port in advance. The ports are below the ephemeral
+ * range, so that no outgoing connection takes one first. Each calling process searches a range chosen by its PID, so
+ * that concurrent callers rarely collide.
  */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
 
-/** Below 32,768, where Linux begins to hand out, and above what services are known for. */
+/** The ranges lie above common service ports and below 32,768, where Linux's ephemeral ports start. */
 const FIRST = 10_000
 const OF_A_PROCESS = 40
 const PROCESSES = 560
 const TRIES = 20
 
-/** The last ones are not given again before all others were. */
+/** Offset of the next candidate. It rotates, so that a port is reused only after all the others. */
 let next = 0
 
-/** So many in a row. Throws where there are none. */
+/** Returns `count` consecutive free ports, or throws. */
 export async function freePorts(count: number): Promise<number[]> {
-  if (count > OF_A_PROCESS) throw new RangeError(`a process has ${OF_A_PROCESS} ports to look among, not ${count}`)
+  if (count > OF_A_PROCESS) throw new RangeError(`cannot find ${count} ports: the maximum is ${OF_A_PROCESS}`)
   const base = FIRST + (process.pid % PROCESSES) * OF_A_PROCESS
   for (let tried = 0; tried < TRIES; tried++) {
     if (next + count > OF_A_PROCESS) next = 0
@@ -25,7 +25,7 @@ export async function freePorts(count: number): Promise<number[]> {
     next += count
     if (await areFree(ports)) return ports
   }
-  throw new Error(`there are no ${count} free ports in a row from ${base} on`)
+  throw new Error(`cannot find ${count} consecutive free ports from ${base}`)
 }
 
 async function areFree(ports: readonly number[]): Promise<boolean> {

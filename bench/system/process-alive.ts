@@ -1,4 +1,4 @@
-/** Whether there is a process with this id. What is named after its maker can be taken away once he is gone. */
+/** Whether a process with this PID exists. Used to clean up resources named after a process that has exited. */
 export function lives(pid: number): boolean {
   try {
     process.kill(pid, 0)

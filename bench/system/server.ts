@@ -1,7 +1,4 @@
-/**
- * The server under load: the real process, `server/dist/cli/main.js serve`, with a data directory of its own. It is
- * ended by its process id, and its directory is removed with it.
- */
+/** A real `leasehold serve` process under load, with a temporary data directory that is removed on close. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -14,22 +11,22 @@ import { heldBytes, inspected } from '../measure/heap.js'
 
 const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
 
-/** Linux counts processor time for readers in hundredths of a second, whatever its own tick is. */
+/** /proc reports CPU time in hundredths of a second, regardless of the kernel's tick rate. */
 const MS_PER_TICK = 10
 
 export interface ServerOptions {
-  /** Where its data directory is made. */
+  /** Parent of the data directory. */
   readonly parent: string
-  /** Where a CPU profile is written when it ends. */
+  /** Directory for a CPU profile, written on exit. */
   readonly profile?: string | undefined
   readonly name: string
   readonly host: string
   readonly port: number
-  /** Put in front of its command; the process id must stay the command's. */
+  /** Wraps the server's command. It must exec, so that the child's PID is the server's. */
   readonly under: readonly string[]
-  /** What else its command line says: its place in a cluster. */
+  /** Extra `serve` flags, such as the cluster configuration. */
   readonly flags: readonly string[]
-  /** Where node's inspector listens. */
+  /** Port of the Node inspector. */
   readonly inspectPort?: number | undefined
 }
 
@@ -50,7 +47,7 @@ export class ServerProcess {
     this.#child = this.#spawn()
   }
 
-  /** Resolves once it is spawned: see `ready`. */
+  /** Resolves once the process is spawned. Call `ready` to wait until it serves. */
   static async spawn(options: ServerOptions): Promise<ServerProcess> {
     return new ServerProcess(options, await mkdtemp(join(options.parent, `${options.name}-`)))
   }
@@ -63,14 +60,14 @@ export class ServerProcess {
     return `${this.#cert === undefined ? 'http' : 'https'}://${this.#options.host}:${this.#options.port}`
   }
 
-  /** Where it speaks TLS, the path of its certificate. */
+  /** Path of the certificate, if the server uses TLS. */
   get #cert(): string | undefined {
     const { flags } = this.#options
     const at = flags.indexOf('--tls-cert')
     return at === -1 ? undefined : flags[at + 1]
   }
 
-  /** Of the process that runs now. */
+  /** PID of the current process. It changes on `respawn`. */
   get pid(): number {
     return this.#child.pid!
   }
@@ -104,7 +101,7 @@ export class ServerProcess {
     return child
   }
 
-  /** Waits for /readyz. Throws with the server's last output when it ends before, or takes too long. */
+  /** Waits for /readyz. Throws, with the server's output, on timeout or if the server exits. */
   async ready(): Promise<void> {
     const untilMs = performance.now() + BENCH.readyMsMax
     while (performance.now() < untilMs) {
@@ -132,28 +129,27 @@ export class ServerProcess {
     })
   }
 
-  /** The end of what it wrote to stdout and stderr, for a person. */
+  /** The tail of its stdout and stderr, for error messages. */
   get lastOutput(): string {
     return this.#output.slice(-4_000)
   }
 
-  /** False once the process has ended. */
   get alive(): boolean {
     return this.#child.exitCode === null && this.#child.signalCode === null
   }
 
-  /** Resident bytes of the process now. Reads /proc: 0 where there is none. */
+  /** Current RSS, or 0 if /proc is unavailable. */
   async rssBytes(): Promise<number> {
     const status = await readFile(`/proc/${this.#child.pid}/status`, 'utf8').catch(() => '')
     return Number(/VmRSS:\s+(\d+) kB/.exec(status)?.[1] ?? 0) * 1_024
   }
 
-  /** Bytes that it holds once garbage is collected. Of a server whose inspector listens. */
+  /** Live memory after a full garbage collection. Needs `inspectPort`. */
   heldBytes(): Promise<number> {
     return heldBytes(this.#options.inspectPort!)
   }
 
-  /** Processor time of the process so far, in milliseconds (of all its threads). Reads /proc: 0 where there is none. */
+  /** CPU time used so far by all threads, or 0 if /proc is unavailable. */
   async cpuMs(): Promise<number> {
     const stat = await readFile(`/proc/${this.#child.pid}/stat`, 'utf8').catch(() => '')
     const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
@@ -161,7 +157,7 @@ export class ServerProcess {
     return ticks * MS_PER_TICK
   }
 
-  /** Starts over looking for the largest resident size. */
+  /** Resets the peak RSS and starts sampling it. */
   watchRss(): void {
     this.#rssBytesMax = 0
     this.#sampler ??= setInterval(async () => {
@@ -173,7 +169,7 @@ export class ServerProcess {
     return this.#rssBytesMax
   }
 
-  /** The metrics' values now, of one reading; NaN for a name that the server has not (labels are part of a name). */
+  /** Reads these metrics in one scrape. Names include their labels. A missing metric is NaN. */
   async metrics(names: readonly string[]): Promise<number[]> {
     const answer = await fetch(`${this.url}/metrics`)
     const lines = (await answer.text()).split('\n')
@@ -182,14 +178,14 @@ export class ServerProcess {
     )
   }
 
-  /** SIGKILL, and the same directory and port again. Resolves with the moment of the kill, once the new process is spawned. */
+  /** Kills the server and restarts it. Resolves with the time of the kill, once the new process is spawned. */
   async killAndRespawn(): Promise<number> {
     const killedMs = await this.kill()
     this.respawn()
     return killedMs
   }
 
-  /** SIGKILL. Resolves with the moment of the kill, once the process is gone. */
+  /** Sends SIGKILL. Resolves with the time of the kill, once the process has exited. */
   async kill(): Promise<number> {
     const gone = once(this.#child, 'exit')
     const killedMs = performance.now()
@@ -198,17 +194,16 @@ export class ServerProcess {
     return killedMs
   }
 
-  /** The same directory and port again, after a kill. */
+  /** Restarts a killed server on the same directory and port. */
   respawn(): void {
     this.#child = this.#spawn()
   }
 
-  /** SIGSTOP or SIGCONT. */
   signal(signal: 'SIGSTOP' | 'SIGCONT'): void {
     this.#child.kill(signal)
   }
 
-  /** Asks it to end (so that a profile is written), then insists. */
+  /** Sends SIGTERM, so that a profile gets written, and SIGKILL after a timeout. Removes the data directory. */
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
@@ -216,7 +211,7 @@ export class ServerProcess {
     const child = this.#child
     if (this.alive) {
       const gone = once(child, 'exit')
-      // One that was paused would not hear the other signal.
+      // A stopped process would not handle SIGTERM.
       child.kill('SIGCONT')
       child.kill('SIGTERM')
       const insist = setTimeout(() => child.kill('SIGKILL'), BENCH.stopMsMax)

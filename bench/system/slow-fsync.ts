@@ -1,6 +1,6 @@
 /**
- * Makes the disk of one process slow: each of its syncs begins later, by strace. Only the threads that write are traced, so the process is as fast as before
- * in all else. Linux and strace are needed.
+ * Simulates a slow disk for one process, by delaying each of its fsyncs with strace. The main thread is not traced, so
+ * the process is otherwise as fast as before. Needs Linux and strace.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -8,7 +8,7 @@ import { readdirSync } from 'node:fs'
 
 const CALLS = ['fdatasync', 'fsync']
 
-/** Why no sync can be made slow here; null: it can. */
+/** Returns why fsyncs cannot be delayed on this machine, or null if they can. */
 export function slowSyncsMissing(): string | null {
   const tried = spawnSync('strace', ['-f', ...faults(1), 'true'], { encoding: 'utf8' })
   if (tried.error !== undefined) return 'slow disks need strace'
@@ -27,21 +27,21 @@ export class SlowSyncs {
     this.#strace = strace
   }
 
-  /** Resolves once each sync takes so much longer. */
+  /** Resolves once strace has attached, and each fsync takes `delayMs` longer. */
   static async begin(pid: number, delayMs: number): Promise<SlowSyncs> {
-    // JavaScript runs in the first thread, which does not write.
+    // Skip the main thread: it runs JavaScript and never syncs.
     const threads = readdirSync(`/proc/${pid}/task`).filter((id) => id !== String(pid))
     const strace = spawn('strace', [...threads.flatMap((id) => ['-p', id]), ...faults(delayMs)], {
       stdio: ['ignore', 'ignore', 'pipe'],
     })
     const slow = new SlowSyncs(strace)
     const [said] = (await Promise.race([once(strace.stderr!, 'data'), once(strace, 'exit')])) as [unknown]
-    if (strace.exitCode !== null) throw new Error(`strace ended with ${strace.exitCode}: ${said}`)
+    if (strace.exitCode !== null) throw new Error(`strace exited with ${strace.exitCode}: ${said}`)
     strace.stderr!.resume()
     return slow
   }
 
-  /** The disk is as it was. May be called twice. */
+  /** Stops delaying fsyncs. Idempotent. */
   async end(): Promise<void> {
     if (this.#strace.exitCode !== null || this.#strace.signalCode !== null) return
     const gone = once(this.#strace, 'exit')

@@ -1,14 +1,14 @@
-/** The judge of admissions says the same as looking at every window by itself. */
+/** Tests the rate-limit bound checker against a brute-force check of every window. */
 
 import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
 import fc from '../support/fast-check.js'
 
 const BANDWIDTH = { tokens: 3, perMs: 10, burst: 20 }
-/** A twentieth of a token is allowed beside the burst. */
+/** The checker allows 1/20 of a token above the burst. */
 const ROOM = BANDWIDTH.burst + 0.05
 
-/** The most by which any window has too many. */
+/** The largest excess over the bound in any window. */
 function worstWindow(taken: readonly (readonly [atMs: number, tokens: number])[]): number {
   let worst = 0
   for (let from = 0; from < taken.length; from++) {
@@ -22,7 +22,7 @@ function worstWindow(taken: readonly (readonly [atMs: number, tokens: number])[]
   return worst
 }
 
-t.test('a bucket that starts full runs short by as much as the worst window has too many', async (t) => {
+t.test('the reported overdraft equals the excess of the worst window', async (t) => {
   const steps = fc.array(fc.tuple(fc.nat(30), fc.integer({ min: 1, max: 12 })), { maxLength: 40 })
   let over = 0
   fc.assert(
@@ -41,10 +41,10 @@ t.test('a bucket that starts full runs short by as much as the worst window has 
     }),
     { numRuns: 500 },
   )
-  t.ok(over > 50, `${over} of them had too many`)
+  t.ok(over > 50, `${over} cases exceeded the bound`)
 })
 
-t.test('the bandwidth that has too many is named, and how near to it things ever came', async (t) => {
+t.test('reports the violated bandwidth and the lowest bucket level', async (t) => {
   const slow = { tokens: 1, perMs: 1_000, burst: 10 }
   const book = new Admissions([BANDWIDTH, slow], 0)
   t.equal(book.admit(8, 5), null)

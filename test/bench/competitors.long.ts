@@ -5,12 +5,12 @@ import t from 'tap'
 import { PEERS } from '#bench/competitors/index.js'
 import { closedLoop } from '#bench/load/driver.js'
 
-// Three processes of each service start here, Java among them.
+// Each service starts three processes, and ZooKeeper's are JVMs.
 t.setTimeout(600_000)
 
 for (const peer of PEERS) {
-  t.test(`${peer.name} does the same work, and leaves nothing behind`, { skip: peer.missing() ?? false }, async (t) => {
-    const parent = await mkdtemp(join(tmpdir(), 'leasehold-peers-'))
+  t.test(`${peer.name} runs the workload and leaves no files behind`, { skip: peer.missing() ?? false }, async (t) => {
+    const parent = await mkdtemp(join(tmpdir(), 'leasehold-competitors-'))
     t.teardown(() => rm(parent, { recursive: true, force: true }))
     const cluster = await peer.start(parent, 2)
     try {

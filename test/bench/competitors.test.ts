@@ -2,7 +2,7 @@ import t from 'tap'
 import { fieldOf, message } from '#bench/competitors/protobuf.js'
 import fc from '../support/fast-check.js'
 
-t.test('fields of a message come back as they went', async () => {
+t.test('protobuf fields round-trip', async () => {
   const value = fc.oneof(fc.nat(Number.MAX_SAFE_INTEGER), fc.uint8Array({ maxLength: 300 }))
   fc.assert(
     fc.property(fc.array(value, { minLength: 1, maxLength: 20 }), (values) => {
@@ -12,12 +12,12 @@ t.test('fields of a message come back as they went', async () => {
         const same = typeof one === 'number' ? back === BigInt(one) : Buffer.compare(back as Uint8Array, one) === 0
         if (!same) throw new Error(`field ${i + 1}: ${back}`)
       }
-      if (fieldOf(bytes, values.length + 1) !== undefined) throw new Error('a field too many')
+      if (fieldOf(bytes, values.length + 1) !== undefined) throw new Error('found a field that was not encoded')
     }),
   )
 })
 
-t.test('half a message is refused', async (t) => {
+t.test('a truncated protobuf message is rejected', async (t) => {
   const bytes = message([1, 'abc'], [2, 300])
   t.throws(() => fieldOf(bytes.subarray(0, 3), 2))
   t.throws(() => fieldOf(bytes.subarray(0, -1), 2))

@@ -2,7 +2,7 @@ import t from 'tap'
 import { closedLoop, type Done, openLoop } from '#bench/load/driver.js'
 import { VirtualTiming } from './virtual.js'
 
-/** A target that serves one unit after the other, each `serviceMs` long, and does nothing from `stallMs` to `untilMs`. */
+/** A target that serves units one at a time, each in `serviceMs`, and stalls from `stallMs` to `untilMs`. */
 function queueTarget(timing: VirtualTiming, serviceMs: number, stallMs = -1, untilMs = -1) {
   let freeMs = 0
   const begun: number[] = []
@@ -17,13 +17,13 @@ function queueTarget(timing: VirtualTiming, serviceMs: number, stallMs = -1, unt
   return { unit, begun }
 }
 
-t.test('an open loop begins unit k at start + k / rate, whatever the target does', async (t) => {
+t.test('an open loop starts unit k at start + k / rate, regardless of the target', async (t) => {
   const timing = new VirtualTiming()
   const { unit, begun } = queueTarget(timing, 0.25)
   const loop = openLoop({ unit, ratePerS: 100, inFlightMax: 10, seconds: 1, warmSeconds: 0.5, timing })
   timing.run()
   const result = await loop
-  t.equal(begun.length, 150, 'the warm-up comes in addition')
+  t.equal(begun.length, 150, 'the warm-up adds to the measured time')
   begun.forEach((atMs, k) => {
     if (Math.abs(atMs - k * 10) > 1e-6) t.fail(`unit ${k} began at ${atMs}`)
   })
@@ -33,21 +33,21 @@ t.test('an open loop begins unit k at start + k / rate, whatever the target does
   t.ok(Math.abs(result.latency.max - 0.25) < 0.001)
 })
 
-t.test('a target that stalls shows in the percentiles with every unit that was due meanwhile', async (t) => {
+t.test('a stall shows in the percentiles with every unit that was due during it', async (t) => {
   const timing = new VirtualTiming()
   const { unit } = queueTarget(timing, 0.1, 1_000, 2_000)
-  // 4 seconds, the second of which is a stall: a quarter of the units wait, on average half of it.
+  // A 1 s stall in a 4 s run: a quarter of the units wait, for half of the stall on average.
   const loop = openLoop({ unit, ratePerS: 1_000, inFlightMax: 50, seconds: 4, warmSeconds: 0, timing })
   timing.run()
   const { latency, units, late } = await loop
   t.equal(units, 4_000)
-  t.ok(latency.p50 < 1, `half of them never met the stall (${latency.p50} ms)`)
-  t.ok(latency.p90 > 550 && latency.p90 < 700, `the ninth tenth waited for most of it (${latency.p90} ms)`)
-  t.ok(latency.p99 > 900, `the last hundredth for nearly all of it (${latency.p99} ms)`)
-  t.ok(late.max > 900, 'that they could not begin for want of a slot does not hide it')
+  t.ok(latency.p50 < 1, `p50 is unaffected by the stall (${latency.p50} ms)`)
+  t.ok(latency.p90 > 550 && latency.p90 < 700, `p90 includes most of the stall (${latency.p90} ms)`)
+  t.ok(latency.p99 > 900, `p99 includes nearly all of the stall (${latency.p99} ms)`)
+  t.ok(late.max > 900, 'waiting for a slot is recorded as start delay')
 })
 
-t.test('a closed loop is blind to the same stall: so it is said in the output which loop it was', async (t) => {
+t.test('a closed loop hides the same stall, so the result names the loop type', async (t) => {
   const timing = new VirtualTiming()
   const { unit } = queueTarget(timing, 0.1, 1_000, 2_000)
   const loop = closedLoop({ unit, inFlight: 10, seconds: 4, warmSeconds: 0, timing })
@@ -58,7 +58,7 @@ t.test('a closed loop is blind to the same stall: so it is said in the output wh
   t.ok(latency.max > 999)
 })
 
-t.test('a target that never answers is counted with the time it took so far', async (t) => {
+t.test('units that never finish are recorded with their latency so far', async (t) => {
   const timing = new VirtualTiming()
   const loop = openLoop({ unit() {}, ratePerS: 10, inFlightMax: 5, seconds: 2, warmSeconds: 0, timing })
   timing.run()
@@ -73,7 +73,7 @@ t.test('a target that never answers is counted with the time it took so far', as
   t.match(await closed, { units: 0, unfinished: 5, latency: { count: 5 } })
 })
 
-t.test('a closed loop keeps as many in flight as it was told, and counts what ends in its seconds', async (t) => {
+t.test('a closed loop keeps inFlight units running, and counts those that finish in the measured time', async (t) => {
   const timing = new VirtualTiming()
   let inFlight = 0
   let most = 0
@@ -89,8 +89,8 @@ t.test('a closed loop keeps as many in flight as it was told, and counts what en
   timing.run()
   const result = await loop
   t.equal(most, 4)
-  t.equal(result.units, 300, 'the slot that fails is not throughput')
-  t.equal(result.failed, 101, 'its last unit ended after the seconds: its latency counts, its work does not')
+  t.equal(result.units, 300, 'failed units do not count as throughput')
+  t.equal(result.failed, 101, 'includes the failure that finished after the measured time')
   t.equal(result.byKind.even?.count, 202)
   t.equal(result.byKind.odd?.count, 202)
   t.equal(inFlight, 0, 'it waits for its last units')
@@ -107,11 +107,11 @@ t.test('the observer sees each counted unit with its intended start', async (t) 
   t.strictSame(seen, [500, 600, 700, 800, 900, 1_000, 1_100, 1_200, 1_300, 1_400])
 })
 
-t.test('a unit that ends twice, or before it has returned, is a defect of the scenario', async (t) => {
+t.test('completing a unit twice or synchronously throws', async (t) => {
   const timing = new VirtualTiming()
   t.rejects(
     closedLoop({ unit: (_slot, done) => done(true), inFlight: 1, seconds: 1, timing }),
-    /must not end before it has returned/,
+    /must not call done\(\) synchronously/,
   )
   let twice: Done = () => {}
   const unit = (_slot: number, done: Done) => {
@@ -120,12 +120,12 @@ t.test('a unit that ends twice, or before it has returned, is a defect of the sc
   void closedLoop({ unit, inFlight: 1, seconds: 1, warmSeconds: 0, timing })
   timing.later(1_500, () => {
     twice(true)
-    t.throws(() => twice(true), /ended twice/)
+    t.throws(() => twice(true), /called done\(\) twice/)
   })
   timing.run()
 })
 
-t.test('impossible loads are refused', async (t) => {
+t.test('invalid load parameters are rejected', async (t) => {
   const unit = () => {}
   for (const bad of [0, -1, Number.NaN, Number.POSITIVE_INFINITY]) {
     t.throws(() => closedLoop({ unit, inFlight: bad, seconds: 1 }), RangeError)

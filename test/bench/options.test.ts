@@ -12,7 +12,7 @@ function problems(...argv: string[]): string {
   return ''
 }
 
-t.test('a scenario alone takes the defaults', async (t) => {
+t.test('parses flags, and uses defaults for those omitted', async (t) => {
   t.match(parse('lease'), {
     scenario: 'lease',
     seconds: 5,
@@ -32,7 +32,7 @@ t.test('a scenario alone takes the defaults', async (t) => {
   t.equal(parse('--help'), null)
 })
 
-t.test('everything that is wrong is named at once', async (t) => {
+t.test('all usage errors are reported at once', async (t) => {
   t.match(problems(), /SCENARIO is missing/)
   const all = problems('leese', '--seconds', '0', '--repeats', '1.5', '--members', '2', '--verbose', '--json')
   for (const part of ['leese', '--seconds', '--repeats', 'expects 1 or 3', '--verbose', '--json: needs a value'])

@@ -5,7 +5,7 @@ import { freePorts } from '#bench/system/ports.js'
 
 const EPHEMERAL_FROM = 32_768
 
-t.test('free ports stand in a row, below those of connections, and are not given twice in turn', async (t) => {
+t.test('free ports are consecutive, below the ephemeral range, and not reused immediately', async (t) => {
   const [a, b] = [await freePorts(6), await freePorts(6)]
   for (const ports of [a, b]) {
     t.same(
@@ -20,7 +20,7 @@ t.test('free ports stand in a row, below those of connections, and are not given
   )
 })
 
-t.test('a port that somebody listens on is passed over', async (t) => {
+t.test('a port in use is skipped', async (t) => {
   const [first = 0] = await freePorts(2)
   const taken = createServer().listen(first + 3, '127.0.0.1')
   t.teardown(() => taken.close())
@@ -29,4 +29,4 @@ t.test('a port that somebody listens on is passed over', async (t) => {
   t.notOk(next.includes(first + 3), `${next}`)
 })
 
-t.test('more than a process has are refused', (t) => t.rejects(freePorts(41), RangeError))
+t.test('a request for more ports than the per-process range is rejected', (t) => t.rejects(freePorts(41), RangeError))

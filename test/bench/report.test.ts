@@ -18,9 +18,9 @@ const repeat = (syncedMs: number, tripMs: number, figures: Figure[]): Repeat => 
   raw: { syncedPut: at(syncedMs), roundTrip: at(tripMs) },
   figures,
 })
-const about = { scenario: 'lease', about: 'a test', seconds: 1, notes: ['loaded by hand'], pictures: [] }
+const about = { scenario: 'lease', about: 'a test', seconds: 1, notes: ['a test note'], pictures: [] }
 
-t.test('a latency is held against one synced batch and one round trip of the same repeat', async (t) => {
+t.test('a latency target is relative to the synced batch and round trip of the same repeat', async (t) => {
   const alone = (value: number): Figure => ({
     name: 'alone',
     value,
@@ -36,12 +36,12 @@ t.test('a latency is held against one synced batch and one round trip of the sam
   t.strictSame(
     finding?.target?.ratios.map((r) => Number(r.toFixed(6))),
     [2, 2, 4.5],
-    'each repeat has its own limits',
+    'each repeat has its own baseline',
   )
-  t.equal(finding?.target?.met, true, 'the median of the ratios is judged')
+  t.equal(finding?.target?.met, true, 'the median of the ratios decides')
 })
 
-t.test('a throughput is held against one synced batch after the other', async (t) => {
+t.test('a throughput target is relative to sequential synced batches per second', async (t) => {
   const full = (value: number): Figure => ({
     name: 'full',
     value,
@@ -55,13 +55,13 @@ t.test('a throughput is held against one synced batch after the other', async (t
   t.match(scenarioText(short), /full +48,000 \/s +12 x \(1 \/ synced batch\) +at least 12 +FALLS SHORT/)
 })
 
-t.test('what could not be measured meets nothing', async (t) => {
+t.test('a figure that was not measured meets no target', async (t) => {
   t.equal(meets({ sense: 'at most', times: 1, of: 'absolute' }, Number.NaN), false)
   t.equal(meets({ sense: 'at least', times: 1, of: 'absolute' }, Number.NaN), false)
   t.equal(readable(Number.NaN), 'not measured')
 })
 
-t.test('a report as a page has a table for each scenario, and its pictures beside it', async (t) => {
+t.test('the Markdown report has a table per scenario, and its charts as separate files', async (t) => {
   const figure: Figure = {
     name: 'full',
     value: 9,
@@ -69,7 +69,7 @@ t.test('a report as a page has a table for each scenario, and its pictures besid
     target: { sense: 'at least', times: 12, of: 'absolute' },
   }
   const machine = {
-    cpu: 'a processor',
+    cpu: 'Test CPU',
     cores: 2,
     memoryMB: 1_000,
     loadAverage: 0,
@@ -91,27 +91,27 @@ t.test('a report as a page has a table for each scenario, and its pictures besid
   t.equal(files.get('/tmp/my report-lease-1.svg'), drawn(picture))
   t.match(
     page,
-    /^# Figures of 2026-01-02\n\n2 x a processor, 1,000 MB, linux 6, node 20.15.0, revision abc\+, load 0.0\n/,
+    /^# Benchmark results, 2026-01-02\n\n2 x Test CPU, 1,000 MB, linux 6, node 20.15.0, revision abc\+, load 0.0\n/,
   )
   t.match(page, '| full | 9 /s | 9 | at least 12 | FALLS SHORT |\n')
-  t.match(page, '- loaded by hand\n')
+  t.match(page, '- a test note\n')
 })
 
-t.test('a figure without a target is shown and not judged', async (t) => {
+t.test('a figure without a target is shown and does not fail the report', async (t) => {
   const report = scenarioReport(about, [repeat(1, 1, [{ name: 'resident', value: 812.4, unit: 'MB' }])])
   t.equal(report.met, true)
   t.match(scenarioText(report), /resident +812 MB\n/)
   t.match(scenarioText(report), /synced batch 1 ms, round trip 1 ms/)
-  t.match(scenarioText(report), /loaded by hand/)
+  t.match(scenarioText(report), /a test note/)
 })
 
-t.test('repeats that differ in their figures are not summarised', async (t) => {
+t.test('repeats with different figures cannot be summarized', async (t) => {
   const one: Figure = { name: 'one', value: 1, unit: '' }
   t.throws(() => summarise([repeat(1, 1, [one]), repeat(1, 1, [{ ...one, name: 'other' }])]), /lacks the figure "one"/)
   t.throws(() => summarise([]), RangeError)
 })
 
-t.test('medians and numbers for people', async (t) => {
+t.test('computes medians and formats numbers', async (t) => {
   t.equal(median([3, 1, 2]), 2)
   t.equal(median([4, 1, 2, 3]), 2.5)
   t.ok(Number.isNaN(median([])))

@@ -1,12 +1,12 @@
-/** A load's units share frames as a busy client's do. */
+/** Tests that the units of a load share frames, like the requests of a busy client. */
 import t from 'tap'
 import { Turns } from '#bench/load/round-robin.js'
 
-t.test('what begins in one turn of the loop has one sender, until a frame is full', async (t) => {
+t.test('units that start in one event-loop iteration share a sender until a frame is full', async (t) => {
   const turns = new Turns(3)
   const next = (count: number) => new Set(Array.from({ length: count }, () => turns.next()))
   t.same([...next(32)], [1])
   t.same([...next(40)], [2, 0])
   await Promise.resolve()
-  t.same([...next(5)], [1], 'the next turn is the next sender')
+  t.same([...next(5)], [1], 'the next iteration uses the next sender')
 })

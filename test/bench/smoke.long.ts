@@ -4,11 +4,11 @@ import { cpuLimitMissing } from '#bench/system/cpu-limit.js'
 import { slowSyncsMissing } from '#bench/system/slow-fsync.js'
 import { judged, runTiny } from './tiny.js'
 
-// A dozen of them start servers, one after the other.
+// Over a dozen scenarios start servers, one after another.
 t.setTimeout(900_000)
 
 for (const { name } of SCENARIOS.filter(({ apart }) => apart !== true)) {
-  t.test(`${name} runs, and brings figures for each of its targets`, async (t) => judged(t, await runTiny(t, name)))
+  t.test(`${name} runs, and produces a figure for each target`, async (t) => judged(t, await runTiny(t, name)))
 }
 
 for (const scenario of ['reads', 'failover', 'endure', 'idle', 'fairness', 'keyed', 'heavy']) {

@@ -1,4 +1,4 @@
-/** Pictures of a report: they are XML, and each point stands where the numbers beside the axes say. */
+/** Tests that charts are well-formed XML, and that each point is where the axis labels put it. */
 import t from 'tap'
 import { drawn, type Picture } from '#bench/report/svg-chart.js'
 
@@ -17,7 +17,7 @@ const SLOW: Picture = {
       ],
     },
     {
-      name: 'refused',
+      name: 'rejected',
       points: [
         [0, 0],
         [10_000, 3],
@@ -33,7 +33,7 @@ interface Tag {
   text: string
 }
 
-/** Reads what is well-formed, and throws for all else. */
+/** Minimal XML parser. Throws on anything that is not well-formed. */
 function tagsOf(xml: string): Tag[] {
   const tags: Tag[] = []
   const open: Tag[] = []
@@ -41,7 +41,7 @@ function tagsOf(xml: string): Tag[] {
   while (rest !== '') {
     const text = /^[^<>]+/.exec(rest)?.[0] ?? ''
     if (/&(?!amp;|lt;|gt;|quot;)/.test(text)) throw new Error(`a bare & in ${text}`)
-    if (text !== '' && open.length === 0) throw new Error(`text outside of the picture: ${text}`)
+    if (text !== '' && open.length === 0) throw new Error(`text outside the root element: ${text}`)
     if (open.length > 0) open.at(-1)!.text += text
     rest = rest.slice(text.length)
     if (rest === '') break
@@ -50,7 +50,7 @@ function tagsOf(xml: string): Tag[] {
     const [all, closes, name, attributes, empty] = tag as unknown as [string, string, string, string, string]
     rest = rest.slice(all.length)
     if (closes !== '') {
-      if (open.pop()?.name !== name) throw new Error(`</${name}> closes another`)
+      if (open.pop()?.name !== name) throw new Error(`</${name}> does not match the open tag`)
       continue
     }
     const of = Object.fromEntries(
@@ -60,11 +60,11 @@ function tagsOf(xml: string): Tag[] {
     tags.push(one)
     if (empty === '') open.push(one)
   }
-  if (open.length > 0) throw new Error(`${open[0]!.name} stays open`)
+  if (open.length > 0) throw new Error(`${open[0]!.name} is not closed`)
   return tags
 }
 
-/** The value that an axis says is at a place, from its first and last number. */
+/** Converts a pixel position to a value, using the axis's first and last tick labels. */
 function valueAt(tags: readonly Tag[], axis: 'x' | 'y', place: number, log = false): number {
   const numbers = tags.filter(({ of }) => of.class === axis)
   const seen = ({ of, text }: Tag) => [Number(of[axis]), Number(text.replaceAll(',', ''))] as const
@@ -73,7 +73,7 @@ function valueAt(tags: readonly Tag[], axis: 'x' | 'y', place: number, log = fal
   return log ? low * (high / low) ** share : low + share * (high - low)
 }
 
-t.test('a picture is well-formed, with its title, axes and legend, whatever they say', async (t) => {
+t.test('a chart is well-formed, and escapes its title, axis labels and legend', async (t) => {
   const tags = tagsOf(drawn(SLOW))
   const texts = tags.filter(({ name }) => name === 'text').map(({ text }) => text)
   for (const text of [
@@ -81,14 +81,14 @@ t.test('a picture is well-formed, with its title, axes and legend, whatever they
     'offered, /s',
     'ms',
     'served &amp; &lt;soon&gt;',
-    'refused',
+    'rejected',
     'C',
   ])
     t.ok(texts.includes(text), text)
   t.match(drawn(SLOW), 'prefers-color-scheme:dark')
 })
 
-t.test('points are where the figures say, and what was not measured is a gap', async (t) => {
+t.test('points are drawn at their values, and NaN leaves a gap', async (t) => {
   for (const scale of ['log', 'linear'] as const) {
     const tags = tagsOf(drawn({ ...SLOW, y: { label: 'ms', scale } }))
     const dots = tags.filter(({ name, of }) => name === 'circle' && of.class === 'd0')
@@ -106,11 +106,11 @@ t.test('points are where the figures say, and what was not measured is a gap', a
       t.ok(Math.abs(seen[i]![1]! - y!) < (scale === 'log' ? y! / 100 : 2), `${seen[i]![1]} is ${y}`)
     }
     const line = tags.find(({ name, of }) => name === 'path' && of.class === 'line l0' && /M.*M/.test(of.d!))
-    t.ok(line !== undefined, 'its line is broken where nothing was measured')
+    t.ok(line !== undefined, 'the line has a gap at NaN')
   }
 })
 
-t.test('there is a picture of nothing, of zeros and of one point', async (t) => {
+t.test('renders charts with no points, only zeros, or a single point', async (t) => {
   for (const scale of ['log', 'linear'] as const)
     for (const points of [[], [[0, 0]], [[1, 5]], [[Number.NaN, 1]]] as [number, number][][]) {
       const picture = { title: '', x: { label: '', scale }, y: { label: '', scale }, lines: [{ name: 'one', points }] }
@@ -119,7 +119,7 @@ t.test('there is a picture of nothing, of zeros and of one point', async (t) => 
     }
 })
 
-t.test('lines that could not be told apart are refused', async (t) => {
+t.test('more lines than line styles are rejected', async (t) => {
   const lines = Array.from({ length: 7 }, (_, i) => ({ name: `${i}`, points: [] }))
   t.throws(() => drawn({ ...SLOW, lines }), RangeError)
 })

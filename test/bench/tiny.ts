@@ -1,4 +1,4 @@
-/** A scenario with tiny counts, against real servers: it runs end to end. Its figures are not judged, sizes and seconds are too small. */
+/** Runs a scenario end to end against real servers, at sizes and durations too small for its targets to apply. */
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -22,7 +22,7 @@ export async function runTiny(t: Test, scenario: string, options: Partial<typeof
   return report
 }
 
-/** Such a run has measured the machine, and holds figures against it. */
+/** Asserts that the run measured a baseline and has at least one target. */
 export function judged(t: Test, { raw, findings }: ScenarioReport): void {
   t.ok(raw.syncedBatchMs > 0, 'a synced batch was measured')
   t.ok(raw.roundTripMs > 0, 'a round trip was measured')

@@ -1,4 +1,4 @@
-/** Time that stands still between tasks: the driver's arithmetic is then exact. */
+/** Virtual time that advances only between tasks, so that the driver's arithmetic is exact. */
 import type { Timing } from '#bench/load/driver.js'
 
 export class VirtualTiming implements Timing {
@@ -14,7 +14,7 @@ export class VirtualTiming implements Timing {
     this.#tasks.push({ atMs: this.#nowMs + Math.max(0, delayMs), order: this.#order++, task })
   }
 
-  /** Runs task after task, in order of time, until none is left. */
+  /** Runs tasks in time order until none is left. */
   run(): void {
     for (;;) {
       this.#tasks.sort((a, b) => b.atMs - a.atMs || b.order - a.order)
