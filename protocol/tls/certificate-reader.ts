@@ -3,14 +3,14 @@
  * certificates re-encoded, never the raw file, because OpenSSL stops silently at the first block that it cannot read.
  */
 import {
+  buildPath,
   type Certificate,
-  isAuthority,
-  isCurrent,
+  explainInvalidTime,
+  hasIssued,
+  isCa,
   isSelfSigned,
-  issued,
-  pathOf,
+  isValidAt,
   titleOf,
-  whyNotCurrent,
 } from './chain.js'
 import { type PemBlock, type PemFile, pemBlocks, pemText, TlsFault } from './pem.js'
 
@@ -100,14 +100,16 @@ export class CertificateReader<C extends Certificate> {
   authorities(file: PemFile, nowMs: number, previous?: Authorities<C>): Authorities<C> {
     if (previous?.file.text === file.text) return previous
     const all = this.#certificates(file, file.text.trimStart().startsWith('{') ? spiffeBlocks(file) : pemBlocks(file))
-    const cas = all.filter(([certificate]) => isAuthority(certificate))
+    const cas = all.filter(([certificate]) => isCa(certificate))
     if (cas.length === 0)
       throw new TlsFault(
         `${file.path}: ${titleOf(all[0]![0])} is not a CA: use the certificate of the CA that issued it`,
       )
     const certificates = cas.map(([certificate]) => certificate)
-    const anchors = certificates.filter((one) => isSelfSigned(one) || !certificates.some((other) => issued(other, one)))
-    if (!anchors.some((one) => isCurrent(one, nowMs))) {
+    const anchors = certificates.filter(
+      (one) => isSelfSigned(one) || !certificates.some((other) => hasIssued(other, one)),
+    )
+    if (!anchors.some((one) => isValidAt(one, nowMs))) {
       if (anchors.length === 0) throw new TlsFault(`${file.path}: its CAs only sign each other: add their root`)
       checkTime(file.path, anchors[0]!, nowMs)
     }
@@ -175,7 +177,7 @@ const sequence = (content: string): string =>
  * that is not self-signed, so a CA gets its trust settings only while it is valid.
  */
 export function trustStoreOf({ certificates, trusted }: Authorities<Certificate>, nowMs: number): string {
-  return certificates.map((one, at) => (isCurrent(one, nowMs) ? trusted[at] : one.toString())).join('\n')
+  return certificates.map((one, at) => (isValidAt(one, nowMs) ? trusted[at] : one.toString())).join('\n')
 }
 
 /** Checks the certificates that a peer will verify. Ignores unrelated ones, and roots, which peers have themselves. */
@@ -183,7 +185,7 @@ function checkChain(path: string, chain: Identity<Certificate>['chain'], check: 
   const { uses, nowMs, authorities, previous } = check
   const [leaf] = chain
   const known = authorities?.certificates ?? []
-  const issuers = pathOf(leaf, [...chain, ...known.filter(isSelfSigned)], nowMs).slice(1)
+  const issuers = buildPath(leaf, [...chain, ...known.filter(isSelfSigned)], nowMs).slice(1)
   for (const one of [leaf, ...issuers.filter((issuer) => !isSelfSigned(issuer))]) {
     checkTime(path, one, nowMs)
     for (const use of uses) {
@@ -193,14 +195,14 @@ function checkChain(path: string, chain: Identity<Certificate>['chain'], check: 
     }
   }
   // A missing issuer may be a CA that peers trust directly, so only the file in use can show that a renewal lost it.
-  const formerIssuer = previous?.chain.find((one) => !isSelfSigned(one) && issued(one, previous.chain[0]))
-  if (formerIssuer === undefined || issuers.length > 0 || known.some((one) => issued(one, leaf))) return
-  if (chain.length > 1 || issued(formerIssuer, leaf))
+  const formerIssuer = previous?.chain.find((one) => !isSelfSigned(one) && hasIssued(one, previous.chain[0]))
+  if (formerIssuer === undefined || issuers.length > 0 || known.some((one) => hasIssued(one, leaf))) return
+  if (chain.length > 1 || hasIssued(formerIssuer, leaf))
     throw new TlsFault(`${path}: lacks the intermediate CA that issued ${titleOf(leaf)}: append it to the file`)
 }
 
 function checkTime(path: string, certificate: Certificate, nowMs: number): void {
-  if (!isCurrent(certificate, nowMs)) throw new TlsFault(`${path}: ${whyNotCurrent(certificate, nowMs)}`)
+  if (!isValidAt(certificate, nowMs)) throw new TlsFault(`${path}: ${explainInvalidTime(certificate, nowMs)}`)
 }
 
 /** The X.509 CAs of a SPIFFE bundle, which is a JWK set. */

@@ -22,15 +22,15 @@ export interface Certificate {
 // biome-ignore lint/style/noRestrictedGlobals: parsing a date reads no clock
 const parseTime = Date.parse
 
-export const endMsOf = ({ validTo }: Certificate): number => parseTime(validTo)
+export const expiryMsOf = ({ validTo }: Certificate): number => parseTime(validTo)
 
-export const isCurrent = (certificate: Certificate, nowMs: number): boolean =>
-  parseTime(certificate.validFrom) <= nowMs && nowMs <= endMsOf(certificate)
+export const isValidAt = (certificate: Certificate, nowMs: number): boolean =>
+  parseTime(certificate.validFrom) <= nowMs && nowMs <= expiryMsOf(certificate)
 
 /** Explains why a certificate is not valid now. Omits the current time, so that repeats produce the same message. */
-export function whyNotCurrent(certificate: Certificate, nowMs: number): string {
+export function explainInvalidTime(certificate: Certificate, nowMs: number): string {
   const { validFrom, validTo } = certificate
-  const what = nowMs > endMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
+  const what = nowMs > expiryMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
   return `${titleOf(certificate)} ${what}, by this machine's clock`
 }
 
@@ -38,19 +38,19 @@ export function whyNotCurrent(certificate: Certificate, nowMs: number): string {
 export const isSelfSigned = (certificate: Certificate): boolean =>
   certificate.subject === certificate.issuer && (!certificate.ca || certificate.checkIssued(certificate))
 
-export const isAuthority = (certificate: Certificate): boolean => certificate.ca || isSelfSigned(certificate)
+export const isCa = (certificate: Certificate): boolean => certificate.ca || isSelfSigned(certificate)
 
-export const issued = (issuer: Certificate, certificate: Certificate): boolean =>
-  certificate.checkIssued(issuer) && isAuthority(issuer) && certificate.verify(issuer.publicKey)
+export const hasIssued = (issuer: Certificate, certificate: Certificate): boolean =>
+  certificate.checkIssued(issuer) && isCa(issuer) && certificate.verify(issuer.publicKey)
 
 /** The certificate, its issuer, and so on. Among several issuers, prefers valid ones, then the last to expire. */
-export function pathOf<C extends Certificate>(certificate: C, candidates: readonly C[], nowMs: number): C[] {
+export function buildPath<C extends Certificate>(certificate: C, candidates: readonly C[], nowMs: number): C[] {
   if (isSelfSigned(certificate)) return [certificate]
   const others = candidates.filter((one) => one.fingerprint256 !== certificate.fingerprint256)
   const [issuer] = others
-    .filter((one) => issued(one, certificate))
-    .sort((a, b) => Number(isCurrent(b, nowMs)) - Number(isCurrent(a, nowMs)) || endMsOf(b) - endMsOf(a))
-  return issuer === undefined ? [certificate] : [certificate, ...pathOf(issuer, others, nowMs)]
+    .filter((one) => hasIssued(one, certificate))
+    .sort((a, b) => Number(isValidAt(b, nowMs)) - Number(isValidAt(a, nowMs)) || expiryMsOf(b) - expiryMsOf(a))
+  return issuer === undefined ? [certificate] : [certificate, ...buildPath(issuer, others, nowMs)]
 }
 
 /** Whether signatures lead from the certificate to one of the authorities, through `intermediates` in any order. */
@@ -61,8 +61,8 @@ export function chainsTo(
 ): boolean {
   const reached = new Set([certificate])
   for (const one of reached) {
-    if (authorities.some((ca) => ca.fingerprint256 === one.fingerprint256 || issued(ca, one))) return true
-    for (const other of intermediates) if (!reached.has(other) && issued(other, one)) reached.add(other)
+    if (authorities.some((ca) => ca.fingerprint256 === one.fingerprint256 || hasIssued(ca, one))) return true
+    for (const other of intermediates) if (!reached.has(other) && hasIssued(other, one)) reached.add(other)
   }
   return false
 }

@@ -1,5 +1,5 @@
 /** Loads the TLS credentials of the client port and the peer port, and validates the member's own certificate. */
-import { chainsTo, isCurrent } from '@leasehold/protocol'
+import { chainsTo, isValidAt } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import {
   type Authorities,
@@ -64,7 +64,7 @@ export function checkMemberCertificate(
     throw new TlsFault(`${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`)
   }
   if (authorities === null) return
-  const valid = authorities.certificates.filter((one) => isCurrent(one, realClock.wallMs()))
+  const valid = authorities.certificates.filter((one) => isValidAt(one, realClock.wallMs()))
   if (!chainsTo(own, valid, others)) {
     throw new TlsFault(
       `${cert.path}: does not chain to a currently valid CA in ${authorities.file.path}, so the other members would reject it`,

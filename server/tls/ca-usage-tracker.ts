@@ -1,6 +1,6 @@
 /** Tracks which CAs of a bundle peers actually use, so that the expiry of an unused CA raises no alarm. */
 import type { X509Certificate } from 'node:crypto'
-import { endMsOf, pathOf } from '@leasehold/protocol'
+import { buildPath, expiryMsOf } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { Authorities } from './pem.js'
 
@@ -41,10 +41,10 @@ export class CaUsageTracker {
 
   /** The earliest expiry of a CA in use, in Unix time, and no later than the expiry of the bundle's last anchor. */
   expiryMs({ certificates, anchors }: Authorities): number {
-    const ends = [Math.max(...anchors.map(endMsOf))]
+    const ends = [Math.max(...anchors.map(expiryMsOf))]
     for (const [fingerprint, { sample, connections, closedMs }] of this.#usages) {
       if (connections === 0 && this.#clock.monotonicMs() - closedMs > IN_USE_MS) this.#usages.delete(fingerprint)
-      else ends.push(...pathOf(sample, certificates, this.#clock.wallMs()).slice(1).map(endMsOf))
+      else ends.push(...buildPath(sample, certificates, this.#clock.wallMs()).slice(1).map(expiryMsOf))
     }
     return Math.min(...ends)
   }

@@ -6,7 +6,15 @@
 import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import type { SecureContextOptions } from 'node:tls'
-import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
+import {
+  asciiOfFile,
+  buildPath,
+  expiryMsOf,
+  secretlessPath,
+  titleOf,
+  trustStoreOf,
+  type Use,
+} from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { CaUsageTracker } from './ca-usage-tracker.js'
 import { ErrorDebounce } from './error-debounce.js'
@@ -89,7 +97,7 @@ export class Credentials {
 
   /** The earliest expiry, in Unix time, in this member's chain including its CA, and among the CAs that peers use. */
   get expiryMs(): number {
-    const own = endMsOf(this.#firstToExpire())
+    const own = expiryMsOf(this.#firstToExpire())
     return this.#authorities === null ? own : Math.min(own, this.#caUsage.expiryMs(this.#authorities))
   }
 
@@ -173,8 +181,12 @@ export class Credentials {
 
   #firstToExpire(): X509Certificate {
     const { chain } = this.#identity
-    const path = pathOf(chain[0], [...chain, ...(this.#authorities?.certificates ?? [])], this.#options.clock.wallMs())
-    return path.sort((a, b) => endMsOf(a) - endMsOf(b))[0]!
+    const path = buildPath(
+      chain[0],
+      [...chain, ...(this.#authorities?.certificates ?? [])],
+      this.#options.clock.wallMs(),
+    )
+    return path.sort((a, b) => expiryMsOf(a) - expiryMsOf(b))[0]!
   }
 
   /** Warns once per certificate that its renewal is overdue. */

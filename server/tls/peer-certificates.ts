@@ -2,7 +2,7 @@
 import type { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
-import { chainsTo, endMsOf, titleOf } from '@leasehold/protocol'
+import { chainsTo, expiryMsOf, titleOf } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
 import { dnsNamesOf } from './pem.js'
@@ -122,6 +122,6 @@ function identifyPeer(socket: TLSSocket, nowMs: number): TlsPeer {
     const error = `the certificate of ${subject} ${VERIFY_ERRORS[String(socket.authorizationError)] ?? UNKNOWN_CA}`
     return { ...ANONYMOUS, subject, error, certificate }
   }
-  const reconnectMs = Math.min(nowMs + RECONNECT_AFTER_MS, endMsOf(certificate) - RECONNECT_BEFORE_END_MS)
+  const reconnectMs = Math.min(nowMs + RECONNECT_AFTER_MS, expiryMsOf(certificate) - RECONNECT_BEFORE_END_MS)
   return { names: dnsNamesOf(certificate), subject, error: null, certificate, reconnectMs }
 }

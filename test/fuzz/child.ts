@@ -3,7 +3,7 @@
  * a crash can be attributed. Exits 0 if every input was decoded or rejected with the decoder's own error.
  */
 import { writeSync } from 'node:fs'
-import { diceOf, extremes, mutated } from './mutations.js'
+import { extremes, mutate, seededRandom } from './mutations.js'
 import type { Target, Targets } from './targets.js'
 
 const group = process.argv[2]
@@ -26,10 +26,10 @@ async function decodeOrReject(target: Target, input: Buffer): Promise<void> {
 const { TARGETS } = (await import(`./${group}-targets.js`)) as { readonly TARGETS: Targets }
 for (const [name, target] of Object.entries(TARGETS)) {
   writeSync(1, `${name}\n`)
-  const dice = diceOf(seed)
+  const random = seededRandom(seed)
   for (const sample of target.samples) await decode(target, sample)
   for (const input of extremes(Math.min(target.bytesMax, bytesMax))) await decodeOrReject(target, input)
   for (let round = 0; round < rounds; round++) {
-    await decodeOrReject(target, mutated(target.samples[round % target.samples.length]!, dice))
+    await decodeOrReject(target, mutate(target.samples[round % target.samples.length]!, random))
   }
 }

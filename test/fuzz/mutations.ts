@@ -1,10 +1,10 @@
 /** Generates malformed inputs from valid ones: random mutations, and the shapes that are known to exhaust decoders. */
 
 /** Returns a random integer from 0 to `below` - 1. */
-export type Dice = (below: number) => number
+export type Random = (below: number) => number
 
 /** Mulberry32. */
-export function diceOf(seed: number): Dice {
+export function seededRandom(seed: number): Random {
   let state = seed
   return (below) => {
     state = (state + 0x6d2b79f5) | 0
@@ -34,25 +34,25 @@ const DENSE: readonly Buffer[] = ['90', '9190', '80', 'c400', 'a26162', 'a2c3a9'
 )
 
 /** `sample` with one to three random changes. */
-export function mutated(sample: Uint8Array, dice: Dice): Buffer {
+export function mutate(sample: Uint8Array, random: Random): Buffer {
   let bytes: Buffer = Buffer.from(sample)
-  for (let left = 1 + dice(3); left > 0; left--) {
-    const at = dice(bytes.length + 1)
+  for (let left = 1 + random(3); left > 0; left--) {
+    const at = random(bytes.length + 1)
     const splice = (removed: number, added: Uint8Array): Buffer =>
       Buffer.concat([bytes.subarray(0, at), added, bytes.subarray(at + removed)])
-    const huge = HUGE[dice(HUGE.length)]!
-    const level = NESTING[dice(NESTING.length)]!
+    const huge = HUGE[random(HUGE.length)]!
+    const level = NESTING[random(NESTING.length)]!
     const changes: (() => Buffer)[] = [
-      () => splice(1, Buffer.of(dice(256))),
-      () => splice(1, Buffer.of((bytes[at] ?? 0) ^ (1 << dice(8)))),
+      () => splice(1, Buffer.of(random(256))),
+      () => splice(1, Buffer.of((bytes[at] ?? 0) ^ (1 << random(8)))),
       () => splice(1, huge),
       () => splice(huge.length, huge),
-      () => splice(1 + dice(8), Buffer.of()),
-      () => splice(0, bytes.subarray(dice(bytes.length + 1))),
-      () => splice(0, Buffer.alloc(level.length * (1 + dice(3_000)), level)),
+      () => splice(1 + random(8), Buffer.of()),
+      () => splice(0, bytes.subarray(random(bytes.length + 1))),
+      () => splice(0, Buffer.alloc(level.length * (1 + random(3_000)), level)),
       () => bytes.subarray(0, at),
     ]
-    bytes = changes[dice(changes.length)]!()
+    bytes = changes[random(changes.length)]!()
   }
   return bytes
 }

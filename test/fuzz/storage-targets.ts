@@ -51,7 +51,7 @@ const chunks = new ChunkReader()
 const [head, rows] = [chunks.open(parts[2]!).payload, chunks.open(parts[4]!).payload]
 
 /** A backup with valid checksums around the given header and rows. The rows are split across two chunks. */
-const sealed = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
+const buildBackup = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
   const writer = new ChunkWriter()
   const cut = rowBytes.length >> 1
   const all = [
@@ -62,11 +62,11 @@ const sealed = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
   ]
   return Buffer.concat([parts[0]!, ...all.flatMap((chunk) => [u32(chunk.length), chunk])])
 }
-const beginning = { identity, wallMs: 10, machine: () => new Machine(), peerAddress: 'host-1:7421' }
-const restoring = {
+const newCluster = { identity, wallMs: 10, machine: () => new Machine(), peerAddress: 'host-1:7421' }
+const restoreTarget = {
   bytesMax: CHUNK_BYTES_MAX - 64,
   rejections: [StorageError],
-  decode: (input: Uint8Array) => restoreBackup(new MemoryDisk(), once(input), beginning),
+  decode: (input: Uint8Array) => restoreBackup(new MemoryDisk(), once(input), newCluster),
 }
 const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
   const [first] = table.rows()
@@ -83,9 +83,9 @@ const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
 })
 
 export const TARGETS: Targets = {
-  backup: { ...restoring, samples: [Buffer.concat(parts)] },
-  'snapshot head': { ...restoring, samples: [head], wrap: (input) => sealed(input, rows) },
-  'snapshot rows': { ...restoring, samples: [rows], wrap: (input) => sealed(head, input) },
+  backup: { ...restoreTarget, samples: [Buffer.concat(parts)] },
+  'snapshot head': { ...restoreTarget, samples: [head], wrap: (input) => buildBackup(input, rows) },
+  'snapshot rows': { ...restoreTarget, samples: [rows], wrap: (input) => buildBackup(head, input) },
   'audit event': {
     samples: [protocol.eventBytes(events[0]!)],
     bytesMax: 1_048_576,

@@ -23,7 +23,7 @@ import {
   MESSAGE_LIMITS,
   NewerEntryError,
 } from '#server/log/messages.js'
-import { commands, holds, refused, same } from '../protocol/support.js'
+import { assertRejected, commands, holds, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 
 // These tests throw tens of thousands of errors, whose stack traces are not needed.
@@ -237,7 +237,7 @@ t.test('an oversized message throws RangeError on encoding, and is rejected on d
   t.throws(() => encodeForward(forward), RangeError)
   const fields = [3, 9, 5, 6, 'n1', 2, 0, Uint8Array.of(0x90)]
   const over = pack([MESSAGE.append, 3, 8, 2, 7, new Array(MESSAGE_LIMITS.entriesMax + 1).fill(fields)])
-  refused(t, () => decodeMessage(over), 'INVALID_ARGUMENT', /entries|values/)
+  assertRejected(t, () => decodeMessage(over), 'INVALID_ARGUMENT', /entries|values/)
   const most = decodeMessage(encodeMessage(append(many.slice(1))))
   t.equal(most.kind === MESSAGE.append && most.entries.length, MESSAGE_LIMITS.entriesMax)
 })
@@ -256,9 +256,10 @@ t.test('a decoding error names the problem', async (t) => {
     [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, 'text']]], /body must be bytes/],
     [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, Uint8Array.of(0x91, 0x91, 0x7f)]]], /unknown operation/],
   ]
-  for (const [fields, pattern] of cases) refused(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', pattern)
-  refused(t, () => decodeForward(pack([9, 1])), 'INVALID_ARGUMENT', /kind/)
-  refused(t, () => decodeForward(pack([FORWARD.rejection, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
+  for (const [fields, pattern] of cases)
+    assertRejected(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', pattern)
+  assertRejected(t, () => decodeForward(pack([9, 1])), 'INVALID_ARGUMENT', /kind/)
+  assertRejected(t, () => decodeForward(pack([FORWARD.rejection, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
 })
 
 t.test('a health report from 0.2.0 has no budget', async (t) => {

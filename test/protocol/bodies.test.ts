@@ -12,7 +12,7 @@ import {
   parseWatch,
 } from '@leasehold/protocol'
 import t from 'tap'
-import { NOT_WHOLE, refused } from './support.js'
+import { assertRejected, NOT_WHOLE } from './support.js'
 
 const sender = { principal: 'billing', scope: 's:00112233445566778899aabbccddeeff' }
 const acquire: readonly unknown[] = [4, 2, 500, 'billing/leader', 'host-1', 10_000, 0, 0, 0, 'http://host-1']
@@ -56,7 +56,7 @@ t.test('every invalid command field is rejected with an error that names it', as
     fieldNames.forEach((field, i) => {
       const values = typeof fields[i] === 'number' ? NOT_WHOLE : [7, true, undefined, {}, [], new Uint8Array(2)]
       for (const value of values) {
-        refused(t, () => parse(op, fields.with(i, value)), 'INVALID_ARGUMENT', new RegExp(`^${field} must be`))
+        assertRejected(t, () => parse(op, fields.with(i, value)), 'INVALID_ARGUMENT', new RegExp(`^${field} must be`))
       }
     })
   }
@@ -65,14 +65,14 @@ t.test('every invalid command field is rejected with an error that names it', as
 t.test('a fencing token of 0, -1, 1.5, 2^53 or a string is rejected', async (t) => {
   for (const token of [0, -1, 1.5, 2 ** 53, '17']) {
     for (const op of [OP.renew, OP.release]) {
-      refused(
+      assertRejected(
         t,
         () => parse(op, ['n', token]),
         'INVALID_ARGUMENT',
         /^token must be a whole number from 1 to 9007199254740991/,
       )
     }
-    refused(t, () => parse(OP.transfer, ['n', token, 'to']), 'INVALID_ARGUMENT', /^token must be/)
+    assertRejected(t, () => parse(OP.transfer, ['n', token, 'to']), 'INVALID_ARGUMENT', /^token must be/)
   }
 })
 
@@ -94,19 +94,19 @@ t.test('extra and missing fields are rejected', async (t) => {
   for (const [what, act, fields] of counted) {
     t.doesNotThrow(() => act([...fields]), what)
     const message = new RegExp(`^${what} takes ${fields.length} fields, not`)
-    refused(t, () => act([...fields, null]), 'INVALID_ARGUMENT', message)
-    if (fields.length > 0) refused(t, () => act(fields.slice(1)), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => act([...fields, null]), 'INVALID_ARGUMENT', message)
+    if (fields.length > 0) assertRejected(t, () => act(fields.slice(1)), 'INVALID_ARGUMENT', message)
   }
 })
 
 t.test("lowest must not exceed the request's own sequence number", async (t) => {
   t.doesNotThrow(() => parse(OP.revoke, [4, 4, 0, 'n']))
-  refused(t, () => parse(OP.revoke, [4, 5, 0, 'n']), 'INVALID_ARGUMENT', /^lowest must be at most seq 4, not 5$/)
-  refused(t, () => parse(OP.acquire, acquire.with(1, 5)), 'INVALID_ARGUMENT', /^lowest must be at most seq 4/)
+  assertRejected(t, () => parse(OP.revoke, [4, 5, 0, 'n']), 'INVALID_ARGUMENT', /^lowest must be at most seq 4, not 5$/)
+  assertRejected(t, () => parse(OP.acquire, acquire.with(1, 5)), 'INVALID_ARGUMENT', /^lowest must be at most seq 4/)
 })
 
 t.test('meta over 1 KiB is too large', async (t) => {
-  refused(t, () => parse(OP.acquire, acquire.with(9, 'x'.repeat(1_025))), 'TOO_LARGE', /^meta must be at most/)
+  assertRejected(t, () => parse(OP.acquire, acquire.with(9, 'x'.repeat(1_025))), 'TOO_LARGE', /^meta must be at most/)
   t.equal(parse(OP.acquire, acquire.with(9, null)).op, OP.acquire)
 })
 
@@ -121,18 +121,23 @@ t.test('queries are parsed and validated', async (t) => {
   t.equal(parseWatch(['', null, true]).pools, true)
   t.equal(parseHistory([null, null, null, 5, true]).pools, true)
   t.equal(parseUnwatch([2 ** 32 - 1]), 2 ** 32 - 1)
-  refused(t, () => parseUnwatch([2 ** 32]), 'INVALID_ARGUMENT', /^watchId must be/)
-  refused(t, () => parseGet(['a//b']), 'INVALID_ARGUMENT', /^name must not have an empty segment/)
-  refused(t, () => parseList(['', '', 1]), 'INVALID_ARGUMENT', /^after must not be empty/)
-  refused(t, () => parseList(['', null, 1_001]), 'INVALID_ARGUMENT', /^limit must be a whole number from 1 to 1000/)
-  refused(t, () => parseHistory(['a', 'b', null, 1]), 'INVALID_ARGUMENT', /^give name or prefix, not both$/)
-  refused(t, () => parseHistory([null, null, 'a b', 1]), 'INVALID_ARGUMENT', /^cursor must be 1 to 300 bytes/)
-  refused(t, () => parseWatch(['', 7]), 'INVALID_ARGUMENT', /^cursor must be a string, not 7$/)
+  assertRejected(t, () => parseUnwatch([2 ** 32]), 'INVALID_ARGUMENT', /^watchId must be/)
+  assertRejected(t, () => parseGet(['a//b']), 'INVALID_ARGUMENT', /^name must not have an empty segment/)
+  assertRejected(t, () => parseList(['', '', 1]), 'INVALID_ARGUMENT', /^after must not be empty/)
+  assertRejected(
+    t,
+    () => parseList(['', null, 1_001]),
+    'INVALID_ARGUMENT',
+    /^limit must be a whole number from 1 to 1000/,
+  )
+  assertRejected(t, () => parseHistory(['a', 'b', null, 1]), 'INVALID_ARGUMENT', /^give name or prefix, not both$/)
+  assertRejected(t, () => parseHistory([null, null, 'a b', 1]), 'INVALID_ARGUMENT', /^cursor must be 1 to 300 bytes/)
+  assertRejected(t, () => parseWatch(['', 7]), 'INVALID_ARGUMENT', /^cursor must be a string, not 7$/)
 })
 
 t.test('read operations are rejected as commands', async (t) => {
   for (const op of [OP.get, OP.list, OP.history, OP.watch, OP.unwatch, OP.time]) {
-    refused(t, () => parse(op, []), 'INVALID_ARGUMENT', new RegExp(`^operation ${op} is not a write$`))
+    assertRejected(t, () => parse(op, []), 'INVALID_ARGUMENT', new RegExp(`^operation ${op} is not a write$`))
   }
 })
 

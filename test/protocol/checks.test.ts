@@ -14,7 +14,7 @@ import {
   ProtocolError,
 } from '@leasehold/protocol'
 import t from 'tap'
-import { NOT_WHOLE, refused } from './support.js'
+import { assertRejected, NOT_WHOLE } from './support.js'
 
 const MAX = Number.MAX_SAFE_INTEGER
 const numbers: [field: string, check: (value: unknown, field?: string) => number, min: number, max: number][] = [
@@ -32,9 +32,9 @@ for (const [field, check, min, max] of numbers) {
     const message = new RegExp(`^${field} must be a whole number from ${min} to ${max}, not `)
     for (const value of [min, min + 1, max - 1, max]) t.equal(check(value), value)
     for (const value of [...NOT_WHOLE, min - 1, max + 1, Number.MIN_VALUE]) {
-      refused(t, () => check(value), 'INVALID_ARGUMENT', message)
+      assertRejected(t, () => check(value), 'INVALID_ARGUMENT', message)
     }
-    refused(t, () => check('7', 'other'), 'INVALID_ARGUMENT', /^other must be .* not the string "7"$/)
+    assertRejected(t, () => check('7', 'other'), 'INVALID_ARGUMENT', /^other must be .* not the string "7"$/)
   })
 }
 
@@ -64,13 +64,13 @@ t.test('a validation error describes the value that was given', async (t) => {
 t.test('meta is null or up to 1 KiB of UTF-8', async (t) => {
   for (const meta of [null, '', 'x'.repeat(1_024), 'é'.repeat(512), '😀'.repeat(256)]) t.equal(checkMeta(meta), meta)
   for (const meta of ['x'.repeat(1_025), 'é'.repeat(513), '😀'.repeat(257), 'x'.repeat(10_000_000)]) {
-    refused(t, () => checkMeta(meta), 'TOO_LARGE', /^meta must be at most 1024 bytes of UTF-8$/)
+    assertRejected(t, () => checkMeta(meta), 'TOO_LARGE', /^meta must be at most 1024 bytes of UTF-8$/)
   }
   for (const meta of ['\ud800', 'a\udc00b', '\udc00\ud800']) {
-    refused(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be valid Unicode/)
+    assertRejected(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be valid Unicode/)
   }
   for (const meta of [undefined, 1, {}, ['x'], true]) {
-    refused(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be a string, not/)
+    assertRejected(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be a string, not/)
   }
 })
 
@@ -79,19 +79,29 @@ t.test('an idempotency key is 1 to 255 bytes of visible ASCII', async (t) => {
     t.equal(checkIdempotencyKey(key), key)
   }
   for (const key of ['', 'k'.repeat(256), 'a b', 'a\n', '\t', 'é', '\u007f', '\u0000']) {
-    refused(t, () => checkIdempotencyKey(key), 'INVALID_ARGUMENT', /^Idempotency-Key must be 1 to 255 bytes of visible/)
+    assertRejected(
+      t,
+      () => checkIdempotencyKey(key),
+      'INVALID_ARGUMENT',
+      /^Idempotency-Key must be 1 to 255 bytes of visible/,
+    )
   }
-  refused(t, () => checkIdempotencyKey(['k']), 'INVALID_ARGUMENT', /^Idempotency-Key must be a string, not an array$/)
+  assertRejected(
+    t,
+    () => checkIdempotencyKey(['k']),
+    'INVALID_ARGUMENT',
+    /^Idempotency-Key must be a string, not an array$/,
+  )
 })
 
 t.test('only true and false are booleans, only arrays are arrays', async (t) => {
   t.equal(checkBoolean(false, 'vacant'), false)
   for (const value of [0, 1, 'true', null]) {
-    refused(t, () => checkBoolean(value, 'vacant'), 'INVALID_ARGUMENT', /^vacant must be true or false, not/)
+    assertRejected(t, () => checkBoolean(value, 'vacant'), 'INVALID_ARGUMENT', /^vacant must be true or false, not/)
   }
   t.same(checkArray([1], 'fields'), [1])
   for (const value of [{ length: 0 }, 'x', null, new Uint8Array(1)]) {
-    refused(t, () => checkArray(value, 'fields'), 'INVALID_ARGUMENT', /^fields must be an array, not/)
+    assertRejected(t, () => checkArray(value, 'fields'), 'INVALID_ARGUMENT', /^fields must be an array, not/)
   }
 })
 

@@ -4,7 +4,7 @@ import { encode } from '@msgpack/msgpack'
 import t from 'tap'
 import { OBJECTS_MAX } from '#protocol/codec/scan.js'
 import { poolMap } from '../support/pool-maps.js'
-import { refused } from './support.js'
+import { assertRejected } from './support.js'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')
 
@@ -28,7 +28,8 @@ t.test('a malformed MessagePack document is rejected', async (t) => {
     ['819001', /neither a string nor a number/],
     [`81a9${Buffer.from('__proto__').toString('hex')}01`, /__proto__/],
   ]
-  for (const [input, message] of cases) refused(t, () => unpackDocument(hex(input), 2), 'INVALID_ARGUMENT', message)
+  for (const [input, message] of cases)
+    assertRejected(t, () => unpackDocument(hex(input), 2), 'INVALID_ARGUMENT', message)
 })
 
 t.test('the number of arrays and byte strings is bounded', async (t) => {
@@ -36,8 +37,8 @@ t.test('the number of arrays and byte strings is bounded', async (t) => {
     hex(`dd${count.toString(16).padStart(8, '0')}${value.repeat(count)}`)
   t.equal(decodeCommands(many('9140', OBJECTS_MAX - 1)).length, OBJECTS_MAX - 1)
   const plain = hex(`95${`dcffff${'90'.repeat(0xffff)}`.repeat(5)}`)
-  refused(t, () => decodeCommands(many('c400', OBJECTS_MAX)), 'INVALID_ARGUMENT', /more than 262144 arrays/)
-  refused(
+  assertRejected(t, () => decodeCommands(many('c400', OBJECTS_MAX)), 'INVALID_ARGUMENT', /more than 262144 arrays/)
+  assertRejected(
     t,
     () => unpack(plain, 0, plain.length, { depthMax: 3, itemsMax: plain.length }),
     'INVALID_ARGUMENT',
@@ -54,7 +55,7 @@ t.test('JSON is checked for depth and keys', async (t) => {
     ['{"__proto__":1}', /__proto__/],
     ['{"\\x":1}', /is not JSON/],
   ]
-  for (const [text, message] of cases) refused(t, () => scanJson(text, 2), 'INVALID_ARGUMENT', message)
+  for (const [text, message] of cases) assertRejected(t, () => scanJson(text, 2), 'INVALID_ARGUMENT', message)
 })
 
 t.test('a pool map that declares more zones or workers than fit is rejected', async (t) => {
@@ -62,6 +63,6 @@ t.test('a pool map that declares more zones or workers than fit is rejected', as
   const zoneCountAt = Buffer.from(frame).indexOf('\x03\x01a')
   const workerCountAt = Buffer.from(frame).indexOf('\x0c\x05w0000')
   for (const at of [zoneCountAt, workerCountAt]) {
-    refused(t, () => decodeMap(frame.with(at, 0xff)), 'INVALID_ARGUMENT', /declares more zones or workers/)
+    assertRejected(t, () => decodeMap(frame.with(at, 0xff)), 'INVALID_ARGUMENT', /declares more zones or workers/)
   }
 })

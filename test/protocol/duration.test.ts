@@ -1,7 +1,7 @@
 import { durationMs } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { holds, refused } from './support.js'
+import { assertRejected, holds } from './support.js'
 
 t.test('durations are parsed as decimals and rounded up to milliseconds', async (t) => {
   const written: [unknown, number][] = [
@@ -60,6 +60,11 @@ t.test('an invalid duration is rejected with an error that names the field', asy
     '999999999d',
   )
   for (const value of bad) {
-    refused(t, () => durationMs(value, 'wait'), 'INVALID_ARGUMENT', /^wait must be milliseconds or a duration such as/)
+    assertRejected(
+      t,
+      () => durationMs(value, 'wait'),
+      'INVALID_ARGUMENT',
+      /^wait must be milliseconds or a duration such as/,
+    )
   }
 })

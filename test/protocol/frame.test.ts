@@ -18,7 +18,7 @@ import {
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { holds, names, naturals, refused, same, texts } from './support.js'
+import { assertRejected, holds, names, naturals, same, texts } from './support.js'
 
 const hello = {
   clientName: 'billing',
@@ -64,7 +64,12 @@ t.test('hello and welcome frames round-trip', async (t) => {
   t.same(decodeWelcome(encodeWelcome(welcome)), welcome)
   t.same(decodeWelcome(encodeWelcome({ ...welcome, leaderUrl: null })), { ...welcome, leaderUrl: null })
   for (const sessionId of ['', 'ab', `${hello.sessionId}0`, hello.sessionId.toUpperCase(), 'g'.repeat(32)]) {
-    refused(t, () => encodeHello({ ...hello, sessionId }), 'INVALID_ARGUMENT', /^sessionId must be 32 lower-case hex/)
+    assertRejected(
+      t,
+      () => encodeHello({ ...hello, sessionId }),
+      'INVALID_ARGUMENT',
+      /^sessionId must be 32 lower-case hex/,
+    )
   }
 })
 
@@ -81,7 +86,7 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     [4, 'x'.repeat(12_289), /^credential must be 1 to 12288 bytes/],
   ]
   for (const [i, value, message] of wrongHello) {
-    refused(t, () => decodeHello(frameOf(1, 1, helloFields.with(i, value))), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => decodeHello(frameOf(1, 1, helloFields.with(i, value))), 'INVALID_ARGUMENT', message)
   }
   const wrongWelcome: [number, unknown, RegExp][] = [
     [0, 9, /^version must be 1/],
@@ -97,16 +102,26 @@ t.test('an invalid handshake field is rejected with an error that names it', asy
     [6, [1, 1, 'x'], /^inFlightMax must be/],
   ]
   for (const [i, value, message] of wrongWelcome) {
-    refused(t, () => decodeWelcome(frameOf(2, 1, welcomeFields.with(i, value))), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => decodeWelcome(frameOf(2, 1, welcomeFields.with(i, value))), 'INVALID_ARGUMENT', message)
   }
-  refused(t, () => decodeHello(frameOf(1, 1, [...helloFields, 0])), 'INVALID_ARGUMENT', /^hello takes 5 fields, not 6$/)
-  refused(
+  assertRejected(
+    t,
+    () => decodeHello(frameOf(1, 1, [...helloFields, 0])),
+    'INVALID_ARGUMENT',
+    /^hello takes 5 fields, not 6$/,
+  )
+  assertRejected(
     t,
     () => decodeHello(frameOf(1, 2, helloFields)),
     'INVALID_ARGUMENT',
     /^a hello frame must have 1 message, not 2$/,
   )
-  refused(t, () => decodeHello(encodeWelcome(welcome)), 'INVALID_ARGUMENT', /^expected a hello frame, not welcome$/)
+  assertRejected(
+    t,
+    () => decodeHello(encodeWelcome(welcome)),
+    'INVALID_ARGUMENT',
+    /^expected a hello frame, not welcome$/,
+  )
 })
 
 t.test('replies round-trip, including a full page of leases', async (t) => {
@@ -137,9 +152,14 @@ t.test('malformed replies are rejected', async (t) => {
     [[[1, 1, 0, 'x']], /^fields must be an array/],
   ]
   for (const [fields, message] of bad) {
-    refused(t, () => decodeReplies(frameOf(4, 1, fields)), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => decodeReplies(frameOf(4, 1, fields)), 'INVALID_ARGUMENT', message)
   }
-  refused(t, () => decodeReplies(frameOf(4, 2, [])), 'INVALID_ARGUMENT', /^the frame has 0 messages, but declares 2$/)
+  assertRejected(
+    t,
+    () => decodeReplies(frameOf(4, 2, [])),
+    'INVALID_ARGUMENT',
+    /^the frame has 0 messages, but declares 2$/,
+  )
 })
 
 t.test('frames over the count or size limit are rejected', async (t) => {
@@ -147,9 +167,9 @@ t.test('frames over the count or size limit are rejected', async (t) => {
   t.equal(decodeReplies(encodeReplies(new Array(65_535).fill(reply))).length, 65_535)
   t.throws(() => encodeReplies(new Array(65_536).fill(reply)), { name: 'RangeError', message: /split them/ })
   const large = Buffer.concat([Buffer.from([1, 4, 0, 0]), Buffer.alloc(LIMITS.replyBytesMax)])
-  refused(t, () => decodeReplies(large), 'TOO_LARGE', /^a frame must have at most 4194304 bytes, not 4194308$/)
+  assertRejected(t, () => decodeReplies(large), 'TOO_LARGE', /^a frame must have at most 4194304 bytes, not 4194308$/)
   const largeHello = Buffer.concat([Buffer.from([1, 1, 0, 1]), Buffer.alloc(LIMITS.frameBytesMax)])
-  refused(t, () => decodeHello(largeHello), 'TOO_LARGE', /^a frame must have at most 1048576 bytes/)
+  assertRejected(t, () => decodeHello(largeHello), 'TOO_LARGE', /^a frame must have at most 1048576 bytes/)
 })
 
 t.test('pushes round-trip, and malformed ones are rejected', async (t) => {
@@ -179,18 +199,28 @@ t.test('pushes round-trip, and malformed ones are rejected', async (t) => {
     [['away', 1, null, 7], /^detail must be a string/],
   ]
   for (const [push, message] of bad) {
-    refused(t, () => decodePushes(frameOf(5, 1, [push])), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => decodePushes(frameOf(5, 1, [push])), 'INVALID_ARGUMENT', message)
   }
 })
 
 t.test('a refused frame round-trips and is validated', async (t) => {
   t.same(decodeRefused(encodeRefused(28, 'shutting down')), { code: 28, detail: 'shutting down' })
-  refused(t, () => decodeRefused(frameOf(6, 1, ['x', 'y'])), 'INVALID_ARGUMENT', /^code must be/)
-  refused(t, () => decodeRefused(frameOf(6, 1, [1, 'x'.repeat(4_097)])), 'TOO_LARGE', /^detail must be at most 4096/)
+  assertRejected(t, () => decodeRefused(frameOf(6, 1, ['x', 'y'])), 'INVALID_ARGUMENT', /^code must be/)
+  assertRejected(
+    t,
+    () => decodeRefused(frameOf(6, 1, [1, 'x'.repeat(4_097)])),
+    'TOO_LARGE',
+    /^detail must be at most 4096/,
+  )
 })
 
 t.test('reply frames may nest only two levels deeper than a request body', async (t) => {
   const nested = (depth: number): unknown => (depth === 0 ? 5 : [nested(depth - 1)])
   t.same(decodeReplies(frameOf(4, 1, [[1, 1, 0, nested(4)]])), [[1, 1, 0, nested(4)]])
-  refused(t, () => decodeReplies(frameOf(4, 1, [[1, 1, 0, nested(5)]])), 'INVALID_ARGUMENT', /nested deeper than 6/)
+  assertRejected(
+    t,
+    () => decodeReplies(frameOf(4, 1, [[1, 1, 0, nested(5)]])),
+    'INVALID_ARGUMENT',
+    /nested deeper than 6/,
+  )
 })

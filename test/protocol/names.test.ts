@@ -1,7 +1,7 @@
 import { checkName, checkPrefix, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { holds, names, refused } from './support.js'
+import { assertRejected, holds, names } from './support.js'
 
 t.test('valid names are returned unchanged', async (t) => {
   holds(
@@ -39,14 +39,14 @@ t.test('an invalid name is rejected with the field and the reason', async (t) =>
     [undefined, /^holder must be a string, not nothing$/],
     [['a'], /^holder must be a string, not an array$/],
   ]
-  for (const [value, message] of bad) refused(t, () => checkName(value, 'holder'), 'INVALID_ARGUMENT', message)
+  for (const [value, message] of bad) assertRejected(t, () => checkName(value, 'holder'), 'INVALID_ARGUMENT', message)
 })
 
 t.test('exactly the documented characters are accepted', async (t) => {
   for (let unit = 0; unit < 0x200; unit++) {
     const name = `a${String.fromCharCode(unit)}b`
     if (/^[A-Za-z0-9._:@/-]$/.test(name[1]!)) t.equal(checkName(name, 'name'), name)
-    else refused(t, () => checkName(name, 'name'), 'INVALID_ARGUMENT', /^name may only have/)
+    else assertRejected(t, () => checkName(name, 'name'), 'INVALID_ARGUMENT', /^name may only have/)
   }
 })
 
@@ -59,19 +59,19 @@ t.test('a prefix may be empty or end anywhere within a name', async (t) => {
     }),
   )
   for (const prefix of ['/', 'a//', '//a']) {
-    refused(t, () => checkPrefix(prefix, 'prefix'), 'INVALID_ARGUMENT', /^prefix must not have an empty segment/)
+    assertRejected(t, () => checkPrefix(prefix, 'prefix'), 'INVALID_ARGUMENT', /^prefix must not have an empty segment/)
   }
   for (const prefix of ['./', 'a/../b', '../']) {
-    refused(t, () => checkPrefix(prefix, 'prefix'), 'INVALID_ARGUMENT', /^prefix must not have a segment/)
+    assertRejected(t, () => checkPrefix(prefix, 'prefix'), 'INVALID_ARGUMENT', /^prefix must not have a segment/)
   }
-  refused(t, () => checkPrefix('a b', 'prefix'), 'INVALID_ARGUMENT', /not " " \(U\+0020\) at 1/)
-  refused(t, () => checkPrefix('n'.repeat(256), 'prefix'), 'INVALID_ARGUMENT', /at most 255 bytes/)
-  refused(t, () => checkPrefix({}, 'prefix'), 'INVALID_ARGUMENT', /must be a string, not an object/)
+  assertRejected(t, () => checkPrefix('a b', 'prefix'), 'INVALID_ARGUMENT', /not " " \(U\+0020\) at 1/)
+  assertRejected(t, () => checkPrefix('n'.repeat(256), 'prefix'), 'INVALID_ARGUMENT', /at most 255 bytes/)
+  assertRejected(t, () => checkPrefix({}, 'prefix'), 'INVALID_ARGUMENT', /must be a string, not an object/)
 })
 
 t.test('a long malicious name is rejected quickly', async (t) => {
   for (const text of [`${'a/'.repeat(500_000)}/`, '.'.repeat(1_000_000), `${'a.'.repeat(127)}\n`]) {
-    refused(t, () => checkName(text, 'name'), 'INVALID_ARGUMENT', /^name/)
+    assertRejected(t, () => checkName(text, 'name'), 'INVALID_ARGUMENT', /^name/)
   }
 })
 

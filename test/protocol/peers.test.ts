@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { configurations, holds, memberIds, NOT_WHOLE, refused, same } from './support.js'
+import { assertRejected, configurations, holds, memberIds, NOT_WHOLE, same } from './support.js'
 
 const three: Configuration = {
   voters: ['n1@a', 'n2@b', 'n3@c'],
@@ -30,15 +30,15 @@ t.test('memberOf extracts the member from a peer ID', async (t) => {
 })
 
 t.test('invalid member and peer IDs are rejected', async (t) => {
-  refused(t, () => checkMemberId('n1@d'), 'INVALID_ARGUMENT', /^member must not contain '@'$/)
-  refused(t, () => checkMemberId('', 'name'), 'INVALID_ARGUMENT', /^name must not be empty$/)
+  assertRejected(t, () => checkMemberId('n1@d'), 'INVALID_ARGUMENT', /^member must not contain '@'$/)
+  assertRejected(t, () => checkMemberId('', 'name'), 'INVALID_ARGUMENT', /^name must not be empty$/)
   for (const peer of ['n1', '@d', 'n1@', 'n1@d@e', '@'])
-    refused(t, () => checkPeerId(peer), 'INVALID_ARGUMENT', /^peer must be MEMBER@DIRECTORY, not "/)
+    assertRejected(t, () => checkPeerId(peer), 'INVALID_ARGUMENT', /^peer must be MEMBER@DIRECTORY, not "/)
   for (const peer of ['', 'n 1@d', 'n1@ü', `n1@${'d'.repeat(LIMITS.peerBytesMax)}`])
-    refused(t, () => checkPeerId(peer), 'INVALID_ARGUMENT', /^peer must be 1 to 320 bytes of visible ASCII/)
-  refused(t, () => checkPeerId('n/../1@d'), 'INVALID_ARGUMENT', /segment '\.' or '\.\.'/)
+    assertRejected(t, () => checkPeerId(peer), 'INVALID_ARGUMENT', /^peer must be 1 to 320 bytes of visible ASCII/)
+  assertRejected(t, () => checkPeerId('n/../1@d'), 'INVALID_ARGUMENT', /segment '\.' or '\.\.'/)
   for (const value of NOT_WHOLE.filter((one) => typeof one !== 'string'))
-    refused(t, () => checkPeerId(value), 'INVALID_ARGUMENT', /^peer must be a string/)
+    assertRejected(t, () => checkPeerId(value), 'INVALID_ARGUMENT', /^peer must be a string/)
 })
 
 t.test('a configuration round-trips, sorted by peer ID', async (t) => {
@@ -62,7 +62,7 @@ t.test("a member's new directory may be a learner alongside the old one, but bot
   const addresses = { ...three.addresses, 'n1@z': 'h1:7421' }
   t.ok(checkConfiguration({ ...three, learners: ['n1@z'], addresses }))
   const both = { ...three, voters: ['n1@a', 'n1@z', 'n2@b', 'n3@c'], addresses }
-  refused(
+  assertRejected(
     t,
     () => checkConfiguration(both),
     'INVALID_ARGUMENT',
@@ -90,7 +90,7 @@ t.test('a malformed configuration is rejected with the reason', async (t) => {
   ]
   for (const [change, message] of bad) {
     const c = { ...three, ...change }
-    refused(t, () => checkConfiguration(c), 'INVALID_ARGUMENT', message)
-    refused(t, () => configurationFields(c), 'INVALID_ARGUMENT', message, 'encoding rejects it too')
+    assertRejected(t, () => checkConfiguration(c), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => configurationFields(c), 'INVALID_ARGUMENT', message, 'encoding rejects it too')
   }
 })

@@ -35,7 +35,7 @@ import {
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { poolMap } from '../support/pool-maps.js'
-import { holds, NOT_WHOLE, refused, same } from './support.js'
+import { assertRejected, holds, NOT_WHOLE, same } from './support.js'
 
 const SPEC = checkPoolSpec({})
 const sender = { principal: 'p', scope: 's:1' }
@@ -52,7 +52,8 @@ t.test('a pool spec gets defaults for omitted fields, and round-trips', async (t
 })
 
 t.test('an invalid pool spec is rejected with an error that names the field', async (t) => {
-  const wrong = (value: unknown, message: RegExp) => refused(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', message)
+  const wrong = (value: unknown, message: RegExp) =>
+    assertRejected(t, () => checkPoolSpec(value), 'INVALID_ARGUMENT', message)
   for (const value of [null, 'x', []]) wrong(value, /^pool must be an object/)
   wrong({ size: 4 }, /^size is not a pool field$/)
   for (const shardSize of [0, -1, LIMITS.shardSizeMax + 1, ...NOT_WHOLE]) {
@@ -64,18 +65,18 @@ t.test('an invalid pool spec is rejected with an error that names the field', as
   wrong({ overlapMax: 1 }, /^overlapMax must be null in the stateless class/)
   wrong({ class: 'isolated', overlapMax: 4 }, /^overlapMax must be a whole number from 0 to 3/)
   wrong({ class: 'isolated', shardSize: 9 }, /^shardSize must be at most 8 in the isolated class$/)
-  refused(t, () => poolOfFields([4, 'stateless'], 0), 'INVALID_ARGUMENT', /^pool spec is truncated$/)
+  assertRejected(t, () => poolOfFields([4, 'stateless'], 0), 'INVALID_ARGUMENT', /^pool spec is truncated$/)
 })
 
 t.test('tenants are any string, zones are short names, and weights are integers', async (t) => {
   for (const tenant of ['a', ' ', '👩‍🚀', '\0', 'x'.repeat(255)]) t.equal(checkTenant(tenant), tenant)
-  refused(t, () => checkTenant(''), 'INVALID_ARGUMENT', /^tenant must not be empty$/)
-  refused(t, () => checkTenant('x'.repeat(10_240)), 'TOO_LARGE', /^tenant must be at most 255 bytes of UTF-8$/)
-  refused(t, () => checkTenant('\ud800'), 'INVALID_ARGUMENT', /lone surrogate/)
+  assertRejected(t, () => checkTenant(''), 'INVALID_ARGUMENT', /^tenant must not be empty$/)
+  assertRejected(t, () => checkTenant('x'.repeat(10_240)), 'TOO_LARGE', /^tenant must be at most 255 bytes of UTF-8$/)
+  assertRejected(t, () => checkTenant('\ud800'), 'INVALID_ARGUMENT', /lone surrogate/)
   t.equal(checkZone('eu-1/a'), 'eu-1/a')
-  refused(t, () => checkZone('z'.repeat(33)), 'INVALID_ARGUMENT', /^zone must be at most 32 bytes$/)
+  assertRejected(t, () => checkZone('z'.repeat(33)), 'INVALID_ARGUMENT', /^zone must be at most 32 bytes$/)
   for (const weight of [0, -1, 1_001, 0.5])
-    refused(t, () => checkWorkerWeight(weight), 'INVALID_ARGUMENT', /^weight must be/)
+    assertRejected(t, () => checkWorkerWeight(weight), 'INVALID_ARGUMENT', /^weight must be/)
 })
 
 const target = { principal: 'p', name: 'ingest' }
@@ -116,14 +117,24 @@ t.test('pool commands are parsed from the wire and round-trip through the log', 
     t.same(decodeCommands(encodeCommands([command])), [command])
     t.equal(hasPoolExtension(command), op >= OP.workerJoin && op <= OP.workerLeave && [4, 9].includes(fields.length))
     const extra = 'worker' in command && !hasPoolExtension(command) ? [1, 1] : [1]
-    refused(t, () => parseCommand(op, [...fields, ...extra], sender), 'INVALID_ARGUMENT', /takes \d+ fields, not/)
+    assertRejected(
+      t,
+      () => parseCommand(op, [...fields, ...extra], sender),
+      'INVALID_ARGUMENT',
+      /takes \d+ fields, not/,
+    )
     if (!('request' in command)) continue
     const plain = { ...command, request: null } as Command
     t.same(decodeCommands(encodeCommands([plain])), [plain])
     const keyed = { ...command, request: { ...(request as object), key: 'Key-1' } } as Command
     t.same(decodeCommands(encodeCommands([keyed])), [keyed])
   }
-  refused(t, () => parseCommand(OP.workerCheckIn, ['ingest', 'w1', 0], sender), 'INVALID_ARGUMENT', /^token must be/)
+  assertRejected(
+    t,
+    () => parseCommand(OP.workerCheckIn, ['ingest', 'w1', 0], sender),
+    'INVALID_ARGUMENT',
+    /^token must be/,
+  )
   t.same(parseShardGet(['ingest', 'ß']), { name: 'ingest', tenant: 'ß' })
   t.same(parsePoolWatch(['ingest']), { name: 'ingest', history: false })
   t.same(parsePoolWatch(['ingest', true]), { name: 'ingest', history: true })
@@ -182,7 +193,7 @@ t.test('a history follows its map in one frame of fixed size, under the same dig
   t.equal(frame.length, appendHistory({ ...map, history: NO_HISTORY }, plain).length)
   t.equal(appendHistory(poolMap(), plain), plain, 'a pool without a lookback has none')
   t.equal(historyBytesOf(SPEC), 0)
-  refused(t, () => decodeMap(frame.with(plain.length + 11, 13)), 'INVALID_ARGUMENT', /13 departures/)
+  assertRejected(t, () => decodeMap(frame.with(plain.length + 11, 13)), 'INVALID_ARGUMENT', /13 departures/)
 })
 
 t.test('a setting that is undefined has its default', async (t) => {
@@ -226,7 +237,8 @@ t.test('a truncated, corrupt or oversized map is rejected', async (t) => {
   }
   const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
   const frame = encodeMap(map, 1)
-  const bad = (bytes: Uint8Array, message: RegExp) => refused(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', message)
+  const bad = (bytes: Uint8Array, message: RegExp) =>
+    assertRejected(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', message)
   bad(frame.subarray(0, 100), /is truncated/)
   bad(frame.subarray(0, frame.length - 1), /size does not match its spec/)
   bad(encodeStates(map, frame), /wrong frame kind/)

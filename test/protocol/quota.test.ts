@@ -39,7 +39,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { refused } from './support.js'
+import { assertRejected } from './support.js'
 
 const BANDWIDTH = { tokens: 100, perMs: 1_000, burst: 200 }
 const KEYED = { ...QUOTA_DEFAULTS, bandwidths: [BANDWIDTH], perKey: true }
@@ -127,13 +127,13 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
     [spec({ plans: manyPlans(1) }), /^plans must be empty unless perKey/],
     [spec({ whenUnavailable: 'maybe' as never }), /^whenUnavailable must be deny or allow/],
   ]
-  for (const [value, message] of cases) refused(t, () => checkQuotaSpec(value), 'INVALID_ARGUMENT', message)
-  refused(t, () => checkQuotaKey(''), 'INVALID_ARGUMENT', /must not be empty/)
-  refused(t, () => checkQuotaKey('x'.repeat(10_240)), 'TOO_LARGE', /at most 255 bytes/)
+  for (const [value, message] of cases) assertRejected(t, () => checkQuotaSpec(value), 'INVALID_ARGUMENT', message)
+  assertRejected(t, () => checkQuotaKey(''), 'INVALID_ARGUMENT', /must not be empty/)
+  assertRejected(t, () => checkQuotaKey('x'.repeat(10_240)), 'TOO_LARGE', /at most 255 bytes/)
   const cut = quotaFields({ ...KEYED, keys: [['a', 'q']] }).slice(0, -1)
-  refused(t, () => quotaOfFields(cut, 0), 'INVALID_ARGUMENT', /is truncated/)
-  refused(t, () => quotaOfFields(quotaFields(spec()).slice(0, -2), 0), 'INVALID_ARGUMENT', /must be/)
-  refused(
+  assertRejected(t, () => quotaOfFields(cut, 0), 'INVALID_ARGUMENT', /is truncated/)
+  assertRejected(t, () => quotaOfFields(quotaFields(spec()).slice(0, -2), 0), 'INVALID_ARGUMENT', /must be/)
+  assertRejected(
     t,
     () => quotaOfFields([...quotaFields(spec()).slice(0, 9), 1, 2], 0),
     'INVALID_ARGUMENT',
@@ -159,23 +159,23 @@ t.test('take, draw, top and keyChange bodies are parsed and validated', async (t
   t.same(takeItem('a', 3, 'k'), { quota: 'a', cost: 3, key: 'k' })
   t.same(parseDraw(['a', 7, 5, 1, 2, 3]), { quota: 'a', wanted: 7, least: 5, tab: 1, spent: 2, returned: 3 })
   t.match(parseDraw(['a', 7, 5, 1, 2, 3, 900]), { least: 5, waitMs: 900 })
-  refused(t, () => parseDraw(['a', 7, 5, 1, 2, 3, -2]), 'INVALID_ARGUMENT', /^waitMs must be/)
+  assertRejected(t, () => parseDraw(['a', 7, 5, 1, 2, 3, -2]), 'INVALID_ARGUMENT', /^waitMs must be/)
   t.same(checkQuotaSpec({ bandwidths: KEYED.bandwidths, parent: undefined, weight: undefined }).weight, 1)
-  refused(t, () => parseDraw(['a', 7, 8, 1, 2, 3]), 'INVALID_ARGUMENT', /^least must be/)
+  assertRejected(t, () => parseDraw(['a', 7, 8, 1, 2, 3]), 'INVALID_ARGUMENT', /^least must be/)
   t.same(parseTop(['a', 20]), { name: 'a', limit: 20 })
   t.same(parseKeyChange(['a', 'k', -3, 'r']), { quota: 'a', key: 'k', tokens: -3, request: 'r' })
   t.equal(parseKeyChange(['a', 'k', null, 'r']).tokens, null)
-  refused(t, () => parseKeyChange(['a', 'k', 0.5, 'r']), 'INVALID_ARGUMENT', /^tokens must be/)
+  assertRejected(t, () => parseKeyChange(['a', 'k', 0.5, 'r']), 'INVALID_ARGUMENT', /^tokens must be/)
   for (const wrong of [
     [TAKE.all],
     [TAKE.all, 'a'],
     [TAKE.peek, 'a', 1, null, 'b', 1, null],
     [TAKE.all, ...Array(27).fill(1)],
   ])
-    refused(t, () => parseTake(wrong), 'INVALID_ARGUMENT', /^take must have 1 to 8 items/)
+    assertRejected(t, () => parseTake(wrong), 'INVALID_ARGUMENT', /^take must have 1 to 8 items/)
   for (const cost of [0, -1, 1.5, LIMITS.quotaTokensMax + 1, '1'])
-    refused(t, () => parseTake([TAKE.all, 'a', cost, null]), 'INVALID_ARGUMENT', /^cost must be/)
-  refused(t, () => parseTake([3, 'a', 1, null]), 'INVALID_ARGUMENT', /^mode must be/)
+    assertRejected(t, () => parseTake([TAKE.all, 'a', cost, null]), 'INVALID_ARGUMENT', /^cost must be/)
+  assertRejected(t, () => parseTake([3, 'a', 1, null]), 'INVALID_ARGUMENT', /^mode must be/)
   for (const op of [OP.quotaSet, OP.quotaDelete, OP.take, OP.draw, OP.quotaGet, OP.quotaList, OP.quotaTop])
     t.ok(classOf(op, 1) >= classOf(op, 2))
 })
@@ -197,7 +197,7 @@ t.test('quota commands round-trip through the log', async (t) => {
   for (const plan of ['pro', null])
     t.match(parseCommand(OP.keyPlanSet, [7, 3, 5, 'q', 'k', plan], sender), { name: 'q', key: 'k', plan, request })
   const long = [7, 3, 5, 'q', ...quotaFields(spec()), 1]
-  refused(t, () => parseCommand(OP.quotaSet, long, sender), 'INVALID_ARGUMENT', /^quotaSet takes/)
+  assertRejected(t, () => parseCommand(OP.quotaSet, long, sender), 'INVALID_ARGUMENT', /^quotaSet takes/)
 })
 
 t.test('draws round-trip in the log and between members', async (t) => {
@@ -234,7 +234,7 @@ t.test('draws round-trip in the log and between members', async (t) => {
     reports: [],
     wants: [{ quota: 'a', claims: [[1, 1, 1]] }],
   })
-  refused(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /is truncated/)
+  assertRejected(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /is truncated/)
 })
 
 t.test('waiting times are sent between members, and priorities are logged', async (t) => {

@@ -24,7 +24,7 @@ import {
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { commands, events, holds, names, naturals, refused, same } from './support.js'
+import { assertRejected, commands, events, holds, names, naturals, same } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 
@@ -118,8 +118,9 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[64, [[]]]], /nested deeper than 2/],
     [{}, /expected an array/],
   ]
-  for (const [batch, message] of bad) refused(t, () => decodeCommands(encode(batch)), 'INVALID_ARGUMENT', message)
-  refused(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /the input is empty/)
+  for (const [batch, message] of bad)
+    assertRejected(t, () => decodeCommands(encode(batch)), 'INVALID_ARGUMENT', message)
+  assertRejected(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /the input is empty/)
 })
 
 const event: AuditEvent = {
@@ -176,12 +177,12 @@ t.test('a malformed or unknown event is rejected', async (t) => {
     [14, 1, /^vacant must be true or false, not 1$/],
   ]
   for (const [i, value, message] of bad) {
-    refused(t, () => eventFromFields(fields.with(i, value)), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => eventFromFields(fields.with(i, value)), 'INVALID_ARGUMENT', message)
   }
-  refused(t, () => eventFromFields([...fields, 0]), 'INVALID_ARGUMENT', /^event takes 15 fields, not 16$/)
-  refused(t, () => chainedFromFields([...fields, 'aa', 0]), 'INVALID_ARGUMENT', /hashes must be strings/)
-  refused(t, () => chainedFromFields([...fields, 0, 'aa']), 'INVALID_ARGUMENT', /hashes must be strings/)
-  refused(t, () => chainedFromFields([]), 'INVALID_ARGUMENT', /hashes must be strings/)
+  assertRejected(t, () => eventFromFields([...fields, 0]), 'INVALID_ARGUMENT', /^event takes 15 fields, not 16$/)
+  assertRejected(t, () => chainedFromFields([...fields, 'aa', 0]), 'INVALID_ARGUMENT', /hashes must be strings/)
+  assertRejected(t, () => chainedFromFields([...fields, 0, 'aa']), 'INVALID_ARGUMENT', /hashes must be strings/)
+  assertRejected(t, () => chainedFromFields([]), 'INVALID_ARGUMENT', /hashes must be strings/)
 })
 
 t.test('a cursor round-trips, and is valid only in its own cluster', async (t) => {
@@ -190,7 +191,7 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
     fc.property(names, naturals, (id, seq) => decodeCursor(encodeCursor(id, seq), id) === seq),
   )
   t.equal(encodeCursor('c-1', 17), 'c-1.17')
-  refused(t, () => decodeCursor('c-2.17', 'c-1'), 'CURSOR_COMPACTED', /belongs to another cluster/)
+  assertRejected(t, () => decodeCursor('c-2.17', 'c-1'), 'CURSOR_COMPACTED', /belongs to another cluster/)
   const bad = [
     '',
     'c-1',
@@ -206,7 +207,12 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
   ]
   bad.push(`c-1.${'9'.repeat(17)}`, `${'c'.repeat(300)}.1`)
   for (const cursor of bad) {
-    refused(t, () => decodeCursor(cursor, 'c-1'), 'INVALID_ARGUMENT', /^cursor must be a value returned by this API/)
+    assertRejected(
+      t,
+      () => decodeCursor(cursor, 'c-1'),
+      'INVALID_ARGUMENT',
+      /^cursor must be a value returned by this API/,
+    )
   }
 })
 

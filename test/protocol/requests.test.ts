@@ -2,7 +2,7 @@ import { CLASS, CRITICALITY, encodeRefused, LIMITS, OP, RequestFrameWriter, Requ
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { holds, naturals, refused, same, texts } from './support.js'
+import { assertRejected, holds, naturals, same, texts } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 /** A frame with one acquire request that has this body. */
@@ -84,7 +84,7 @@ t.test('headers are read without their bodies', async (t) => {
   t.equal(reader.op, OP.acquire)
   t.equal(reader.workClass, CLASS.acquire)
   t.equal(reader.bodyBytes, 1)
-  refused(t, () => reader.fields(), 'INVALID_ARGUMENT', /expected an array/)
+  assertRejected(t, () => reader.fields(), 'INVALID_ARGUMENT', /expected an array/)
 })
 
 t.test('criticality round-trips and does not affect the work class', async (t) => {
@@ -113,14 +113,14 @@ t.test('a truncated frame is rejected before any of its requests is read', async
   for (let length = 0; length < frame.length; length++) {
     const message =
       length < 4 ? /^a frame must have at least 4 bytes/ : /^truncated frame: it ends within request \d of 5$/
-    refused(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', message)
+    assertRejected(t, () => reader.open(frame.subarray(0, length)), 'INVALID_ARGUMENT', message)
     t.notOk(reader.next(), 'no request is returned')
   }
   const longer = Buffer.concat([frame, Buffer.alloc(3)])
-  refused(t, () => reader.open(longer), 'INVALID_ARGUMENT', /^3 bytes follow the last of 5 requests$/)
+  assertRejected(t, () => reader.open(longer), 'INVALID_ARGUMENT', /^3 bytes follow the last of 5 requests$/)
   t.equal(reader.open(frame), 5, 'the reader accepts the next frame')
   t.ok(reader.next())
-  refused(t, () => reader.open(longer), 'INVALID_ARGUMENT', /follow the last/)
+  assertRejected(t, () => reader.open(longer), 'INVALID_ARGUMENT', /follow the last/)
   t.notOk(reader.next(), 'a rejected frame also discards the previous one')
 })
 
@@ -135,7 +135,7 @@ t.test('the reader rejects other frame kinds, other versions and garbage', async
     [hex(Buffer.from('GET / HTTP/1.1')), /^frame version 71/],
     [hex(encodeRefused(10, 'x')), /^expected a requests frame/],
   ]
-  for (const [frame, message] of bad) refused(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', message)
+  for (const [frame, message] of bad) assertRejected(t, () => reader.open(bytes(frame)), 'INVALID_ARGUMENT', message)
   t.equal(reader.open(bytes('01030000')), 0, 'an empty frame has no requests')
 })
 
@@ -145,7 +145,12 @@ t.test('a frame may hold 1,024 requests, but not 10,000', async (t) => {
   t.notOk(writer.add(OP.time, 1, 1_024, 1_000, []), 'add() returns false when the frame is full')
   t.equal(new RequestReader().open(writer.take()), 1_024)
   const many = Buffer.concat([bytes('01032710'), Buffer.alloc(10_000 * 16)])
-  refused(t, () => new RequestReader().open(many), 'TOO_LARGE', /^a frame must have at most 1024 requests, not 10000$/)
+  assertRejected(
+    t,
+    () => new RequestReader().open(many),
+    'TOO_LARGE',
+    /^a frame must have at most 1024 requests, not 10000$/,
+  )
 })
 
 t.test('a frame of exactly 1 MiB is accepted, and one byte more is rejected', async (t) => {
@@ -160,10 +165,10 @@ t.test('a frame of exactly 1 MiB is accepted, and one byte more is rejected', as
   t.equal(reader.open(frame), 1)
   t.ok(reader.next())
   t.same(reader.fields(), [fitting])
-  refused(t, () => writer.add(OP.get, 1, 1, 1_000, [`${fitting}x`]), 'TOO_LARGE', /^a request must have at most/)
+  assertRejected(t, () => writer.add(OP.get, 1, 1, 1_000, [`${fitting}x`]), 'TOO_LARGE', /^a request must have at most/)
   t.equal(writer.count, 0, 'an oversized request leaves the writer unchanged')
   const larger = Buffer.concat([frame, Buffer.alloc(1)])
-  refused(t, () => reader.open(larger), 'TOO_LARGE', /^a frame must have at most 1048576 bytes, not 1048577$/)
+  assertRejected(t, () => reader.open(larger), 'TOO_LARGE', /^a frame must have at most 1048576 bytes, not 1048577$/)
 })
 
 t.test('a frame grows from small to full without losing a byte', async (t) => {
@@ -269,18 +274,18 @@ t.test('malformed and unsupported MessagePack is rejected', async (t) => {
     ['91 a161ff', /bytes follow/],
   ]
   for (const [body, message] of bad) {
-    refused(t, () => bodyOf(bytes(body)), 'INVALID_ARGUMENT', message, body)
+    assertRejected(t, () => bodyOf(bytes(body)), 'INVALID_ARGUMENT', message, body)
   }
 })
 
 t.test('a million nested arrays are rejected without recursion', async (t) => {
-  refused(t, () => bodyOf(Buffer.alloc(1_000_000, 0x91)), 'INVALID_ARGUMENT', /nested deeper than 4/)
+  assertRejected(t, () => bodyOf(Buffer.alloc(1_000_000, 0x91)), 'INVALID_ARGUMENT', /nested deeper than 4/)
 })
 
 t.test('a body has at most 1,024 values, including arrays', async (t) => {
   t.equal(bodyOf(encode(new Array(1_023).fill(0))).length, 1_023)
-  refused(t, () => bodyOf(encode(new Array(1_024).fill(0))), 'INVALID_ARGUMENT', /more than 1024 values/)
-  refused(t, () => bodyOf(encode(new Array(600).fill([0]))), 'INVALID_ARGUMENT', /more than 1024 values/)
+  assertRejected(t, () => bodyOf(encode(new Array(1_024).fill(0))), 'INVALID_ARGUMENT', /more than 1024 values/)
+  assertRejected(t, () => bodyOf(encode(new Array(600).fill([0]))), 'INVALID_ARGUMENT', /more than 1024 values/)
 })
 
 t.test('UTF-8 validation agrees with a strict TextDecoder', async (t) => {

@@ -24,7 +24,13 @@ import type { Test } from 'tap'
 import fc from '../support/fast-check.js'
 
 /** Asserts that `act` throws a ProtocolError with this code and a matching message. */
-export function refused(t: Test, act: () => unknown, code: ErrorCode, message: RegExp, label = String(message)): void {
+export function assertRejected(
+  t: Test,
+  act: () => unknown,
+  code: ErrorCode,
+  message: RegExp,
+  label = String(message),
+): void {
   try {
     act()
   } catch (error) {
