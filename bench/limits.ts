@@ -21,9 +21,9 @@ export const BENCH = {
   sessionPendingMax: 8_192,
 
   /** Samples per baseline measurement. A repeat pools the samples of several measurements. */
-  rawSamples: 200,
-  rawWarmSamples: 30,
-  rawBytes: 100,
+  baselineSamples: 200,
+  baselineWarmSamples: 30,
+  baselineBytes: 100,
 
   readyMsMax: 60_000,
   stopMsMax: 15_000,

@@ -8,31 +8,31 @@ import { join } from 'node:path'
 import { BENCH } from './limits.js'
 import { profileDriver, profilesText } from './measure/profile.js'
 import { type Options, parseOptions, UsageError, usage } from './options.js'
-import { machineFacts } from './report/machine-info.js'
+import { machineInfo } from './report/machine-info.js'
 import { machineText, type Report, reportFiles, type ScenarioReport, scenarioText } from './report/report.js'
 import { runScenario } from './run.js'
 import { SCENARIOS } from './scenarios/index.js'
-import { inOwnProcess } from './system/isolate.js'
-import { insideNetwork, networkHere, networkMissing } from './system/network.js'
+import { runIsolated } from './system/isolate.js'
+import { currentNetwork, networkUnavailable, rerunInNetwork } from './system/network.js'
 
-const say = (text: string) => void process.stderr.write(`  ${text}\n`)
+const progress = (text: string) => void process.stderr.write(`  ${text}\n`)
 
 async function run(options: Options): Promise<number> {
-  const machine = machineFacts()
+  const machine = machineInfo()
   process.stdout.write(`${machineText(machine)}\n\n`)
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-'))
   if (options.profile !== undefined) await mkdir(options.profile, { recursive: true })
   const stopProfile = options.profile === undefined ? null : await profileDriver(options.profile)
   const reports: ScenarioReport[] = []
-  const given = { ...options, rawSamples: BENCH.rawSamples }
+  const runOptions = { ...options, baselineSamples: BENCH.baselineSamples }
   // `all` isolates each scenario in a child process, unless profiling: only this process and the servers are profiled.
-  const here = options.scenario !== 'all' || options.profile !== undefined
+  const inProcess = options.scenario !== 'all' || options.profile !== undefined
   try {
     for (const scenario of SCENARIOS) {
-      if (options.scenario === 'all' ? scenario.apart : options.scenario !== scenario.name) continue
-      const report = here
-        ? await runScenario(scenario, { ...given, network: networkHere(), say }, parent)
-        : await inOwnProcess({ scenario: scenario.name, options: given, parent })
+      if (options.scenario === 'all' ? scenario.optIn : options.scenario !== scenario.name) continue
+      const report = inProcess
+        ? await runScenario(scenario, { ...runOptions, network: currentNetwork(), progress }, parent)
+        : await runIsolated({ scenario: scenario.name, options: runOptions, parent })
       reports.push(report)
       process.stdout.write(`${scenarioText(report)}\n`)
     }
@@ -50,17 +50,17 @@ async function run(options: Options): Promise<number> {
 }
 
 async function main(argv: readonly string[]): Promise<number> {
-  const apart = SCENARIOS.filter((scenario) => scenario.apart).map(({ name }) => name)
+  const excluded = SCENARIOS.filter((scenario) => scenario.optIn).map(({ name }) => name)
   const help = usage(
     SCENARIOS.map(({ name, about }) => [name, about]),
-    apart,
+    excluded,
   )
   try {
     const options = parseOptions(
       argv,
       SCENARIOS.map(({ name }) => name),
     )
-    if (options !== null) return await (wantsNetwork(options) ? insideNetwork(NETWORK_MEMBERS) : run(options))
+    if (options !== null) return await (wantsNetwork(options) ? rerunInNetwork(NETWORK_MEMBERS) : run(options))
     process.stdout.write(`${help}\n`)
     return 0
   } catch (error) {
@@ -75,7 +75,7 @@ const NETWORK_MEMBERS = 3
 /** Whether to re-run this program inside network namespaces, so that the scenario can partition the members. */
 function wantsNetwork({ scenario, members }: Options): boolean {
   const wants = SCENARIOS.some(({ name, network }) => name === scenario && network === true)
-  return wants && members !== 1 && networkHere() === null && networkMissing() === null
+  return wants && members !== 1 && currentNetwork() === null && networkUnavailable() === null
 }
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))

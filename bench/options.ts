@@ -23,12 +23,12 @@ export class UsageError extends Error {
   override readonly name = 'UsageError'
 }
 
-export function usage(scenarios: readonly (readonly [string, string])[], apart: readonly string[]): string {
+export function usage(scenarios: readonly (readonly [string, string])[], excluded: readonly string[]): string {
   return [
     'Usage: npm run bench -- SCENARIO [--seconds S] [--repeats N] [--json FILE] [--markdown FILE] [--members 1 or 3] [--assert] [--profile DIR] [--shrink N]',
     '',
     ...scenarios.map(([name, about]) => `  ${name.padEnd(8)} ${about}`),
-    `  all      all of the above in order, except ${apart.join(', ')}`,
+    `  all      all of the above in order, except ${excluded.join(', ')}`,
     '',
     `--seconds S      measured seconds per load (default ${BENCH.secondsDefault}), after a warm-up half as long (contend: equally long)`,
     `--repeats N      runs per scenario, each with its own baseline; medians are reported (default ${BENCH.repeats} or 1, by scenario)`,
@@ -41,7 +41,7 @@ export function usage(scenarios: readonly (readonly [string, string])[], apart: 
   ].join('\n')
 }
 
-function numberOf(text: string | undefined, flag: string, bounds: [number, number, boolean], problems: string[]) {
+function parseNumber(text: string | undefined, flag: string, bounds: [number, number, boolean], problems: string[]) {
   if (text === undefined) return undefined
   const [min, max, whole] = bounds
   const value = /^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : Number.NaN
@@ -90,9 +90,9 @@ export function parseOptions(argv: readonly string[], scenarios: readonly string
     problems.push(`--members: expects 1 or 3, got "${members}"`)
   if (typeof values.assert === 'string') problems.push('--assert: takes no value')
 
-  const seconds = numberOf(text('seconds'), 'seconds', [0.1, BENCH.secondsMax, false], problems)
-  const repeats = numberOf(text('repeats'), 'repeats', [1, BENCH.repeatsMax, true], problems)
-  const shrink = numberOf(text('shrink'), 'shrink', [1, 10_000, true], problems)
+  const seconds = parseNumber(text('seconds'), 'seconds', [0.1, BENCH.secondsMax, false], problems)
+  const repeats = parseNumber(text('repeats'), 'repeats', [1, BENCH.repeatsMax, true], problems)
+  const shrink = parseNumber(text('shrink'), 'shrink', [1, 10_000, true], problems)
   const json = text('json')
   const markdown = text('markdown')
   const profile = text('profile')

@@ -3,9 +3,9 @@
  * closes everything that it opened, even on failure.
  */
 
-import { RawLimits } from './measure/baseline.js'
+import { Baseline } from './measure/baseline.js'
 import { type Repeat, type ScenarioReport, scenarioReport } from './report/report.js'
-import type { Picture } from './report/svg-chart.js'
+import type { Chart } from './report/svg-chart.js'
 import type { Scenario } from './scenario.js'
 import { Cluster } from './system/cluster.js'
 import type { Network } from './system/network.js'
@@ -21,17 +21,22 @@ export interface RunOptions {
   readonly network: Network | null
   readonly profile: string | undefined
   /** Samples per baseline measurement. */
-  readonly rawSamples: number
-  readonly say: (text: string) => void
+  readonly baselineSamples: number
+  readonly progress: (text: string) => void
 }
 
 /** The notes and charts of a scenario, collected over all repeats. */
-interface Shown {
+interface Annotations {
   readonly notes: Set<string>
-  readonly pictures: Map<string, Picture>
+  readonly charts: Map<string, Chart>
 }
 
-async function runOnce(scenario: Scenario, options: RunOptions, parent: string, shown: Shown): Promise<Repeat> {
+async function runOnce(
+  scenario: Scenario,
+  options: RunOptions,
+  parent: string,
+  annotations: Annotations,
+): Promise<Repeat> {
   const clusters: Cluster[] = []
   const members = options.members ?? scenario.members ?? 1
   const network = scenario.network === true && members > 1 ? options.network : null
@@ -40,37 +45,37 @@ async function runOnce(scenario: Scenario, options: RunOptions, parent: string, 
     clusters.push(cluster)
     return cluster
   }
-  const raw = await RawLimits.open(parent)
+  const baseline = await Baseline.open(parent)
   try {
-    await raw.measure(options.rawSamples)
+    await baseline.measure(options.baselineSamples)
     const figures = await scenario.run({
       seconds: options.seconds,
       shrink: options.shrink,
-      measureRaw: () => raw.measure(options.rawSamples),
+      measureBaseline: () => baseline.measure(options.baselineSamples),
       members,
       network,
       parent,
       startCluster,
       startServer: async () => (await startCluster()).leader(),
-      note: (text) => void shown.notes.add(text),
-      draw: (picture) => void shown.pictures.set(picture.title, picture),
-      say: (text) => options.say(`${scenario.name}: ${text}`),
+      note: (text) => void annotations.notes.add(text),
+      addChart: (chart) => void annotations.charts.set(chart.title, chart),
+      progress: (text) => options.progress(`${scenario.name}: ${text}`),
     })
-    await raw.measure(options.rawSamples)
-    return { raw: raw.take(), figures }
+    await baseline.measure(options.baselineSamples)
+    return { baseline: baseline.take(), figures }
   } finally {
     await Promise.all(clusters.map((cluster) => cluster.close()))
-    await raw.close()
+    await baseline.close()
   }
 }
 
 /** `parent` is the directory for the servers' data and the baseline's LevelDB. */
 export async function runScenario(scenario: Scenario, options: RunOptions, parent: string): Promise<ScenarioReport> {
   const repeats: Repeat[] = []
-  const shown: Shown = { notes: new Set(), pictures: new Map() }
+  const annotations: Annotations = { notes: new Set(), charts: new Map() }
   const count = options.repeats ?? scenario.repeats
-  for (let i = 0; i < count; i++) repeats.push(await runOnce(scenario, options, parent, shown))
+  for (let i = 0; i < count; i++) repeats.push(await runOnce(scenario, options, parent, annotations))
   const { name, about } = scenario
-  const [notes, pictures] = [[...shown.notes], [...shown.pictures.values()]]
+  const [notes, pictures] = [[...annotations.notes], [...annotations.charts.values()]]
   return scenarioReport({ scenario: name, about, seconds: options.seconds, notes, pictures }, repeats)
 }

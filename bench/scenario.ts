@@ -1,7 +1,7 @@
 /** The interface that a benchmark scenario implements, and the context that it runs in. */
 
 import type { Figure } from './report/report.js'
-import type { Picture } from './report/svg-chart.js'
+import type { Chart } from './report/svg-chart.js'
 import type { Cluster } from './system/cluster.js'
 import type { Network } from './system/network.js'
 import type { ServerProcess } from './system/server.js'
@@ -11,7 +11,7 @@ export interface Bench {
   /** Divisor for the scenario's large sizes. */
   readonly shrink: number
   /** Takes extra baseline samples, besides those before and after each repeat. Call it only between loads. */
-  measureRaw(): Promise<void>
+  measureBaseline(): Promise<void>
   /** Cluster size: 1 or 3. */
   readonly members: number
   /** Partitions the members. Null if the machine does not support it or the scenario did not request it. */
@@ -28,9 +28,9 @@ export interface Bench {
   /** Adds a note on the method under the table. Duplicates appear once. */
   note(text: string): void
   /** Adds a chart to the Markdown report. It replaces an earlier repeat's chart with the same title. */
-  draw(picture: Picture): void
+  addChart(chart: Chart): void
   /** Prints a progress line. */
-  say(text: string): void
+  progress(text: string): void
 }
 
 export interface Scenario {
@@ -43,7 +43,7 @@ export interface Scenario {
   /** Runs the members in network namespaces that can be partitioned, if the machine supports it. */
   readonly network?: boolean
   /** Runs only when named, not as part of `all`. */
-  readonly apart?: boolean
+  readonly optIn?: boolean
   /** Runs one repeat. Must return the same figure names in the same order each time. */
   run(bench: Bench): Promise<Figure[]>
 }

@@ -9,7 +9,7 @@ import { setPriority } from 'node:os'
 import tls from 'node:tls'
 import { type Client, createClient, type Lease } from '@leasehold/client'
 
-export interface GuestsAsked {
+export interface BurstConfig {
   readonly urls: readonly string[]
   /** This process's client numbers, unique across all processes. Clients connect in this order. */
   readonly numbers: readonly number[]
@@ -17,13 +17,13 @@ export interface GuestsAsked {
   readonly curve?: string | undefined
 }
 /** `withinMs`: connect all clients, spread evenly over this time. `cut`: destroy all their connections. */
-export type GuestsTask = { readonly withinMs: number } | 'cut'
+export type BurstTask = { readonly withinMs: number } | 'cut'
 
-export interface GuestsTold {
+export interface BurstStats {
   /** For each client that succeeded: time from its scheduled start (or the cut) to its acquire (or renewal). */
-  readonly tookMs: readonly number[]
+  readonly latenciesMs: readonly number[]
   /** The errors of the clients that failed. */
-  readonly troubles: readonly string[]
+  readonly errors: readonly string[]
   /** Number of connection attempts. */
   readonly dials: number
   /** How far behind schedule the last client started. */
@@ -32,7 +32,7 @@ export interface GuestsTold {
 
 /** Longer than the scenario, so that no lease expires while its holder is idle. */
 const TTL = '1h'
-const PATIENCE = '60s'
+const REQUEST_TIMEOUT = '60s'
 
 // Real clients run on other machines and take no CPU from the members.
 setPriority(10)
@@ -55,16 +55,16 @@ const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 /** Created before the burst: real clients would each have their own CPU for that. */
 const clients: (readonly [name: string, client: Client])[] = []
 
-async function prepare({ urls: endpoints, numbers, curve }: GuestsAsked): Promise<void> {
+async function prepare({ urls: endpoints, numbers, curve }: BurstConfig): Promise<void> {
   if (curve !== undefined) tls.DEFAULT_ECDH_CURVE = curve
   // Clients in one process share a TLS context if they name the same CA.
   const { NODE_EXTRA_CA_CERTS: ca } = process.env
   const options = { endpoints, ...(ca !== undefined && { tls: { ca } }) }
   // Warm up the JIT on both sides.
   for (let round = 0; round < numbers.length / 50; round++) {
-    const some = Array.from({ length: 10 }, (_, i) => createClient({ ...options, name: `early-${i}` }))
+    const warmUpClients = Array.from({ length: 10 }, (_, i) => createClient({ ...options, name: `early-${i}` }))
     await Promise.all(
-      some.map(async (client, i) => {
+      warmUpClients.map(async (client, i) => {
         const lease = await client.acquire(`bench/early/${process.pid}/${i}`)
         await lease.renew()
         await lease.release()
@@ -74,18 +74,18 @@ async function prepare({ urls: endpoints, numbers, curve }: GuestsAsked): Promis
   }
   for (const number of numbers) {
     const name = `guest-${number}`
-    clients.push([name, createClient({ ...options, name, timeout: PATIENCE })])
+    clients.push([name, createClient({ ...options, name, timeout: REQUEST_TIMEOUT })])
   }
 }
 
-async function come([name, client]: (typeof clients)[number]): Promise<void> {
+async function acquireLease([name, client]: (typeof clients)[number]): Promise<void> {
   const lease = await client.acquire(`bench/${name}`, { ttl: TTL })
   // A client stays connected while a lease's lost signal is in use.
   lease.lostSignal()
   leases.push(lease)
 }
 
-class Sights {
+class StatsCollector {
   readonly #tookMs: number[] = []
   readonly #troubles: string[] = []
   readonly #dialsBefore = dials
@@ -93,41 +93,41 @@ class Sights {
   lateMs = 0
 
   add(startMs: number, served: Promise<void>): void {
-    const well = () => void this.#tookMs.push(performance.now() - startMs)
-    const badly = (error: Error) => void this.#troubles.push(`${error.name}: ${error.message}`)
-    this.#all.push(served.then(well, badly))
+    const onSuccess = () => void this.#tookMs.push(performance.now() - startMs)
+    const onError = (error: Error) => void this.#troubles.push(`${error.name}: ${error.message}`)
+    this.#all.push(served.then(onSuccess, onError))
   }
 
-  async told(): Promise<GuestsTold> {
+  async collect(): Promise<BurstStats> {
     await Promise.all(this.#all)
-    const [tookMs, troubles, lateMs] = [this.#tookMs, this.#troubles, this.lateMs]
-    return { tookMs, troubles, lateMs, dials: dials - this.#dialsBefore }
+    const [latenciesMs, errors, lateMs] = [this.#tookMs, this.#troubles, this.lateMs]
+    return { latenciesMs, errors, lateMs, dials: dials - this.#dialsBefore }
   }
 }
 
-async function arrive(withinMs: number): Promise<GuestsTold> {
-  const seen = new Sights()
+async function connectAll(withinMs: number): Promise<BurstStats> {
+  const stats = new StatsCollector()
   const startMs = performance.now()
   for (const [i, client] of clients.entries()) {
     const dueMs = startMs + (i * withinMs) / clients.length
     if (performance.now() < dueMs) await sleep(dueMs - performance.now())
-    seen.lateMs = performance.now() - dueMs
-    seen.add(dueMs, come(client))
+    stats.lateMs = performance.now() - dueMs
+    stats.add(dueMs, acquireLease(client))
   }
-  return seen.told()
+  return stats.collect()
 }
 
-function cut(): Promise<GuestsTold> {
-  const seen = new Sights()
+function cut(): Promise<BurstStats> {
+  const stats = new StatsCollector()
   for (const socket of sockets) socket.destroy()
   const cutMs = performance.now()
-  for (const lease of leases) seen.add(cutMs, lease.renew())
-  return seen.told()
+  for (const lease of leases) stats.add(cutMs, lease.renew())
+  return stats.collect()
 }
 
-process.on('message', async (message: GuestsAsked | GuestsTask) => {
+process.on('message', async (message: BurstConfig | BurstTask) => {
   if (message === 'cut') process.send!(await cut())
-  else if ('withinMs' in message) process.send!(await arrive(message.withinMs))
+  else if ('withinMs' in message) process.send!(await connectAll(message.withinMs))
   else {
     await prepare(message)
     process.send!('ready')

@@ -2,7 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import type { GuestsAsked, GuestsTask, GuestsTold } from './connection-burst.child.js'
+import type { BurstConfig, BurstStats, BurstTask } from './connection-burst.child.js'
 
 const MAIN = fileURLToPath(new URL('./connection-burst.child.js', import.meta.url))
 const PROCESSES = 2
@@ -24,36 +24,34 @@ export class ConnectionBurst {
 
   /** Resolves once all clients are created and ready to connect. */
   static async start(urls: readonly string[], count: number, curve?: string): Promise<ConnectionBurst> {
-    const guests = new ConnectionBurst()
+    const burst = new ConnectionBurst()
     const all = Array.from({ length: count }, (_, i) => i)
     const numbersOf = (process: number) => all.filter((number) => number % PROCESSES === process)
-    await Promise.all(
-      guests.#children.map((child, i) => guests.#request(child, { urls, numbers: numbersOf(i), curve })),
-    )
-    return guests
+    await Promise.all(burst.#children.map((child, i) => burst.#request(child, { urls, numbers: numbersOf(i), curve })))
+    return burst
   }
 
   /** Connects all clients evenly over `withinMs`. Resolves once each has acquired its lease or given up. */
-  come(withinMs: number): Promise<GuestsTold> {
+  connect(withinMs: number): Promise<BurstStats> {
     return this.#runTask({ withinMs })
   }
 
   /** Cuts all connections at once. Resolves once each client has renewed its lease or given up. */
-  cut(): Promise<GuestsTold> {
+  cut(): Promise<BurstStats> {
     return this.#runTask('cut')
   }
 
-  async #request(child: ChildProcess, message: GuestsAsked | GuestsTask): Promise<unknown> {
-    const answer = once(child, 'message')
+  async #request(child: ChildProcess, message: BurstConfig | BurstTask): Promise<unknown> {
+    const reply = once(child, 'message')
     child.send(message)
-    return (await Promise.race([answer, this.#exited]))[0]
+    return (await Promise.race([reply, this.#exited]))[0]
   }
 
-  async #runTask(task: GuestsTask): Promise<GuestsTold> {
-    const all = (await Promise.all(this.#children.map((child) => this.#request(child, task)))) as GuestsTold[]
+  async #runTask(task: BurstTask): Promise<BurstStats> {
+    const all = (await Promise.all(this.#children.map((child) => this.#request(child, task)))) as BurstStats[]
     return {
-      tookMs: all.flatMap(({ tookMs }) => tookMs),
-      troubles: all.flatMap(({ troubles }) => troubles),
+      latenciesMs: all.flatMap(({ latenciesMs }) => latenciesMs),
+      errors: all.flatMap(({ errors }) => errors),
       dials: all.reduce((sum, { dials }) => sum + dials, 0),
       lateMs: Math.max(...all.map(({ lateMs }) => lateMs)),
     }

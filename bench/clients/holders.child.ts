@@ -8,10 +8,10 @@ import { get as getOverTls } from 'node:https'
 import { ERRORS, OK } from '@leasehold/protocol'
 import { Latency, type Percentiles } from '../measure/latency.js'
 import { wallMs } from '../measure/wall-clock.js'
-import { Redialed, urlsFrom } from '../raw/reconnecting-session.js'
+import { ReconnectingSession, rotateUrls } from '../raw/reconnecting-session.js'
 import { LATE } from '../raw/session.js'
 
-export interface HoldersAsked {
+export interface HoldersConfig {
   readonly urls: readonly string[]
   readonly count: number
   readonly ttlMs: number
@@ -20,7 +20,7 @@ export interface HoldersAsked {
 }
 
 /** Statistics since the previous report. */
-export interface HoldersTold {
+export interface HoldersStats {
   /** Time from when a renewal was due until it succeeded, including retries. */
   readonly renewals: Percentiles
   readonly rejections: number
@@ -35,16 +35,16 @@ export interface HoldersTold {
 }
 
 const SESSIONS = 100
-const PATIENCE_MS = 1_000
+const TIMEOUT_MS = 1_000
 const HEALTH_EVERY_MS = 250
 const HEALTH_MS_MAX = 1_000
 const PROBE_EVERY_MS = 50
-const AGAIN_MS = 50
+const RETRY_MS = 50
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 const between = ([from, to]: readonly [number, number]) => from + Math.random() * (to - from)
 
-class Sights {
+class StatsCollector {
   renewals = new Latency()
   health = new Latency()
   rejections = 0
@@ -53,132 +53,142 @@ class Sights {
   missed = 0
   probes: [number, number | null][] = []
 
-  told(): HoldersTold {
+  snapshot(): HoldersStats {
     const { rejections, late, lost, missed, probes } = this
     const [renewals, health] = [this.renewals.percentiles(), this.health.percentiles()]
     return { renewals, rejections, late, lost, health, missed, probes }
   }
 }
-let seen = new Sights()
+let stats = new StatsCollector()
 
 /** Sends one request, and resolves with the reply's code and fields. */
-function asked(ask: (answer: (code: number, fields: readonly unknown[]) => void) => void) {
+function call(send: (reply: (code: number, fields: readonly unknown[]) => void) => void) {
   return new Promise<readonly [number, readonly unknown[]]>((resolve) => {
-    ask((code, fields) => resolve([code, fields]))
+    send((code, fields) => resolve([code, fields]))
   })
 }
 
 /** Counts a failed attempt, and returns the delay before the retry. */
-function pauseMs(code: number, fields: readonly unknown[]): number {
-  if (code === LATE) seen.late++
-  if (code !== ERRORS.OVERLOADED.wire) return AGAIN_MS
-  seen.rejections++
+function backoffMs(code: number, fields: readonly unknown[]): number {
+  if (code === LATE) stats.late++
+  if (code !== ERRORS.OVERLOADED.wire) return RETRY_MS
+  stats.rejections++
   return fields[1] as number
 }
 
-async function acquired(line: Redialed, name: string, ttlMs: number): Promise<number> {
+async function acquire(connection: ReconnectingSession, name: string, ttlMs: number): Promise<number> {
   for (;;) {
-    const [code, fields] = await asked((answer) => line.session.acquire(name, 'holder', ttlMs, answer))
+    const [code, fields] = await call((reply) => connection.session.acquire(name, 'holder', ttlMs, reply))
     if (code === OK) return fields[0] as number
-    await sleep(pauseMs(code, fields))
+    await sleep(backoffMs(code, fields))
   }
 }
 
 /** Holds one lease for the life of the process, and acquires it again if it is lost. */
-async function hold(line: Redialed, name: string, { ttlMs, renewMs }: HoldersAsked, held: () => void): Promise<void> {
+async function hold(
+  connection: ReconnectingSession,
+  name: string,
+  { ttlMs, renewMs }: HoldersConfig,
+  onHeld: () => void,
+): Promise<void> {
   for (let first = true; ; first = false) {
-    let token = await acquired(line, name, ttlMs)
+    let token = await acquire(connection, name, ttlMs)
     let endsMs = performance.now() + ttlMs
-    if (first) held()
+    if (first) onHeld()
     // Stagger the first renewals: real holders do not all start at the same time.
     await sleep(first ? Math.random() * renewMs[1] : between(renewMs))
     while (token !== 0) {
       const dueMs = performance.now()
-      const renewed = await renew(line, name, token, ttlMs)
+      const renewed = await renew(connection, name, token, ttlMs)
       if (renewed === null || performance.now() > endsMs) {
-        seen.lost++
+        stats.lost++
         token = 0
         continue
       }
       endsMs = renewed
-      seen.renewals.record(performance.now() - dueMs)
+      stats.renewals.record(performance.now() - dueMs)
       await sleep(between(renewMs))
     }
   }
 }
 
 /** Returns the lease's new expiry time, or null if the lease was lost. */
-async function renew(line: Redialed, name: string, token: number, ttlMs: number): Promise<number | null> {
+async function renew(
+  connection: ReconnectingSession,
+  name: string,
+  token: number,
+  ttlMs: number,
+): Promise<number | null> {
   for (;;) {
     const sentMs = performance.now()
-    const [code, fields] = await asked((answer) => line.session.renew(name, token, answer))
+    const [code, fields] = await call((reply) => connection.session.renew(name, token, reply))
     if (code === OK) return sentMs + ttlMs
     if (code === ERRORS.LEASE_LOST.wire || code === ERRORS.LEASE_NOT_FOUND.wire) return null
-    await sleep(pauseMs(code, fields))
+    await sleep(backoffMs(code, fields))
   }
 }
 
 /** Requests /healthz on a new connection each time, as supervisors do. */
-function lives(url: string): void {
+function checkHealth(url: string): void {
   const startMs = performance.now()
-  let over = false
-  const end = (well: boolean) => {
-    if (over) return
-    over = true
-    if (well) seen.health.record(performance.now() - startMs)
-    else seen.missed++
+  let finished = false
+  const end = (ok: boolean) => {
+    if (finished) return
+    finished = true
+    if (ok) stats.health.record(performance.now() - startMs)
+    else stats.missed++
   }
-  const ask = url.startsWith('https:') ? getOverTls : get
-  const request = ask(`${url}/healthz`, { agent: false, timeout: HEALTH_MS_MAX }, (answer) => {
-    answer.resume()
-    answer.once('end', () => end(answer.statusCode === 200 && performance.now() - startMs <= HEALTH_MS_MAX))
+  const send = url.startsWith('https:') ? getOverTls : get
+  const request = send(`${url}/healthz`, { agent: false, timeout: HEALTH_MS_MAX }, (reply) => {
+    reply.resume()
+    reply.once('end', () => end(reply.statusCode === 200 && performance.now() - startMs <= HEALTH_MS_MAX))
   })
   request.once('timeout', () => request.destroy())
   request.once('error', () => end(false))
 }
 
-async function probe(line: Redialed, name: string): Promise<void> {
+async function probe(connection: ReconnectingSession, name: string): Promise<void> {
   const [atMs, startMs] = [wallMs(), performance.now()]
-  const [code, fields] = await asked((answer) => line.session.acquire(name, 'probe', PATIENCE_MS, answer))
+  const [code, fields] = await call((reply) => connection.session.acquire(name, 'probe', TIMEOUT_MS, reply))
   if (code === OK) {
-    const [released] = await asked((answer) => line.session.release(name, fields[0] as number, answer))
+    const [released] = await call((reply) => connection.session.release(name, fields[0] as number, reply))
     if (released === OK) {
-      seen.probes.push([atMs, performance.now() - startMs])
+      stats.probes.push([atMs, performance.now() - startMs])
       return
     }
   }
-  seen.probes.push([atMs, null])
+  stats.probes.push([atMs, null])
 }
 
-async function begin(told: HoldersAsked): Promise<void> {
-  const { urls, count } = told
-  const dial = (name: string, i: number) => Redialed.open(urlsFrom(urls, i), name, PATIENCE_MS)
-  const lines = await Promise.all(
+async function start(config: HoldersConfig): Promise<void> {
+  const { urls, count } = config
+  const dial = (name: string, i: number) => ReconnectingSession.open(rotateUrls(urls, i), name, TIMEOUT_MS)
+  const connections = await Promise.all(
     Array.from({ length: Math.min(SESSIONS, count) }, (_, i) => dial(`bench-holders-${i}`, i)),
   )
   const probes = await Promise.all(urls.map((_, i) => dial(`bench-probe-${i}`, i)))
   await new Promise<void>((resolve) => {
     let left = count
     for (let i = 0; i < count; i++)
-      void hold(lines[i % lines.length]!, `bench/holders/${i}`, told, () => {
+      void hold(connections[i % connections.length]!, `bench/holders/${i}`, config, () => {
         if (--left === 0) resolve()
       })
   })
-  setInterval(() => urls.forEach(lives), HEALTH_EVERY_MS)
-  let turn = 0
+  setInterval(() => urls.forEach(checkHealth), HEALTH_EVERY_MS)
+  let round = 0
   setInterval(() => {
-    turn++
-    for (const [i, line] of probes.entries()) void probe(line, `bench/probe/${i}/${turn}`)
+    round++
+    for (const [i, connection] of probes.entries()) void probe(connection, `bench/probe/${i}/${round}`)
   }, PROBE_EVERY_MS)
 }
 
-process.on('message', async (message: HoldersAsked | 'report') => {
+process.on('message', async (message: HoldersConfig | 'report') => {
   if (message === 'report') {
-    process.send!(seen.told())
-    seen = new Sights()
+    process.send!(stats.snapshot())
+    stats = new StatsCollector()
     return
   }
-  await begin(message)
+  await start(message)
   process.send!('ready')
 })
 process.once('disconnect', () => process.exit(0))

@@ -2,7 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import type { HoldersAsked, HoldersTold } from './holders.child.js'
+import type { HoldersConfig, HoldersStats } from './holders.child.js'
 
 const MAIN = fileURLToPath(new URL('./holders.child.js', import.meta.url))
 
@@ -20,21 +20,21 @@ export class Holders {
   }
 
   /** Resolves once all leases are held. */
-  static async start(asked: HoldersAsked): Promise<Holders> {
+  static async start(config: HoldersConfig): Promise<Holders> {
     const holders = new Holders()
-    await holders.#request(asked)
+    await holders.#request(config)
     return holders
   }
 
   /** Returns the statistics since the previous call. */
-  async told(): Promise<HoldersTold> {
-    return (await this.#request('report')) as HoldersTold
+  async takeStats(): Promise<HoldersStats> {
+    return (await this.#request('report')) as HoldersStats
   }
 
-  async #request(message: HoldersAsked | 'report'): Promise<unknown> {
-    const answer = once(this.#child, 'message')
+  async #request(message: HoldersConfig | 'report'): Promise<unknown> {
+    const reply = once(this.#child, 'message')
     this.#child.send(message)
-    return (await Promise.race([answer, this.#exited]))[0]
+    return (await Promise.race([reply, this.#exited]))[0]
   }
 
   close(): void {
@@ -43,18 +43,18 @@ export class Holders {
 }
 
 /** A member has recovered after this many consecutive good probes. */
-const IN_A_ROW = 10
+const RECOVERY_PROBES = 10
 
 /**
  * Time from `sinceMs` to the start of the first run of good probes, or NaN if there is none. A probe is good if it took
  * at most `thresholdMs`. Probes of several members are interleaved, so the last member to recover decides.
  */
-export function backAfterMs(probes: HoldersTold['probes'], sinceMs: number, soonMs: number): number {
+export function recoveryMs(probes: HoldersStats['probes'], sinceMs: number, thresholdMs: number): number {
   const after = probes.filter(([atMs]) => atMs >= sinceMs).sort(([a], [b]) => a - b)
   let good = 0
   for (const [i, [, tookMs]] of after.entries()) {
-    good = tookMs !== null && tookMs <= soonMs ? good + 1 : 0
-    if (good === IN_A_ROW) return after[i - IN_A_ROW + 1]![0] - sinceMs
+    good = tookMs !== null && tookMs <= thresholdMs ? good + 1 : 0
+    if (good === RECOVERY_PROBES) return after[i - RECOVERY_PROBES + 1]![0] - sinceMs
   }
   return Number.NaN
 }

@@ -8,7 +8,7 @@ const USED_EVERY_MS = 500
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
-export class Keepers {
+export class LibraryHolders {
   /** Leases that had ended when their holder tried to use them. */
   lost = 0
   readonly #clients: readonly Client[]
@@ -20,18 +20,18 @@ export class Keepers {
   }
 
   /** Resolves once all leases are held. */
-  static async start(urls: readonly string[], count: number): Promise<Keepers> {
+  static async start(urls: readonly string[], count: number): Promise<LibraryHolders> {
     const clients = Array.from({ length: Math.min(CLIENTS, count) }, (_, i) =>
       createClient({ endpoints: urls, name: `bench-keeper-${i}` }),
     )
-    const keepers = new Keepers(clients)
+    const holders = new LibraryHolders(clients)
     const take = async (i: number): Promise<[Client, Lease]> => {
       const client = clients[i % clients.length]!
       return [client, await client.acquire(`bench/keepers/${i}`, { ttl: TTL })]
     }
     const held = await Promise.all(Array.from({ length: count }, (_, i) => take(i)))
-    keepers.#loops = held.map(([client, lease]) => keepers.#hold(client, lease))
-    return keepers
+    holders.#loops = held.map(([client, lease]) => holders.#hold(client, lease))
+    return holders
   }
 
   async #hold(client: Client, first: Lease): Promise<void> {

@@ -7,13 +7,13 @@ import { randomBytes } from 'node:crypto'
 import { decodeMap, encodeHello, FRAME_KIND, OP, openFrame, RequestFrameWriter } from '@leasehold/protocol'
 import WebSocket from 'ws'
 
-export interface WatchersAsked {
+export interface WatchersConfig {
   readonly urls: readonly string[]
   readonly pool: string
   readonly count: number
 }
 
-export interface WatchersTold {
+export interface WatchersStats {
   readonly frames: number
   readonly bytes: number
   /** Estimate of the server's socket writes: frames that reach a client together count as one. */
@@ -27,38 +27,38 @@ export interface WatchersTold {
 const DEADLINE_MS = 30_000
 const RETRY_MS = 2_000
 
-const told = { frames: 0, bytes: 0, reads: 0, open: 0, dials: 0 }
+const stats = { frames: 0, bytes: 0, reads: 0, open: 0, dials: 0 }
 const versions = new Map<number, { clients: number; lastMs: number }>()
 
-function watch({ urls, pool }: WatchersAsked, number: number): void {
+function watch({ urls, pool }: WatchersConfig, number: number): void {
   let at = number
   let readMs = 0
-  let known = 0
+  let latestVersion = 0
   const dial = () => {
-    told.dials++
+    stats.dials++
     const url = urls[at++ % urls.length]!
     const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, { perMessageDeflate: false })
     const sessionId = randomBytes(16).toString('hex')
     socket.on('open', () => {
-      told.open++
+      stats.open++
       socket.send(encodeHello({ clientName: `w${number}`, sessionId, lowestUnanswered: 1, credential: null }))
       const writer = new RequestFrameWriter()
       writer.add(OP.poolWatch, 1, 1, DEADLINE_MS, [pool])
       socket.send(writer.take())
-      socket.once('close', () => told.open--)
+      socket.once('close', () => stats.open--)
     })
     socket.on('message', (data: Buffer) => {
       const { kind } = openFrame(data)
       if (kind !== FRAME_KIND.map && kind !== FRAME_KIND.states) return
-      told.frames++
-      told.bytes += data.length
+      stats.frames++
+      stats.bytes += data.length
       const nowMs = Date.now()
-      if (nowMs - readMs > 5) told.reads++
+      if (nowMs - readMs > 5) stats.reads++
       readMs = nowMs
       if (kind !== FRAME_KIND.map) return
       const { version } = decodeMap(data).map
-      if (version <= known) return
-      known = version
+      if (version <= latestVersion) return
+      latestVersion = version
       const seen = versions.get(version) ?? { clients: 0, lastMs: 0 }
       versions.set(version, { clients: seen.clients + 1, lastMs: nowMs })
     })
@@ -68,12 +68,12 @@ function watch({ urls, pool }: WatchersAsked, number: number): void {
   dial()
 }
 
-process.on('message', (asked: WatchersAsked | 'report') => {
-  if (asked !== 'report') {
-    for (let i = 0; i < asked.count; i++) setTimeout(() => watch(asked, i), (i * 4_000) / asked.count)
+process.on('message', (message: WatchersConfig | 'report') => {
+  if (message !== 'report') {
+    for (let i = 0; i < message.count; i++) setTimeout(() => watch(message, i), (i * 4_000) / message.count)
     return
   }
   const all = [...versions].map(([version, { clients, lastMs }]) => [version, clients, lastMs] as const)
-  process.send!({ ...told, versions: all } satisfies WatchersTold)
+  process.send!({ ...stats, versions: all } satisfies WatchersStats)
 })
 process.once('disconnect', () => process.exit(0))

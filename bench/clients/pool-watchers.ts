@@ -2,7 +2,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import type { WatchersAsked, WatchersTold } from './pool-watchers.child.js'
+import type { WatchersConfig, WatchersStats } from './pool-watchers.child.js'
 
 const MAIN = fileURLToPath(new URL('./pool-watchers.child.js', import.meta.url))
 const READY_MS_MAX = 120_000
@@ -15,12 +15,12 @@ export class PoolWatchers {
   readonly #exited: Promise<never>
   readonly count: number
 
-  constructor(asked: WatchersAsked, processes: number) {
-    const each = Math.ceil(asked.count / processes)
+  constructor(config: WatchersConfig, processes: number) {
+    const each = Math.ceil(config.count / processes)
     this.count = each * processes
     this.#children = Array.from({ length: processes }, () => {
       const child = fork(MAIN, { stdio: 'inherit' })
-      child.send({ ...asked, count: each })
+      child.send({ ...config, count: each })
       return child
     })
     this.#exited = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
@@ -30,15 +30,15 @@ export class PoolWatchers {
   }
 
   /** Returns the totals over all processes. */
-  async told(): Promise<WatchersTold> {
+  async stats(): Promise<WatchersStats> {
     const all = await Promise.all(
       this.#children.map(async (child) => {
-        const answer = once(child, 'message')
+        const reply = once(child, 'message')
         child.send('report')
-        return (await Promise.race([answer, this.#exited]))[0] as WatchersTold
+        return (await Promise.race([reply, this.#exited]))[0] as WatchersStats
       }),
     )
-    const sum = (of: (one: WatchersTold) => number) => all.reduce((total, one) => total + of(one), 0)
+    const sum = (select: (one: WatchersStats) => number) => all.reduce((total, one) => total + select(one), 0)
     return {
       frames: sum(({ frames }) => frames),
       bytes: sum(({ bytes }) => bytes),
@@ -50,10 +50,10 @@ export class PoolWatchers {
   }
 
   /** Waits until all clients have this map version or a later one. Returns when the last got it (`Date.now()`). */
-  async lastToHave(version: number): Promise<number> {
+  async waitForVersion(version: number): Promise<number> {
     const untilMs = Date.now() + READY_MS_MAX
     for (;;) {
-      const { versions } = await this.told()
+      const { versions } = await this.stats()
       const later = versions.filter(([one]) => one >= version)
       const clients = later.reduce((total, [, count]) => total + count, 0)
       if (clients >= this.count) return Math.max(...later.map(([, , lastMs]) => lastMs))

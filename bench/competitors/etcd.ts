@@ -9,10 +9,10 @@ import { join } from 'node:path'
 import type { Done, Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
 import { freePorts } from '../system/ports.js'
-import { PEER_MEMBERS, type Peer, type PeerCluster } from './competitor.js'
-import { Grpc } from './grpc.js'
-import { Program, untilReady } from './process.js'
-import { fieldOf, message } from './protobuf.js'
+import { COMPETITOR_MEMBERS, type Competitor, type CompetitorCluster } from './competitor.js'
+import { GrpcClient } from './grpc.js'
+import { CompetitorProcess, waitUntilReady } from './process.js'
+import { message, readField } from './protobuf.js'
 
 const TTL_S = 60
 const RPC = {
@@ -32,110 +32,115 @@ function putIfNew(key: string, lease: number): Uint8Array {
   return message([1, compare], [2, message([2, put])])
 }
 
-class EtcdCluster implements PeerCluster {
-  readonly #processes: readonly Program[]
+class EtcdCluster implements CompetitorCluster {
+  readonly #processes: readonly CompetitorProcess[]
   readonly #folder: string
-  readonly #connections: readonly Grpc[]
+  readonly #clients: readonly GrpcClient[]
   /** The next lease ID. The driver chooses IDs so that they fit in a JavaScript number. */
   #nextLeaseId = 1_000_000
 
-  constructor(programs: readonly Program[], folder: string, links: readonly Grpc[]) {
-    this.#processes = programs
+  constructor(processes: readonly CompetitorProcess[], folder: string, clients: readonly GrpcClient[]) {
+    this.#processes = processes
     this.#folder = folder
-    this.#connections = links
+    this.#clients = clients
   }
 
   cycles(label: string): Unit {
     return (slot: number, done: Done) => {
-      const link = this.#connections[slot % this.#connections.length]!
+      const grpc = this.#clients[slot % this.#clients.length]!
       const lease = this.#nextLeaseId++
-      this.#grant(link, lease, (granted) => {
+      this.#grant(grpc, lease, (granted) => {
         if (!granted) return done(false)
-        link.call(RPC.txn, putIfNew(`${label}/${lease}`, lease), (reply) => {
-          if (reply === null || fieldOf(reply, 2) !== 1n) return done(false)
-          link.call(RPC.revoke, message([1, lease]), (revoked) => done(revoked !== null))
+        grpc.call(RPC.txn, putIfNew(`${label}/${lease}`, lease), (reply) => {
+          if (reply === null || readField(reply, 2) !== 1n) return done(false)
+          grpc.call(RPC.revoke, message([1, lease]), (revoked) => done(revoked !== null))
         })
       })
     }
   }
 
-  #grant(link: Grpc, lease: number, done: (ok: boolean) => void): void {
-    link.call(RPC.grant, message([1, TTL_S], [2, lease]), (reply) => done(reply !== null))
+  #grant(grpc: GrpcClient, lease: number, done: (ok: boolean) => void): void {
+    grpc.call(RPC.grant, message([1, TTL_S], [2, lease]), (reply) => done(reply !== null))
   }
 
   async renewals(count: number): Promise<Unit> {
     const first = this.#nextLeaseId
     this.#nextLeaseId += count
-    const linkOf = (n: number) => n % this.#connections.length
-    await fill(count, 64, (n, done) => this.#grant(this.#connections[linkOf(n)]!, first + n, done))
+    const clientIndex = (n: number) => n % this.#clients.length
+    await fill(count, 64, (n, done) => this.#grant(this.#clients[clientIndex(n)]!, first + n, done))
     const waiting = new Map<number, Done>()
-    const streams = this.#connections.map((link) =>
-      link.stream(RPC.keepAlive, (reply) => {
-        const lease = Number(fieldOf(reply, 2) ?? 0n)
+    const streams = this.#clients.map((grpc) =>
+      grpc.stream(RPC.keepAlive, (reply) => {
+        const lease = Number(readField(reply, 2) ?? 0n)
         const done = waiting.get(lease)
         waiting.delete(lease)
-        done?.(Number(fieldOf(reply, 3) ?? 0n) > 0)
+        done?.(Number(readField(reply, 3) ?? 0n) > 0)
       }),
     )
     let next = 0
     return (_slot: number, done: Done) => {
       const n = next++ % count
       waiting.set(first + n, done)
-      streams[linkOf(n)]!(message([1, first + n]))
+      streams[clientIndex(n)]!(message([1, first + n]))
     }
   }
 
   async close(): Promise<void> {
-    for (const link of this.#connections) link.close()
-    await Promise.all(this.#processes.map((program) => program.close()))
+    for (const grpc of this.#clients) grpc.close()
+    await Promise.all(this.#processes.map((server) => server.close()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
 /** Returns the leader's client URL, or null if there is no leader yet. */
-async function leaderOf(urls: readonly string[]): Promise<string | null> {
+async function findLeader(urls: readonly string[]): Promise<string | null> {
   for (const url of urls) {
-    const link = await Grpc.open(url)
-    const status = await new Promise<Buffer | null>((resolve) => link.call(RPC.status, message(), resolve))
-    link.close()
-    const header = status === null ? undefined : fieldOf(status, 1)
+    const grpc = await GrpcClient.open(url)
+    const status = await new Promise<Buffer | null>((resolve) => grpc.call(RPC.status, message(), resolve))
+    grpc.close()
+    const header = status === null ? undefined : readField(status, 1)
     if (status === null || !(header instanceof Uint8Array)) continue
-    const leader = fieldOf(status, 4)
-    if (leader !== undefined && leader === fieldOf(header, 2)) return url
+    const leader = readField(status, 4)
+    if (leader !== undefined && leader === readField(header, 2)) return url
   }
   return null
 }
 
-export const etcd: Peer = {
+export const etcd: Competitor = {
   name: 'etcd',
   about:
     "etcd: Debian's etcd-server with default settings, gRPC over Node's HTTP/2 to the leader. A cycle is LeaseGrant + Txn + LeaseRevoke; a renewal is a LeaseKeepAlive.",
-  missing: () => (spawnSync('etcd', ['--version']).status === 0 ? null : 'etcd is not installed (Debian: etcd-server)'),
+  unavailableReason: () =>
+    spawnSync('etcd', ['--version']).status === 0 ? null : 'etcd is not installed (Debian: etcd-server)',
   async start(parent, connections) {
     const folder = await mkdtemp(join(parent, 'etcd-'))
-    const ports = await freePorts(2 * PEER_MEMBERS)
-    const members = Array.from({ length: PEER_MEMBERS }, (_, i) => ({
+    const ports = await freePorts(2 * COMPETITOR_MEMBERS)
+    const members = Array.from({ length: COMPETITOR_MEMBERS }, (_, i) => ({
       name: `e${i + 1}`,
       client: `http://127.0.0.1:${ports[2 * i]}`,
       peer: `http://127.0.0.1:${ports[2 * i + 1]}`,
     }))
     const cluster = members.map(({ name, peer }) => `${name}=${peer}`).join(',')
-    const programs = members.map(({ name, client, peer }) => {
+    const processes = members.map(({ name, client, peer }) => {
       const listen = ['--listen-client-urls', client, '--advertise-client-urls', client, '--listen-peer-urls', peer]
-      const join_ = ['--initial-advertise-peer-urls', peer, '--initial-cluster', cluster]
-      return new Program('etcd', ['--name', name, '--data-dir', join(folder, name), ...listen, ...join_], folder)
+      const bootstrap = ['--initial-advertise-peer-urls', peer, '--initial-cluster', cluster]
+      return new CompetitorProcess(
+        'etcd',
+        ['--name', name, '--data-dir', join(folder, name), ...listen, ...bootstrap],
+        folder,
+      )
     })
-    const links: Grpc[] = []
+    const clients: GrpcClient[] = []
     try {
       let leader: string | null = null
-      await untilReady(programs, async () => {
-        leader = await leaderOf(members.map(({ client }) => client))
+      await waitUntilReady(processes, async () => {
+        leader = await findLeader(members.map(({ client }) => client))
         return leader !== null
       })
-      for (let i = 0; i < connections; i++) links.push(await Grpc.open(leader!))
-      return new EtcdCluster(programs, folder, links)
+      for (let i = 0; i < connections; i++) clients.push(await GrpcClient.open(leader!))
+      return new EtcdCluster(processes, folder, clients)
     } catch (error) {
-      await new EtcdCluster(programs, folder, links).close()
+      await new EtcdCluster(processes, folder, clients).close()
       throw error
     }
   },

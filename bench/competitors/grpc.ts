@@ -8,7 +8,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:h
 const HEAD_BYTES = 5
 const MESSAGE_BYTES_MAX = 1 << 20
 
-function framed(message: Uint8Array): Buffer {
+function encodeFrame(message: Uint8Array): Buffer {
   const frame = Buffer.alloc(HEAD_BYTES + message.length)
   frame.writeUInt32BE(message.length, 1)
   frame.set(message, HEAD_BYTES)
@@ -16,10 +16,10 @@ function framed(message: Uint8Array): Buffer {
 }
 
 /** Splits a byte stream into messages. */
-class Frames {
+class FrameDecoder {
   #rest: Buffer = Buffer.alloc(0)
 
-  take(chunk: Buffer): Buffer[] {
+  push(chunk: Buffer): Buffer[] {
     const messages: Buffer[] = []
     let bytes = this.#rest.length === 0 ? chunk : Buffer.concat([this.#rest, chunk])
     while (bytes.length >= HEAD_BYTES) {
@@ -34,7 +34,7 @@ class Frames {
   }
 }
 
-export class Grpc {
+export class GrpcClient {
   readonly #session: ClientHttp2Session
 
   private constructor(session: ClientHttp2Session) {
@@ -42,7 +42,7 @@ export class Grpc {
     session.on('error', () => session.destroy())
   }
 
-  static async open(url: string): Promise<Grpc> {
+  static async open(url: string): Promise<GrpcClient> {
     const session = connect(url)
     try {
       await once(session, 'connect')
@@ -50,7 +50,7 @@ export class Grpc {
       session.destroy()
       throw error
     }
-    return new Grpc(session)
+    return new GrpcClient(session)
   }
 
   #stream(path: string): ClientHttp2Stream {
@@ -63,13 +63,13 @@ export class Grpc {
   }
 
   /** Makes a unary call. Calls `onReply` once, with the reply or with null on failure. */
-  call(path: string, message: Uint8Array, answer: (reply: Buffer | null) => void): void {
+  call(path: string, message: Uint8Array, onReply: (reply: Buffer | null) => void): void {
     const stream = this.#stream(path)
-    const frames = new Frames()
+    const frames = new FrameDecoder()
     let reply: Buffer | null = null
     let status = ''
     stream.on('data', (chunk: Buffer) => {
-      for (const one of frames.take(chunk)) reply = one
+      for (const payload of frames.push(chunk)) reply = payload
     })
     stream.on('response', (headers) => {
       status = String(headers['grpc-status'] ?? status)
@@ -78,25 +78,25 @@ export class Grpc {
       status = String(headers['grpc-status'] ?? status)
     })
     stream.on('error', () => {})
-    stream.on('close', () => answer(status === '0' ? reply : null))
-    stream.end(framed(message))
+    stream.on('close', () => onReply(status === '0' ? reply : null))
+    stream.end(encodeFrame(message))
   }
 
   /** Opens a stream and returns its send function. Calls `received` with each incoming message. */
   stream(path: string, received: (message: Buffer) => void): (message: Uint8Array) => void {
     const stream = this.#stream(path)
-    const frames = new Frames()
+    const frames = new FrameDecoder()
     stream.on('data', (chunk: Buffer) => {
-      for (const one of frames.take(chunk)) received(one)
+      for (const payload of frames.push(chunk)) received(payload)
     })
     stream.on('error', () => {})
-    let gathered: Buffer[] = []
+    let outgoing: Buffer[] = []
     return (message) => {
-      gathered.push(framed(message))
-      if (gathered.length > 1) return
+      outgoing.push(encodeFrame(message))
+      if (outgoing.length > 1) return
       queueMicrotask(() => {
-        stream.write(Buffer.concat(gathered))
-        gathered = []
+        stream.write(Buffer.concat(outgoing))
+        outgoing = []
       })
     }
   }

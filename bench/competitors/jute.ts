@@ -44,13 +44,13 @@ class Writer {
 }
 
 /** `error` is 0 on success, 1 if the connection was lost, and otherwise the server's error code. */
-export type Answer = (error: number) => void
+export type ReplyCallback = (error: number) => void
 
-export class ZooSession {
+export class ZooKeeperSession {
   readonly #socket: Socket
   #rest: Buffer = Buffer.alloc(0)
   #xid = 1
-  #pending = new Map<number, Answer>()
+  #pending = new Map<number, ReplyCallback>()
   #outgoing: Buffer[] = []
   #onHandshake: () => void = () => {}
   #open = false
@@ -66,37 +66,37 @@ export class ZooSession {
   }
 
   /** Rejects if the server closes the connection during the handshake, which it does until it is serving. */
-  static async open(port: number): Promise<ZooSession> {
+  static async open(port: number): Promise<ZooKeeperSession> {
     const socket = connect(port, '127.0.0.1')
     await once(socket, 'connect')
-    const session = new ZooSession(socket)
-    const greeted = new Promise<void>((resolve, reject) => {
+    const session = new ZooKeeperSession(socket)
+    const handshake = new Promise<void>((resolve, reject) => {
       session.#onHandshake = resolve
       socket.once('close', () => reject(new Error('ZooKeeper closed the connection during the handshake')))
     })
     socket.write(new Writer(64).int(0).long(0n).int(SESSION_MS).long(0n).bytes(new Uint8Array(16)).frame())
-    await greeted
+    await handshake
     return session
   }
 
-  createEphemeral(path: string, answer: Answer): void {
-    const writer = this.#request(OP.create, path.length + 64, answer)
+  createEphemeral(path: string, onReply: ReplyCallback): void {
+    const writer = this.#request(OP.create, path.length + 64, onReply)
     writer.text(path).text('x').int(1).int(ALL_PERMISSIONS).text('world').text('anyone').int(EPHEMERAL)
     this.#write(writer.frame())
   }
 
-  remove(path: string, answer: Answer): void {
+  remove(path: string, onReply: ReplyCallback): void {
     this.#write(
-      this.#request(OP.remove, path.length + 32, answer)
+      this.#request(OP.remove, path.length + 32, onReply)
         .text(path)
         .int(ANY_VERSION)
         .frame(),
     )
   }
 
-  #request(op: number, bytesMax: number, answer: Answer): Writer {
+  #request(op: number, bytesMax: number, onReply: ReplyCallback): Writer {
     const xid = this.#xid++
-    this.#pending.set(xid, answer)
+    this.#pending.set(xid, onReply)
     return new Writer(bytesMax).int(xid).int(op)
   }
 
@@ -128,14 +128,14 @@ export class ZooSession {
   }
 
   #reply(xid: number, error: number): void {
-    const answer = this.#pending.get(xid)
+    const onReply = this.#pending.get(xid)
     this.#pending.delete(xid)
-    answer?.(error)
+    onReply?.(error)
   }
 
   #onClose(): void {
     clearInterval(this.#pings)
-    for (const answer of this.#pending.values()) answer(1)
+    for (const onReply of this.#pending.values()) onReply(1)
     this.#pending.clear()
   }
 

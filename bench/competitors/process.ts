@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { BENCH } from '../limits.js'
 
-export class Program {
+export class CompetitorProcess {
   readonly #child: ChildProcess
   #output = ''
   #closed = false
@@ -31,18 +31,21 @@ export class Program {
     if (this.#closed) return
     this.#closed = true
     if (!this.alive) return
-    const gone = once(this.#child, 'exit')
+    const exited = once(this.#child, 'exit')
     this.#child.kill('SIGKILL')
-    await gone
+    await exited
   }
 }
 
 /** Polls `ready` until it returns true. Throws, with the processes' output, on timeout or if one of them exits. */
-export async function untilReady(programs: readonly Program[], ready: () => Promise<boolean>): Promise<void> {
+export async function waitUntilReady(
+  processes: readonly CompetitorProcess[],
+  ready: () => Promise<boolean>,
+): Promise<void> {
   const untilMs = performance.now() + BENCH.readyMsMax
-  while (performance.now() < untilMs && programs.every(({ alive }) => alive)) {
+  while (performance.now() < untilMs && processes.every(({ alive }) => alive)) {
     if (await ready().catch(() => false)) return
     await new Promise((resolve) => setTimeout(resolve, 50))
   }
-  throw new Error(`the competitor did not become ready:\n${programs.map(({ lastOutput }) => lastOutput).join('\n')}`)
+  throw new Error(`the competitor did not become ready:\n${processes.map(({ lastOutput }) => lastOutput).join('\n')}`)
 }

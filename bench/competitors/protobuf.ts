@@ -8,7 +8,7 @@ const FIXED64 = 1
 const BYTES = 2
 const FIXED32 = 5
 
-export type Field = readonly [number: number, value: number | string | Uint8Array]
+export type Field = readonly [number, value: number | string | Uint8Array]
 
 /** Encodes the fields in the given order. */
 export function message(...fields: readonly Field[]): Uint8Array {
@@ -34,7 +34,7 @@ function varint(out: number[], value: number): void {
 }
 
 /** Returns the first field with this number, if any: a varint as a bigint, any other type as its bytes. */
-export function fieldOf(bytes: Uint8Array, wanted: number): bigint | Uint8Array | undefined {
+export function readField(bytes: Uint8Array, wanted: number): bigint | Uint8Array | undefined {
   let at = 0
   const next = (): bigint => {
     let [value, shift] = [0n, 0n]

@@ -8,7 +8,7 @@ import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import type { Done, Unit } from '../load/driver.js'
 import { freePorts } from '../system/ports.js'
-import { Program, untilReady } from './process.js'
+import { CompetitorProcess, waitUntilReady } from './process.js'
 
 const REDIS = '/usr/bin/redis-server'
 const CRLF = '\r\n'
@@ -30,7 +30,7 @@ return admitted`
 /** One RESP connection. Parses only single-line replies: integers, simple strings and bulk strings. */
 class Connection {
   readonly #socket: Socket
-  readonly #pending: ((answer: string) => void)[] = []
+  readonly #pending: ((onReply: string) => void)[] = []
   #head = 0
   #out = ''
   #text = ''
@@ -54,11 +54,11 @@ class Connection {
     })
   }
 
-  ask(words: readonly string[], answer: (text: string) => void): void {
-    this.#pending.push(answer)
+  send(args: readonly string[], onReply: (text: string) => void): void {
+    this.#pending.push(onReply)
     if (this.#out === '') queueMicrotask(this.#flush)
-    let command = `*${words.length}${CRLF}`
-    for (const word of words) command += `$${Buffer.byteLength(word)}${CRLF}${word}${CRLF}`
+    let command = `*${args.length}${CRLF}`
+    for (const arg of args) command += `$${Buffer.byteLength(arg)}${CRLF}${arg}${CRLF}`
     this.#out += command
   }
 
@@ -84,19 +84,19 @@ class Connection {
 }
 
 export class RedisBuckets {
-  readonly #process: Program
+  readonly #process: CompetitorProcess
   readonly #folder: string
   readonly #connections: readonly Connection[]
   readonly #script: string
 
-  private constructor(program: Program, folder: string, connections: readonly Connection[], script: string) {
-    this.#process = program
+  private constructor(server: CompetitorProcess, folder: string, connections: readonly Connection[], script: string) {
+    this.#process = server
     this.#folder = folder
     this.#connections = connections
     this.#script = script
   }
 
-  static missing(): string | null {
+  static unavailableReason(): string | null {
     return existsSync(REDIS) ? null : 'Redis is not installed (Debian: redis-server)'
   }
 
@@ -104,30 +104,30 @@ export class RedisBuckets {
     const folder = await mkdtemp(join(parent, 'redis-'))
     const [port] = (await freePorts(1)) as [number]
     const flags = ['--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--save', '']
-    const program = new Program(REDIS, [...flags, '--appendonly', 'yes', '--appendfsync', 'everysec'], folder)
+    const server = new CompetitorProcess(REDIS, [...flags, '--appendonly', 'yes', '--appendfsync', 'everysec'], folder)
     const connections: Connection[] = []
     try {
-      await untilReady([program], async () => {
+      await waitUntilReady([server], async () => {
         while (connections.length < count) connections.push(await Connection.open(port))
         return true
       })
-      const script = await new Promise<string>((resolve) => connections[0]!.ask(['SCRIPT', 'LOAD', BUCKET], resolve))
-      return new RedisBuckets(program, folder, connections, script)
+      const script = await new Promise<string>((resolve) => connections[0]!.send(['SCRIPT', 'LOAD', BUCKET], resolve))
+      return new RedisBuckets(server, folder, connections, script)
     } catch (error) {
       for (const connection of connections) connection.close()
-      await program.close()
+      await server.close()
       await rm(folder, { recursive: true, force: true })
       throw error
     }
   }
 
   /** Each unit is one rate-limit decision, on the bucket that `key` names. */
-  takes(key: (turn: number) => string, ratePerS: number, burst: number): Unit {
-    let turn = 0
+  takes(key: (n: number) => string, ratePerS: number, burst: number): Unit {
+    let n = 0
     const [rate, full] = [String(ratePerS), String(burst)]
     return (slot: number, done: Done) => {
-      const words = ['EVALSHA', this.#script, '1', key(turn++), rate, full, '1']
-      this.#connections[slot % this.#connections.length]!.ask(words, (text) => done(text === '1' || text === '0'))
+      const args = ['EVALSHA', this.#script, '1', key(n++), rate, full, '1']
+      this.#connections[slot % this.#connections.length]!.send(args, (text) => done(text === '1' || text === '0'))
     }
   }
 

@@ -9,21 +9,21 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import type { Done, Unit } from '../load/driver.js'
 import { freePorts } from '../system/ports.js'
-import { PEER_MEMBERS, type Peer, type PeerCluster } from './competitor.js'
-import { ZooSession } from './jute.js'
-import { Program, untilReady } from './process.js'
+import { COMPETITOR_MEMBERS, type Competitor, type CompetitorCluster } from './competitor.js'
+import { ZooKeeperSession } from './jute.js'
+import { CompetitorProcess, waitUntilReady } from './process.js'
 
 const JAR = '/usr/share/java/zookeeper.jar'
 const JAVA = '/usr/bin/java'
 
-class ZooCluster implements PeerCluster {
-  readonly #processes: readonly Program[]
+class ZooKeeperCluster implements CompetitorCluster {
+  readonly #processes: readonly CompetitorProcess[]
   readonly #folder: string
-  readonly #sessions: readonly ZooSession[]
+  readonly #sessions: readonly ZooKeeperSession[]
   #next = 0
 
-  constructor(programs: readonly Program[], folder: string, sessions: readonly ZooSession[]) {
-    this.#processes = programs
+  constructor(processes: readonly CompetitorProcess[], folder: string, sessions: readonly ZooKeeperSession[]) {
+    this.#processes = processes
     this.#folder = folder
     this.#sessions = sessions
   }
@@ -45,12 +45,12 @@ class ZooCluster implements PeerCluster {
 
   async close(): Promise<void> {
     for (const session of this.#sessions) session.close()
-    await Promise.all(this.#processes.map((program) => program.close()))
+    await Promise.all(this.#processes.map((server) => server.close()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
-function leads(port: number): Promise<boolean> {
+function isLeader(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => socket.end('srvr'))
     let text = ''
@@ -69,7 +69,7 @@ interface Member {
   readonly election: number
 }
 
-async function startMember(member: Member, all: readonly Member[], folder: string): Promise<Program> {
+async function startMember(member: Member, all: readonly Member[], folder: string): Promise<CompetitorProcess> {
   const data = join(folder, `z${member.id}`)
   await mkdir(data)
   await writeFile(join(data, 'myid'), `${member.id}\n`)
@@ -88,37 +88,37 @@ async function startMember(member: Member, all: readonly Member[], folder: strin
   await writeFile(file, `${lines.join('\n')}\n`)
   const main = 'org.apache.zookeeper.server.quorum.QuorumPeerMain'
   const flags = ['-Xmx512m', '-Dzookeeper.admin.enableServer=false', '-Dzookeeper.jmx.log4j.disable=true']
-  return new Program(JAVA, [...flags, '-cp', JAR, main, file], folder)
+  return new CompetitorProcess(JAVA, [...flags, '-cp', JAR, main, file], folder)
 }
 
-export const zookeeper: Peer = {
+export const zookeeper: Competitor = {
   name: 'zookeeper',
   about:
     "zookeeper: Debian's zookeeper with its example configuration, jute over TCP to the leader. A cycle is an ephemeral create + delete; there is no per-node renewal.",
-  missing: () =>
+  unavailableReason: () =>
     existsSync(JAR) && existsSync(JAVA) ? null : 'ZooKeeper is not installed (Debian: zookeeper and a JRE)',
   async start(parent, connections) {
     const folder = await mkdtemp(join(parent, 'zookeeper-'))
-    const ports = await freePorts(3 * PEER_MEMBERS)
-    const members = Array.from({ length: PEER_MEMBERS }, (_, i) => {
+    const ports = await freePorts(3 * COMPETITOR_MEMBERS)
+    const members = Array.from({ length: COMPETITOR_MEMBERS }, (_, i) => {
       const [client, quorum, election] = ports.slice(3 * i, 3 * i + 3) as [number, number, number]
       return { id: i + 1, client, quorum, election }
     })
-    const programs = await Promise.all(members.map((member) => startMember(member, members, folder)))
-    const sessions: ZooSession[] = []
+    const processes = await Promise.all(members.map((member) => startMember(member, members, folder)))
+    const sessions: ZooKeeperSession[] = []
     try {
       let leader = 0
-      await untilReady(programs, async () => {
-        for (const { client } of members) if (await leads(client)) leader = client
+      await waitUntilReady(processes, async () => {
+        for (const { client } of members) if (await isLeader(client)) leader = client
         return leader > 0
       })
-      await untilReady(programs, async () => {
-        while (sessions.length < connections) sessions.push(await ZooSession.open(leader))
+      await waitUntilReady(processes, async () => {
+        while (sessions.length < connections) sessions.push(await ZooKeeperSession.open(leader))
         return true
       })
-      return new ZooCluster(programs, folder, sessions)
+      return new ZooKeeperCluster(processes, folder, sessions)
     } catch (error) {
-      await new ZooCluster(programs, folder, sessions).close()
+      await new ZooKeeperCluster(processes, folder, sessions).close()
       throw error
     }
   },

@@ -31,7 +31,7 @@ export const realTiming: Timing = {
 /** One nanosecond: the tolerance for floating-point error when comparing times. */
 const NS_MS = 1e-6
 
-interface Shape {
+interface LoadOptions {
   readonly unit: Unit
   /** Names of the possible kinds of result. Each gets its own latency histogram. */
   readonly kinds?: readonly string[]
@@ -41,10 +41,10 @@ interface Shape {
   /** Called for every measured unit, with times from `timing`. `kind` is undefined if the unit never finished. */
   readonly observe?: (intendedMs: number, latencyMs: number, ok: boolean, kind?: number) => void
 }
-export interface ClosedShape extends Shape {
+export interface ClosedLoopOptions extends LoadOptions {
   readonly inFlight: number
 }
-export interface OpenShape extends Shape {
+export interface OpenLoopOptions extends LoadOptions {
   readonly ratePerS: number
   /** Maximum units in flight. Further units wait for a slot, and the wait counts toward their latency. */
   readonly inFlightMax: number
@@ -94,7 +94,7 @@ class Slots {
   readonly #byEnd: boolean
   readonly #onFree: (slot: number) => void
   readonly #unit: Unit
-  readonly #observe: Shape['observe']
+  readonly #observe: LoadOptions['observe']
   readonly #timing: Timing
   readonly #kinds: readonly string[]
   readonly #byKind: Latency[]
@@ -107,15 +107,15 @@ class Slots {
   #ended = 0
   #unfinished = 0
 
-  constructor(count: number, shape: Shape, timing: Timing, window: Window, freed: (slot: number) => void) {
+  constructor(count: number, options: LoadOptions, timing: Timing, window: Window, onFree: (slot: number) => void) {
     this.#fromMs = window.fromMs
     this.#untilMs = window.untilMs
     this.#byEnd = window.byEnd
-    this.#onFree = freed
-    this.#unit = shape.unit
-    this.#observe = shape.observe
+    this.#onFree = onFree
+    this.#unit = options.unit
+    this.#observe = options.observe
     this.#timing = timing
-    this.#kinds = shape.kinds ?? []
+    this.#kinds = options.kinds ?? []
     this.#byKind = this.#kinds.map(() => new Latency())
     this.intendedMs = new Float64Array(count)
     this.#busy = new Uint8Array(count)
@@ -184,55 +184,55 @@ class Slots {
   }
 }
 
-function times(shape: Shape, timing: Timing): { startMs: number; fromMs: number; untilMs: number } {
-  check('seconds', shape.seconds, BENCH.secondsMax)
+function loadTimes(options: LoadOptions, timing: Timing): { startMs: number; fromMs: number; untilMs: number } {
+  check('seconds', options.seconds, BENCH.secondsMax)
   const startMs = timing.now()
-  const fromMs = startMs + (shape.warmSeconds ?? shape.seconds * BENCH.warmShare) * 1_000
-  return { startMs, fromMs, untilMs: fromMs + shape.seconds * 1_000 }
+  const fromMs = startMs + (options.warmSeconds ?? options.seconds * BENCH.warmShare) * 1_000
+  return { startMs, fromMs, untilMs: fromMs + options.seconds * 1_000 }
 }
 
 /** Keeps `inFlight` units running. The warm-up is in addition to `seconds`. */
-export function closedLoop(shape: ClosedShape): Promise<LoadResult> {
-  check('inFlight', shape.inFlight, BENCH.inFlightMax)
-  const timing = shape.timing ?? realTiming
-  const { fromMs, untilMs } = times(shape, timing)
+export function closedLoop(options: ClosedLoopOptions): Promise<LoadResult> {
+  check('inFlight', options.inFlight, BENCH.inFlightMax)
+  const timing = options.timing ?? realTiming
+  const { fromMs, untilMs } = loadTimes(options, timing)
   return new Promise((resolve) => {
-    let over = false
+    let finished = false
     const end = () => {
-      if (over) return
-      over = true
+      if (finished) return
+      finished = true
       slots.giveUpBusy(timing.now())
-      resolve(slots.result('closed', shape.inFlight))
+      resolve(slots.result('closed', options.inFlight))
     }
-    const freed = (slot: number) => {
+    const onFree = (slot: number) => {
       const nowMs = timing.now()
       if (nowMs < untilMs) slots.begin(slot, nowMs)
       else if (slots.inFlight === 0) end()
     }
-    const slots = new Slots(shape.inFlight, shape, timing, { fromMs, untilMs, byEnd: true }, freed)
-    for (let slot = 0; slot < shape.inFlight; slot++) slots.begin(slot, timing.now())
+    const slots = new Slots(options.inFlight, options, timing, { fromMs, untilMs, byEnd: true }, onFree)
+    for (let slot = 0; slot < options.inFlight; slot++) slots.begin(slot, timing.now())
     timing.later(untilMs - timing.now() + BENCH.drainMs, end)
   })
 }
 
 /** Starts `ratePerS` units per second, evenly spaced. The warm-up is in addition to `seconds`. */
-export function openLoop(shape: OpenShape): Promise<LoadResult> {
-  check('ratePerS', shape.ratePerS, BENCH.ratePerSMax)
-  check('inFlightMax', shape.inFlightMax, BENCH.inFlightMax)
-  const timing = shape.timing ?? realTiming
-  const { startMs, fromMs, untilMs } = times(shape, timing)
-  const periodMs = 1_000 / shape.ratePerS
+export function openLoop(options: OpenLoopOptions): Promise<LoadResult> {
+  check('ratePerS', options.ratePerS, BENCH.ratePerSMax)
+  check('inFlightMax', options.inFlightMax, BENCH.inFlightMax)
+  const timing = options.timing ?? realTiming
+  const { startMs, fromMs, untilMs } = loadTimes(options, timing)
+  const periodMs = 1_000 / options.ratePerS
   const total = Math.ceil((untilMs - startMs) / periodMs - 1e-9)
   return new Promise((resolve) => {
     let next = 0
-    let over = false
+    let finished = false
     const end = () => {
-      if (over) return
-      over = true
+      if (finished) return
+      finished = true
       const nowMs = timing.now()
       slots.giveUpBusy(nowMs)
       for (; next < total; next++) slots.giveUp(startMs + next * periodMs, nowMs)
-      resolve(slots.result('open', shape.ratePerS))
+      resolve(slots.result('open', options.ratePerS))
     }
     /** Starts all units that are due, while there are free slots. */
     const begin = () => {
@@ -246,21 +246,21 @@ export function openLoop(shape: OpenShape): Promise<LoadResult> {
       }
     }
     /** No timer is set while all slots are busy: the next unit to finish resumes the loop. */
-    let awaiting = false
+    let timerSet = false
     const pump = () => {
-      if (over) return
+      if (finished) return
       begin()
-      awaiting = next < total && slots.free.length > 0
-      if (awaiting) timing.later(Math.max(0, startMs + next * periodMs - timing.now()), pump)
+      timerSet = next < total && slots.free.length > 0
+      if (timerSet) timing.later(Math.max(0, startMs + next * periodMs - timing.now()), pump)
       else if (slots.inFlight === 0) end()
     }
-    const freed = (slot: number) => {
+    const onFree = (slot: number) => {
       slots.free.push(slot)
-      if (next < total && !awaiting) pump()
+      if (next < total && !timerSet) pump()
       else if (next < total) begin()
       if (next === total && slots.inFlight === 0) end()
     }
-    const slots = new Slots(shape.inFlightMax, shape, timing, { fromMs, untilMs, byEnd: false }, freed)
+    const slots = new Slots(options.inFlightMax, options, timing, { fromMs, untilMs, byEnd: false }, onFree)
     timing.later(untilMs - startMs + BENCH.drainMs, end)
     pump()
   })

@@ -1,7 +1,7 @@
 /** Round-robin choice of a sender. Units that start in one event-loop iteration share a sender, up to a full frame. */
 const FRAME_UNITS_MAX = 32
 
-export class Turns {
+export class RoundRobin {
   readonly #senders: number
   #current = 0
   #inFrame = 0
@@ -9,8 +9,8 @@ export class Turns {
     this.#inFrame = 0
   }
 
-  constructor(count: number) {
-    this.#senders = count
+  constructor(senders: number) {
+    this.#senders = senders
   }
 
   /** Returns the index of the sender for the next unit. */

@@ -8,7 +8,7 @@ import type { Bandwidth } from '@leasehold/protocol'
 const SLACK = 1e-6
 
 /** A bucket holds up to 1/20 of a token above its burst, so that steady traffic exactly at the limit passes. */
-const roomOf = ({ tokens, perMs, burst }: Bandwidth): number => burst + Math.min(0.05, (1_000 * tokens) / perMs)
+const capacityOf = ({ tokens, perMs, burst }: Bandwidth): number => burst + Math.min(0.05, (1_000 * tokens) / perMs)
 
 /** A violation of the bound: the bandwidth, and the tokens admitted in excess of it. */
 export interface Overdraft {
@@ -18,18 +18,18 @@ export interface Overdraft {
 }
 
 export class Admissions {
-  readonly #buckets: { readonly bandwidth: Bandwidth; level: number; atMs: number; least: number }[]
+  readonly #buckets: { readonly bandwidth: Bandwidth; level: number; atMs: number; minLevel: number }[]
   admitted = 0
   readonly #clockRate: number
 
   /** `clockRate` is the factor by which the cluster's clocks may run faster than this one. */
-  constructor(bandwidths: readonly Bandwidth[], fromMs: number, fast = 1) {
-    this.#clockRate = fast
+  constructor(bandwidths: readonly Bandwidth[], fromMs: number, clockRate = 1) {
+    this.#clockRate = clockRate
     this.#buckets = bandwidths.map((bandwidth) => ({
       bandwidth,
-      level: roomOf(bandwidth),
+      level: capacityOf(bandwidth),
       atMs: fromMs,
-      least: bandwidth.burst,
+      minLevel: bandwidth.burst,
     }))
   }
 
@@ -40,10 +40,10 @@ export class Admissions {
     for (const bucket of this.#buckets) {
       const { bandwidth } = bucket
       if (atMs < bucket.atMs) throw new Error(`${atMs} comes before ${bucket.atMs}`)
-      const flown = (this.#clockRate * (atMs - bucket.atMs) * bandwidth.tokens) / bandwidth.perMs
-      bucket.level = Math.min(roomOf(bandwidth), bucket.level + flown) - tokens
+      const refill = (this.#clockRate * (atMs - bucket.atMs) * bandwidth.tokens) / bandwidth.perMs
+      bucket.level = Math.min(capacityOf(bandwidth), bucket.level + refill) - tokens
       bucket.atMs = atMs
-      bucket.least = Math.min(bucket.least, bucket.level)
+      bucket.minLevel = Math.min(bucket.minLevel, bucket.level)
       const over = -bucket.level - SLACK * bandwidth.burst
       if (over > 0 && (worst === null || over > worst.tokens)) worst = { bandwidth, tokens: over, atMs }
     }
@@ -51,7 +51,7 @@ export class Admissions {
   }
 
   /** The lowest level that any bucket has reached, in tokens: how close admissions came to the bound. */
-  get least(): number {
-    return Math.min(...this.#buckets.map(({ least }) => least))
+  get minLevel(): number {
+    return Math.min(...this.#buckets.map(({ minLevel }) => minLevel))
   }
 }

@@ -13,12 +13,12 @@ import WebSocket from 'ws'
 import { BENCH } from '../limits.js'
 import { Latency, type Percentiles } from './latency.js'
 
-export interface RawFigures {
+export interface BaselineFigures {
   readonly syncedPut: Percentiles
   readonly roundTrip: Percentiles
 }
 
-export class RawLimits {
+export class Baseline {
   #put = new Latency()
   #trip = new Latency()
   #closed = false
@@ -35,7 +35,7 @@ export class RawLimits {
   }
 
   /** Opens a LevelDB in a new directory under `parent`, and starts an echo process. */
-  static async open(parent: string): Promise<RawLimits> {
+  static async open(parent: string): Promise<Baseline> {
     const folder = await mkdtemp(join(parent, 'raw-'))
     const db = new Level<string, Uint8Array>(folder, { keyEncoding: 'utf8', valueEncoding: 'view' })
     await db.open()
@@ -45,18 +45,18 @@ export class RawLimits {
     const [port] = (await once(echo, 'message')) as [number]
     const socket = new WebSocket(`ws://127.0.0.1:${port}`, { perMessageDeflate: false })
     await once(socket, 'open')
-    return new RawLimits(folder, db, echo, socket)
+    return new Baseline(folder, db, echo, socket)
   }
 
   /** Adds samples. Call it only while no load is running. */
-  async measure(samples: number = BENCH.rawSamples): Promise<void> {
-    const bytes = new Uint8Array(BENCH.rawBytes).fill(7)
-    for (let i = -BENCH.rawWarmSamples; i < samples; i++) {
+  async measure(samples: number = BENCH.baselineSamples): Promise<void> {
+    const bytes = new Uint8Array(BENCH.baselineBytes).fill(7)
+    for (let i = -BENCH.baselineWarmSamples; i < samples; i++) {
       const startMs = performance.now()
       await this.#db.put(`key-${Math.abs(i)}`, bytes, { sync: true })
       if (i >= 0) this.#put.record(performance.now() - startMs)
     }
-    for (let i = -BENCH.rawWarmSamples; i < samples; i++) {
+    for (let i = -BENCH.baselineWarmSamples; i < samples; i++) {
       const ms = await this.#roundTrip(bytes)
       if (i >= 0) this.#trip.record(ms)
     }
@@ -71,7 +71,7 @@ export class RawLimits {
   }
 
   /** Returns the percentiles since the previous call, and resets them. */
-  take(): RawFigures {
+  take(): BaselineFigures {
     const figures = { syncedPut: this.#put.percentiles(), roundTrip: this.#trip.percentiles() }
     this.#put = new Latency()
     this.#trip = new Latency()

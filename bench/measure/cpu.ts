@@ -6,14 +6,14 @@ import type { LoadResult } from '../load/driver.js'
 import type { Figure } from '../report/report.js'
 import type { ServerProcess } from '../system/server.js'
 
-export interface Costed {
+export interface CpuCost {
   readonly load: LoadResult
   readonly serverUs: number
   readonly driverUs: number
 }
 
 /** Runs the load, and divides each side's CPU time by the units that finished, including the warm-up. */
-export async function costed(server: ServerProcess, run: () => Promise<LoadResult>): Promise<Costed> {
+export async function measureCpu(server: ServerProcess, run: () => Promise<LoadResult>): Promise<CpuCost> {
   const own = process.cpuUsage()
   const beforeMs = await server.cpuMs()
   const load = await run()
@@ -23,7 +23,7 @@ export async function costed(server: ServerProcess, run: () => Promise<LoadResul
   return { load, serverUs: (serverMs * 1_000) / units, driverUs: (spent.user + spent.system) / units }
 }
 
-export function costFigures({ serverUs, driverUs }: Costed, what: string): Figure[] {
+export function costFigures({ serverUs, driverUs }: CpuCost, what: string): Figure[] {
   return [
     { name: `server CPU time per ${what}`, value: serverUs, unit: 'us' },
     { name: `driver CPU time per ${what}`, value: driverUs, unit: 'us' },

@@ -5,32 +5,35 @@ import { Latency, type Percentiles } from './latency.js'
 
 const CHANNEL = 'leasehold:request'
 
-export interface FirstAnswers {
+export interface FirstAttemptLatency {
   readonly accepted: Percentiles
   readonly rejected: Percentiles
   /** Accepted acquires, including those during the warm-up. */
-  readonly withOnset: Percentiles
+  readonly withWarmUp: Percentiles
 }
 
 /** Records acquires while `run` is in progress. */
-export async function firstAnswers<T>(warmMs: number, run: () => Promise<T>): Promise<[T, FirstAnswers]> {
-  const [accepted, rejected, withOnset] = [new Latency(), new Latency(), new Latency()]
+export async function measureFirstAttempts<T>(
+  warmMs: number,
+  run: () => Promise<T>,
+): Promise<[T, FirstAttemptLatency]> {
+  const [accepted, rejected, withWarmUp] = [new Latency(), new Latency(), new Latency()]
   const fromMs = performance.now() + warmMs
-  const heard = (message: unknown) => {
+  const onRequest = (message: unknown) => {
     const { request, outcome, attempts, durationMs } = message as RequestEvent
     if (request !== 'acquire' || attempts !== 1) return
-    if (outcome === 'ok') withOnset.record(durationMs)
+    if (outcome === 'ok') withWarmUp.record(durationMs)
     if (performance.now() - durationMs < fromMs) return
     if (outcome === 'ok') accepted.record(durationMs)
     else if (outcome === 'OVERLOADED') rejected.record(durationMs)
   }
-  subscribe(CHANNEL, heard)
+  subscribe(CHANNEL, onRequest)
   try {
     return [
       await run(),
-      { accepted: accepted.percentiles(), rejected: rejected.percentiles(), withOnset: withOnset.percentiles() },
+      { accepted: accepted.percentiles(), rejected: rejected.percentiles(), withWarmUp: withWarmUp.percentiles() },
     ]
   } finally {
-    unsubscribe(CHANNEL, heard)
+    unsubscribe(CHANNEL, onRequest)
   }
 }

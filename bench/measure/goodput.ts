@@ -3,7 +3,7 @@
 /** Time resolution. */
 const WINDOW_MS = 100
 /** Recovery needs this many consecutive good intervals, to rule out chance. */
-const STRETCHES = 3
+const RECOVERY_INTERVALS = 3
 
 export class Goodput {
   readonly #fromMs: number
@@ -32,11 +32,11 @@ export class Goodput {
   }
 
   /** Chart points: the goodput of each interval, at its midpoint in seconds from the start. */
-  curve(stretchMs: number): [atS: number, perS: number][] {
-    const count = Math.floor(((this.#served.length - 1) * WINDOW_MS) / stretchMs)
+  curve(intervalMs: number): [atS: number, perS: number][] {
+    const count = Math.floor(((this.#served.length - 1) * WINDOW_MS) / intervalMs)
     return Array.from({ length: count }, (_, i) => {
-      const fromMs = this.#fromMs + i * stretchMs
-      return [((i + 0.5) * stretchMs) / 1_000, this.perS(fromMs, fromMs + stretchMs)]
+      const fromMs = this.#fromMs + i * intervalMs
+      return [((i + 0.5) * intervalMs) / 1_000, this.perS(fromMs, fromMs + intervalMs)]
     })
   }
 
@@ -44,10 +44,10 @@ export class Goodput {
    * Time from `sinceMs` until goodput is at least `perS` again, both in each of three consecutive intervals and on
    * average from then on. Returns the whole time to `untilMs` if it never is.
    */
-  backAfterMs(perS: number, sinceMs: number, untilMs: number, stretchMs: number): number {
-    for (let atMs = sinceMs; atMs + STRETCHES * stretchMs <= untilMs; atMs += WINDOW_MS) {
-      const well = (_: unknown, i: number) => this.perS(atMs + i * stretchMs, atMs + (i + 1) * stretchMs) >= perS
-      if (this.perS(atMs, untilMs) >= perS && Array.from({ length: STRETCHES }, well).every(Boolean))
+  recoveryMs(perS: number, sinceMs: number, untilMs: number, intervalMs: number): number {
+    for (let atMs = sinceMs; atMs + RECOVERY_INTERVALS * intervalMs <= untilMs; atMs += WINDOW_MS) {
+      const isGood = (_: unknown, i: number) => this.perS(atMs + i * intervalMs, atMs + (i + 1) * intervalMs) >= perS
+      if (this.perS(atMs, untilMs) >= perS && Array.from({ length: RECOVERY_INTERVALS }, isGood).every(Boolean))
         return atMs - sinceMs
     }
     return untilMs - sinceMs

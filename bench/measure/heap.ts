@@ -6,18 +6,20 @@ import { once } from 'node:events'
 import WebSocket from 'ws'
 
 /** The Node flag that enables the inspector on this port. */
-export const inspected = (port: number): string => `--inspect=127.0.0.1:${port}`
+export const inspectFlag = (port: number): string => `--inspect=127.0.0.1:${port}`
 
-const HELD = 'JSON.stringify(process.memoryUsage())'
+const MEMORY_EXPRESSION = 'JSON.stringify(process.memoryUsage())'
 
 /** Returns heap plus buffer bytes after a full collection. Rejects if no inspector listens on the port. */
-export async function heldBytes(port: number): Promise<number> {
+export async function liveBytes(port: number): Promise<number> {
   const list = (await (await fetch(`http://127.0.0.1:${port}/json/list`)).json()) as { webSocketDebuggerUrl: string }[]
   const socket = new WebSocket(list[0]!.webSocketDebuggerUrl)
   try {
     await once(socket, 'open')
-    await ask(socket, 1, 'HeapProfiler.collectGarbage', {})
-    const { result } = (await ask(socket, 2, 'Runtime.evaluate', { expression: HELD })) as { result: { value: string } }
+    await callInspector(socket, 1, 'HeapProfiler.collectGarbage', {})
+    const { result } = (await callInspector(socket, 2, 'Runtime.evaluate', { expression: MEMORY_EXPRESSION })) as {
+      result: { value: string }
+    }
     const { heapUsed, arrayBuffers } = JSON.parse(result.value) as NodeJS.MemoryUsage
     return heapUsed + arrayBuffers
   } finally {
@@ -25,13 +27,13 @@ export async function heldBytes(port: number): Promise<number> {
   }
 }
 
-async function ask(socket: WebSocket, id: number, method: string, params: object): Promise<unknown> {
+async function callInspector(socket: WebSocket, id: number, method: string, params: object): Promise<unknown> {
   socket.send(JSON.stringify({ id, method, params }))
   for (;;) {
     const [data] = (await once(socket, 'message')) as [Buffer]
-    const answer = JSON.parse(data.toString()) as { id?: number; result?: unknown; error?: { message: string } }
-    if (answer.id !== id) continue
-    if (answer.error !== undefined) throw new Error(`${method}: ${answer.error.message}`)
-    return answer.result
+    const reply = JSON.parse(data.toString()) as { id?: number; result?: unknown; error?: { message: string } }
+    if (reply.id !== id) continue
+    if (reply.error !== undefined) throw new Error(`${method}: ${reply.error.message}`)
+    return reply.result
   }
 }

@@ -5,12 +5,12 @@
 import type { Bandwidth } from '@leasehold/protocol'
 
 /** Counters of one individually tracked key. */
-export interface Watched {
-  asked: number
+export interface KeyCounters {
+  requested: number
   admitted: number
 }
 
-export class Keys {
+export class KeyTracker {
   readonly #half: { readonly tokenMs: number; readonly depthMs: number }
   /** For each key: when a bucket with half the burst and half the rate would be full again, in ms since the start. */
   readonly #fullMs: Float64Array
@@ -18,11 +18,11 @@ export class Keys {
   readonly #exceededHalf: Uint8Array
   readonly #seen: Uint8Array
   /** Counters of the lowest-numbered keys, which the Zipf distribution makes the hottest. */
-  watched: Watched[]
+  watched: KeyCounters[]
   distinct = 0
-  above = 0
+  aboveHalf = 0
   /** Denials of keys that had never exceeded half of the limit. */
-  wronged = 0
+  falseDenials = 0
 
   constructor(keys: number, watched: number, { tokens, perMs, burst }: Bandwidth) {
     const tokenMs = (2 * perMs) / tokens
@@ -30,40 +30,40 @@ export class Keys {
     this.#fullMs = new Float64Array(keys)
     this.#exceededHalf = new Uint8Array(keys)
     this.#seen = new Uint8Array(keys)
-    this.watched = Keys.#newCounters(watched)
+    this.watched = KeyTracker.#newCounters(watched)
   }
 
-  static #newCounters(count: number): Watched[] {
-    return Array.from({ length: count }, () => ({ asked: 0, admitted: 0 }))
+  static #newCounters(count: number): KeyCounters[] {
+    return Array.from({ length: count }, () => ({ requested: 0, admitted: 0 }))
   }
 
-  watchAgain(): void {
-    this.watched = Keys.#newCounters(this.watched.length)
+  resetWatched(): void {
+    this.watched = KeyTracker.#newCounters(this.watched.length)
   }
 
   /** Records a request for one token under this key. */
-  ask(key: number, sinceMs: number): void {
+  recordRequest(key: number, sinceMs: number): void {
     if (this.#seen[key] === 0) {
       this.#seen[key] = 1
       this.distinct++
     }
     const watched = this.watched[key]
-    if (watched !== undefined) watched.asked++
+    if (watched !== undefined) watched.requested++
     const { tokenMs, depthMs } = this.#half
     const fullMs = Math.max(sinceMs, this.#fullMs[key]!) + tokenMs
     this.#fullMs[key] = fullMs
     if (fullMs - sinceMs <= depthMs || this.#exceededHalf[key] === 1) return
     this.#exceededHalf[key] = 1
-    this.above++
+    this.aboveHalf++
   }
 
-  admitted(key: number): void {
+  recordAdmission(key: number): void {
     const watched = this.watched[key]
     if (watched !== undefined) watched.admitted++
   }
 
-  denied(key: number): void {
-    if (this.#exceededHalf[key] === 0) this.wronged++
+  recordDenial(key: number): void {
+    if (this.#exceededHalf[key] === 0) this.falseDenials++
   }
 }
 

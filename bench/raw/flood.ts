@@ -4,22 +4,22 @@
  */
 import { ERRORS, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
-import { Turns } from '../load/round-robin.js'
-import { Redialed, urlsFrom } from './reconnecting-session.js'
+import { RoundRobin } from '../load/round-robin.js'
+import { ReconnectingSession, rotateUrls } from './reconnecting-session.js'
 import { GONE, LATE, type RawSession } from './session.js'
 
 const SESSIONS = 32
-const PATIENCE_MS = 1_000
+const TIMEOUT_MS = 1_000
 /** Short, so that leases granted after the client gave up expire soon. */
 const TTL_MS = 5_000
 
 /** Possible outcomes of a cycle. `gone` is a lost connection; `failed` is any unexpected reply. */
-export const ENDS = ['served', 'rejected', 'late', 'gone', 'failed'] as const
+export const OUTCOMES = ['served', 'rejected', 'late', 'gone', 'failed'] as const
 const [SERVED, REJECTED, TOO_LATE, LOST, FAILED] = [0, 1, 2, 3, 4]
 const REJECTIONS: ReadonlySet<number> = new Set([ERRORS.OVERLOADED.wire, ERRORS.LIMIT_REACHED.wire])
 
 /** Maps a reply code to an index into OUTCOMES. */
-export function endOf(code: number): number {
+export function outcomeOf(code: number): number {
   if (code === OK) return SERVED
   if (REJECTIONS.has(code)) return REJECTED
   if (code === LATE) return TOO_LATE
@@ -27,14 +27,14 @@ export function endOf(code: number): number {
 }
 
 export class RawFlood {
-  readonly #sessions: readonly Redialed[]
+  readonly #sessions: readonly ReconnectingSession[]
   readonly #prefix: string
-  readonly #roundRobin: Turns
+  readonly #roundRobin: RoundRobin
   #next = 0
 
-  private constructor(sessions: readonly Redialed[], prefix: string) {
+  private constructor(sessions: readonly ReconnectingSession[], prefix: string) {
     this.#sessions = sessions
-    this.#roundRobin = new Turns(sessions.length)
+    this.#roundRobin = new RoundRobin(sessions.length)
     this.#prefix = prefix
   }
 
@@ -42,9 +42,10 @@ export class RawFlood {
   static async open(
     urls: readonly string[],
     name: string,
-    { sessions = SESSIONS, alone = false } = {},
+    { sessions = SESSIONS, singleClient = false } = {},
   ): Promise<RawFlood> {
-    const one = (i: number) => Redialed.open(urlsFrom(urls, i), alone ? name : `${name}-${i}`, PATIENCE_MS)
+    const one = (i: number) =>
+      ReconnectingSession.open(rotateUrls(urls, i), singleClient ? name : `${name}-${i}`, TIMEOUT_MS)
     return new RawFlood(await Promise.all(Array.from({ length: sessions }, (_, i) => one(i))), `bench/${name}/`)
   }
 
@@ -61,15 +62,15 @@ export class RawFlood {
     const session = this.#session()
     const name = this.#prefix + this.#next++
     session.acquire(name, 'holder', TTL_MS, (code, fields) => {
-      if (code !== OK) return done(false, endOf(code))
-      session.release(name, fields[0] as number, (ended) => done(ended === OK, endOf(ended)))
+      if (code !== OK) return done(false, outcomeOf(code))
+      session.release(name, fields[0] as number, (ended) => done(ended === OK, outcomeOf(ended)))
     })
   }
 
   /** An acquire whose deadline has already passed, which the server rejects from its header. Succeeds if rejected. */
   readonly rejection: Unit = (_slot: number, done: Done) => {
     const name = this.#prefix + this.#next++
-    this.#session().acquire(name, 'holder', TTL_MS, (code) => done(endOf(code) === REJECTED, endOf(code)), 0)
+    this.#session().acquire(name, 'holder', TTL_MS, (code) => done(outcomeOf(code) === REJECTED, outcomeOf(code)), 0)
   }
 
   close(): void {

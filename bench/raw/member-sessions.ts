@@ -3,7 +3,7 @@ import type { Cluster } from '../system/cluster.js'
 import type { ServerProcess } from '../system/server.js'
 import { openSessions, type RawSession } from './session.js'
 
-const EACH = 4
+const SESSIONS_PER_MEMBER = 4
 
 export class MemberSessions {
   readonly #cluster: Cluster
@@ -19,28 +19,30 @@ export class MemberSessions {
   }
 
   static async open(cluster: Cluster, name: string): Promise<MemberSessions> {
-    const open = await Promise.all(cluster.servers.map((one) => openSessions(one.url, EACH, `${name}-${one.name}`)))
+    const open = await Promise.all(
+      cluster.servers.map((one) => openSessions(one.url, SESSIONS_PER_MEMBER, `${name}-${one.name}`)),
+    )
     return new MemberSessions(cluster, name, open)
   }
 
   /** Picks a session round-robin among the live members. */
   next(): RawSession {
-    const there = this.#open.filter(({ length }) => length > 0)
-    const member = there[++this.#round % there.length]!
+    const live = this.#open.filter(({ length }) => length > 0)
+    const member = live[++this.#round % live.length]!
     return member[this.#round % member.length]!
   }
 
   /** Kills a member with SIGKILL, restarts it immediately, and reconnects once it is ready. */
-  async kill(server: ServerProcess, killed = () => {}): Promise<void> {
+  async kill(server: ServerProcess, onKilled = () => {}): Promise<void> {
     const at = this.#cluster.servers.indexOf(server)
     const lost = this.#open[at]!
     this.#open[at] = []
     await server.kill()
-    killed()
+    onKilled()
     server.respawn()
     await server.ready()
     for (const session of lost) session.close()
-    this.#open[at] = await openSessions(server.url, EACH, `${this.#name}-${server.name}-again`)
+    this.#open[at] = await openSessions(server.url, SESSIONS_PER_MEMBER, `${this.#name}-${server.name}-again`)
   }
 
   close(): void {

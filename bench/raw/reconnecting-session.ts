@@ -5,10 +5,10 @@
 import { RawSession } from './session.js'
 
 /** Interval between checks for timed-out requests. */
-const LOOK_MS = 5
-const AGAIN_MS = 50
+const EXPIRY_CHECK_MS = 5
+const RECONNECT_DELAY_MS = 50
 
-export class Redialed {
+export class ReconnectingSession {
   readonly #urls: readonly string[]
   readonly #name: string
   readonly #timeoutMs: number
@@ -19,18 +19,18 @@ export class Redialed {
   /** How many times the server closed the session. */
   lost = 0
 
-  private constructor(urls: readonly string[], name: string, patienceMs: number, session: RawSession) {
+  private constructor(urls: readonly string[], name: string, timeoutMs: number, session: RawSession) {
     this.#urls = urls
     this.#name = name
-    this.#timeoutMs = patienceMs
+    this.#timeoutMs = timeoutMs
     this.#session = session
-    this.#timer = setInterval(() => this.#session.giveUpLate(), LOOK_MS)
+    this.#timer = setInterval(() => this.#session.expireRequests(), EXPIRY_CHECK_MS)
     this.#reconnectOnClose()
   }
 
   /** Rejects unless the first of `urls` is reachable. */
-  static async open(urls: readonly string[], name: string, patienceMs: number): Promise<Redialed> {
-    return new Redialed(urls, name, patienceMs, await RawSession.open(urls[0]!, name, patienceMs))
+  static async open(urls: readonly string[], name: string, timeoutMs: number): Promise<ReconnectingSession> {
+    return new ReconnectingSession(urls, name, timeoutMs, await RawSession.open(urls[0]!, name, timeoutMs))
   }
 
   /** The current session. Read it for each request, because a reconnect replaces it. */
@@ -48,7 +48,7 @@ export class Redialed {
 
   async #reconnect(): Promise<void> {
     while (!this.#closed) {
-      await new Promise((resolve) => setTimeout(resolve, AGAIN_MS))
+      await new Promise((resolve) => setTimeout(resolve, RECONNECT_DELAY_MS))
       const url = this.#urls[++this.#urlIndex % this.#urls.length]!
       const session = await RawSession.open(url, this.#name, this.#timeoutMs).catch(() => null)
       if (session === null) continue
@@ -67,6 +67,6 @@ export class Redialed {
 }
 
 /** Rotates the URLs by `number`, so that different clients start at different members. */
-export function urlsFrom(urls: readonly string[], number: number): string[] {
+export function rotateUrls(urls: readonly string[], number: number): string[] {
   return urls.map((_, i) => urls[(i + number) % urls.length]!)
 }

@@ -22,25 +22,25 @@ import WebSocket from 'ws'
 import { BENCH } from '../limits.js'
 
 /** Receives the final reply to a request. `code` is OK, OFFERED, an error's wire number, GONE or LATE. */
-export type Answer = (code: number, fields: readonly unknown[]) => void
+export type ReplyCallback = (code: number, fields: readonly unknown[]) => void
 
 /** The connection was lost. */
 export const GONE = -1
 /** No reply within the session's timeout. A later reply is dropped. */
 export const LATE = -2
 const MASK = BENCH.sessionPendingMax - 1
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 /** How often to refresh cluster time: well under half of the lag that the server tolerates. */
-const KNOWN_EVERY_MS = 60_000
+const TIME_REFRESH_MS = 60_000
 
 /** The credential that a session presents, and the CA that it trusts. */
-export interface Shown {
+export interface SessionAuth {
   readonly credential: string
   readonly ca: string
 }
 
 export class RawSession {
-  #pending: (Answer | undefined)[] = new Array(BENCH.sessionPendingMax).fill(undefined)
+  #pending: (ReplyCallback | undefined)[] = new Array(BENCH.sessionPendingMax).fill(undefined)
   #ids = new Uint32Array(BENCH.sessionPendingMax)
   #sequences = new Float64Array(BENCH.sessionPendingMax)
   #inFlight = 0
@@ -61,10 +61,10 @@ export class RawSession {
   readonly welcome: Welcome
   readonly #flush = () => this.#send()
 
-  private constructor(socket: WebSocket, welcome: Welcome, patienceMs: number) {
+  private constructor(socket: WebSocket, welcome: Welcome, timeoutMs: number) {
     this.#socket = socket
     this.welcome = welcome
-    this.#timeoutMs = patienceMs
+    this.#timeoutMs = timeoutMs
     this.#knownMs = welcome.clusterMs
     socket.on('message', (data: Buffer) => this.#onFrame(data))
     socket.on('close', () => this.#onClose())
@@ -75,19 +75,19 @@ export class RawSession {
    * Connects to the server's HTTP `url`, and rejects if the handshake fails. `timeoutMs` is the deadline sent in each
    * request's header; see `expireRequests`.
    */
-  static async open(url: string, name: string, patienceMs = PATIENCE_MS, shown?: Shown): Promise<RawSession> {
+  static async open(url: string, name: string, timeoutMs = TIMEOUT_MS, auth?: SessionAuth): Promise<RawSession> {
     const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, {
       perMessageDeflate: false,
-      ca: shown?.ca,
+      ca: auth?.ca,
     })
     try {
       await once(socket, 'open')
       const sessionId = randomBytes(16).toString('hex')
       socket.send(
-        encodeHello({ clientName: name, sessionId, lowestUnanswered: 1, credential: shown?.credential ?? null }),
+        encodeHello({ clientName: name, sessionId, lowestUnanswered: 1, credential: auth?.credential ?? null }),
       )
       const [frame] = (await once(socket, 'message')) as [Buffer]
-      return new RawSession(socket, decodeWelcome(frame), patienceMs)
+      return new RawSession(socket, decodeWelcome(frame), timeoutMs)
     } catch (error) {
       socket.terminate()
       throw error
@@ -99,51 +99,51 @@ export class RawSession {
   }
 
   /** Calls back once the connection is closed, by either side. */
-  onceClosed(gone: () => void): void {
-    if (this.#socket.readyState === WebSocket.CLOSED) gone()
-    else this.#socket.once('close', gone)
+  onceClosed(onClosed: () => void): void {
+    if (this.#socket.readyState === WebSocket.CLOSED) onClosed()
+    else this.#socket.once('close', onClosed)
   }
 
   /** Fails timed-out requests with LATE. A load with deadlines calls this every few milliseconds. */
-  giveUpLate(): void {
+  expireRequests(): void {
     const sentBeforeMs = performance.now() - this.#timeoutMs
     for (; this.#oldestId < this.#nextId; this.#oldestId++) {
       const at = this.#oldestId & MASK
-      const answer = this.#pending[at]
-      if (answer === undefined || this.#ids[at] !== this.#oldestId) continue
+      const onReply = this.#pending[at]
+      if (onReply === undefined || this.#ids[at] !== this.#oldestId) continue
       if (this.#sentMs[at]! > sentBeforeMs) return
       this.#settle(at)
-      answer(LATE, [])
+      onReply(LATE, [])
     }
   }
 
   /** `remainingMs` overrides the deadline in the request's header. */
-  acquire(name: string, holder: string, ttlMs: number, answer: Answer, remainingMs = this.#timeoutMs): void {
+  acquire(name: string, holder: string, ttlMs: number, onReply: ReplyCallback, remainingMs = this.#timeoutMs): void {
     const sequence = this.#nextSequence
     if (sequence - this.#lowestUnanswered >= BENCH.sessionPendingMax)
       throw new RangeError('too many acquires after an unanswered one')
     this.#nextSequence++
     this.#answered[sequence & MASK] = 0
     const fields = [sequence, this.#lowestUnanswered, this.#knownMs, name, holder, ttlMs, 0, 0, 0, null]
-    this.#add(OP.acquire, fields, sequence, answer, remainingMs)
-    if (performance.now() - this.#knownAtMs > KNOWN_EVERY_MS) this.#refreshTime()
+    this.#add(OP.acquire, fields, sequence, onReply, remainingMs)
+    if (performance.now() - this.#knownAtMs > TIME_REFRESH_MS) this.#refreshTime()
   }
 
-  renew(name: string, token: number, answer: Answer): void {
-    this.#add(OP.renew, [name, token], 0, answer)
+  renew(name: string, token: number, onReply: ReplyCallback): void {
+    this.#add(OP.renew, [name, token], 0, onReply)
   }
 
-  release(name: string, token: number, answer: Answer): void {
-    this.#add(OP.release, [name, token], 0, answer)
+  release(name: string, token: number, onReply: ReplyCallback): void {
+    this.#add(OP.release, [name, token], 0, onReply)
   }
 
-  get(name: string, answer: Answer): void {
-    this.#add(OP.get, [name], 0, answer)
+  get(name: string, onReply: ReplyCallback): void {
+    this.#add(OP.get, [name], 0, onReply)
   }
 
   /** Requests one rate-limit decision from the member. `key` is null unless the quota is per-key. */
-  take(quota: string, cost: number, key: string | null, answer: Answer): void {
-    this.#add(OP.take, [TAKE.all, quota, cost, key], 0, answer)
+  take(quota: string, cost: number, key: string | null, onReply: ReplyCallback): void {
+    this.#add(OP.take, [TAKE.all, quota, cost, key], 0, onReply)
   }
 
   #refreshTime(): void {
@@ -157,12 +157,18 @@ export class RawSession {
     })
   }
 
-  #add(op: number, fields: readonly unknown[], sequence: number, answer: Answer, remainingMs = this.#timeoutMs): void {
+  #add(
+    op: number,
+    fields: readonly unknown[],
+    sequence: number,
+    onReply: ReplyCallback,
+    remainingMs = this.#timeoutMs,
+  ): void {
     if (this.#inFlight >= BENCH.sessionPendingMax / 2) throw new RangeError('too many requests in flight')
     let id = this.#nextId
     while (this.#pending[id & MASK] !== undefined) id++
     this.#nextId = id + 1
-    this.#pending[id & MASK] = answer
+    this.#pending[id & MASK] = onReply
     this.#ids[id & MASK] = id
     this.#sequences[id & MASK] = sequence
     this.#sentMs[id & MASK] = performance.now()
@@ -188,10 +194,10 @@ export class RawSession {
     const sentBeforeMs = performance.now() - this.#timeoutMs
     for (const [id, , code, fields] of decodeReplies(frame)) {
       const at = id & MASK
-      const answer = this.#pending[at]
-      if (answer === undefined || this.#ids[at] !== id || code === QUEUED) continue
+      const onReply = this.#pending[at]
+      if (onReply === undefined || this.#ids[at] !== id || code === QUEUED) continue
       this.#settle(at)
-      answer(this.#sentMs[at]! < sentBeforeMs ? LATE : code, fields)
+      onReply(this.#sentMs[at]! < sentBeforeMs ? LATE : code, fields)
     }
   }
 
@@ -207,10 +213,10 @@ export class RawSession {
 
   #onClose(): void {
     for (let at = 0; at <= MASK; at++) {
-      const answer = this.#pending[at]
-      if (answer === undefined) continue
+      const onReply = this.#pending[at]
+      if (onReply === undefined) continue
       this.#settle(at)
-      answer(GONE, [])
+      onReply(GONE, [])
     }
   }
 
@@ -225,7 +231,7 @@ export async function openSessions(
   url: string,
   count: number,
   name: string,
-  patienceMs = PATIENCE_MS,
+  timeoutMs = TIMEOUT_MS,
 ): Promise<RawSession[]> {
-  return Promise.all(Array.from({ length: count }, (_, i) => RawSession.open(url, `${name}-${i}`, patienceMs)))
+  return Promise.all(Array.from({ length: count }, (_, i) => RawSession.open(url, `${name}-${i}`, timeoutMs)))
 }

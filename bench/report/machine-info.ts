@@ -15,7 +15,7 @@ function revision(): string {
   }
 }
 
-export function machineFacts(): Machine {
+export function machineInfo(): Machine {
   const all = cpus()
   return {
     cpu: all[0]?.model.trim() ?? 'unknown',

@@ -3,9 +3,9 @@
  * is also the schema of the JSON output.
  */
 import { join, parse } from 'node:path'
-import type { RawFigures } from '../measure/baseline.js'
+import type { BaselineFigures } from '../measure/baseline.js'
 import { median } from '../measure/latency.js'
-import { drawn, type Picture } from './svg-chart.js'
+import { type Chart, renderSvg } from './svg-chart.js'
 
 /**
  * What a figure is divided by before it is compared with its target: the baseline p50 of one synced batch, of one round
@@ -30,7 +30,7 @@ export interface Figure {
 
 /** One repeat of a scenario. */
 export interface Repeat {
-  readonly raw: RawFigures
+  readonly baseline: BaselineFigures
   readonly figures: readonly Figure[]
 }
 
@@ -62,7 +62,7 @@ export interface ScenarioReport {
   readonly raw: { readonly syncedBatchMs: number; readonly roundTripMs: number }
   readonly findings: readonly Finding[]
   readonly notes: readonly string[]
-  readonly pictures: readonly Picture[]
+  readonly pictures: readonly Chart[]
   readonly met: boolean
 }
 
@@ -73,16 +73,16 @@ export interface Report {
   readonly met: boolean
 }
 
-export function baseOf(base: Base, raw: RawFigures): number {
+export function baseOf(base: Base, baseline: BaselineFigures): number {
   switch (base) {
     case 'synced batch':
-      return raw.syncedPut.p50
+      return baseline.syncedPut.p50
     case 'round trip':
-      return raw.roundTrip.p50
+      return baseline.roundTrip.p50
     case 'synced batch + round trip':
-      return raw.syncedPut.p50 + raw.roundTrip.p50
+      return baseline.syncedPut.p50 + baseline.roundTrip.p50
     case '1 / synced batch':
-      return 1_000 / raw.syncedPut.p50
+      return 1_000 / baseline.syncedPut.p50
     case 'absolute':
       return 1
   }
@@ -94,7 +94,7 @@ export function meets(target: Target, ratio: number): boolean {
 }
 
 /** Every repeat must have the same figures in the same order. */
-export function summarise(repeats: readonly Repeat[]): Finding[] {
+export function summarize(repeats: readonly Repeat[]): Finding[] {
   const first = repeats[0]
   if (first === undefined) throw new RangeError('no repeats to summarize')
   return first.figures.map((figure, at) => {
@@ -105,7 +105,7 @@ export function summarise(repeats: readonly Repeat[]): Finding[] {
     })
     const { name, unit, target } = figure
     if (target === undefined) return { name, unit, value: median(values), values }
-    const ratios = repeats.map((repeat, i) => values[i]! / baseOf(target.of, repeat.raw))
+    const ratios = repeats.map((repeat, i) => values[i]! / baseOf(target.of, repeat.baseline))
     const ratio = median(ratios)
     return {
       name,
@@ -121,13 +121,13 @@ export function scenarioReport(
   about: Pick<ScenarioReport, 'scenario' | 'about' | 'seconds' | 'notes' | 'pictures'>,
   repeats: readonly Repeat[],
 ): ScenarioReport {
-  const findings = summarise(repeats)
+  const findings = summarize(repeats)
   return {
     ...about,
     repeats: repeats.length,
     raw: {
-      syncedBatchMs: median(repeats.map((r) => r.raw.syncedPut.p50)),
-      roundTripMs: median(repeats.map((r) => r.raw.roundTrip.p50)),
+      syncedBatchMs: median(repeats.map((r) => r.baseline.syncedPut.p50)),
+      roundTripMs: median(repeats.map((r) => r.baseline.roundTrip.p50)),
     },
     findings,
     met: findings.every((f) => f.target?.met ?? true),
@@ -135,7 +135,7 @@ export function scenarioReport(
 }
 
 /** Formats with three significant figures and thousands separators. */
-export function readable(value: number): string {
+export function formatNumber(value: number): string {
   if (!Number.isFinite(value)) return 'not measured'
   const rounded = Number(value.toPrecision(3))
   const decimals = rounded === 0 ? 0 : Math.max(0, 2 - Math.floor(Math.log10(Math.abs(rounded))))
@@ -151,10 +151,10 @@ const BASE_TEXT: Record<Base, string> = {
 }
 
 function rowOf(finding: Finding): string[] {
-  const value = `${readable(finding.value)} ${finding.unit}`.trim()
+  const value = `${formatNumber(finding.value)} ${finding.unit}`.trim()
   const { target } = finding
   if (target === undefined) return [finding.name, value, '', '', '']
-  const ratio = `${readable(target.ratio)} ${BASE_TEXT[target.of]}`.trim()
+  const ratio = `${formatNumber(target.ratio)} ${BASE_TEXT[target.of]}`.trim()
   return [finding.name, value, ratio, `${target.sense} ${target.times}`, target.met ? 'pass' : 'FALLS SHORT']
 }
 
@@ -167,7 +167,7 @@ export function table(rows: readonly (readonly string[])[]): string {
 
 export function machineText(machine: Machine): string {
   const { cpu, cores, memoryMB, platform, node, revision, loadAverage } = machine
-  return `${cores} x ${cpu}, ${readable(memoryMB)} MB, ${platform}, node ${node}, revision ${revision}, load ${loadAverage.toFixed(1)}`
+  return `${cores} x ${cpu}, ${formatNumber(memoryMB)} MB, ${platform}, node ${node}, revision ${revision}, load ${loadAverage.toFixed(1)}`
 }
 
 function markdownRow(cells: readonly string[]): string {
@@ -177,14 +177,14 @@ function markdownRow(cells: readonly string[]): string {
 /** Returns the contents by path of the Markdown report at `path` and of the SVG charts next to it. */
 export function reportFiles(report: Report, path: string): ReadonlyMap<string, string> {
   const { dir, name } = parse(path)
-  const pictures = new Map<Picture, string>()
-  for (const { scenario, pictures: its } of report.scenarios)
-    for (const [i, picture] of its.entries()) pictures.set(picture, `${name}-${scenario}-${i + 1}.svg`)
-  const files = [...pictures].map(([picture, file]) => [join(dir, file), drawn(picture)] as const)
-  return new Map([[path, pageOf(report, pictures)], ...files])
+  const pictures = new Map<Chart, string>()
+  for (const { scenario, pictures: charts } of report.scenarios)
+    for (const [i, chart] of charts.entries()) pictures.set(chart, `${name}-${scenario}-${i + 1}.svg`)
+  const files = [...pictures].map(([chart, file]) => [join(dir, file), renderSvg(chart)] as const)
+  return new Map([[path, renderMarkdown(report, pictures)], ...files])
 }
 
-function pageOf(report: Report, files: ReadonlyMap<Picture, string>): string {
+function renderMarkdown(report: Report, files: ReadonlyMap<Chart, string>): string {
   const parts = report.scenarios.map((scenario) => {
     const { raw } = scenario
     const rows = [
@@ -194,12 +194,12 @@ function pageOf(report: Report, files: ReadonlyMap<Picture, string>): string {
     return [
       `## ${scenario.scenario}: ${scenario.about}`,
       '',
-      `${scenario.repeats} x ${scenario.seconds} s. Baseline: synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50, measured in the same run).`,
+      `${scenario.repeats} x ${scenario.seconds} s. Baseline: synced batch ${formatNumber(raw.syncedBatchMs)} ms, round trip ${formatNumber(raw.roundTripMs)} ms (p50, measured in the same run).`,
       '',
       ...[...rows, ...scenario.findings.map(rowOf)].map(markdownRow),
       '',
       ...scenario.notes.map((note) => `- ${note}`),
-      ...scenario.pictures.map((picture) => `\n![${picture.title}](${encodeURI(files.get(picture)!)})`),
+      ...scenario.pictures.map((chart) => `\n![${chart.title}](${encodeURI(files.get(chart)!)})`),
     ].join('\n')
   })
   return `# Benchmark results, ${report.at.slice(0, 10)}\n\n${machineText(report.machine)}\n\n${parts.join('\n\n')}\n`
@@ -210,7 +210,7 @@ export function scenarioText(report: ScenarioReport): string {
   const rows = [['figure', 'median', 'ratio', 'target', ''], ...report.findings.map(rowOf)]
   return [
     `${report.scenario}: ${report.about}`,
-    `  ${report.repeats} x ${report.seconds} s; baseline: synced batch ${readable(raw.syncedBatchMs)} ms, round trip ${readable(raw.roundTripMs)} ms (p50)`,
+    `  ${report.repeats} x ${report.seconds} s; baseline: synced batch ${formatNumber(raw.syncedBatchMs)} ms, round trip ${formatNumber(raw.roundTripMs)} ms (p50)`,
     table(rows),
     ...report.notes.map((note) => `  ${note}`),
     '',

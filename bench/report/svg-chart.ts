@@ -15,7 +15,7 @@ export interface Line {
   readonly points: readonly (readonly [x: number, y: number])[]
 }
 
-export interface Picture {
+export interface Chart {
   readonly title: string
   readonly x: Axis
   readonly y: Axis
@@ -32,8 +32,8 @@ const TITLE_Y = 24
 const LEGEND_Y = 48
 const ROW = 18
 /** Generous estimate of the width of one character in the legend. */
-const LETTER = 7
-const KEY = 30
+const CHAR_WIDTH = 7
+const SWATCH_WIDTH = 30
 /** With more points than this, a line has no dots. */
 const DOTS_MAX = 40
 
@@ -53,12 +53,12 @@ const STYLE = [
 ].join('')
 
 const ESCAPES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
-const escaped = (text: string): string => text.replace(/[&<>"]/g, (sign) => ESCAPES[sign]!)
+const escapeXml = (text: string): string => text.replace(/[&<>"]/g, (sign) => ESCAPES[sign]!)
 const short = (place: number): string => String(Math.round(place * 100) / 100)
 const number = (value: number): string => value.toLocaleString('en-US', { maximumSignificantDigits: 6 })
 
 /** Returns 1, 2 or 5 times a power of ten, so that there are about `count` steps from zero to `max`. */
-function stepOf(max: number, count: number): number {
+function tickStep(max: number, count: number): number {
   const power = 10 ** Math.floor(Math.log10(max / count))
   return power * ([1, 2, 5].find((times) => max / (times * power) <= count) ?? 10)
 }
@@ -75,7 +75,7 @@ function scaleOf({ scale }: Axis, values: readonly number[], [from, to]: readonl
 
 function linear(values: readonly number[], from: number, to: number): Scale {
   const most = Math.max(0, ...values) || 1
-  const step = stepOf(most, 6)
+  const step = tickStep(most, 6)
   const steps = Math.ceil(most / step - 1e-9)
   const ticks = Array.from({ length: steps + 1 }, (_, i) => i * step)
   return { ticks, place: (value) => from + (value / (steps * step)) * (to - from) }
@@ -104,17 +104,17 @@ function logarithmic(values: readonly number[], from: number, to: number): Scale
 function legend(lines: readonly Line[]): { readonly rows: number; readonly text: string[] } {
   let [x, row] = [LEFT, 0]
   const text = lines.map(({ name }, i) => {
-    const width = KEY + name.length * LETTER + 16
+    const width = SWATCH_WIDTH + name.length * CHAR_WIDTH + 16
     if (x + width > WIDTH - RIGHT && x > LEFT) [x, row] = [LEFT, row + 1]
     const y = LEGEND_Y + row * ROW
-    const key = `<path class="line l${i}" d="M${x} ${y - 4}h${KEY - 6}"/><text x="${x + KEY}" y="${y}">${escaped(name)}</text>`
+    const key = `<path class="line l${i}" d="M${x} ${y - 4}h${SWATCH_WIDTH - 6}"/><text x="${x + SWATCH_WIDTH}" y="${y}">${escapeXml(name)}</text>`
     x += width
     return key
   })
   return { rows: row + 1, text }
 }
 
-function drawnLine({ name, points }: Line, i: number, x: Scale, y: Scale): string[] {
+function renderLine({ name, points }: Line, i: number, x: Scale, y: Scale): string[] {
   let path = ''
   let pen = 'M'
   const dots: string[] = []
@@ -126,15 +126,15 @@ function drawnLine({ name, points }: Line, i: number, x: Scale, y: Scale): strin
     }
     path += `${pen}${short(left)} ${short(top)}`
     pen = 'L'
-    const told = `<title>${escaped(name)}: ${number(atY)} at ${number(atX)}</title>`
-    dots.push(`<circle class="d${i}" cx="${short(left)}" cy="${short(top)}" r="3">${told}</circle>`)
+    const tooltip = `<title>${escapeXml(name)}: ${number(atY)} at ${number(atX)}</title>`
+    dots.push(`<circle class="d${i}" cx="${short(left)}" cy="${short(top)}" r="3">${tooltip}</circle>`)
   }
   if (path === '') return []
   return [`<path class="line l${i}" d="${path}"/>`, ...(dots.length > DOTS_MAX ? [] : dots)]
 }
 
 /** Throws RangeError if there are more lines than line styles. */
-export function drawn({ title, x: xAxis, y: yAxis, lines, marks = [] }: Picture): string {
+export function renderSvg({ title, x: xAxis, y: yAxis, lines, marks = [] }: Chart): string {
   if (lines.length > LIGHT.length) throw new RangeError(`${title}: more than ${LIGHT.length} lines`)
   const { rows, text } = legend(lines)
   const [top, bottom, right] = [LEGEND_Y + rows * ROW + (marks.length > 0 ? 14 : 0), HEIGHT - BOTTOM, WIDTH - RIGHT]
@@ -146,9 +146,9 @@ export function drawn({ title, x: xAxis, y: yAxis, lines, marks = [] }: Picture)
   const middle = (top + bottom) / 2
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${HEIGHT}" width="${WIDTH}" height="${HEIGHT}" role="img">`,
-    `<title>${escaped(title)}</title><style>${STYLE}</style>`,
+    `<title>${escapeXml(title)}</title><style>${STYLE}</style>`,
     `<rect width="${WIDTH}" height="${HEIGHT}" style="fill:var(--paper)"/>`,
-    `<text class="title" x="${LEFT}" y="${TITLE_Y}">${escaped(title)}</text>`,
+    `<text class="title" x="${LEFT}" y="${TITLE_Y}">${escapeXml(title)}</text>`,
     ...text,
     ...y.ticks.map((tick) => {
       const at = short(y.place(tick))
@@ -160,11 +160,11 @@ export function drawn({ title, x: xAxis, y: yAxis, lines, marks = [] }: Picture)
     }),
     ...marks.map(({ at, name }) => {
       const left = short(x.place(at))
-      return `<path class="mark" d="M${left} ${top}V${bottom}"/><text x="${left}" y="${top - 5}" text-anchor="middle">${escaped(name)}</text>`
+      return `<path class="mark" d="M${left} ${top}V${bottom}"/><text x="${left}" y="${top - 5}" text-anchor="middle">${escapeXml(name)}</text>`
     }),
-    ...lines.flatMap((line, i) => drawnLine(line, i, x, y)),
-    `<text x="${(LEFT + right) / 2}" y="${HEIGHT - 10}" text-anchor="middle">${escaped(xAxis.label)}</text>`,
-    `<text transform="translate(16 ${middle}) rotate(-90)" text-anchor="middle">${escaped(yAxis.label)}</text>`,
+    ...lines.flatMap((line, i) => renderLine(line, i, x, y)),
+    `<text x="${(LEFT + right) / 2}" y="${HEIGHT - 10}" text-anchor="middle">${escapeXml(xAxis.label)}</text>`,
+    `<text transform="translate(16 ${middle}) rotate(-90)" text-anchor="middle">${escapeXml(yAxis.label)}</text>`,
     '</svg>\n',
   ].join('\n')
 }

@@ -7,23 +7,23 @@ import { BENCH } from '../limits.js'
 import { closedLoop } from '../load/driver.js'
 import { median } from '../measure/latency.js'
 import { RawLeases } from '../raw/leases.js'
-import { RawSession, type Shown } from '../raw/session.js'
+import { RawSession, type SessionAuth } from '../raw/session.js'
 import type { Bench, Scenario } from '../scenario.js'
-import { type Certificate, certificateIn } from '../system/certificate.js'
-import { skips } from './notes.js'
+import { type Certificate, createCertificate } from '../system/certificate.js'
+import { skipIfUnavailable } from './notes.js'
 
 const IN_FLIGHT = 512
-const TURNS = 6
+const ROUNDS = 6
 const RULES = 100
 const TTL_MS = 3_600_000
 
-interface Side {
+interface Endpoint {
   readonly url: string
-  readonly shown?: Shown
+  readonly auth?: SessionAuth
 }
 
 /** Starts a server with TLS and authentication, and creates an API key whose role has the maximum number of rules. */
-async function guarded(bench: Bench, folder: string, { cert, key }: Certificate): Promise<Side> {
+async function startSecuredServer(bench: Bench, folder: string, { cert, key }: Certificate): Promise<Endpoint> {
   const [credential, file] = [newKey(), join(folder, 'admin.key')]
   await writeFile(file, credential)
   const { urls } = await bench.startCluster(['--tls-cert', cert, '--tls-key', key, '--access-init-file', file])
@@ -38,43 +38,44 @@ async function guarded(bench: Bench, folder: string, { cert, key }: Certificate)
   })
   const rules = Array.from({ length: RULES }, (_, i) => ({ prefix: `bench/${i}/`, verbs: ['lease:hold'] }))
   await http.request({ method: 'PUT', path: '/v1/access/roles/bench', body: { rules, principals: ['bench'] } })
-  const made = await http.request<{ key: string }>({
+  const created = await http.request<{ key: string }>({
     method: 'POST',
     path: '/v1/access/keys',
     body: { principal: 'bench' },
   })
-  return { url: urls[0]!, shown: { credential: made.body.key, ca: await readFile(cert, 'utf8') } }
+  return { url: urls[0]!, auth: { credential: created.body.key, ca: await readFile(cert, 'utf8') } }
 }
 
 export const access: Scenario = {
   name: 'access',
   about: 'renewal throughput with and without TLS and authentication',
   repeats: 1,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const folder = await mkdtemp(join(bench.parent, 'tls-'))
     const sessions: RawSession[] = []
-    const held = async ({ url, shown }: Side) => {
-      for (let i = 0; i < BENCH.connections; i++) sessions.push(await RawSession.open(url, 'bench', undefined, shown))
+    const acquireLeases = async ({ url, auth }: Endpoint) => {
+      for (let i = 0; i < BENCH.connections; i++) sessions.push(await RawSession.open(url, 'bench', undefined, auth))
       const leases = new RawLeases(sessions.slice(-BENCH.connections), IN_FLIGHT, 'bench/50/', 24)
       await leases.acquireAll(IN_FLIGHT, () => TTL_MS)
       return { unit: leases.renewals(), rates: [] as number[] }
     }
     try {
-      const certificate = certificateIn(folder)
-      if (skips(bench, certificate === null ? 'cannot create a certificate without openssl' : null)) return []
-      const open = await held({ url: (await bench.startCluster()).urls[0]! })
-      const shut = await held(await guarded(bench, folder, certificate!))
-      for (let turn = 0; turn < TURNS; turn++)
-        for (const { unit, rates } of turn % 2 === 0 ? [open, shut] : [shut, open])
+      const certificate = createCertificate(folder)
+      if (skipIfUnavailable(bench, certificate === null ? 'cannot create a certificate without openssl' : null))
+        return []
+      const plain = await acquireLeases({ url: (await bench.startCluster()).urls[0]! })
+      const secured = await acquireLeases(await startSecuredServer(bench, folder, certificate!))
+      for (let round = 0; round < ROUNDS; round++)
+        for (const { unit, rates } of round % 2 === 0 ? [plain, secured] : [secured, plain])
           rates.push((await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: bench.seconds / 2 })).perS)
-      const ratios = shut.rates.map((perS, turn) => perS / open.rates[turn]!)
+      const ratios = secured.rates.map((perS, round) => perS / plain.rates[round]!)
       bench.note(
         `Raw sessions, ${IN_FLIGHT} in flight, a role with ${RULES} rules. Ratio in each round: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}.`,
       )
       return [
-        { name: 'renewals, plain', value: median(open.rates), unit: '/s' },
-        { name: 'renewals, TLS and authentication', value: median(shut.rates), unit: '/s' },
+        { name: 'renewals, plain', value: median(plain.rates), unit: '/s' },
+        { name: 'renewals, TLS and authentication', value: median(secured.rates), unit: '/s' },
         {
           name: 'secured / plain',
           value: median(ratios),

@@ -11,10 +11,10 @@ import { rawCycles } from '../raw/cycles.js'
 import { openSessions } from '../raw/session.js'
 import type { Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
-import { loadNote } from './notes.js'
+import { checkAndNoteLoads } from './notes.js'
 
 const MISSED_COMMANDS = 500_000
-const COMMANDS_A_CYCLE = 2
+const COMMANDS_PER_CYCLE = 2
 const IN_FLIGHT = 512
 const SHARE = 0.3
 const POLL_MS = 50
@@ -25,18 +25,18 @@ interface View {
   readonly members: readonly { readonly id: string; readonly appliedIndex: number | null }[]
 }
 
-const viewOf = async (server: ServerProcess): Promise<View | null> =>
+const fetchView = async (server: ServerProcess): Promise<View | null> =>
   fetch(`${server.url}/v1/cluster`).then(
-    async (answer) => (answer.ok ? ((await answer.json()) as View) : null),
+    async (response) => (response.ok ? ((await response.json()) as View) : null),
     () => null,
   )
 
 /** Resolves once the follower has applied what the leader had committed a moment before. */
-async function caughtUp(follower: ServerProcess, leader: ServerProcess): Promise<void> {
+async function waitForCatchUp(follower: ServerProcess, leader: ServerProcess): Promise<void> {
   const untilMs = performance.now() + CATCH_UP_MS_MAX
   while (performance.now() < untilMs) {
-    const committed = (await viewOf(leader))?.commitIndex ?? Number.POSITIVE_INFINITY
-    const own = (await viewOf(follower))?.members.find(({ id }) => id === follower.name)?.appliedIndex ?? -1
+    const committed = (await fetchView(leader))?.commitIndex ?? Number.POSITIVE_INFINITY
+    const own = (await fetchView(follower))?.members.find(({ id }) => id === follower.name)?.appliedIndex ?? -1
     if (own >= committed) return
     await new Promise((resolve) => setTimeout(resolve, POLL_MS))
   }
@@ -48,7 +48,7 @@ export const catchup: Scenario = {
   about: 'a restarted follower catches up on 500,000 commands under load',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     if (bench.members === 1) throw new RangeError('catchup needs a follower: use --members 3')
     const cluster = await bench.startCluster()
@@ -58,34 +58,34 @@ export const catchup: Scenario = {
     const { seconds } = bench
     try {
       const full = await closedLoop({ unit: rawCycles(sessions, 'bench/full'), inFlight: IN_FLIGHT, seconds })
-      const shape = { ratePerS: Math.max(1, full.perS * SHARE), inFlightMax: 4 * IN_FLIGHT, seconds }
-      const before = await openLoop({ ...shape, unit: rawCycles(sessions, 'bench/before') })
-      await bench.measureRaw()
+      const options = { ratePerS: Math.max(1, full.perS * SHARE), inFlightMax: 4 * IN_FLIGHT, seconds }
+      const before = await openLoop({ ...options, unit: rawCycles(sessions, 'bench/before') })
+      await bench.measureBaseline()
       await follower.kill()
       const missed = rawCycles(sessions, 'bench/missed')
-      const cycles = Math.ceil(MISSED_COMMANDS / COMMANDS_A_CYCLE / bench.shrink)
+      const cycles = Math.ceil(MISSED_COMMANDS / COMMANDS_PER_CYCLE / bench.shrink)
       await fill(cycles, IN_FLIGHT, (n, done) => missed(n % IN_FLIGHT, done))
-      bench.say(`${cycles * COMMANDS_A_CYCLE} commands missed`)
+      bench.progress(`${cycles * COMMANDS_PER_CYCLE} commands missed`)
       const startMs = performance.now()
       follower.respawn()
-      let backMs = 0
-      const back = caughtUp(follower, leader).then(() => {
-        backMs = performance.now()
+      let caughtUpMs = 0
+      const caughtUp = waitForCatchUp(follower, leader).then(() => {
+        caughtUpMs = performance.now()
       })
       const during = new Latency()
       const observe = (intendedMs: number, latencyMs: number) => {
-        if (backMs === 0 || intendedMs < backMs) during.record(latencyMs)
+        if (caughtUpMs === 0 || intendedMs < caughtUpMs) during.record(latencyMs)
       }
-      for (let turn = 0; backMs === 0; turn++) {
-        const unit = rawCycles(sessions, `bench/during/${turn}`)
-        loadNote(bench, 'raw sessions', [await openLoop({ ...shape, unit, observe, warmSeconds: 0 })])
+      for (let round = 0; caughtUpMs === 0; round++) {
+        const unit = rawCycles(sessions, `bench/during/${round}`)
+        checkAndNoteLoads(bench, 'raw sessions', [await openLoop({ ...options, unit, observe, warmSeconds: 0 })])
       }
-      await back
+      await caughtUp
       const p99Ms = during.percentiles().p99
       bench.note('All load goes to the leader. The open loops run at 30% of the closed-loop throughput.')
       return [
         { name: `cycles, ${IN_FLIGHT} in flight, all members up`, value: full.perS, unit: '/s' },
-        { name: 'catch-up time', value: (backMs - startMs) / 1_000, unit: 's' },
+        { name: 'catch-up time', value: (caughtUpMs - startMs) / 1_000, unit: 's' },
         { name: 'cycle p99, all members up', value: before.latency.p99, unit: 'ms' },
         { name: 'cycle p99, during catch-up', value: p99Ms, unit: 'ms' },
         {

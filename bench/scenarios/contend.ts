@@ -4,7 +4,7 @@ import { type Client, createClient } from '@leasehold/client'
 import { BENCH } from '../limits.js'
 import { Latency } from '../measure/latency.js'
 import type { Scenario } from '../scenario.js'
-import { ofOneServer } from './notes.js'
+import { singleServerTarget } from './notes.js'
 
 const CLIENTS = 64
 const NAME = 'bench/contend'
@@ -17,16 +17,16 @@ const SETTLE_MS = 100
 interface Contest {
   releasedMs: number
   measuring: boolean
-  over: boolean
+  stopped: boolean
   /** The current holder keeps the lease until this resolves. */
   paused: Promise<void> | null
-  handovers: number
+  handoffs: number
   readonly latency: Latency
 }
 
 /** Repeatedly waits for the lease, checks it and releases it immediately. */
 async function contend(client: Client, contest: Contest, signal: AbortSignal): Promise<void> {
-  while (!contest.over) {
+  while (!contest.stopped) {
     const lease = await client.acquire(NAME, { ttl: '10s', wait: '5m', signal })
     if (lease.remainingMs() <= 0) throw new Error('acquire returned an expired lease')
     const nowMs = performance.now()
@@ -35,7 +35,7 @@ async function contend(client: Client, contest: Contest, signal: AbortSignal): P
       contest.releasedMs = 0
     }
     if (contest.measuring && contest.releasedMs > 0) {
-      contest.handovers++
+      contest.handoffs++
       contest.latency.record(nowMs - contest.releasedMs)
     }
     contest.releasedMs = performance.now()
@@ -44,7 +44,7 @@ async function contend(client: Client, contest: Contest, signal: AbortSignal): P
 }
 
 /** Runs `work` while handoffs are paused. */
-async function between(contest: Contest, work: () => Promise<void>): Promise<void> {
+async function whilePaused(contest: Contest, work: () => Promise<void>): Promise<void> {
   let resume = () => {}
   contest.paused = new Promise((resolve) => (resume = resolve))
   await sleep(SETTLE_MS)
@@ -67,9 +67,9 @@ export const contend64: Scenario = {
     const contest: Contest = {
       releasedMs: 0,
       measuring: false,
-      over: false,
+      stopped: false,
       paused: null,
-      handovers: 0,
+      handoffs: 0,
       latency: new Latency(),
     }
     const stop = new AbortController()
@@ -78,7 +78,7 @@ export const contend64: Scenario = {
       await Promise.all(clients.map((client) => client.ready()))
       const contenders = clients.map((client) =>
         contend(client, contest, stop.signal).catch((error: unknown) => {
-          if (!contest.over) throw error
+          if (!contest.stopped) throw error
         }),
       )
       const all = Promise.all(contenders)
@@ -86,14 +86,14 @@ export const contend64: Scenario = {
       await Promise.race([all, sleep(bench.seconds * 1_000)])
       let seconds = 0
       for (let slice = 0; slice < SLICES; slice++) {
-        if (slice > 0) await between(contest, () => bench.measureRaw())
+        if (slice > 0) await whilePaused(contest, () => bench.measureBaseline())
         contest.measuring = true
         const startMs = performance.now()
         await Promise.race([all, sleep((bench.seconds * 1_000) / SLICES)])
         contest.measuring = false
         seconds += (performance.now() - startMs) / 1_000
       }
-      contest.over = true
+      contest.stopped = true
       stop.abort()
       await all
       const latency = contest.latency.percentiles()
@@ -102,18 +102,18 @@ export const contend64: Scenario = {
           "the next holder's first valid remainingMs(), and covers the release, the offer and the claim.",
       )
       return [
-        { name: 'handoffs', value: contest.handovers / seconds, unit: '/s' },
+        { name: 'handoffs', value: contest.handoffs / seconds, unit: '/s' },
         {
           name: 'handoff latency, p50',
           value: latency.p50,
           unit: 'ms',
-          ...ofOneServer(bench, { sense: 'at most', times: 4, of: 'synced batch + round trip' }),
+          ...singleServerTarget(bench, { sense: 'at most', times: 4, of: 'synced batch + round trip' }),
         },
         { name: 'handoff latency, p99', value: latency.p99, unit: 'ms' },
         { name: 'handoff latency, max', value: latency.max, unit: 'ms' },
       ]
     } finally {
-      contest.over = true
+      contest.stopped = true
       stop.abort()
       await Promise.all(clients.map((client) => client.close()))
     }

@@ -14,13 +14,13 @@ import type { ServerProcess } from '../system/server.js'
 
 const EARLY_COMMANDS = 2_000_000
 const LATE_COMMANDS = 10_000_000
-const COMMANDS_A_CYCLE = 2
+const COMMANDS_PER_CYCLE = 2
 const IN_FLIGHT = 512
-const AUDIT_BYTES = 64 * 1_048_576
+const HISTORY_BYTES = 64 * 1_048_576
 const MB = 1_048_576
 /** Sizes fluctuate with compaction and garbage collection, so each is the median of this many samples. */
-const LOOKS = 11
-const LOOK_EVERY_MS = 500
+const SAMPLES = 11
+const SAMPLE_EVERY_MS = 500
 const GROWTH_MAX = 1.1
 
 async function bytesIn(folder: string): Promise<number> {
@@ -45,16 +45,16 @@ interface Sizes {
 }
 
 /** Returns the totals over all members. Call it after the load has ended. */
-async function sizesOf(servers: readonly ServerProcess[]): Promise<Sizes> {
+async function measureSizes(servers: readonly ServerProcess[]): Promise<Sizes> {
   const [memory, log, disk]: [number[], number[], number[]] = [[], [], []]
-  for (let look = 0; look < LOOKS; look++) {
+  for (let sample = 0; sample < SAMPLES; sample++) {
     const rss = await Promise.all(servers.map((server) => server.rssBytes()))
     const entries = await Promise.all(servers.map((server) => server.metrics(['leasehold_log_entries'])))
     const bytes = await Promise.all(servers.map(({ dataFolder }) => bytesIn(dataFolder)))
     memory.push(rss.reduce((sum, one) => sum + one, 0) / MB)
     log.push(entries.reduce((sum, [one = Number.NaN]) => sum + one, 0))
     disk.push(bytes.reduce((sum, one) => sum + one, 0) / MB)
-    await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS))
+    await new Promise((resolve) => setTimeout(resolve, SAMPLE_EVERY_MS))
   }
   return { memoryMB: middle(memory), logEntries: middle(log), diskMB: middle(disk) }
 }
@@ -66,29 +66,29 @@ export const endure: Scenario = {
   about: 'memory, log and disk size after 10 million commands, compared with 2 million',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
-    const cluster = await bench.startCluster(['--audit-bytes', String(AUDIT_BYTES)])
+    const cluster = await bench.startCluster(['--audit-bytes', String(HISTORY_BYTES)])
     const leader = await cluster.leader()
     const sessions = await openSessions(leader.url, BENCH.connections, 'bench-endure')
     const cycles = rawCycles(sessions, 'bench/endure')
-    const until = async (from: number, to: number): Promise<void> => {
-      const count = Math.ceil((to - from) / COMMANDS_A_CYCLE / bench.shrink)
+    const runCommands = async (from: number, to: number): Promise<void> => {
+      const count = Math.ceil((to - from) / COMMANDS_PER_CYCLE / bench.shrink)
       await fill(count, IN_FLIGHT, (n, done) => cycles(n % IN_FLIGHT, done))
-      bench.say(`${Math.round(to / bench.shrink)} commands done`)
+      bench.progress(`${Math.round(to / bench.shrink)} commands done`)
     }
     try {
-      await until(0, EARLY_COMMANDS)
-      const early = await sizesOf(cluster.servers)
-      await until(EARLY_COMMANDS, LATE_COMMANDS)
-      const late = await sizesOf(cluster.servers)
+      await runCommands(0, EARLY_COMMANDS)
+      const early = await measureSizes(cluster.servers)
+      await runCommands(EARLY_COMMANDS, LATE_COMMANDS)
+      const late = await measureSizes(cluster.servers)
       bench.note(
         `${bench.members} members; sizes are totals over all members. Acquire and release of distinct names, with the history capped at 64 MiB.`,
       )
       return [
-        ...compared('memory', 'MB', early.memoryMB, late.memoryMB),
-        ...compared('log entries', '', early.logEntries, late.logEntries),
-        ...compared('disk', 'MB', early.diskMB, late.diskMB),
+        ...growthFigures('memory', 'MB', early.memoryMB, late.memoryMB),
+        ...growthFigures('log entries', '', early.logEntries, late.logEntries),
+        ...growthFigures('disk', 'MB', early.diskMB, late.diskMB),
       ]
     } finally {
       for (const session of sessions) session.close()
@@ -96,7 +96,7 @@ export const endure: Scenario = {
   },
 }
 
-function compared(what: string, unit: Figure['unit'], early: number, late: number): Figure[] {
+function growthFigures(what: string, unit: Figure['unit'], early: number, late: number): Figure[] {
   return [
     { name: `${what} after 2 million commands`, value: early, unit },
     { name: `${what} after 10 million commands`, value: late, unit },

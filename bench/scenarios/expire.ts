@@ -13,8 +13,8 @@ import type { ServerProcess } from '../system/server.js'
 
 const DUE = 100_000
 const DUE_WITHIN_MS = 1_000
-const KEPT = 512
-const KEPT_TTL_MS = 3_600_000
+const RENEWED = 512
+const RENEWED_TTL_MS = 3_600_000
 const FILL_IN_FLIGHT = 512
 const RENEWALS_PER_S = 2_000
 const IN_FLIGHT_MAX = 8_192
@@ -57,18 +57,23 @@ function poll(server: ServerProcess): { samples: Sample[]; stop(): Promise<void>
 
 const longestStall = (samples: readonly Sample[]) => Math.max(...samples.map((s) => s.stallMs))
 
-interface Watched {
+interface RenewalRun {
   readonly load: LoadResult
   readonly samples: readonly Sample[]
   readonly units: readonly (readonly [intendedMs: number, latencyMs: number])[]
 }
 
 /** Runs renewals in an open loop, recording each one, while sampling the gauges. */
-async function watched(server: ServerProcess, kept: RawLeases, seconds: number, warmSeconds: number): Promise<Watched> {
+async function runRenewals(
+  server: ServerProcess,
+  renewed: RawLeases,
+  seconds: number,
+  warmSeconds: number,
+): Promise<RenewalRun> {
   const units: (readonly [number, number])[] = []
   const polling = poll(server)
   const load = await openLoop({
-    unit: kept.renewals(),
+    unit: renewed.renewals(),
     ratePerS: RENEWALS_PER_S,
     inFlightMax: IN_FLIGHT_MAX,
     seconds,
@@ -82,21 +87,21 @@ async function watched(server: ServerProcess, kept: RawLeases, seconds: number, 
 
 async function measure(bench: Bench, server: ServerProcess, sessions: readonly RawSession[]) {
   const count = Math.ceil(DUE / bench.shrink)
-  const kept = new RawLeases(sessions, KEPT, 'bench/kept/', 24)
-  await kept.acquireAll(KEPT, () => KEPT_TTL_MS)
+  const renewed = new RawLeases(sessions, RENEWED, 'bench/kept/', 24)
+  await renewed.acquireAll(RENEWED, () => RENEWED_TTL_MS)
   const due = new RawLeases(sessions, count, 'bench/due/', 24)
   const idleSeconds = Math.max(0.5, bench.seconds)
   const dueMs =
     performance.now() + FILL_MS / Math.sqrt(bench.shrink) + idleSeconds * 1_000 * (1 + BENCH.warmShare) + 1_000
   const endsMs = (at: number) => dueMs + (DUE_WITHIN_MS * at) / count
-  bench.say(`acquiring ${count} leases that expire together`)
+  bench.progress(`acquiring ${count} leases that expire together`)
   await due.acquireAll(FILL_IN_FLIGHT, (at) => Math.ceil(endsMs(at) - performance.now()))
-  const idle = await watched(server, kept, idleSeconds, idleSeconds * BENCH.warmShare)
+  const idle = await runRenewals(server, renewed, idleSeconds, idleSeconds * BENCH.warmShare)
   if (performance.now() > dueMs - 100)
     throw new Error('setup took too long: the leases were due before the idle phase ended')
   const warmSeconds = (dueMs - performance.now()) / 1_000
-  const busy = await watched(server, kept, bench.shrink > 1 ? SHORT_WATCH_SECONDS : WATCH_SECONDS, warmSeconds)
-  const endedMs = busy.samples.find((s) => s.atMs > dueMs && s.leases <= KEPT)?.atMs ?? Number.NaN
+  const busy = await runRenewals(server, renewed, bench.shrink > 1 ? SHORT_WATCH_SECONDS : WATCH_SECONDS, warmSeconds)
+  const endedMs = busy.samples.find((s) => s.atMs > dueMs && s.leases <= RENEWED)?.atMs ?? Number.NaN
   return { idle, busy, dueMs, endedMs }
 }
 
@@ -115,7 +120,7 @@ export const expire: Scenario = {
       const sweep = during.percentiles()
       const idleP99 = idle.load.latency.p99
       bench.note(
-        `Raw sessions, ${BENCH.connections} connections; ${RENEWALS_PER_S} renewals/s of ${KEPT} other leases in an open loop, latency from the intended ` +
+        `Raw sessions, ${BENCH.connections} connections; ${RENEWALS_PER_S} renewals/s of ${RENEWED} other leases in an open loop, latency from the intended ` +
           'start. "Idle" is before any lease is due. "During expiry" is from the first due time until leasehold_leases (sampled every 100 ms) shows that all have expired.',
       )
       bench.note(

@@ -11,18 +11,18 @@ import type { Bench, Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
 import type { ServerProcess } from '../system/server.js'
 
-const TIMES = 20
+const FAILOVERS = 20
 const CLIENTS = 8
 /** Cycles in flight per client. */
 const IN_FLIGHT = 4
 const STEADY_MS = 1_500
 /** How long each fault lasts, and how long after its start gaps are counted. */
-const TROUBLE_MS = 3_000
+const FAULT_MS = 3_000
 
 /** Injects a fault, and returns the function that heals it. */
-type Trouble = (bench: Bench, cluster: Cluster, leader: ServerProcess) => Promise<() => Promise<void>>
+type Fault = (bench: Bench, cluster: Cluster, leader: ServerProcess) => Promise<() => Promise<void>>
 
-const killed: Trouble = async (_bench, _cluster, leader) => {
+const killLeader: Fault = async (_bench, _cluster, leader) => {
   await leader.kill()
   return async () => {
     leader.respawn()
@@ -30,12 +30,12 @@ const killed: Trouble = async (_bench, _cluster, leader) => {
   }
 }
 
-const paused: Trouble = async (_bench, _cluster, leader) => {
+const pauseLeader: Fault = async (_bench, _cluster, leader) => {
   leader.signal('SIGSTOP')
   return async () => leader.signal('SIGCONT')
 }
 
-const cutOff: Trouble = async ({ network }, { servers }, leader) => {
+const partitionLeader: Fault = async ({ network }, { servers }, leader) => {
   const at = servers.indexOf(leader) + 1
   for (let other = 1; other <= servers.length; other++) if (other !== at) network!.cut(at, other)
   return async () => network!.heal()
@@ -58,9 +58,9 @@ class Writer {
   }
 
   async #write(prefix: string): Promise<void> {
-    for (let turn = 0; !this.#closed; turn++) {
+    for (let n = 0; !this.#closed; n++) {
       try {
-        const lease = await this.#client.acquire(`${prefix}/${turn}`, { ttl: '1m' })
+        const lease = await this.#client.acquire(`${prefix}/${n}`, { ttl: '1m' })
         this.acknowledgedMs.push(performance.now())
         await lease.release()
         this.acknowledgedMs.push(performance.now())
@@ -79,8 +79,8 @@ class Writer {
 }
 
 /** Injects the fault repeatedly, and returns the gaps of all clients for each injection. */
-async function gapsOf(bench: Bench, cluster: Cluster, trouble: Trouble, what: string): Promise<number[][]> {
-  const times = Math.max(1, Math.round(TIMES / bench.shrink))
+async function measureGaps(bench: Bench, cluster: Cluster, fault: Fault, what: string): Promise<number[][]> {
+  const times = Math.max(1, Math.round(FAILOVERS / bench.shrink))
   const writers = Array.from({ length: CLIENTS }, (_, i) => new Writer(cluster.urls, i))
   const gaps: number[][] = []
   try {
@@ -89,11 +89,11 @@ async function gapsOf(bench: Bench, cluster: Cluster, trouble: Trouble, what: st
       const leader = await cluster.leader()
       for (const writer of writers) writer.acknowledgedMs = writer.acknowledgedMs.slice(-1)
       const eventMs = performance.now()
-      const mend = await trouble(bench, cluster, leader)
-      await sleep(TROUBLE_MS)
-      gaps.push(writers.map(({ acknowledgedMs }) => gapMs(acknowledgedMs, eventMs, eventMs + TROUBLE_MS)))
-      await mend()
-      bench.say(`${what} ${time + 1} of ${times}: gaps ${gaps.at(-1)!.map(Math.round).join(' ')} ms`)
+      const heal = await fault(bench, cluster, leader)
+      await sleep(FAULT_MS)
+      gaps.push(writers.map(({ acknowledgedMs }) => gapMs(acknowledgedMs, eventMs, eventMs + FAULT_MS)))
+      await heal()
+      bench.progress(`${what} ${time + 1} of ${times}: gaps ${gaps.at(-1)!.map(Math.round).join(' ')} ms`)
     }
     return gaps
   } finally {
@@ -126,17 +126,20 @@ function figures(what: string, gaps: readonly (readonly number[])[], medianMs: n
 
 export const failover: Scenario = {
   name: 'failover',
-  about: `the leader is killed, paused and partitioned, ${TIMES} times each, while clients write`,
+  about: `the leader is killed, paused and partitioned, ${FAILOVERS} times each, while clients write`,
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   network: true,
   async run(bench) {
     const cluster = await bench.startCluster()
-    const all = figures('leader killed', await gapsOf(bench, cluster, killed, 'kill'), 250, 1_000)
-    all.push(...figures('leader paused', await gapsOf(bench, cluster, paused, 'pause'), 800, 2_000))
+    const all = figures('leader killed', await measureGaps(bench, cluster, killLeader, 'kill'), 250, 1_000)
+    all.push(...figures('leader paused', await measureGaps(bench, cluster, pauseLeader, 'pause'), 800, 2_000))
     if (bench.network === null) bench.note('Skipped the partition, which needs network namespaces.')
-    else all.push(...figures('leader partitioned', await gapsOf(bench, cluster, cutOff, 'partition'), 800, 2_000))
+    else
+      all.push(
+        ...figures('leader partitioned', await measureGaps(bench, cluster, partitionLeader, 'partition'), 800, 2_000),
+      )
     bench.note(
       `${CLIENTS} library clients in one process, each with ${IN_FLIGHT} acquire/release cycles in flight. ` +
         'A write gap runs from the last acknowledged write before the fault to the first one after it.',

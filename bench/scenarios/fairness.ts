@@ -16,23 +16,23 @@ const FULL = { name: 'bench/fairness/full', tokens: 1_000, perMs: 1_000, burst: 
 const PARENT = { name: 'bench/fairness/parent', tokens: 1_000, perMs: 1_000, burst: 1_000 }
 const TENANTS = 5
 /** Fraction of its fair share that a normal tenant requests. */
-const MODEST = 0.9
+const NORMAL_SHARE = 0.9
 /** Multiple of its fair share that the greedy tenant requests. */
-const GREED = 100
+const GREEDY_MULTIPLE = 100
 const ADMITTED_AT_LEAST = 0.97
 const AFTER_AT_LEAST = 0.95
 const OTHERS_AT_LEAST = 0.95
 const P99_TIMES = 2
 const IN_FLIGHT = 4_096
 const GREEDY_SLOTS = 8
-const WHOLE = { name: 'bench/fairness/whole', tokens: 20, perMs: 1_000, burst: 20 }
-const WHOLE_AT_LEAST = 0.6
-const SHORT_MS = 200
+const FULL_BURST = { name: 'bench/fairness/whole', tokens: 20, perMs: 1_000, burst: 20 }
+const FULL_BURST_AT_LEAST = 0.6
+const BACKOFF_MS_MAX = 200
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** Takes tokens one at a time, as fast as possible, until stopped. */
-async function greedy(quota: Quota, state: { over: boolean }, admitted: () => void): Promise<void> {
+async function takeGreedily(quota: Quota, state: { over: boolean }, admitted: () => void): Promise<void> {
   while (!state.over) {
     try {
       await quota.take(1, { timeout: '2s' })
@@ -45,22 +45,22 @@ async function greedy(quota: Quota, state: { over: boolean }, admitted: () => vo
   }
 }
 
-async function full(bench: Bench, cluster: Cluster, clients: readonly Client[]): Promise<Figure[]> {
+async function measureFullDemand(bench: Bench, cluster: Cluster, clients: readonly Client[]): Promise<Figure[]> {
   const { name, tokens, perMs, burst } = FULL
   await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
-  const book = new Admissions([FULL], performance.now())
+  const admissions = new Admissions([FULL], performance.now())
   const state = { over: false, worst: 0 }
   const admit = () => {
-    const over = book.admit(1, performance.now())
+    const over = admissions.admit(1, performance.now())
     if (over !== null) state.worst = Math.max(state.worst, over.tokens)
   }
-  const loops = clients.map((client) => greedy(client.quota(name), state, admit))
+  const loops = clients.map((client) => takeGreedily(client.quota(name), state, admit))
   const perS = (1_000 * tokens) / perMs
   /** Tokens admitted over the next `ms`, as a fraction of the refill. */
   const share = async (ms: number) => {
-    const [before, startMs] = [book.admitted, performance.now()]
+    const [before, startMs] = [admissions.admitted, performance.now()]
     await sleep(ms)
-    return (book.admitted - before) / ((perS * (performance.now() - startMs)) / 1_000)
+    return (admissions.admitted - before) / ((perS * (performance.now() - startMs)) / 1_000)
   }
   await sleep(bench.seconds * 600)
   const steady = await share(bench.seconds * 2_000)
@@ -77,19 +77,19 @@ async function full(bench: Bench, cluster: Cluster, clients: readonly Client[]):
     `Full demand: ${CLIENTS} library clients take single tokens as fast as they can, from a limit of ${perS}/s.`,
   )
   return [
-    judged('full demand: admitted / limit', steady, 'at least', ADMITTED_AT_LEAST),
+    targetFigure('full demand: admitted / limit', steady, 'at least', ADMITTED_AT_LEAST),
     { name: 'leader killed: admitted / limit, first second with the new leader', value: first, unit: 'x' },
-    judged('leader killed: admitted / limit, after the first second', after, 'at least', AFTER_AT_LEAST),
-    judged('tokens above the bound, worst window', state.worst, 'at most', 0),
+    targetFigure('leader killed: admitted / limit, after the first second', after, 'at least', AFTER_AT_LEAST),
+    targetFigure('tokens above the bound, worst window', state.worst, 'at most', 0),
   ]
 }
 
-function judged(name: string, value: number, sense: 'at most' | 'at least', times: number): Figure {
+function targetFigure(name: string, value: number, sense: 'at most' | 'at least', times: number): Figure {
   return { name, value, unit: 'x', target: { sense, times, of: 'absolute' } }
 }
 
 /** Takes tokens at a fixed rate. A denial counts as a failure. */
-function pace(quota: Quota, ratePerS: number, seconds: number): Promise<LoadResult> {
+function takeAtRate(quota: Quota, ratePerS: number, seconds: number): Promise<LoadResult> {
   return openLoop({
     unit: (_, done) => {
       if (quota.tryTake().ok) queueMicrotask(() => done(true))
@@ -106,7 +106,7 @@ function pace(quota: Quota, ratePerS: number, seconds: number): Promise<LoadResu
   })
 }
 
-async function tenants(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
+async function measureTenants(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
   const { name: parent, tokens, perMs, burst } = PARENT
   const bandwidths = [{ tokens, perMs, burst }]
   await clients[0]!.setQuota(parent, { bandwidths })
@@ -117,52 +117,52 @@ async function tenants(bench: Bench, clients: readonly Client[]): Promise<Figure
     quotas.push(clients[n % clients.length]!.quota(name))
   }
   const fairPerS = (1_000 * tokens) / perMs / TENANTS
-  const modest = fairPerS * MODEST
+  const normalPerS = fairPerS * NORMAL_SHARE
   const seconds = bench.seconds * 2
-  const before = await Promise.all(quotas.map((quota) => pace(quota, modest, seconds)))
-  bench.say(
+  const before = await Promise.all(quotas.map((quota) => takeAtRate(quota, normalPerS, seconds)))
+  bench.progress(
     `before: ${before.map(({ perS, latency }) => `${Math.round(perS)}/s p99 ${latency.p99.toFixed(2)}`).join(', ')}`,
   )
   const state = { over: false }
-  let greed = 0
-  const hungry = (async () => {
+  let greedyAdmitted = 0
+  const greedyLoop = (async () => {
     while (!state.over) {
       // 10 ms worth of requests. Denied ones are not retried.
-      for (let i = 0; i < (fairPerS * GREED) / 100; i++) if (quotas[0]!.tryTake().ok) greed++
+      for (let i = 0; i < (fairPerS * GREEDY_MULTIPLE) / 100; i++) if (quotas[0]!.tryTake().ok) greedyAdmitted++
       await sleep(10)
     }
   })()
-  const [startMs, early] = [performance.now(), greed]
-  const during = await Promise.all(quotas.slice(1).map((quota) => pace(quota, modest, seconds)))
-  const greedPerS = ((greed - early) * 1_000) / (performance.now() - startMs)
+  const [startMs, early] = [performance.now(), greedyAdmitted]
+  const during = await Promise.all(quotas.slice(1).map((quota) => takeAtRate(quota, normalPerS, seconds)))
+  const greedyPerS = ((greedyAdmitted - early) * 1_000) / (performance.now() - startMs)
   state.over = true
-  await hungry
-  bench.say(
+  await greedyLoop
+  bench.progress(
     `during: ${during.map(({ perS, latency }) => `${Math.round(perS)}/s p99 ${latency.p99.toFixed(2)}`).join(', ')}`,
   )
   const others = before.slice(1)
   const kept = Math.min(...during.map(({ perS }, i) => perS / others[i]!.perS))
   const p99s = (loads: readonly LoadResult[]) => Math.max(...loads.map(({ latency }) => latency.p99))
   bench.note(
-    `${TENANTS} tenants share a parent quota. Each requests ${MODEST}x its fair share of ${fairPerS}/s in an open loop; then one requests ${GREED}x its share.`,
+    `${TENANTS} tenants share a parent quota. Each requests ${NORMAL_SHARE}x its fair share of ${fairPerS}/s in an open loop; then one requests ${GREEDY_MULTIPLE}x its share.`,
   )
   return [
-    { name: 'greedy tenant: admitted / fair share', value: greedPerS / fairPerS, unit: 'x' },
-    judged('other tenants: admitted during / before, worst', kept, 'at least', OTHERS_AT_LEAST),
+    { name: 'greedy tenant: admitted / fair share', value: greedyPerS / fairPerS, unit: 'x' },
+    targetFigure('other tenants: admitted during / before, worst', kept, 'at least', OTHERS_AT_LEAST),
     { name: 'other tenants: p99 before, worst', value: p99s(others), unit: 'ms' },
     { name: 'other tenants: p99 during, worst', value: p99s(during), unit: 'ms' },
-    judged('other tenants: p99 during / before', p99s(during) / p99s(others), 'at most', P99_TIMES),
+    targetFigure('other tenants: p99 during / before', p99s(during) / p99s(others), 'at most', P99_TIMES),
   ]
 }
 
 /** Fairness with server-side decisions (`admit`), which deny a request rather than wait for tokens. */
-async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[]): Promise<Figure[]> {
+async function measureServerDecisions(bench: Bench, cluster: Cluster, clients: readonly Client[]): Promise<Figure[]> {
   const fairPerS = (1_000 * PARENT.tokens) / PARENT.perMs / TENANTS
   const seconds = bench.seconds * 2
   const admits = async (n: number): Promise<number> => {
-    let [asked, admitted] = [0, 0]
+    let [requested, admitted] = [0, 0]
     const unit: Unit = (_, done) => {
-      asked++
+      requested++
       clients[n % clients.length]!.admit(`${PARENT.name}/${n}`).then(
         (one) => {
           if (one.admitted) admitted++
@@ -171,8 +171,14 @@ async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[
         () => done(false),
       )
     }
-    await openLoop({ unit, ratePerS: fairPerS * MODEST, inFlightMax: IN_FLIGHT, seconds, warmSeconds: seconds / 2 })
-    return admitted / asked
+    await openLoop({
+      unit,
+      ratePerS: fairPerS * NORMAL_SHARE,
+      inFlightMax: IN_FLIGHT,
+      seconds,
+      warmSeconds: seconds / 2,
+    })
+    return admitted / requested
   }
   const sessions = (await Promise.all(cluster.urls.map((url) => openSessions(url, 1, 'bench-fairness-greedy')))).flat()
   const state = { over: false }
@@ -185,12 +191,12 @@ async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[
   const others = await Promise.all(Array.from({ length: TENANTS - 1 }, (_, i) => admits(i + 1)))
   state.over = true
   for (const session of sessions) session.close()
-  bench.say(`server-side decisions: ${others.map((share) => share.toFixed(3)).join(', ')}`)
+  bench.progress(`server-side decisions: ${others.map((share) => share.toFixed(3)).join(', ')}`)
   bench.note(
     `Server-side decisions: the same tenants request each token from a member. The greedy tenant keeps ${GREEDY_SLOTS} requests in flight at each of the three members.`,
   )
   return [
-    judged(
+    targetFigure(
       'server-side decisions: other tenants, admitted / requested, worst',
       Math.min(...others),
       'at least',
@@ -200,27 +206,27 @@ async function decided(bench: Bench, cluster: Cluster, clients: readonly Client[
 }
 
 /** Utilization when each request needs the whole burst, and several members get requests concurrently. */
-async function whole(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
-  const { name, tokens, perMs, burst } = WHOLE
+async function measureFullBurst(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
+  const { name, tokens, perMs, burst } = FULL_BURST
   await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
   const state = { over: false }
   let admitted = 0
-  const asks = clients.map(async (client) => {
+  const loops = clients.map(async (client) => {
     while (!state.over) {
       const one = await client.admit(name, null, burst)
       if (one.admitted) admitted += burst
-      else await sleep(Math.min(one.retryAfterMs, SHORT_MS))
+      else await sleep(Math.min(one.retryAfterMs, BACKOFF_MS_MAX))
     }
   })
   const startMs = performance.now()
   await sleep(bench.seconds * 2_000)
   const share = admitted / (burst + (tokens * (performance.now() - startMs)) / perMs)
   state.over = true
-  await Promise.all(asks)
+  await Promise.all(loops)
   bench.note(
     `Full-burst requests: ${clients.length} clients request ${burst} tokens at a time, from a quota with a burst of ${burst} and a rate of ${tokens}/s.`,
   )
-  return [judged('full-burst requests: admitted / limit', share, 'at least', WHOLE_AT_LEAST)]
+  return [targetFigure('full-burst requests: admitted / limit', share, 'at least', FULL_BURST_AT_LEAST)]
 }
 
 export const fairness: Scenario = {
@@ -228,7 +234,7 @@ export const fairness: Scenario = {
   about: 'quota utilization before and after a failover, and isolation from a greedy tenant',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const cluster = await bench.startCluster()
     const { urls } = cluster
@@ -237,10 +243,10 @@ export const fairness: Scenario = {
     )
     try {
       return [
-        ...(await full(bench, cluster, clients)),
-        ...(await tenants(bench, clients)),
-        ...(await decided(bench, cluster, clients)),
-        ...(await whole(bench, clients)),
+        ...(await measureFullDemand(bench, cluster, clients)),
+        ...(await measureTenants(bench, clients)),
+        ...(await measureServerDecisions(bench, cluster, clients)),
+        ...(await measureFullBurst(bench, clients)),
       ]
     } finally {
       await Promise.all(clients.map((client) => client.close()))

@@ -32,7 +32,7 @@ interface Stream {
 }
 
 /** Exact exponentially decayed counts, as the ground truth. */
-class Exact {
+class ExactCounts {
   readonly #weights = new Map<number, number>()
   #scale = 1
   readonly #decay: number
@@ -52,7 +52,7 @@ class Exact {
     this.#scale = 1
   }
 
-  of(key: number): number {
+  weightOf(key: number): number {
     return (this.#weights.get(key) ?? 0) / this.#scale
   }
   get all(): number {
@@ -67,41 +67,41 @@ class Exact {
   }
 }
 
-function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
+function measureAccuracy(bench: Bench, stream: Stream, updates: number): Figure[] {
   const members = Array.from(
     { length: MEMBERS },
     () => new SpaceSaving(QUOTA_LIMITS.topKeyCounters, QUOTA_LIMITS.topKeyHalfLifeMs, 0),
   )
-  const exact = new Exact(QUOTA_LIMITS.topKeyHalfLifeMs)
+  const exact = new ExactCounts(QUOTA_LIMITS.topKeyHalfLifeMs)
   let nowMs = 0
   for (let n = 0; n < updates; n++) {
     nowMs = (n * 1_000) / PER_S
     const key = stream.key(n)
-    const talkers = members[n % MEMBERS]!
-    talkers.add(talkers.group('q'), `customer-${key}`, 1, nowMs)
+    const sketch = members[n % MEMBERS]!
+    sketch.add(sketch.group('q'), `customer-${key}`, 1, nowMs)
     exact.add(key)
   }
   const meanS = QUOTA_LIMITS.topKeyHalfLifeMs / Math.LN2 / 1_000
   const perS = 1 / (meanS * (1 - Math.exp(-Math.max(1, nowMs / 1_000) / meanS)))
-  const { topKeysSentMax: talkersToldMax, keyBytesMax } = QUOTA_LIMITS
+  const { topKeysSentMax, keyBytesMax } = QUOTA_LIMITS
   // One member's view: its own full summary, and the truncated summaries that the others send.
   const summaries: Summary[] = members.map((one, at) =>
     at === 0
       ? one.summary(QUOTA_LIMITS.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
-      : one.summary(talkersToldMax, keyBytesMax, nowMs),
+      : one.summary(topKeysSentMax, keyBytesMax, nowMs),
   )
   const { keys } = mergeSummaries(summaries, 'q', TOP)
   const found = new Set(keys.map(({ key }) => key))
   const errorPerS = keys[0]?.errorPerS ?? 0
   // The sketch guarantees to find only keys whose rate is above the reported error.
-  const truly = [...exact.heaviest(TOP)].filter(([, weight]) => weight * perS > errorPerS)
-  const recall = truly.filter(([key]) => found.has(`customer-${key}`)).length / Math.max(1, truly.length)
+  const expected = [...exact.heaviest(TOP)].filter(([, weight]) => weight * perS > errorPerS)
+  const recall = expected.filter(([key]) => found.has(`customer-${key}`)).length / Math.max(1, expected.length)
   const least = [...exact.heaviest(TOP)].at(-1)?.[1] ?? 0
   let right = 0
   let worst = 0
   let outside = 0
   for (const { key, ratePerS, errorPerS: error } of keys) {
-    const rate = exact.of(Number(key.slice('customer-'.length))) * perS
+    const rate = exact.weightOf(Number(key.slice('customer-'.length))) * perS
     if (rate >= least * perS * (1 - 1e-9)) right++
     // The 0.1% tolerance allows for millisecond time resolution.
     if (rate > ratePerS * 1.001 || rate < (ratePerS - error) * 0.999) outside++
@@ -109,46 +109,46 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   }
   const bound = (exact.all * perS) / QUOTA_LIMITS.topKeyCounters
   bench.note(
-    `${stream.name}: ${updates} requests at a simulated ${PER_S}/s over ${MEMBERS} members. ${truly.length} of the top ${TOP} keys have a rate above the reported error.`,
+    `${stream.name}: ${updates} requests at a simulated ${PER_S}/s over ${MEMBERS} members. ${expected.length} of the top ${TOP} keys have a rate above the reported error.`,
   )
   return [
-    judged(`${stream.name}: recall of keys above the reported error`, recall, 'at least', 1),
+    targetFigure(`${stream.name}: recall of keys above the reported error`, recall, 'at least', 1),
     { name: `${stream.name}: precision of the top ${TOP}`, value: right / keys.length, unit: 'x' },
-    judged(`${stream.name}: rates outside the reported range`, outside, 'at most', 0),
+    targetFigure(`${stream.name}: rates outside the reported range`, outside, 'at most', 0),
     { name: `${stream.name}: worst error / (total rate / counters)`, value: worst / bound, unit: 'x' },
     { name: `${stream.name}: reported error / (total rate / counters)`, value: errorPerS / bound, unit: 'x' },
   ]
 }
 
-function judged(name: string, value: number, sense: 'at most' | 'at least', times: number): Figure {
+function targetFigure(name: string, value: number, sense: 'at most' | 'at least', times: number): Figure {
   return { name, value, unit: '', target: { sense, times, of: 'absolute' } }
 }
 
 /** Measures updates per second (a member makes one per request) and the sketch's memory. */
-function speed(keys: number, updates: number): Figure[] {
+function measureSpeed(keys: number, updates: number): Figure[] {
   const rates: number[] = []
   const all = Array.from({ length: updates }, () => `customer-${zipf(keys, Math.random())}`)
   collect()
   const before = process.memoryUsage()
-  let held = 0
+  let liveBytes = 0
   for (let round = 0; round < ROUNDS; round++) {
-    const talkers = new SpaceSaving(QUOTA_LIMITS.topKeyCounters, QUOTA_LIMITS.topKeyHalfLifeMs, 0)
-    const group = talkers.group('q')
+    const sketch = new SpaceSaving(QUOTA_LIMITS.topKeyCounters, QUOTA_LIMITS.topKeyHalfLifeMs, 0)
+    const group = sketch.group('q')
     const startMs = performance.now()
     for (const [n, key] of all.entries()) {
       const nowMs = (n * 1_000) / PER_S
-      talkers.add(group, key, 1, nowMs)
+      sketch.add(group, key, 1, nowMs)
     }
     rates.push((updates * 1_000) / (performance.now() - startMs))
     collect()
     const { heapUsed, arrayBuffers } = process.memoryUsage()
-    held = Math.max(held, heapUsed + arrayBuffers - before.heapUsed - before.arrayBuffers)
+    liveBytes = Math.max(liveBytes, heapUsed + arrayBuffers - before.heapUsed - before.arrayBuffers)
     // Keep the sketch reachable during the collection above.
-    talkers.summary(1, 1_000, 0)
+    sketch.summary(1, 1_000, 0)
   }
   return [
     { name: 'updates', value: median(rates), unit: '/s' },
-    { name: 'memory', value: held / 1e6, unit: 'MB' },
+    { name: 'memory', value: liveBytes / 1e6, unit: 'MB' },
   ]
 }
 
@@ -156,7 +156,7 @@ export const heavy: Scenario = {
   name: 'heavy',
   about: 'accuracy, memory and speed of the heavy-hitter sketch',
   repeats: 1,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const keys = Math.max(1_000, Math.round(KEYS / bench.shrink))
     const updates = Math.max(50_000, Math.round(UPDATES / bench.shrink))
@@ -166,8 +166,8 @@ export const heavy: Scenario = {
     // Every key is unique, except for the hidden one.
     const flood: Stream = { name: 'unique-key flood', key: (n) => (n % HIDDEN_EVERY === 0 ? HIDDEN : n) }
     return [
-      ...[flat, steep, flood].flatMap((stream) => talkersOver(bench, stream, updates)),
-      ...speed(keys, Math.min(updates, 1_000_000)),
+      ...[flat, steep, flood].flatMap((stream) => measureAccuracy(bench, stream, updates)),
+      ...measureSpeed(keys, Math.min(updates, 1_000_000)),
     ]
   },
 }

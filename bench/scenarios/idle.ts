@@ -9,7 +9,7 @@ import type { Cluster } from '../system/cluster.js'
 import type { ServerProcess } from '../system/server.js'
 
 /** Multiplies --seconds, because CPU time has a resolution of 10 ms, about what an idle member uses per second. */
-const LONGER = 12
+const DURATION_FACTOR = 12
 const MB = 1_048_576
 /** Longer than any run. */
 const TTL_MS = 86_400_000
@@ -24,26 +24,33 @@ interface Cost {
 }
 
 /** Returns CPU time per second and final RSS, for the leader and for the average follower. */
-async function costs({ servers }: Cluster, leader: ServerProcess, seconds: number): Promise<readonly [Cost, Cost]> {
+async function measureCosts(
+  { servers }: Cluster,
+  leader: ServerProcess,
+  seconds: number,
+): Promise<readonly [Cost, Cost]> {
   const beganMs = performance.now()
   const before = await Promise.all(servers.map((server) => server.cpuMs()))
   await sleep(seconds)
   const after = await Promise.all(servers.map((server) => server.cpuMs()))
   const tookS = (performance.now() - beganMs) / 1_000
   const memory = await Promise.all(servers.map((server) => server.rssBytes()))
-  const of = servers.map((_, i) => ({ cpuMs: (after[i]! - before[i]!) / tookS, memoryMB: memory[i]! / MB }))
-  const others = of.filter((_, i) => servers[i] !== leader)
+  const perServer = servers.map((_, i) => ({ cpuMs: (after[i]! - before[i]!) / tookS, memoryMB: memory[i]! / MB }))
+  const others = perServer.filter((_, i) => servers[i] !== leader)
   const mean = (value: (cost: Cost) => number) => others.reduce((sum, cost) => sum + value(cost), 0) / others.length
-  return [of[servers.indexOf(leader)]!, { cpuMs: mean((cost) => cost.cpuMs), memoryMB: mean((cost) => cost.memoryMB) }]
+  return [
+    perServer[servers.indexOf(leader)]!,
+    { cpuMs: mean((cost) => cost.cpuMs), memoryMB: mean((cost) => cost.memoryMB) },
+  ]
 }
 
 async function holdLease(leader: ServerProcess): Promise<void> {
-  const answer = await fetch(`${leader.url}/v1/leases/bench-idle`, {
+  const response = await fetch(`${leader.url}/v1/leases/bench-idle`, {
     method: 'PUT',
     headers: { 'content-type': 'application/json', 'leasehold-client': 'bench', 'idempotency-key': 'idle' },
     body: JSON.stringify({ holder: 'bench', ttlMs: TTL_MS }),
   })
-  if (!answer.ok) throw new Error(`cannot acquire the lease: ${await answer.text()}`)
+  if (!response.ok) throw new Error(`cannot acquire the lease: ${await response.text()}`)
 }
 
 export const idle: Scenario = {
@@ -51,15 +58,15 @@ export const idle: Scenario = {
   about: 'CPU time and memory of an idle cluster',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench: Bench) {
     const cluster = await bench.startCluster()
     const leader = await cluster.leader()
-    const seconds = LONGER * bench.seconds
+    const seconds = DURATION_FACTOR * bench.seconds
     await sleep(seconds)
-    const unused = await costs(cluster, leader, seconds)
+    const unused = await measureCosts(cluster, leader, seconds)
     await holdLease(leader)
-    const held = await costs(cluster, leader, seconds)
+    const held = await measureCosts(cluster, leader, seconds)
     bench.note(
       `${bench.members} members, after an idle warm-up of ${seconds} s. 10 ms of CPU time per second is 1% of a core.`,
     )

@@ -5,7 +5,7 @@
 
 import { createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
-import { Keys, zipf } from '../measure/keys.js'
+import { KeyTracker, zipf } from '../measure/keys.js'
 import { MemberSessions } from '../raw/member-sessions.js'
 import { GONE } from '../raw/session.js'
 import type { Figure } from '../report/report.js'
@@ -18,13 +18,13 @@ const QUOTA = 'bench/per-key'
 const LIMIT = { tokens: 100, perMs: 1_000, burst: 100 }
 const IN_FLIGHT = 1_024
 /** Fraction of requests that scan the keys in order, so that every key is used. The rest follow a Zipf distribution. */
-const EACH_SHARE = 0.5
+const SCAN_SHARE = 0.5
 /** A key is hot if it requests at least this multiple of its limit. */
-const ABOVE = 2
+const HOT_MULTIPLE = 2
 const WATCHED = 64
-const WITHIN = 0.03
+const TOLERANCE = 0.03
 /** How many times to poll for a hot key before giving up. */
-const MOST_TURNS = 100
+const POLLS_MAX = 100
 /** Length of the warm-up, as a multiple of --seconds. */
 const WARM = 2
 /** Length of the phase after the leader is killed, as a multiple of --seconds. */
@@ -35,18 +35,18 @@ const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** A closed loop of takes, spread evenly over the live members. */
 class Load {
-  readonly keys: Keys
+  readonly keys: KeyTracker
   readonly #startMs = performance.now()
   readonly #sessions: MemberSessions
   readonly #count: number
   #next = 0
-  over = false
+  stopped = false
   answered = 0
   gone = 0
   rejected = 0
   #inFlight = 0
 
-  constructor(keys: Keys, count: number, sessions: MemberSessions) {
+  constructor(keys: KeyTracker, count: number, sessions: MemberSessions) {
     this.keys = keys
     this.#count = count
     this.#sessions = sessions
@@ -57,12 +57,12 @@ class Load {
   }
 
   async end(): Promise<void> {
-    this.over = true
+    this.stopped = true
     while (this.#inFlight > 0) await sleep(10)
   }
 
   #key(): number {
-    if (Math.random() >= EACH_SHARE) return zipf(this.#count, Math.random())
+    if (Math.random() >= SCAN_SHARE) return zipf(this.#count, Math.random())
     this.#next = (this.#next + 1) % this.#count
     return this.#next
   }
@@ -70,40 +70,40 @@ class Load {
   #sendNext(): void {
     const key = this.#key()
     this.#inFlight++
-    this.keys.ask(key, performance.now() - this.#startMs)
+    this.keys.recordRequest(key, performance.now() - this.#startMs)
     this.#sessions.next().take(QUOTA, 1, `customer-${key}`, (code) => {
       this.#inFlight--
       this.#settle(key, code)
-      if (!this.over) this.#sendNext()
+      if (!this.stopped) this.#sendNext()
     })
   }
 
   #settle(key: number, code: number): void {
     this.answered++
-    if (code === OK) this.keys.admitted(key)
-    else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.keys.denied(key)
+    if (code === OK) this.keys.recordAdmission(key)
+    else if (code === ERRORS.QUOTA_EXCEEDED.wire) this.keys.recordDenial(key)
     else if (code === GONE) this.gone++
     else this.rejected++
   }
 }
 
 /** The range of admissions over the hot keys, as fractions of what the limit allows in the period. */
-interface Held {
-  readonly least: number
-  readonly most: number
+interface HotKeys {
+  readonly min: number
+  readonly max: number
   readonly count: number
   readonly seconds: number
 }
 
 /** Measures the hot keys since `fromMs`. If no key is hot yet, as early in a short run, waits for one. */
-async function held(keys: Keys, fromMs: number, turnMs: number): Promise<Held> {
-  for (let turn = 0; turn < MOST_TURNS; turn++) {
+async function measureHotKeys(keys: KeyTracker, fromMs: number, pollMs: number): Promise<HotKeys> {
+  for (let poll = 0; poll < POLLS_MAX; poll++) {
     const seconds = (performance.now() - fromMs) / 1_000
     const allowed = (LIMIT.tokens * seconds * 1_000) / LIMIT.perMs
-    const hot = keys.watched.filter(({ asked }) => asked >= ABOVE * allowed)
+    const hot = keys.watched.filter(({ requested }) => requested >= HOT_MULTIPLE * allowed)
     const shares = hot.map(({ admitted }) => admitted / allowed)
-    if (hot.length > 0) return { least: Math.min(...shares), most: Math.max(...shares), count: hot.length, seconds }
-    await sleep(turnMs)
+    if (hot.length > 0) return { min: Math.min(...shares), max: Math.max(...shares), count: hot.length, seconds }
+    await sleep(pollMs)
   }
   throw new Error('no key exceeded its limit: the load was too small')
 }
@@ -112,24 +112,24 @@ async function held(keys: Keys, fromMs: number, turnMs: number): Promise<Held> {
 async function memoryMB(servers: readonly ServerProcess[]): Promise<{ held: number; resident: number }[]> {
   return Promise.all(
     servers.map(async (server) => {
-      const held = (await server.heldBytes()) / 1e6
+      const held = (await server.liveBytes()) / 1e6
       return { held, resident: (await server.rssBytes()) / 1e6 }
     }),
   )
 }
 
 /** Runs the same load without keys, so that the memory baseline includes what any loaded server needs. */
-async function warm(bench: Bench, cluster: Cluster, sessions: MemberSessions): Promise<void> {
+async function warmUp(bench: Bench, cluster: Cluster, sessions: MemberSessions): Promise<void> {
   let over = false
   let inFlight = 0
-  const one = () => {
+  const sendNext = () => {
     inFlight++
     sessions.next().take('bench/plain', 1, null, () => {
       inFlight--
-      if (!over) one()
+      if (!over) sendNext()
     })
   }
-  for (let slot = 0; slot < IN_FLIGHT; slot++) one()
+  for (let slot = 0; slot < IN_FLIGHT; slot++) sendNext()
   await sleep(WARM * bench.seconds * 1_000)
   over = true
   while (inFlight > 0) await sleep(10)
@@ -139,51 +139,51 @@ async function warm(bench: Bench, cluster: Cluster, sessions: MemberSessions): P
 
 async function measure(bench: Bench, cluster: Cluster, sessions: MemberSessions): Promise<Figure[]> {
   const count = Math.max(1_000, Math.round(KEYS / bench.shrink))
-  await warm(bench, cluster, sessions)
+  await warmUp(bench, cluster, sessions)
   const idle = await memoryMB(cluster.servers)
-  const load = new Load(new Keys(count, WATCHED, LIMIT), count, sessions)
+  const load = new Load(new KeyTracker(count, WATCHED, LIMIT), count, sessions)
   const { keys } = load
   load.start()
   await sleep(bench.seconds * 1_000)
-  keys.watchAgain()
+  keys.resetWatched()
   const fromMs = performance.now()
   const startAnswered = load.answered
   let early: typeof idle | null = null
-  let turns = 0
-  const turnMs = Math.min(1_000, bench.seconds * 1_000)
+  let polls = 0
+  const pollMs = Math.min(1_000, bench.seconds * 1_000)
   do {
-    await sleep(turnMs)
+    await sleep(pollMs)
     if (early === null && keys.distinct >= count / 4) early = await memoryMB(cluster.servers)
-    if (++turns % 10 === 0)
-      bench.say(`${keys.distinct} keys, ${load.answered} decisions, ${keys.wronged} false denials`)
+    if (++polls % 10 === 0)
+      bench.progress(`${keys.distinct} keys, ${load.answered} decisions, ${keys.falseDenials} false denials`)
   } while (keys.distinct < count)
-  const steady = await held(keys, fromMs, turnMs)
+  const steady = await measureHotKeys(keys, fromMs, pollMs)
   const perS = (load.answered - startAnswered) / steady.seconds
   const late = await memoryMB(cluster.servers)
   const worst = (since: typeof idle, kind: 'held' | 'resident') =>
     Math.max(...late.map((now, i) => now[kind] - since[i]![kind]))
 
-  bench.say('killing the leader')
-  keys.watchAgain()
+  bench.progress('killing the leader')
+  keys.resetWatched()
   const killedMs = performance.now()
   await sessions.kill(await cluster.leader())
   await sleep(KILL * bench.seconds * 1_000)
-  const changed = await held(keys, killedMs, turnMs)
+  const changed = await measureHotKeys(keys, killedMs, pollMs)
   await load.end()
   const allowed = LIMIT.tokens * changed.seconds
-  const extra = (changed.most - 1 - WITHIN) * allowed
+  const extra = (changed.max - 1 - TOLERANCE) * allowed
   bench.note(
     `${count} keys, ${IN_FLIGHT} requests in flight over three members. Half scan the keys in order; half follow a Zipf distribution (exponent 1). ${load.gone} requests were lost with the leader, and ${load.rejected} others got no decision.`,
   )
   bench.note(
-    `Hot keys are the ${steady.count} that requested at least ${ABOVE}x their limit. ${keys.above} of ${keys.distinct} keys exceeded half of the limit at some point.`,
+    `Hot keys are the ${steady.count} that requested at least ${HOT_MULTIPLE}x their limit. ${keys.aboveHalf} of ${keys.distinct} keys exceeded half of the limit at some point.`,
   )
   return [
     { name: 'decisions, three members', value: perS, unit: '/s' },
     { name: 'distinct keys', value: keys.distinct, unit: '' },
-    ...target('denials of keys below half of the limit', keys.wronged, '', 'at most', 0),
-    ...target('hot keys: admitted / limit, min', steady.least, 'x', 'at least', 1 - WITHIN),
-    ...target('hot keys: admitted / limit, max', steady.most, 'x', 'at most', 1 + WITHIN),
+    ...target('denials of keys below half of the limit', keys.falseDenials, '', 'at most', 0),
+    ...target('hot keys: admitted / limit, min', steady.min, 'x', 'at least', 1 - TOLERANCE),
+    ...target('hot keys: admitted / limit, max', steady.max, 'x', 'at most', 1 + TOLERANCE),
     ...target(
       'leader killed: max excess over limit + 3%, in bursts',
       Math.max(0, extra / LIMIT.burst),
@@ -212,7 +212,7 @@ export const keyed: Scenario = {
   about: 'a per-key quota with 10 million keys: accuracy, failover and memory',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const cluster = await bench.startCluster([], true)
     const client = createClient({ endpoints: cluster.urls, name: 'bench-keyed' })

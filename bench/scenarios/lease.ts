@@ -2,9 +2,9 @@
 import { type Client, createClient, type Lease } from '@leasehold/client'
 import { BENCH } from '../limits.js'
 import { closedLoop, type Done, openLoop, type Unit } from '../load/driver.js'
-import { costed, costFigures } from '../measure/cpu.js'
+import { costFigures, measureCpu } from '../measure/cpu.js'
 import type { Scenario } from '../scenario.js'
-import { loadNote, ofOneServer } from './notes.js'
+import { checkAndNoteLoads, singleServerTarget } from './notes.js'
 
 const IN_FLIGHT = 512
 const KINDS = ['acquire', 'release'] as const
@@ -52,16 +52,16 @@ export const lease: Scenario = {
     try {
       // One request in flight is too little to warm up a new server's JIT, so the 64 run first.
       const some = await load(64)
-      await bench.measureRaw()
+      await bench.measureBaseline()
       const alone = await load(1)
-      await bench.measureRaw()
-      const cost = await costed(server, () => load(IN_FLIGHT))
+      await bench.measureBaseline()
+      const cost = await measureCpu(server, () => load(IN_FLIGHT))
       const full = cost.load
-      await bench.measureRaw()
+      await bench.measureBaseline()
       const unit = acquireAndRelease(clients, 'open')
       const ratePerS = Math.max(1, full.perS / 2)
       const half = await openLoop({ unit, kinds: KINDS, ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
-      loadNote(bench, 'the client library', [alone, some, full, half])
+      checkAndNoteLoads(bench, 'the client library', [alone, some, full, half])
       bench.note(
         'A command is one committed and acknowledged acquire or release. The 64-in-flight load runs first and warms up the server.',
       )
@@ -81,7 +81,7 @@ export const lease: Scenario = {
           name: `commands, ${IN_FLIGHT} in flight`,
           value: full.perS,
           unit: '/s',
-          ...ofOneServer(bench, { sense: 'at least', times: 12, of: '1 / synced batch' }),
+          ...singleServerTarget(bench, { sense: 'at least', times: 12, of: '1 / synced batch' }),
         },
         { name: `acquire, ${IN_FLIGHT} in flight, p50`, value: full.byKind.acquire!.p50, unit: 'ms' },
         { name: `acquire, ${IN_FLIGHT} in flight, p99`, value: full.byKind.acquire!.p99, unit: 'ms' },

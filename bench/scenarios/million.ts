@@ -10,7 +10,7 @@ import { RawLeases } from '../raw/leases.js'
 import { openSessions, RawSession } from '../raw/session.js'
 import type { Bench, Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
-import { loadNote } from './notes.js'
+import { checkAndNoteLoads } from './notes.js'
 
 const LEASES = 1_000_000
 const NAME_BYTES = 40
@@ -22,13 +22,13 @@ const PAIR_SHARE = 0.5
 const RETRY_MS = 20
 const RECOVERY_MS_MAX = 120_000
 
-interface Side {
+interface LoadedServer {
   readonly server: ServerProcess
   readonly sessions: readonly RawSession[]
   readonly leases: RawLeases
 }
 
-async function side(bench: Bench, count: number): Promise<Side> {
+async function startWithLeases(bench: Bench, count: number): Promise<LoadedServer> {
   const server = await bench.startServer()
   const sessions = await openSessions(server.url, BENCH.connections, 'bench-million')
   const leases = new RawLeases(sessions, count, 'bench/million/tenant-', NAME_BYTES)
@@ -40,18 +40,18 @@ async function side(bench: Bench, count: number): Promise<Side> {
 async function comparePairs(
   bench: Bench,
   seconds: number,
-  empty: Side,
-  full: Side,
+  empty: LoadedServer,
+  full: LoadedServer,
 ): Promise<{ empty: number[]; full: number[] }> {
   const perS = { empty: [] as number[], full: [] as number[] }
   for (let pair = 0; pair < PAIRS; pair++) {
     for (const which of ['empty', 'full'] as const) {
       const { leases } = which === 'empty' ? empty : full
       const load = await closedLoop({ unit: leases.renewals(), inFlight: IN_FLIGHT, seconds })
-      loadNote(bench, 'raw sessions', [load])
+      checkAndNoteLoads(bench, 'raw sessions', [load])
       perS[which].push(load.perS)
     }
-    bench.say(
+    bench.progress(
       `pair ${pair + 1} of ${PAIRS}: ${Math.round(perS.empty[pair]!)}/s empty, ${Math.round(perS.full[pair]!)}/s full`,
     )
   }
@@ -97,21 +97,21 @@ export const million: Scenario = {
   repeats: 1,
   async run(bench) {
     const count = Math.ceil(LEASES / bench.shrink)
-    const empty = await side(bench, IN_FLIGHT)
-    bench.say(`acquiring ${count} leases`)
+    const empty = await startWithLeases(bench, IN_FLIGHT)
+    bench.progress(`acquiring ${count} leases`)
     const startMs = performance.now()
-    const full = await side(bench, count)
+    const full = await startWithLeases(bench, count)
     const fillPerS = (count * 1_000) / (performance.now() - startMs)
     const rssFilled = await full.server.rssBytes()
-    bench.say(`renewing each once; ${Math.round(rssFilled / 1e6)} MB resident`)
+    bench.progress(`renewing each once; ${Math.round(rssFilled / 1e6)} MB resident`)
     full.server.watchRss()
     await full.leases.renewAll(IN_FLIGHT)
     const seconds = bench.seconds * PAIR_SHARE
     const perS = await comparePairs(bench, seconds, empty, full)
     const rssMax = Math.max(full.server.rssBytesMax, await full.server.rssBytes())
     for (const session of [...empty.sessions, ...full.sessions]) session.close()
-    await bench.measureRaw()
-    bench.say('kill -9')
+    await bench.measureBaseline()
+    bench.progress('kill -9')
     const recoveryMs = await killToWrite(full.server)
     await verifySurvivors(full.server.url, full.leases)
     bench.note(

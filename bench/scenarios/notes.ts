@@ -6,7 +6,7 @@ import type { Target } from '../report/report.js'
 import type { Bench } from '../scenario.js'
 
 /** Notes how the load was generated. Throws if any unit failed, which would make the throughput meaningless. */
-export function loadNote(bench: Bench, through: string, loads: readonly LoadResult[]): void {
+export function checkAndNoteLoads(bench: Bench, through: string, loads: readonly LoadResult[]): void {
   bench.note(
     `Load is sent through ${through} on ${BENCH.connections} connections from one process. "N in flight" is a closed loop: each operation is ` +
       'followed immediately by the next. In an open loop, latency counts from the intended start.',
@@ -16,14 +16,14 @@ export function loadNote(bench: Bench, through: string, loads: readonly LoadResu
 }
 
 /** Returns true if a prerequisite is missing, and reports the skip so that it is not mistaken for a pass. */
-export function skips(bench: Bench, missing: string | null): boolean {
-  if (missing === null) return false
-  bench.say(`SKIPPED: ${missing}`)
-  bench.note(`SKIPPED, nothing was measured: ${missing}.`)
+export function skipIfUnavailable(bench: Bench, reason: string | null): boolean {
+  if (reason === null) return false
+  bench.progress(`SKIPPED: ${reason}`)
+  bench.note(`SKIPPED, nothing was measured: ${reason}.`)
   return true
 }
 
 /** Applies the target only to a single server. A cluster has its own targets, or none. */
-export function ofOneServer(bench: Bench, target: Target): { target?: Target } {
+export function singleServerTarget(bench: Bench, target: Target): { target?: Target } {
   return bench.members === 1 ? { target } : {}
 }

@@ -8,7 +8,7 @@ import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
 const CLIENTS = 6
-const TIMES = 10
+const KILLS = 10
 const EVERY_MS = 4_000
 const QUOTAS = [
   { name: 'bench/overdraft/small', tokens: 100, perMs: 1_000, burst: 25 },
@@ -21,11 +21,11 @@ const ADMITTED_AT_LEAST = 0.5
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** Takes as many tokens as possible from one quota, until stopped. */
-async function greedy(
+async function takeGreedily(
   client: Client,
   name: string,
   burst: number,
-  book: Admissions,
+  admissions: Admissions,
   state: { over: boolean; worst: number },
 ) {
   const quota = client.quota(name)
@@ -33,7 +33,7 @@ async function greedy(
   while (!state.over) {
     for (let i = 0; i < 64; i++) {
       if (!quota.tryTake(size).ok) break
-      const over = book.admit(size, performance.now())
+      const over = admissions.admit(size, performance.now())
       if (over !== null) state.worst = Math.max(state.worst, over.tokens)
     }
     await sleep(2)
@@ -45,7 +45,7 @@ export const overdraft: Scenario = {
   about: 'checks that quotas never over-admit in any window while members are killed',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench: Bench): Promise<Figure[]> {
     const cluster = await bench.startCluster()
     const endpoints = cluster.urls
@@ -55,15 +55,15 @@ export const overdraft: Scenario = {
         name: `bench-overdraft-${i}`,
       }),
     )
-    const times = Math.max(1, Math.round(TIMES / bench.shrink))
+    const times = Math.max(1, Math.round(KILLS / bench.shrink))
     try {
       const state = { over: false, worst: 0 }
       const startMs = performance.now()
-      const books = QUOTAS.map((one) => new Admissions([one], startMs))
+      const admissions = QUOTAS.map((one) => new Admissions([one], startMs))
       for (const { name, tokens, perMs, burst } of QUOTAS)
         await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
       const loops = clients.flatMap((client) =>
-        QUOTAS.map(({ name, burst }, i) => greedy(client, name, burst, books[i]!, state)),
+        QUOTAS.map(({ name, burst }, i) => takeGreedily(client, name, burst, admissions[i]!, state)),
       )
       for (let time = 0; time < times; time++) {
         await sleep(EVERY_MS)
@@ -72,8 +72,8 @@ export const overdraft: Scenario = {
         await victim.kill()
         victim.respawn()
         await victim.ready()
-        bench.say(
-          `kill ${time + 1} of ${times}: ${books.map(({ admitted }) => admitted).join(' ')} admitted, ${state.worst} above the bound`,
+        bench.progress(
+          `kill ${time + 1} of ${times}: ${admissions.map(({ admitted }) => admitted).join(' ')} admitted, ${state.worst} above the bound`,
         )
       }
       state.over = true
@@ -91,7 +91,7 @@ export const overdraft: Scenario = {
         },
       ]
       for (const [i, { name, tokens, perMs, burst }] of QUOTAS.entries()) {
-        const share = books[i]!.admitted / (burst + (tokens / perMs) * seconds * 1_000)
+        const share = admissions[i]!.admitted / (burst + (tokens / perMs) * seconds * 1_000)
         const target =
           perMs === 1_000 ? { target: { sense: 'at least', times: ADMITTED_AT_LEAST, of: 'absolute' } as const } : {}
         figures.push({ name: `${name}: admitted / bound`, value: share, unit: 'x', ...target })

@@ -1,5 +1,5 @@
 /** Charts of the `overload` scenario: goodput and latency against offered load. */
-import type { Line, Picture } from '../report/svg-chart.js'
+import type { Chart, Line } from '../report/svg-chart.js'
 
 /** The results at one offered load. */
 export interface Point {
@@ -10,12 +10,12 @@ export interface Point {
 }
 
 /** `perS` is the member's capacity. */
-export function pictures(perS: number, library: readonly Point[], others: readonly Point[]): Picture[] {
-  const lines = (of: (point: Point) => number): Line[] =>
+export function overloadCharts(perS: number, library: readonly Point[], uncooperative: readonly Point[]): Chart[] {
+  const lines = (select: (point: Point) => number): Line[] =>
     [
       { name: 'library clients', points: library },
-      { name: 'uncooperative clients', points: others },
-    ].map(({ name, points }) => ({ name, points: points.map((point) => [point.offeredPerS, of(point)] as const) }))
+      { name: 'uncooperative clients', points: uncooperative },
+    ].map(({ name, points }) => ({ name, points: points.map((point) => [point.offeredPerS, select(point)] as const) }))
   const x = { label: 'offered load, cycles/s', scale: 'log' } as const
   const marks = [{ at: perS, name: 'C' }]
   return [

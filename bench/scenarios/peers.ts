@@ -4,8 +4,8 @@
  * competitor that is not installed is skipped, with a note.
  */
 
-import type { Peer, PeerCluster } from '../competitors/competitor.js'
-import { PEERS } from '../competitors/index.js'
+import type { Competitor, CompetitorCluster } from '../competitors/competitor.js'
+import { COMPETITORS } from '../competitors/index.js'
 import { BENCH } from '../limits.js'
 import { closedLoop, type LoadResult, type Unit } from '../load/driver.js'
 import { rawCycles } from '../raw/cycles.js'
@@ -30,15 +30,15 @@ interface Measured {
   readonly renewals: LoadResult | null
 }
 
-async function load(bench: Bench, unit: Unit, inFlight: number, who: string): Promise<LoadResult> {
+async function load(bench: Bench, unit: Unit, inFlight: number, label: string): Promise<LoadResult> {
   const { seconds } = bench
   const result = await closedLoop({ unit, inFlight, seconds, warmSeconds: seconds * WARM_SHARE })
-  bench.say(`${who}, ${inFlight} in flight: ${Math.round(result.perS)}/s`)
-  if (result.failed > 0) throw new Error(`${result.failed} units of ${who} failed`)
+  bench.progress(`${label}, ${inFlight} in flight: ${Math.round(result.perS)}/s`)
+  if (result.failed > 0) throw new Error(`${result.failed} units of ${label} failed`)
   return result
 }
 
-async function own(bench: Bench): Promise<Measured> {
+async function measureLeasehold(bench: Bench): Promise<Measured> {
   const server = await bench.startServer()
   const sessions = await openSessions(server.url, BENCH.connections, 'bench-peers')
   try {
@@ -53,14 +53,14 @@ async function own(bench: Bench): Promise<Measured> {
   }
 }
 
-async function theirs(bench: Bench, peer: Peer): Promise<Measured> {
-  const cluster: PeerCluster = await peer.start(bench.parent, BENCH.connections)
+async function measureCompetitor(bench: Bench, competitor: Competitor): Promise<Measured> {
+  const cluster: CompetitorCluster = await competitor.start(bench.parent, BENCH.connections)
   try {
     const cycles: LoadResult[] = []
     for (const inFlight of IN_FLIGHT)
-      cycles.push(await load(bench, cluster.cycles(`bench-${inFlight}`), inFlight, `${peer.name} cycles`))
+      cycles.push(await load(bench, cluster.cycles(`bench-${inFlight}`), inFlight, `${competitor.name} cycles`))
     const unit = await cluster.renewals(RENEWED)
-    return { cycles, renewals: unit === null ? null : await load(bench, unit, RENEWED, `${peer.name} renewals`) }
+    return { cycles, renewals: unit === null ? null : await load(bench, unit, RENEWED, `${competitor.name} renewals`) }
   } finally {
     await cluster.close()
   }
@@ -99,21 +99,21 @@ export const peers: Scenario = {
   about: 'the same workload on Leasehold, etcd and ZooKeeper',
   repeats: BENCH.repeats,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
-    const ours = await own(bench)
-    await bench.measureRaw()
+    const ours = await measureLeasehold(bench)
+    await bench.measureBaseline()
     const all = figures('leasehold', ours)
-    for (const peer of PEERS) {
-      const missing = peer.missing()
+    for (const competitor of COMPETITORS) {
+      const missing = competitor.unavailableReason()
       if (missing !== null) {
-        bench.say(`SKIPPED: ${missing}`)
+        bench.progress(`SKIPPED: ${missing}`)
         bench.note(`Skipped: ${missing}. scripts/install-test-tools.sh installs it.`)
         continue
       }
-      const other = await theirs(bench, peer)
-      all.push(...figures(peer.name, other), ...ratios(peer.name, ours, other))
-      bench.note(peer.about)
+      const other = await measureCompetitor(bench, competitor)
+      all.push(...figures(competitor.name, other), ...ratios(competitor.name, ours, other))
+      bench.note(competitor.about)
     }
     bench.note(
       `leasehold: ${bench.members} members, raw sessions to the leader. A cycle is acquire + release; a renewal is committed by a majority.`,

@@ -27,7 +27,7 @@ interface Change {
 }
 
 /** Creates the pool with all its workers, and returns the change to make in each of the three phases. */
-async function changesOf(client: Client): Promise<Change[]> {
+async function prepareChanges(client: Client): Promise<Change[]> {
   const pool = client.pool(POOL)
   const workers: PoolWorker[] = []
   const joinAll = async (name: string) => {
@@ -55,7 +55,7 @@ async function changesOf(client: Client): Promise<Change[]> {
   ]
 }
 
-interface Stage {
+interface Fixture {
   bench: Bench
   client: Client
   watchers: PoolWatchers
@@ -63,41 +63,41 @@ interface Stage {
 }
 
 /** Runs one phase. Returns its figures, and the bytes per client per second. */
-async function windowOf(
-  { bench, client, watchers, cluster }: Stage,
+async function runPhase(
+  { bench, client, watchers, cluster }: Fixture,
   { what, act }: Change,
 ): Promise<[Figure[], number]> {
-  bench.say(what)
+  bench.progress(what)
   const windows = Math.max(WINDOWS_MIN, Math.round((bench.seconds * 1_000) / CADENCE_MS))
-  const before = await watchers.told()
-  const cpuBefore = await cpuOf(cluster.servers)
+  const before = await watchers.stats()
+  const cpuBefore = await totalCpuMs(cluster.servers)
   const startMs = Date.now()
   await act()
   const { version } = (await client.getPool(POOL))!
   await sleep(windows * CADENCE_MS - (Date.now() - startMs))
-  const after = await watchers.told()
+  const after = await watchers.stats()
   const seconds = (Date.now() - startMs) / 1_000
-  const share = ((await cpuOf(cluster.servers)) - cpuBefore) / seconds / 1_000 / cluster.servers.length
+  const share = ((await totalCpuMs(cluster.servers)) - cpuBefore) / seconds / 1_000 / cluster.servers.length
   const each = (of: 'bytes' | 'reads') => (after[of] - before[of]) / seconds / watchers.count
   const figures: Figure[] = [
     { name: `${what}: bytes per client per second`, value: each('bytes'), unit: '' },
     { name: `${what}: writes per client per second`, value: each('reads'), unit: '' },
     { name: `${what}: CPU cores per member`, value: share, unit: 'x' },
   ]
-  const lastS = ((await watchers.lastToHave(version)) - startMs) / 1_000
+  const lastS = ((await watchers.waitForVersion(version)) - startMs) / 1_000
   if (lastS > 0) figures.push({ name: `${what}: time to reach the last client`, value: lastS, unit: 's' })
   return [figures, each('bytes')]
 }
 
-async function memberKilled({ bench, watchers, cluster }: Stage): Promise<Figure[]> {
-  bench.say('one member killed')
-  const { dials } = await watchers.told()
+async function measureMemberKill({ bench, watchers, cluster }: Fixture): Promise<Figure[]> {
+  bench.progress('one member killed')
+  const { dials } = await watchers.stats()
   const startMs = Date.now()
   await cluster.servers.find(({ url }) => url !== cluster.urls[0])!.kill()
   await sleep(1_000)
-  while ((await watchers.told()).open < watchers.count) await sleep(100)
+  while ((await watchers.stats()).open < watchers.count) await sleep(100)
   const backS = (Date.now() - startMs) / 1_000
-  const again = (await watchers.told()).dials - dials
+  const again = (await watchers.stats()).dials - dials
   const lost = watchers.count / cluster.servers.length
   return [
     { name: 'member killed: time until all clients reconnect', value: backS, unit: 's' },
@@ -110,20 +110,20 @@ export const push: Scenario = {
   about: 'pool maps pushed to 10,000 clients: bytes, writes and CPU time as no, one or all workers change',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const cluster = await bench.startCluster()
     const client = createClient({ endpoints: cluster.urls, name: 'bench-push' })
     const count = Math.max(8, Math.round(CLIENTS / bench.shrink))
-    const changes = await changesOf(client)
+    const changes = await prepareChanges(client)
     const watchers = new PoolWatchers({ urls: cluster.urls, pool: POOL, count }, Math.min(PROCESSES, count))
-    const stage = { bench, client, watchers, cluster }
+    const fixture = { bench, client, watchers, cluster }
     try {
-      await watchers.lastToHave((await client.getPool(POOL))!.version)
+      await watchers.waitForVersion((await client.getPool(POOL))!.version)
       const figures: Figure[] = []
       const bytes: number[] = []
       for (const change of changes) {
-        const [found, each] = await windowOf(stage, change)
+        const [found, each] = await runPhase(fixture, change)
         figures.push(...found)
         bytes.push(each)
       }
@@ -134,7 +134,7 @@ export const push: Scenario = {
         unit: 'x',
         target: { sense: 'at most', times: 1.05, of: 'absolute' },
       })
-      figures.push(...(await memberKilled(stage)))
+      figures.push(...(await measureMemberKill(fixture)))
       const members = cluster.servers.length
       bench.note(`${count} clients in ${PROCESSES} processes watch ${WORKERS} workers, through ${members} members.`)
       return figures
@@ -146,7 +146,7 @@ export const push: Scenario = {
 }
 
 /** Total CPU time that the servers have used, in milliseconds. */
-async function cpuOf(servers: readonly ServerProcess[]): Promise<number> {
+async function totalCpuMs(servers: readonly ServerProcess[]): Promise<number> {
   let sum = 0
   for (const server of servers) sum += await server.cpuMs()
   return sum

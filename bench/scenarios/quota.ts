@@ -18,12 +18,12 @@ const WARM_ROUNDS = 10
 const CALLS = 20_000
 const IN_FLIGHT = 64
 /** High enough that nothing is denied, so that only admissions are measured. */
-const PLENTY = { tokens: 1_000_000_000, perMs: 1_000, burst: 1_000_000_000 }
+const UNLIMITED = { tokens: 1_000_000_000, perMs: 1_000, burst: 1_000_000_000 }
 const PER_KEY = { tokens: 100, perMs: 1_000, burst: 100 }
 const KEYS = [1, 1_000, 1_000_000] as const
-const AS_REDIS: Target = { sense: 'at least', times: 1, of: 'absolute' }
+const REDIS_TARGET: Target = { sense: 'at least', times: 1, of: 'absolute' }
 const SLOW_PER_S = 1_000
-const TURNS = 5
+const REDIS_ROUNDS = 5
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
@@ -37,8 +37,8 @@ function timeCalls(call: () => boolean | number): number {
   return ns
 }
 
-async function inClient(bench: Bench, client: Client): Promise<Figure[]> {
-  await client.setQuota('bench/local', { bandwidths: [PLENTY] })
+async function measureClient(bench: Bench, client: Client): Promise<Figure[]> {
+  await client.setQuota('bench/local', { bandwidths: [UNLIMITED] })
   const quota = client.quota('bench/local')
   const takes: number[] = []
   const clocks: number[] = []
@@ -72,31 +72,31 @@ async function inClient(bench: Bench, client: Client): Promise<Figure[]> {
 /** Each unit is one decision. A denial also counts as a success. */
 function takes(sessions: readonly RawSession[], quota: string): Unit {
   return (slot: number, done: Done) => {
-    const answer = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[slot % sessions.length]!.take(quota, 1, null, answer)
+    const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
+    sessions[slot % sessions.length]!.take(quota, 1, null, onReply)
   }
 }
 
 /** Each unit is one decision on the per-key quota, cycling through the keys. */
-function takesOf(sessions: readonly RawSession[], keys: readonly string[]): Unit {
+function keyedTakes(sessions: readonly RawSession[], keys: readonly string[]): Unit {
   let next = 0
   return (slot: number, done: Done) => {
     next = (next + 1) % keys.length
-    const answer = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[slot % sessions.length]!.take('bench/per-key', 1, keys[next]!, answer)
+    const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
+    sessions[slot % sessions.length]!.take('bench/per-key', 1, keys[next]!, onReply)
   }
 }
 
-async function atMember(bench: Bench, sessions: readonly RawSession[]): Promise<Figure[]> {
+async function measureServer(bench: Bench, sessions: readonly RawSession[]): Promise<Figure[]> {
   const { seconds } = bench
-  const { figures, redisPerS } = await besideRedis(bench, takes(sessions, 'bench/exact'))
+  const { figures, redisPerS } = await compareWithRedis(bench, takes(sessions, 'bench/exact'))
   for (const keys of KEYS) {
     const names = Array.from({ length: keys }, (_, n) => `customer-${n}`)
-    const { perS } = await decisions(takesOf(sessions, names), seconds)
+    const { perS } = await decisions(keyedTakes(sessions, names), seconds)
     const name = `per-key decisions, ${keys.toLocaleString('en')} ${keys === 1 ? 'key' : 'keys'}`
     figures.push({ name, value: perS, unit: '/s' })
     if (redisPerS !== null)
-      figures.push({ name: `${name}, leasehold / Redis`, value: perS / redisPerS, unit: 'x', target: AS_REDIS })
+      figures.push({ name: `${name}, leasehold / Redis`, value: perS / redisPerS, unit: 'x', target: REDIS_TARGET })
   }
   return figures
 }
@@ -108,47 +108,47 @@ async function decisions(unit: Unit, seconds: number): Promise<LoadResult> {
 }
 
 /** Alternates between Leasehold and Redis, so that changes in the machine's speed affect both. */
-async function besideRedis(bench: Bench, unit: Unit): Promise<{ figures: Figure[]; redisPerS: number | null }> {
-  const missing = RedisBuckets.missing()
+async function compareWithRedis(bench: Bench, unit: Unit): Promise<{ figures: Figure[]; redisPerS: number | null }> {
+  const missing = RedisBuckets.unavailableReason()
   const redis = missing === null ? await RedisBuckets.start(bench.parent, BENCH.connections) : null
   const ours: LoadResult[] = []
   const theirs: LoadResult[] = []
   try {
-    for (let turn = 0; turn < TURNS; turn++) {
+    for (let round = 0; round < REDIS_ROUNDS; round++) {
       ours.push(await decisions(unit, bench.seconds / 2))
       if (redis === null) continue
-      const other = redis.takes(() => 'bucket', PLENTY.tokens, PLENTY.burst)
+      const other = redis.takes(() => 'bucket', UNLIMITED.tokens, UNLIMITED.burst)
       theirs.push(await decisions(other, bench.seconds / 2))
     }
   } finally {
     await redis?.close()
   }
-  const of = (loads: readonly LoadResult[], figure: (load: LoadResult) => number) => median(loads.map(figure))
+  const medianOf = (loads: readonly LoadResult[], figure: (load: LoadResult) => number) => median(loads.map(figure))
   const all: Figure[] = [
-    { name: `server-side decisions, ${IN_FLIGHT} in flight`, value: of(ours, ({ perS }) => perS), unit: '/s' },
-    { name: 'server-side decision, p50', value: of(ours, ({ latency }) => latency.p50), unit: 'ms' },
-    { name: 'server-side decision, p99', value: of(ours, ({ latency }) => latency.p99), unit: 'ms' },
+    { name: `server-side decisions, ${IN_FLIGHT} in flight`, value: medianOf(ours, ({ perS }) => perS), unit: '/s' },
+    { name: 'server-side decision, p50', value: medianOf(ours, ({ latency }) => latency.p50), unit: 'ms' },
+    { name: 'server-side decision, p99', value: medianOf(ours, ({ latency }) => latency.p99), unit: 'ms' },
   ]
   if (missing !== null) {
-    bench.say(`SKIPPED: ${missing}`)
+    bench.progress(`SKIPPED: ${missing}`)
     bench.note(`Skipped: ${missing}. scripts/install-test-tools.sh installs it.`)
     return { figures: all, redisPerS: null }
   }
   bench.note(
-    `Redis: Debian's redis-server, one process, appendonly with an fsync every second, EVALSHA pipelined over the same number of connections. It alternates with Leasehold for ${TURNS} rounds, and the ratio is the median over rounds.`,
+    `Redis: Debian's redis-server, one process, appendonly with an fsync every second, EVALSHA pipelined over the same number of connections. It alternates with Leasehold for ${REDIS_ROUNDS} rounds, and the ratio is the median over rounds.`,
   )
-  const redisPerS = of(theirs, ({ perS }) => perS)
-  const ratio = median(ours.map(({ perS }, turn) => perS / theirs[turn]!.perS))
+  const redisPerS = medianOf(theirs, ({ perS }) => perS)
+  const ratio = median(ours.map(({ perS }, round) => perS / theirs[round]!.perS))
   all.push(
     { name: `Redis with a Lua token bucket, ${IN_FLIGHT} in flight`, value: redisPerS, unit: '/s' },
-    { name: 'decisions, leasehold / Redis', value: ratio, unit: 'x', target: AS_REDIS },
+    { name: 'decisions, leasehold / Redis', value: ratio, unit: 'x', target: REDIS_TARGET },
   )
   return { figures: all, redisPerS }
 }
 
 async function commitIndex(server: ServerProcess): Promise<number> {
-  const answer = await fetch(`${server.url}/v1/cluster`)
-  return ((await answer.json()) as { commitIndex: number }).commitIndex
+  const response = await fetch(`${server.url}/v1/cluster`)
+  return ((await response.json()) as { commitIndex: number }).commitIndex
 }
 
 /** Log entries committed per second during the load. */
@@ -158,16 +158,16 @@ async function entriesPerS(server: ServerProcess, load: () => Promise<unknown>):
   return ((await commitIndex(server)) - before) / ((performance.now() - startMs) / 1_000)
 }
 
-async function inLog(bench: Bench, server: ServerProcess, client: Client): Promise<Figure[]> {
+async function measureLogTraffic(bench: Bench, server: ServerProcess, client: Client): Promise<Figure[]> {
   const { seconds } = bench
   // Use a new quota: the client may have prefetched enough of another one to last the whole measurement.
-  await client.setQuota('bench/slow', { bandwidths: [PLENTY] })
-  const slowly = client.quota('bench/slow')
-  await slowly.take(1)
-  const unit: Unit = (_, done) => queueMicrotask(() => done(slowly.tryTake(1).ok || slowly.peek() === 0))
-  const pace = { unit, ratePerS: SLOW_PER_S, inFlightMax: IN_FLIGHT }
-  await openLoop({ ...pace, seconds: 1 })
-  const slow = await entriesPerS(server, () => openLoop({ ...pace, seconds }))
+  await client.setQuota('bench/slow', { bandwidths: [UNLIMITED] })
+  const slowQuota = client.quota('bench/slow')
+  await slowQuota.take(1)
+  const unit: Unit = (_, done) => queueMicrotask(() => done(slowQuota.tryTake(1).ok || slowQuota.peek() === 0))
+  const slowLoad = { unit, ratePerS: SLOW_PER_S, inFlightMax: IN_FLIGHT }
+  await openLoop({ ...slowLoad, seconds: 1 })
+  const slow = await entriesPerS(server, () => openLoop({ ...slowLoad, seconds }))
   const quota = client.quota('bench/local')
   let decisions = 0
   const startMs = performance.now()
@@ -195,17 +195,17 @@ export const quota: Scenario = {
   name: 'quota',
   about: 'rate-limit decisions in the client and on the server (compared with Redis), and the log traffic they cause',
   repeats: BENCH.repeats,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const server = await bench.startServer()
     const client = createClient({ endpoints: [server.url], name: 'bench-quota' })
     const sessions = await openSessions(server.url, BENCH.connections, 'bench-quota')
     try {
-      const all = await inClient(bench, client)
-      await client.setQuota('bench/exact', { bandwidths: [PLENTY] })
+      const all = await measureClient(bench, client)
+      await client.setQuota('bench/exact', { bandwidths: [UNLIMITED] })
       await client.setQuota('bench/per-key', { bandwidths: [PER_KEY], perKey: true })
-      all.push(...(await atMember(bench, sessions)))
-      all.push(...(await inLog(bench, server, client)))
+      all.push(...(await measureServer(bench, sessions)))
+      all.push(...(await measureLogTraffic(bench, server, client)))
       return all
     } finally {
       for (const session of sessions) session.close()

@@ -9,7 +9,7 @@ import { RawLeases } from '../raw/leases.js'
 import { openSessions, type RawSession } from '../raw/session.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import { loadNote } from './notes.js'
+import { checkAndNoteLoads } from './notes.js'
 
 const LEASES = 1_000
 const IN_FLIGHT = 512
@@ -27,7 +27,7 @@ async function measure(bench: Bench, where: string, unit: Unit): Promise<Figure[
   const { seconds } = bench
   const alone = await closedLoop({ unit, inFlight: 1, seconds })
   const full = await closedLoop({ unit, inFlight: IN_FLIGHT, seconds })
-  loadNote(bench, 'raw sessions', [alone, full])
+  checkAndNoteLoads(bench, 'raw sessions', [alone, full])
   return [
     { name: `${where}: 1 in flight, p50`, value: alone.latency.p50, unit: 'ms' },
     { name: `${where}: 1 in flight, p99`, value: alone.latency.p99, unit: 'ms' },
@@ -41,7 +41,7 @@ export const reads: Scenario = {
   about: 'reads of single leases, at the leader and at all members',
   repeats: BENCH.repeats,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const cluster = await bench.startCluster()
     const leader = await cluster.leader()

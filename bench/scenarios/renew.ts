@@ -2,11 +2,11 @@
 
 import { BENCH } from '../limits.js'
 import { closedLoop, openLoop } from '../load/driver.js'
-import { costed, costFigures } from '../measure/cpu.js'
+import { costFigures, measureCpu } from '../measure/cpu.js'
 import { RawLeases } from '../raw/leases.js'
 import { openSessions } from '../raw/session.js'
 import type { Scenario } from '../scenario.js'
-import { loadNote, ofOneServer } from './notes.js'
+import { checkAndNoteLoads, singleServerTarget } from './notes.js'
 
 const IN_FLIGHT = 512
 const TTL_MS = 3_600_000
@@ -23,13 +23,13 @@ export const renew: Scenario = {
       await leases.acquireAll(IN_FLIGHT, () => TTL_MS)
       const { seconds } = bench
       const alone = await closedLoop({ unit: leases.renewals(), inFlight: 1, seconds })
-      await bench.measureRaw()
-      const cost = await costed(server, () => closedLoop({ unit: leases.renewals(), inFlight: IN_FLIGHT, seconds }))
+      await bench.measureBaseline()
+      const cost = await measureCpu(server, () => closedLoop({ unit: leases.renewals(), inFlight: IN_FLIGHT, seconds }))
       const full = cost.load
-      await bench.measureRaw()
+      await bench.measureBaseline()
       const ratePerS = Math.max(1, full.perS / 2)
       const half = await openLoop({ unit: leases.renewals(), ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
-      loadNote(bench, 'raw sessions', [alone, full, half])
+      checkAndNoteLoads(bench, 'raw sessions', [alone, full, half])
       return [
         { name: '1 in flight, p50', value: alone.latency.p50, unit: 'ms' },
         { name: '1 in flight, p99', value: alone.latency.p99, unit: 'ms' },
@@ -37,7 +37,7 @@ export const renew: Scenario = {
           name: `${IN_FLIGHT} in flight`,
           value: full.perS,
           unit: '/s',
-          ...ofOneServer(bench, { sense: 'at least', times: 15, of: '1 / synced batch' }),
+          ...singleServerTarget(bench, { sense: 'at least', times: 15, of: '1 / synced batch' }),
         },
         { name: `${IN_FLIGHT} in flight, p50`, value: full.latency.p50, unit: 'ms' },
         { name: `${IN_FLIGHT} in flight, p99`, value: full.latency.p99, unit: 'ms' },

@@ -14,7 +14,7 @@ const fleet = (count: number): Card[] =>
   Array.from({ length: count }, (_, i) => ({ id: `worker-${i}`, zone: `zone-${i % 3}`, weight: 1, state: WORKER.up }))
 
 /** Computes every tenant's shard in sequence, as a service would at startup. */
-function dealt(workers: number, tenants: number): { perS: number; ms: number } {
+function measureAssignments(workers: number, tenants: number): { perS: number; ms: number } {
   const deck = new Deck(fleet(workers), 4, 2)
   for (let i = 0; i < 2_000; i++) deck.shardOf(`warm-${i}`)
   const startMs = performance.now()
@@ -26,7 +26,7 @@ function dealt(workers: number, tenants: number): { perS: number; ms: number } {
 }
 
 /** Measures how many tenants' shards change when a worker joins, and by how many workers at most. */
-function joined(tenants: number): Figure[] {
+function measureJoin(tenants: number): Figure[] {
   const [before, after] = [new Deck(fleet(100), 4, 2), new Deck(fleet(101), 4, 2)]
   let [moved, most] = [0, 0]
   for (let i = 0; i < tenants; i++) {
@@ -46,7 +46,7 @@ function joined(tenants: number): Figure[] {
   ]
 }
 
-function nsOf(call: (i: number) => number): number {
+function timeCalls(call: (i: number) => number): number {
   let sum = 0
   const startMs = performance.now()
   for (let i = 0; i < CALLS; i++) sum += call(i)
@@ -56,19 +56,19 @@ function nsOf(call: (i: number) => number): number {
 }
 
 /** Measures cached and uncached lookups in the client. */
-async function looked(bench: Bench): Promise<Figure[]> {
+async function measureLookups(bench: Bench): Promise<Figure[]> {
   const server = await bench.startServer()
   const client = createClient({ endpoints: [server.url], name: 'bench-shards' })
   try {
     await client.setPool(POOL, { settleMs: 0 })
     const pool = client.pool(POOL)
     for (let i = 0; i < 100; i++) await pool.join(`worker-${i}`, { zone: `zone-${i % 3}`, ttl: '1h' })
-    while (!(await full(pool))) await new Promise((resolve) => setTimeout(resolve, 200))
+    while (!(await hasEnoughWorkers(pool))) await new Promise((resolve) => setTimeout(resolve, 200))
     const [cached, clock, fresh]: [number[], number[], number[]] = [[], [], []]
     for (let round = 0; round < ROUNDS; round++) {
-      cached.push(nsOf(() => pool.shardOf('tenant').workers.length))
-      clock.push(nsOf(() => performance.now()))
-      fresh.push(nsOf((i) => pool.shardOf(`tenant-${round}-${i}`).workers.length))
+      cached.push(timeCalls(() => pool.shardOf('tenant').workers.length))
+      clock.push(timeCalls(() => performance.now()))
+      fresh.push(timeCalls((i) => pool.shardOf(`tenant-${round}-${i}`).workers.length))
     }
     return [
       { name: 'shardOf(), cached', value: median(cached), unit: 'ns' },
@@ -90,7 +90,7 @@ async function looked(bench: Bench): Promise<Figure[]> {
   }
 }
 
-async function full(pool: ReturnType<ReturnType<typeof createClient>['pool']>): Promise<boolean> {
+async function hasEnoughWorkers(pool: ReturnType<ReturnType<typeof createClient>['pool']>): Promise<boolean> {
   await pool.ready()
   return pool.shardOf('tenant', { size: 60 }).workers.length === 60
 }
@@ -99,10 +99,10 @@ export const shards: Scenario = {
   name: 'shards',
   about: 'shuffle shards: assignments per second, client lookup cost, and tenants moved when a worker joins',
   repeats: 1,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const tenants = Math.round(TENANTS / bench.shrink)
-    const hundred = dealt(100, tenants)
+    const hundred = measureAssignments(100, tenants)
     return [
       { name: 'assignments, 100 workers', value: hundred.perS, unit: '/s' },
       {
@@ -111,9 +111,13 @@ export const shards: Scenario = {
         unit: 's',
         target: { sense: 'at most', times: 5 / bench.shrink, of: 'absolute' },
       },
-      { name: 'assignments, 2000 workers', value: dealt(2_000, Math.round(tenants / 20)).perS, unit: '/s' },
-      ...joined(tenants),
-      ...(await looked(bench)),
+      {
+        name: 'assignments, 2000 workers',
+        value: measureAssignments(2_000, Math.round(tenants / 20)).perS,
+        unit: '/s',
+      },
+      ...measureJoin(tenants),
+      ...(await measureLookups(bench)),
     ]
   },
 }

@@ -4,17 +4,17 @@
  */
 
 import { Fleet } from '../clients/fleet.js'
-import { Keepers } from '../clients/library-holders.js'
-import { courseFigures, type DisturbedLoad, goodputPicture, takeCourse } from '../load/disturbed-load.js'
+import { LibraryHolders } from '../clients/library-holders.js'
+import { type DisturbedLoad, goodputChart, recoveryFigures, runDisturbedLoad } from '../load/disturbed-load.js'
 import { closedLoop } from '../load/driver.js'
-import { ENDS } from '../raw/flood.js'
+import { OUTCOMES } from '../raw/flood.js'
 import type { Figure } from '../report/report.js'
 import type { Scenario } from '../scenario.js'
 import type { Cluster } from '../system/cluster.js'
-import { CpuLimit, cpuLimitMissing } from '../system/cpu-limit.js'
+import { CpuLimit, cpuLimitUnavailable } from '../system/cpu-limit.js'
 import type { ServerProcess } from '../system/server.js'
-import { SlowSyncs, slowSyncsMissing } from '../system/slow-fsync.js'
-import { skips } from './notes.js'
+import { SlowFsync, slowFsyncUnavailable } from '../system/slow-fsync.js'
+import { skipIfUnavailable } from './notes.js'
 
 const CORES = 0.25
 /** Delay added to each fsync. */
@@ -25,15 +25,15 @@ const CLIENTS = 200
 const IN_FLIGHT = 256
 const LEASES = 200
 /** Length of each fault, as a multiple of --seconds. */
-const LASTS = 3
+const FAULT_FACTOR = 3
 /** Target for the recovery time, from the start of the fault. */
-const BACK_S = 10
+const RECOVERY_TARGET_S = 10
 
 /** The CPU limits of the members. A restarted member needs `apply` again. */
-class Held {
+class CpuLimits {
   readonly #limits = new Map<ServerProcess, CpuLimit>()
 
-  hold(server: ServerProcess): void {
+  apply(server: ServerProcess): void {
     this.#limits.get(server)?.release()
     const limit = new CpuLimit(server.pid, CORES)
     this.#limits.set(server, limit)
@@ -45,38 +45,38 @@ class Held {
   }
 }
 
-interface Trouble {
+interface Fault {
   readonly name: string
   /** Whether the fault hits the leader or a follower. */
-  readonly leads: boolean
+  readonly hitsLeader: boolean
   /** Injects the fault, and returns the function that heals it. */
-  readonly begin: (member: ServerProcess, held: Held) => Promise<() => Promise<void>>
+  readonly begin: (member: ServerProcess, limits: CpuLimits) => Promise<() => Promise<void>>
 }
 
-const slow: Trouble['begin'] = async ({ pid }) => {
-  const syncs = await SlowSyncs.begin(pid, SLOWER_MS)
+const slowDownDisk: Fault['begin'] = async ({ pid }) => {
+  const syncs = await SlowFsync.begin(pid, SLOWER_MS)
   return () => syncs.end()
 }
 
-const killed: Trouble['begin'] = async (member, held) => {
+const killMember: Fault['begin'] = async (member, limits) => {
   await member.kill()
   return async () => {
     member.respawn()
-    held.hold(member)
+    limits.apply(member)
   }
 }
 
-const TROUBLES: readonly Trouble[] = [
-  { name: 'slow follower disk', leads: false, begin: slow },
-  { name: 'slow leader disk', leads: true, begin: slow },
-  { name: 'follower killed', leads: false, begin: killed },
-  { name: 'leader killed', leads: true, begin: killed },
+const FAULTS: readonly Fault[] = [
+  { name: 'slow follower disk', hitsLeader: false, begin: slowDownDisk },
+  { name: 'slow leader disk', hitsLeader: true, begin: slowDownDisk },
+  { name: 'follower killed', hitsLeader: false, begin: killMember },
+  { name: 'leader killed', hitsLeader: true, begin: killMember },
 ]
 
 /** Falls back to the leader if there is no follower. */
-async function whom(cluster: Cluster, { leads }: Trouble): Promise<ServerProcess> {
+async function pickVictim(cluster: Cluster, { hitsLeader }: Fault): Promise<ServerProcess> {
   const leader = await cluster.leader()
-  return leads ? leader : (cluster.servers.find((server) => server !== leader) ?? leader)
+  return hitsLeader ? leader : (cluster.servers.find((server) => server !== leader) ?? leader)
 }
 
 export const slowdisk: Scenario = {
@@ -84,68 +84,68 @@ export const slowdisk: Scenario = {
   about: 'goodput recovery when one of three members has a slow disk or is killed',
   repeats: 1,
   members: 3,
-  apart: true,
+  optIn: true,
   async run(bench) {
     const { seconds, shrink } = bench
-    const stretchMs = seconds * 200
-    if (skips(bench, cpuLimitMissing() ?? slowSyncsMissing())) return []
+    const intervalMs = seconds * 200
+    if (skipIfUnavailable(bench, cpuLimitUnavailable() ?? slowFsyncUnavailable())) return []
     const cluster = await bench.startCluster()
     const open = (n: number) => Fleet.open(cluster.urls, Math.ceil(CLIENTS / shrink), `slowdisk${n}`)
     let callers = await open(0)
-    const held = new Held()
-    let keepers: Keepers | undefined
+    const limits = new CpuLimits()
+    let holders: LibraryHolders | undefined
     try {
-      const able = (times = LASTS) =>
-        closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: times * seconds, kinds: ENDS })
+      const measureCapacity = (times = FAULT_FACTOR) =>
+        closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: times * seconds, kinds: OUTCOMES })
       const count = Math.ceil(LEASES / shrink)
-      keepers = await Keepers.start(cluster.urls, count)
+      holders = await LibraryHolders.start(cluster.urls, count)
       // Warm up the JIT before limiting the CPU.
-      await able()
-      for (const server of cluster.servers) held.hold(server)
-      const { perS, latency } = await able()
-      bench.say(`capacity ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)
+      await measureCapacity()
+      for (const server of cluster.servers) limits.apply(server)
+      const { perS, latency } = await measureCapacity()
+      bench.progress(`capacity ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)
       const all: Figure[] = [{ name: 'capacity C, acquire/release cycles', value: perS, unit: '/s' }]
-      const courses = new Map<string, DisturbedLoad>()
-      for (const trouble of TROUBLES) {
+      const loads = new Map<string, DisturbedLoad>()
+      for (const fault of FAULTS) {
         // Start each fault from the state in which capacity was measured: members warm, clients spread over them.
-        held.release()
+        limits.release()
         await callers.close()
-        callers = await open(courses.size + 1)
-        await able(1)
-        for (const server of cluster.servers) held.hold(server)
-        const member = await whom(cluster, trouble)
-        let mend = async () => {}
-        const course = await takeCourse({
+        callers = await open(loads.size + 1)
+        await measureCapacity(1)
+        for (const server of cluster.servers) limits.apply(server)
+        const member = await pickVictim(cluster, fault)
+        let heal = async () => {}
+        const load = await runDisturbedLoad({
           callers,
-          keepers,
+          holders,
           ratePerS: OFFERED * perS,
-          seconds: [seconds, LASTS * seconds, seconds],
-          begin: async () => {
-            mend = await trouble.begin(member, held)
+          seconds: [seconds, FAULT_FACTOR * seconds, seconds],
+          injectFault: async () => {
+            heal = await fault.begin(member, limits)
           },
-          end: () => mend(),
+          healFault: () => heal(),
         })
-        held.release()
+        limits.release()
         await member.ready()
         all.push(
-          ...courseFigures(trouble.name, course, {
-            sinceMs: course.beganMs,
-            backS: BACK_S,
-            untilMs: course.endedMs,
-            stretchMs,
+          ...recoveryFigures(fault.name, load, {
+            sinceMs: load.faultStartMs,
+            recoveryTargetS: RECOVERY_TARGET_S,
+            untilMs: load.faultEndMs,
+            intervalMs,
           }),
         )
-        courses.set(trouble.name, course)
+        loads.set(fault.name, load)
       }
       bench.note(
         `Each member is limited to ${CORES} cores. Capacity C is measured with ${IN_FLIGHT} cycles in flight. Open loops then offer ${OFFERED} x C through ${Math.ceil(CLIENTS / shrink)} clients, while ${count} leases ` +
-          `are held. A slow disk adds ${SLOWER_MS} ms to each fsync. Each fault lasts ${LASTS * seconds} s, and recovery time counts from its start.`,
+          `are held. A slow disk adds ${SLOWER_MS} ms to each fsync. Each fault lasts ${FAULT_FACTOR * seconds} s, and recovery time counts from its start.`,
       )
-      bench.draw(goodputPicture('Goodput during a fault on one of three members', courses, stretchMs))
+      bench.addChart(goodputChart('Goodput during a fault on one of three members', loads, intervalMs))
       return all
     } finally {
-      held.release()
-      await keepers?.close()
+      limits.release()
+      await holders?.close()
       await callers.close()
     }
   },

@@ -9,7 +9,7 @@ export interface Certificate {
 }
 
 /** Returns null if openssl is missing or fails. */
-export function certificateIn(folder: string): Certificate | null {
+export function createCertificate(folder: string): Certificate | null {
   const [cert, key] = [join(folder, 'cert.pem'), join(folder, 'key.pem')]
   const { status } = spawnSync('openssl', [
     ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes', '-days', '2'],

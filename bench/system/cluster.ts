@@ -21,15 +21,15 @@ export interface ClusterOptions {
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** Returns the leader according to this member, or null if it knows none or does not reply in time. */
-async function leaderBy(server: ServerProcess): Promise<string | null> {
+async function queryLeader(server: ServerProcess): Promise<string | null> {
   try {
-    const answer = await fetch(`${server.url}/v1/cluster`, { signal: AbortSignal.timeout(ASK_MS) })
-    return ((await answer.json()) as { leader?: string | null }).leader ?? null
+    const response = await fetch(`${server.url}/v1/cluster`, { signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) })
+    return ((await response.json()) as { leader?: string | null }).leader ?? null
   } catch {
     return null
   }
 }
-const ASK_MS = 500
+const QUERY_TIMEOUT_MS = 500
 
 export class Cluster {
   readonly servers: readonly ServerProcess[]
@@ -44,7 +44,7 @@ export class Cluster {
     profile,
     members,
     network,
-    flags: told = [],
+    flags: extraFlags = [],
     inspect = false,
   }: ClusterOptions): Promise<Cluster> {
     const ports = await freePorts((inspect ? 3 : 2) * members)
@@ -57,11 +57,13 @@ export class Cluster {
     try {
       for (const [i, name] of names.entries()) {
         const peering = members === 1 ? [] : ['--peer-listen', peerAt(i), '--cluster', peers]
-        const flags = [...peering, ...told, ...(network === null ? [] : ['--insecure'])]
-        const under = network?.under(i + 1) ?? []
+        const flags = [...peering, ...extraFlags, ...(network === null ? [] : ['--insecure'])]
+        const commandPrefix = network?.commandPrefix(i + 1) ?? []
         const [host, port] = [hosts[i]!, ports[i]!]
         const inspectPort = inspect ? ports[2 * members + i] : undefined
-        servers.push(await ServerProcess.spawn({ parent, profile, name, host, port, flags, under, inspectPort }))
+        servers.push(
+          await ServerProcess.spawn({ parent, profile, name, host, port, flags, commandPrefix, inspectPort }),
+        )
       }
       await Promise.all(servers.map((server) => server.ready()))
       return cluster
@@ -81,7 +83,7 @@ export class Cluster {
     while (performance.now() < untilMs) {
       for (const server of this.servers) {
         if (server === except || !server.alive) continue
-        const named = await leaderBy(server)
+        const named = await queryLeader(server)
         const found = this.servers.find(({ name }) => name === named)
         if (found !== undefined && found !== except) return found
       }

@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, rmdirSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { join } from 'node:path'
-import { lives } from './process-alive.js'
+import { isProcessAlive } from './process-alive.js'
 
 const ROOT = '/sys/fs/cgroup/cpu'
 const NAME = /^leasehold-bench-(\d+)$/
@@ -18,21 +18,21 @@ const PERIOD_US = 20_000
 const QUOTA_US_MIN = 1_000
 
 /** Returns why CPU limits are unavailable on this machine, or null if they work. */
-export function cpuLimitMissing(): string | null {
+export function cpuLimitUnavailable(): string | null {
   if (process.platform !== 'linux') return 'CPU limits need Linux'
-  const tried = join(ROOT, nameOf(process.pid))
+  const probe = join(ROOT, nameOf(process.pid))
   try {
-    mkdirSync(tried)
+    mkdirSync(probe)
   } catch (error) {
     return `CPU limits need root, and cgroup v1 at ${ROOT}: ${(error as Error).message}`
   }
   try {
-    writeQuota(tried, 1)
+    writeQuota(probe, 1)
     return null
   } catch (error) {
     return `cannot set a CPU limit: ${(error as Error).message}`
   } finally {
-    rmdirSync(tried)
+    rmdirSync(probe)
   }
 }
 
@@ -72,29 +72,29 @@ export class CpuLimit {
    */
   pin(): void {
     this.#pinned = true
-    runOn(this.#pid, String(this.#pid % cpus().length))
+    setAffinity(this.#pid, String(this.#pid % cpus().length))
   }
 
   /** Removes the limit. Idempotent, and safe after the process has exited. */
   release(): void {
     if (this.#released) return
     this.#released = true
-    if (lives(this.#pid)) {
+    if (isProcessAlive(this.#pid)) {
       writeFileSync(join(ROOT, 'cgroup.procs'), String(this.#pid))
-      if (this.#pinned) runOn(this.#pid, `0-${cpus().length - 1}`)
+      if (this.#pinned) setAffinity(this.#pid, `0-${cpus().length - 1}`)
     }
     rmdirSync(this.#folder)
   }
 }
 
-function runOn(pid: number, processors: string): void {
-  execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', processors, String(pid)], { stdio: 'ignore' })
+function setAffinity(pid: number, cpuList: string): void {
+  execFileSync('taskset', ['--all-tasks', '--pid', '--cpu-list', cpuList, String(pid)], { stdio: 'ignore' })
 }
 
 /** Removes the cgroups of processes that have exited. */
 function removeLeftovers(): void {
   for (const name of readdirSync(ROOT)) {
     const pid = Number(NAME.exec(name)?.[1] ?? 0)
-    if (pid > 0 && !lives(pid)) rmdirSync(join(ROOT, name))
+    if (pid > 0 && !isProcessAlive(pid)) rmdirSync(join(ROOT, name))
   }
 }

@@ -2,14 +2,14 @@
 
 import { runScenario } from '../run.js'
 import { SCENARIOS } from '../scenarios/index.js'
-import type { Asked } from './isolate.js'
-import { networkHere } from './network.js'
+import type { ScenarioRequest } from './isolate.js'
+import { currentNetwork } from './network.js'
 
 let reported = false
-process.once('message', async ({ scenario, options, parent }: Asked) => {
-  const say = (text: string) => void process.stderr.write(`  ${text}\n`)
+process.once('message', async ({ scenario, options, parent }: ScenarioRequest) => {
+  const progress = (text: string) => void process.stderr.write(`  ${text}\n`)
   const found = SCENARIOS.find(({ name }) => name === scenario)!
-  const report = await runScenario(found, { ...options, network: networkHere(), say }, parent)
+  const report = await runScenario(found, { ...options, network: currentNetwork(), progress }, parent)
   process.send!(report, () => {
     reported = true
     process.disconnect()

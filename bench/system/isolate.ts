@@ -5,27 +5,27 @@ import type { ScenarioReport } from '../report/report.js'
 import type { RunOptions } from '../run.js'
 
 /** The message sent to the child, which replies with the report. */
-export interface Asked {
+export interface ScenarioRequest {
   readonly scenario: string
-  readonly options: Omit<RunOptions, 'say' | 'network'>
+  readonly options: Omit<RunOptions, 'progress' | 'network'>
   readonly parent: string
 }
 
 /** Length of the stderr tail included in an error. */
-const SAID_CHARS = 4_000
+const STDERR_TAIL_CHARS = 4_000
 
 /** `commandPrefix` wraps the child's command. Rejects, with the child's stderr, if it exits without a report. */
-export function inOwnProcess(asked: Asked, under: readonly string[] = []): Promise<ScenarioReport> {
+export function runIsolated(request: ScenarioRequest, commandPrefix: readonly string[] = []): Promise<ScenarioReport> {
   return new Promise((resolve, reject) => {
-    const [execPath, ...execArgv] = [...under, process.execPath]
+    const [execPath, ...execArgv] = [...commandPrefix, process.execPath]
     const stdio = ['inherit', 'inherit', 'pipe', 'ipc'] satisfies StdioOptions
     const options = { execPath, execArgv, serialization: 'advanced', stdio } as const
     const child = fork(fileURLToPath(new URL('./isolate.child.js', import.meta.url)), options)
     let report: ScenarioReport | null = null
-    let said = ''
+    let stderr = ''
     child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       process.stderr.write(text)
-      said = (said + text).slice(-SAID_CHARS)
+      stderr = (stderr + text).slice(-STDERR_TAIL_CHARS)
     })
     child.on('message', (message) => {
       report = message as ScenarioReport
@@ -33,8 +33,8 @@ export function inOwnProcess(asked: Asked, under: readonly string[] = []): Promi
     child.once('error', reject)
     child.once('close', (code, signal) => {
       if (report !== null && code === 0) resolve(report)
-      else reject(new Error(`scenario ${asked.scenario} exited with ${signal ?? code}: ${said.trim()}`))
+      else reject(new Error(`scenario ${request.scenario} exited with ${signal ?? code}: ${stderr.trim()}`))
     })
-    child.send(asked)
+    child.send(request)
   })
 }

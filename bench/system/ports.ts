@@ -8,7 +8,7 @@ import { createServer, type Server } from 'node:net'
 
 /** The ranges lie above common service ports and below 32,768, where Linux's ephemeral ports start. */
 const FIRST = 10_000
-const OF_A_PROCESS = 40
+const PORTS_PER_PROCESS = 40
 const PROCESSES = 560
 const TRIES = 20
 
@@ -17,10 +17,10 @@ let next = 0
 
 /** Returns `count` consecutive free ports, or throws. */
 export async function freePorts(count: number): Promise<number[]> {
-  if (count > OF_A_PROCESS) throw new RangeError(`cannot find ${count} ports: the maximum is ${OF_A_PROCESS}`)
-  const base = FIRST + (process.pid % PROCESSES) * OF_A_PROCESS
+  if (count > PORTS_PER_PROCESS) throw new RangeError(`cannot find ${count} ports: the maximum is ${PORTS_PER_PROCESS}`)
+  const base = FIRST + (process.pid % PROCESSES) * PORTS_PER_PROCESS
   for (let tried = 0; tried < TRIES; tried++) {
-    if (next + count > OF_A_PROCESS) next = 0
+    if (next + count > PORTS_PER_PROCESS) next = 0
     const ports = Array.from({ length: count }, (_, at) => base + next + at)
     next += count
     if (await areFree(ports)) return ports
@@ -32,7 +32,7 @@ async function areFree(ports: readonly number[]): Promise<boolean> {
   const probes: Server[] = []
   try {
     for (const port of ports) {
-      const probe = createServer((stranger) => stranger.destroy()).listen(port, '127.0.0.1')
+      const probe = createServer((socket) => socket.destroy()).listen(port, '127.0.0.1')
       probes.push(probe)
       await once(probe, 'listening')
     }

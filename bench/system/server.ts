@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { BENCH } from '../limits.js'
-import { heldBytes, inspected } from '../measure/heap.js'
+import { inspectFlag, liveBytes } from '../measure/heap.js'
 
 const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
 
@@ -23,7 +23,7 @@ export interface ServerOptions {
   readonly host: string
   readonly port: number
   /** Wraps the server's command. It must exec, so that the child's PID is the server's. */
-  readonly under: readonly string[]
+  readonly commandPrefix: readonly string[]
   /** Extra `serve` flags, such as the cluster configuration. */
   readonly flags: readonly string[]
   /** Port of the Node inspector. */
@@ -73,11 +73,11 @@ export class ServerProcess {
   }
 
   #spawn(): ChildProcess {
-    const { profile, name, host, port, flags, under, inspectPort } = this.#options
+    const { profile, name, host, port, flags, commandPrefix, inspectPort } = this.#options
     const node = profile === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${profile}`]
     const data = join(this.dataFolder, 'data')
     const listen = ['--listen', `${host}:${port}`]
-    const inspect = inspectPort === undefined ? [] : [inspected(inspectPort)]
+    const inspect = inspectPort === undefined ? [] : [inspectFlag(inspectPort)]
     const args = [
       ...NODE_FLAGS,
       ...inspect,
@@ -91,7 +91,7 @@ export class ServerProcess {
       ...listen,
       ...flags,
     ]
-    const [command, ...rest] = [...under, process.execPath, ...args]
+    const [command, ...rest] = [...commandPrefix, process.execPath, ...args]
     const child = spawn(command!, rest, { stdio: ['ignore', 'pipe', 'pipe'] })
     const keep = (chunk: Buffer) => {
       this.#output = (this.#output + chunk.toString()).slice(-BENCH.serverLogBytesMax)
@@ -115,15 +115,15 @@ export class ServerProcess {
   async #isReady(): Promise<boolean> {
     const cert = this.#cert
     if (cert === undefined) {
-      const answer = await fetch(`${this.url}/readyz`).catch(() => null)
-      await answer?.arrayBuffer()
-      return answer?.ok === true
+      const response = await fetch(`${this.url}/readyz`).catch(() => null)
+      await response?.arrayBuffer()
+      return response?.ok === true
     }
     const ca = await readFile(cert)
     return new Promise((resolve) => {
-      const request = get(`${this.url}/readyz`, { ca, agent: false }, (answer) => {
-        answer.resume()
-        resolve(answer.statusCode === 200)
+      const request = get(`${this.url}/readyz`, { ca, agent: false }, (response) => {
+        response.resume()
+        resolve(response.statusCode === 200)
       })
       request.once('error', () => resolve(false))
     })
@@ -145,8 +145,8 @@ export class ServerProcess {
   }
 
   /** Live memory after a full garbage collection. Needs `inspectPort`. */
-  heldBytes(): Promise<number> {
-    return heldBytes(this.#options.inspectPort!)
+  liveBytes(): Promise<number> {
+    return liveBytes(this.#options.inspectPort!)
   }
 
   /** CPU time used so far by all threads, or 0 if /proc is unavailable. */
@@ -171,8 +171,8 @@ export class ServerProcess {
 
   /** Reads these metrics in one scrape. Names include their labels. A missing metric is NaN. */
   async metrics(names: readonly string[]): Promise<number[]> {
-    const answer = await fetch(`${this.url}/metrics`)
-    const lines = (await answer.text()).split('\n')
+    const response = await fetch(`${this.url}/metrics`)
+    const lines = (await response.text()).split('\n')
     return names.map((name) =>
       Number(lines.find((l) => l.startsWith(`${name} `))?.slice(name.length + 1) ?? Number.NaN),
     )
@@ -187,10 +187,10 @@ export class ServerProcess {
 
   /** Sends SIGKILL. Resolves with the time of the kill, once the process has exited. */
   async kill(): Promise<number> {
-    const gone = once(this.#child, 'exit')
+    const exited = once(this.#child, 'exit')
     const killedMs = performance.now()
     this.#child.kill('SIGKILL')
-    await gone
+    await exited
     return killedMs
   }
 
@@ -210,13 +210,13 @@ export class ServerProcess {
     clearInterval(this.#sampler)
     const child = this.#child
     if (this.alive) {
-      const gone = once(child, 'exit')
+      const exited = once(child, 'exit')
       // A stopped process would not handle SIGTERM.
       child.kill('SIGCONT')
       child.kill('SIGTERM')
-      const insist = setTimeout(() => child.kill('SIGKILL'), BENCH.stopMsMax)
-      await gone
-      clearTimeout(insist)
+      const killTimer = setTimeout(() => child.kill('SIGKILL'), BENCH.stopMsMax)
+      await exited
+      clearTimeout(killTimer)
     }
     await rm(this.dataFolder, { recursive: true, force: true })
   }

@@ -9,18 +9,18 @@ import { readdirSync } from 'node:fs'
 const CALLS = ['fdatasync', 'fsync']
 
 /** Returns why fsyncs cannot be delayed on this machine, or null if they can. */
-export function slowSyncsMissing(): string | null {
-  const tried = spawnSync('strace', ['-f', ...faults(1), 'true'], { encoding: 'utf8' })
-  if (tried.error !== undefined) return 'slow disks need strace'
-  return tried.status === 0 ? null : `strace cannot trace here: ${tried.stderr.trim().split('\n')[0]}`
+export function slowFsyncUnavailable(): string | null {
+  const probe = spawnSync('strace', ['-f', ...straceFlags(1), 'true'], { encoding: 'utf8' })
+  if (probe.error !== undefined) return 'slow disks need strace'
+  return probe.status === 0 ? null : `strace cannot trace here: ${probe.stderr.trim().split('\n')[0]}`
 }
 
-const faults = (delayMs: number): string[] => [
+const straceFlags = (delayMs: number): string[] => [
   ...['-e', `trace=${CALLS.join(',')}`],
   ...CALLS.flatMap((call) => ['-e', `inject=${call}:delay_enter=${delayMs * 1_000}`]),
 ]
 
-export class SlowSyncs {
+export class SlowFsync {
   readonly #strace: ChildProcess
 
   private constructor(strace: ChildProcess) {
@@ -28,15 +28,15 @@ export class SlowSyncs {
   }
 
   /** Resolves once strace has attached, and each fsync takes `delayMs` longer. */
-  static async begin(pid: number, delayMs: number): Promise<SlowSyncs> {
+  static async begin(pid: number, delayMs: number): Promise<SlowFsync> {
     // Skip the main thread: it runs JavaScript and never syncs.
     const threads = readdirSync(`/proc/${pid}/task`).filter((id) => id !== String(pid))
-    const strace = spawn('strace', [...threads.flatMap((id) => ['-p', id]), ...faults(delayMs)], {
+    const strace = spawn('strace', [...threads.flatMap((id) => ['-p', id]), ...straceFlags(delayMs)], {
       stdio: ['ignore', 'ignore', 'pipe'],
     })
-    const slow = new SlowSyncs(strace)
-    const [said] = (await Promise.race([once(strace.stderr!, 'data'), once(strace, 'exit')])) as [unknown]
-    if (strace.exitCode !== null) throw new Error(`strace exited with ${strace.exitCode}: ${said}`)
+    const slow = new SlowFsync(strace)
+    const [output] = (await Promise.race([once(strace.stderr!, 'data'), once(strace, 'exit')])) as [unknown]
+    if (strace.exitCode !== null) throw new Error(`strace exited with ${strace.exitCode}: ${output}`)
     strace.stderr!.resume()
     return slow
   }
@@ -44,8 +44,8 @@ export class SlowSyncs {
   /** Stops delaying fsyncs. Idempotent. */
   async end(): Promise<void> {
     if (this.#strace.exitCode !== null || this.#strace.signalCode !== null) return
-    const gone = once(this.#strace, 'exit')
+    const exited = once(this.#strace, 'exit')
     this.#strace.kill('SIGTERM')
-    await gone
+    await exited
   }
 }

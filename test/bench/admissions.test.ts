@@ -6,7 +6,7 @@ import fc from '../support/fast-check.js'
 
 const BANDWIDTH = { tokens: 3, perMs: 10, burst: 20 }
 /** The checker allows 1/20 of a token above the burst. */
-const ROOM = BANDWIDTH.burst + 0.05
+const CAPACITY = BANDWIDTH.burst + 0.05
 
 /** The largest excess over the bound in any window. */
 function worstWindow(taken: readonly (readonly [atMs: number, tokens: number])[]): number {
@@ -16,7 +16,7 @@ function worstWindow(taken: readonly (readonly [atMs: number, tokens: number])[]
     for (let to = from; to < taken.length; to++) {
       sum += taken[to]![1]
       const lengthMs = taken[to]![0] - taken[from]![0]
-      worst = Math.max(worst, sum - ROOM - (lengthMs * BANDWIDTH.tokens) / BANDWIDTH.perMs)
+      worst = Math.max(worst, sum - CAPACITY - (lengthMs * BANDWIDTH.tokens) / BANDWIDTH.perMs)
     }
   }
   return worst
@@ -32,12 +32,14 @@ t.test('the reported overdraft equals the excess of the worst window', async (t)
         nowMs += afterMs
         return [nowMs, tokens] as const
       })
-      const book = new Admissions([BANDWIDTH], 0)
+      const admissions = new Admissions([BANDWIDTH], 0)
       let found = 0
-      for (const [atMs, tokens] of taken) found = Math.max(found, book.admit(tokens, atMs)?.tokens ?? 0)
+      for (const [atMs, tokens] of taken) found = Math.max(found, admissions.admit(tokens, atMs)?.tokens ?? 0)
       const worst = worstWindow(taken)
       if (worst > 0) over++
-      return Math.abs(found - worst) < 1e-3 && book.admitted === taken.reduce((sum, [, tokens]) => sum + tokens, 0)
+      return (
+        Math.abs(found - worst) < 1e-3 && admissions.admitted === taken.reduce((sum, [, tokens]) => sum + tokens, 0)
+      )
     }),
     { numRuns: 500 },
   )
@@ -46,9 +48,9 @@ t.test('the reported overdraft equals the excess of the worst window', async (t)
 
 t.test('reports the violated bandwidth and the lowest bucket level', async (t) => {
   const slow = { tokens: 1, perMs: 1_000, burst: 10 }
-  const book = new Admissions([BANDWIDTH, slow], 0)
-  t.equal(book.admit(8, 5), null)
-  t.equal(Math.floor(book.least), 2)
-  t.match(book.admit(8, 100), { bandwidth: slow, atMs: 100 })
-  t.throws(() => book.admit(1, 99), /before/)
+  const admissions = new Admissions([BANDWIDTH, slow], 0)
+  t.equal(admissions.admit(8, 5), null)
+  t.equal(Math.floor(admissions.minLevel), 2)
+  t.match(admissions.admit(8, 100), { bandwidth: slow, atMs: 100 })
+  t.throws(() => admissions.admit(1, 99), /before/)
 })

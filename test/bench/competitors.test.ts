@@ -1,5 +1,5 @@
 import t from 'tap'
-import { fieldOf, message } from '#bench/competitors/protobuf.js'
+import { message, readField } from '#bench/competitors/protobuf.js'
 import fc from '../support/fast-check.js'
 
 t.test('protobuf fields round-trip', async () => {
@@ -8,17 +8,17 @@ t.test('protobuf fields round-trip', async () => {
     fc.property(fc.array(value, { minLength: 1, maxLength: 20 }), (values) => {
       const bytes = message(...values.map((one, i) => [i + 1, one] as const))
       for (const [i, one] of values.entries()) {
-        const back = fieldOf(bytes, i + 1)
+        const back = readField(bytes, i + 1)
         const same = typeof one === 'number' ? back === BigInt(one) : Buffer.compare(back as Uint8Array, one) === 0
         if (!same) throw new Error(`field ${i + 1}: ${back}`)
       }
-      if (fieldOf(bytes, values.length + 1) !== undefined) throw new Error('found a field that was not encoded')
+      if (readField(bytes, values.length + 1) !== undefined) throw new Error('found a field that was not encoded')
     }),
   )
 })
 
 t.test('a truncated protobuf message is rejected', async (t) => {
   const bytes = message([1, 'abc'], [2, 300])
-  t.throws(() => fieldOf(bytes.subarray(0, 3), 2))
-  t.throws(() => fieldOf(bytes.subarray(0, -1), 2))
+  t.throws(() => readField(bytes.subarray(0, 3), 2))
+  t.throws(() => readField(bytes.subarray(0, -1), 2))
 })

@@ -19,7 +19,7 @@ t.test('units are counted at their scheduled start time', async (t) => {
 })
 
 t.test('recovery is the start of three consecutive good intervals', async (t) => {
-  const back = (goodput: Goodput) => goodput.backAfterMs(95, 3_000, 11_000, 1_000)
+  const back = (goodput: Goodput) => goodput.recoveryMs(95, 3_000, 11_000, 1_000)
   t.equal(back(served()), 0)
   t.equal(back(served([3_000, 5_000])), 2_000)
   t.equal(back(served([3_000, 5_000], [6_500, 6_600])), 3_600, 'a relapse')

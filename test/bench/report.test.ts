@@ -3,19 +3,19 @@ import type { Percentiles } from '#bench/measure/latency.js'
 import { median } from '#bench/measure/latency.js'
 import {
   type Figure,
+  formatNumber,
   meets,
   type Repeat,
-  readable,
   reportFiles,
   scenarioReport,
   scenarioText,
-  summarise,
+  summarize,
 } from '#bench/report/report.js'
-import { drawn, type Picture } from '#bench/report/svg-chart.js'
+import { type Chart, renderSvg } from '#bench/report/svg-chart.js'
 
 const at = (p50: number): Percentiles => ({ count: 1, p50, p90: p50, p99: p50, p999: p50, max: p50 })
 const repeat = (syncedMs: number, tripMs: number, figures: Figure[]): Repeat => ({
-  raw: { syncedPut: at(syncedMs), roundTrip: at(tripMs) },
+  baseline: { syncedPut: at(syncedMs), roundTrip: at(tripMs) },
   figures,
 })
 const about = { scenario: 'lease', about: 'a test', seconds: 1, notes: ['a test note'], pictures: [] }
@@ -27,7 +27,7 @@ t.test('a latency target is relative to the synced batch and round trip of the s
     unit: 'ms',
     target: { sense: 'at most', times: 2.5, of: 'synced batch + round trip' },
   })
-  const [finding] = summarise([
+  const [finding] = summarize([
     repeat(0.2, 0.1, [alone(0.6)]),
     repeat(0.4, 0.2, [alone(1.2)]),
     repeat(1, 1, [alone(9)]),
@@ -48,7 +48,7 @@ t.test('a throughput target is relative to sequential synced batches per second'
     unit: '/s',
     target: { sense: 'at least', times: 12, of: '1 / synced batch' },
   })
-  t.equal(summarise([repeat(0.25, 1, [full(48_000)])])[0]?.target?.met, true)
+  t.equal(summarize([repeat(0.25, 1, [full(48_000)])])[0]?.target?.met, true)
   const short = scenarioReport(about, [repeat(0.25, 1, [full(47_999)])])
   t.equal(short.findings[0]?.target?.met, false)
   t.equal(short.met, false)
@@ -58,7 +58,7 @@ t.test('a throughput target is relative to sequential synced batches per second'
 t.test('a figure that was not measured meets no target', async (t) => {
   t.equal(meets({ sense: 'at most', times: 1, of: 'absolute' }, Number.NaN), false)
   t.equal(meets({ sense: 'at least', times: 1, of: 'absolute' }, Number.NaN), false)
-  t.equal(readable(Number.NaN), 'not measured')
+  t.equal(formatNumber(Number.NaN), 'not measured')
 })
 
 t.test('the Markdown report has a table per scenario, and its charts as separate files', async (t) => {
@@ -77,18 +77,18 @@ t.test('the Markdown report has a table per scenario, and its charts as separate
     node: '20.15.0',
     revision: 'abc+',
   }
-  const picture: Picture = {
+  const chart: Chart = {
     title: 'Over time',
     x: { label: 's' },
     y: { label: 'ms' },
     lines: [{ name: 'p99', points: [[0, 1]] }],
   }
-  const scenarios = [scenarioReport({ ...about, pictures: [picture] }, [repeat(1, 1, [figure])])]
+  const scenarios = [scenarioReport({ ...about, pictures: [chart] }, [repeat(1, 1, [figure])])]
   const files = reportFiles({ at: '2026-01-02T03:04:05Z', machine, scenarios, met: false }, '/tmp/my report.md')
   t.strictSame([...files.keys()], ['/tmp/my report.md', '/tmp/my report-lease-1.svg'])
   const page = files.get('/tmp/my report.md')!
   t.match(page, '\n\n![Over time](my%20report-lease-1.svg)\n')
-  t.equal(files.get('/tmp/my report-lease-1.svg'), drawn(picture))
+  t.equal(files.get('/tmp/my report-lease-1.svg'), renderSvg(chart))
   t.match(
     page,
     /^# Benchmark results, 2026-01-02\n\n2 x Test CPU, 1,000 MB, linux 6, node 20.15.0, revision abc\+, load 0.0\n/,
@@ -107,16 +107,16 @@ t.test('a figure without a target is shown and does not fail the report', async 
 
 t.test('repeats with different figures cannot be summarized', async (t) => {
   const one: Figure = { name: 'one', value: 1, unit: '' }
-  t.throws(() => summarise([repeat(1, 1, [one]), repeat(1, 1, [{ ...one, name: 'other' }])]), /lacks the figure "one"/)
-  t.throws(() => summarise([]), RangeError)
+  t.throws(() => summarize([repeat(1, 1, [one]), repeat(1, 1, [{ ...one, name: 'other' }])]), /lacks the figure "one"/)
+  t.throws(() => summarize([]), RangeError)
 })
 
 t.test('computes medians and formats numbers', async (t) => {
   t.equal(median([3, 1, 2]), 2)
   t.equal(median([4, 1, 2, 3]), 2.5)
   t.ok(Number.isNaN(median([])))
-  t.equal(readable(0), '0')
-  t.equal(readable(0.012345), '0.0123')
-  t.equal(readable(1234.5), '1,230')
-  t.equal(readable(-12.34), '-12.3')
+  t.equal(formatNumber(0), '0')
+  t.equal(formatNumber(0.012345), '0.0123')
+  t.equal(formatNumber(1234.5), '1,230')
+  t.equal(formatNumber(-12.34), '-12.3')
 })

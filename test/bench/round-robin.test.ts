@@ -1,10 +1,10 @@
 /** Tests that the units of a load share frames, like the requests of a busy client. */
 import t from 'tap'
-import { Turns } from '#bench/load/round-robin.js'
+import { RoundRobin } from '#bench/load/round-robin.js'
 
 t.test('units that start in one event-loop iteration share a sender until a frame is full', async (t) => {
-  const turns = new Turns(3)
-  const next = (count: number) => new Set(Array.from({ length: count }, () => turns.next()))
+  const roundRobin = new RoundRobin(3)
+  const next = (count: number) => new Set(Array.from({ length: count }, () => roundRobin.next()))
   t.same([...next(32)], [1])
   t.same([...next(40)], [2, 0])
   await Promise.resolve()

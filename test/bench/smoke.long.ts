@@ -1,14 +1,16 @@
 import t from 'tap'
 import { SCENARIOS } from '#bench/scenarios/index.js'
-import { cpuLimitMissing } from '#bench/system/cpu-limit.js'
-import { slowSyncsMissing } from '#bench/system/slow-fsync.js'
-import { judged, runTiny } from './tiny.js'
+import { cpuLimitUnavailable } from '#bench/system/cpu-limit.js'
+import { slowFsyncUnavailable } from '#bench/system/slow-fsync.js'
+import { assertHasTargets, runTiny } from './tiny.js'
 
 // Over a dozen scenarios start servers, one after another.
 t.setTimeout(900_000)
 
-for (const { name } of SCENARIOS.filter(({ apart }) => apart !== true)) {
-  t.test(`${name} runs, and produces a figure for each target`, async (t) => judged(t, await runTiny(t, name)))
+for (const { name } of SCENARIOS.filter(({ optIn }) => optIn !== true)) {
+  t.test(`${name} runs, and produces a figure for each target`, async (t) =>
+    assertHasTargets(t, await runTiny(t, name)),
+  )
 }
 
 for (const scenario of ['reads', 'failover', 'endure', 'idle', 'fairness', 'keyed', 'heavy']) {
@@ -25,15 +27,15 @@ t.test('connections runs, and every figure is a number', async (t) => {
   await runTiny(t, 'connections')
 })
 
-t.test('overload runs, and every figure is a number', { skip: cpuLimitMissing() ?? false }, async (t) => {
+t.test('overload runs, and every figure is a number', { skip: cpuLimitUnavailable() ?? false }, async (t) => {
   await runTiny(t, 'overload', { seconds: 0.5, shrink: 100 })
 })
 
-t.test('storm runs, and every figure is a number', { skip: cpuLimitMissing() ?? false }, async (t) => {
+t.test('storm runs, and every figure is a number', { skip: cpuLimitUnavailable() ?? false }, async (t) => {
   await runTiny(t, 'storm', { seconds: 0.5, shrink: 10 })
 })
 
-const missing = cpuLimitMissing() ?? slowSyncsMissing()
+const missing = cpuLimitUnavailable() ?? slowFsyncUnavailable()
 t.test('slowdisk runs, and every figure is a number', { skip: missing ?? false }, async (t) => {
   await runTiny(t, 'slowdisk', { seconds: 0.5, shrink: 10, members: 3 })
 })

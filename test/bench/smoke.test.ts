@@ -2,17 +2,17 @@
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { inOwnProcess } from '#bench/system/isolate.js'
+import { runIsolated } from '#bench/system/isolate.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
-import { judged, runTiny, TINY } from './tiny.js'
+import { assertHasTargets, runTiny, TINY } from './tiny.js'
 
 t.test('a scenario runs in its own process and leaves no files behind', async (t) =>
-  judged(t, await runTiny(t, 'check')),
+  assertHasTargets(t, await runTiny(t, 'check')),
 )
 
 t.test('a child that exits without a report fails with its stderr', async (t) => {
   const nowhere = join(tmpdir(), 'leasehold-bench-test-nowhere', 'at-all')
-  await t.rejects(inOwnProcess({ scenario: 'check', options: TINY, parent: nowhere }, WITHOUT_RUNNER), {
+  await t.rejects(runIsolated({ scenario: 'check', options: TINY, parent: nowhere }, WITHOUT_RUNNER), {
     message: /^scenario check exited with 1: [\s\S]*ENOENT/,
   })
 })

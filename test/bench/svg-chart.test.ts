@@ -1,8 +1,8 @@
 /** Tests that charts are well-formed XML, and that each point is where the axis labels put it. */
 import t from 'tap'
-import { drawn, type Picture } from '#bench/report/svg-chart.js'
+import { type Chart, renderSvg } from '#bench/report/svg-chart.js'
 
-const SLOW: Picture = {
+const SLOW: Chart = {
   title: 'p99 <under> "load" & more',
   x: { label: 'offered, /s' },
   y: { label: 'ms', scale: 'log' },
@@ -29,12 +29,12 @@ const SLOW: Picture = {
 
 interface Tag {
   readonly name: string
-  readonly of: Readonly<Record<string, string>>
+  readonly attrs: Readonly<Record<string, string>>
   text: string
 }
 
 /** Minimal XML parser. Throws on anything that is not well-formed. */
-function tagsOf(xml: string): Tag[] {
+function parseTags(xml: string): Tag[] {
   const tags: Tag[] = []
   const open: Tag[] = []
   let rest = xml.trim()
@@ -53,10 +53,10 @@ function tagsOf(xml: string): Tag[] {
       if (open.pop()?.name !== name) throw new Error(`</${name}> does not match the open tag`)
       continue
     }
-    const of = Object.fromEntries(
+    const attrs = Object.fromEntries(
       [...attributes.matchAll(/ ([a-z-]+)="([^"]*)"/gi)].map(([, key, value]) => [key, value]),
     )
-    const one = { name, of, text: '' }
+    const one = { name, attrs, text: '' }
     tags.push(one)
     if (empty === '') open.push(one)
   }
@@ -66,15 +66,15 @@ function tagsOf(xml: string): Tag[] {
 
 /** Converts a pixel position to a value, using the axis's first and last tick labels. */
 function valueAt(tags: readonly Tag[], axis: 'x' | 'y', place: number, log = false): number {
-  const numbers = tags.filter(({ of }) => of.class === axis)
-  const seen = ({ of, text }: Tag) => [Number(of[axis]), Number(text.replaceAll(',', ''))] as const
+  const numbers = tags.filter(({ attrs }) => attrs.class === axis)
+  const seen = ({ attrs, text }: Tag) => [Number(attrs[axis]), Number(text.replaceAll(',', ''))] as const
   const [[from, low], [to, high]] = [seen(numbers[0]!), seen(numbers.at(-1)!)]
   const share = (place - from) / (to - from)
   return log ? low * (high / low) ** share : low + share * (high - low)
 }
 
 t.test('a chart is well-formed, and escapes its title, axis labels and legend', async (t) => {
-  const tags = tagsOf(drawn(SLOW))
+  const tags = parseTags(renderSvg(SLOW))
   const texts = tags.filter(({ name }) => name === 'text').map(({ text }) => text)
   for (const text of [
     'p99 &lt;under&gt; &quot;load&quot; &amp; more',
@@ -85,16 +85,16 @@ t.test('a chart is well-formed, and escapes its title, axis labels and legend', 
     'C',
   ])
     t.ok(texts.includes(text), text)
-  t.match(drawn(SLOW), 'prefers-color-scheme:dark')
+  t.match(renderSvg(SLOW), 'prefers-color-scheme:dark')
 })
 
 t.test('points are drawn at their values, and NaN leaves a gap', async (t) => {
   for (const scale of ['log', 'linear'] as const) {
-    const tags = tagsOf(drawn({ ...SLOW, y: { label: 'ms', scale } }))
-    const dots = tags.filter(({ name, of }) => name === 'circle' && of.class === 'd0')
-    const seen = dots.map(({ of }) => [
-      valueAt(tags, 'x', Number(of.cx)),
-      valueAt(tags, 'y', Number(of.cy), scale === 'log'),
+    const tags = parseTags(renderSvg({ ...SLOW, y: { label: 'ms', scale } }))
+    const dots = tags.filter(({ name, attrs }) => name === 'circle' && attrs.class === 'd0')
+    const seen = dots.map(({ attrs }) => [
+      valueAt(tags, 'x', Number(attrs.cx)),
+      valueAt(tags, 'y', Number(attrs.cy), scale === 'log'),
     ])
     t.equal(seen.length, 3)
     for (const [i, [x, y]] of [
@@ -105,7 +105,7 @@ t.test('points are drawn at their values, and NaN leaves a gap', async (t) => {
       t.ok(Math.abs(seen[i]![0]! / x! - 1) < 0.01, `${seen[i]![0]} is ${x}`)
       t.ok(Math.abs(seen[i]![1]! - y!) < (scale === 'log' ? y! / 100 : 2), `${seen[i]![1]} is ${y}`)
     }
-    const line = tags.find(({ name, of }) => name === 'path' && of.class === 'line l0' && /M.*M/.test(of.d!))
+    const line = tags.find(({ name, attrs }) => name === 'path' && attrs.class === 'line l0' && /M.*M/.test(attrs.d!))
     t.ok(line !== undefined, 'the line has a gap at NaN')
   }
 })
@@ -113,13 +113,13 @@ t.test('points are drawn at their values, and NaN leaves a gap', async (t) => {
 t.test('renders charts with no points, only zeros, or a single point', async (t) => {
   for (const scale of ['log', 'linear'] as const)
     for (const points of [[], [[0, 0]], [[1, 5]], [[Number.NaN, 1]]] as [number, number][][]) {
-      const picture = { title: '', x: { label: '', scale }, y: { label: '', scale }, lines: [{ name: 'one', points }] }
-      t.notMatch(drawn(picture), /NaN|Infinity|undefined/)
-      tagsOf(drawn(picture))
+      const chart = { title: '', x: { label: '', scale }, y: { label: '', scale }, lines: [{ name: 'one', points }] }
+      t.notMatch(renderSvg(chart), /NaN|Infinity|undefined/)
+      parseTags(renderSvg(chart))
     }
 })
 
 t.test('more lines than line styles are rejected', async (t) => {
   const lines = Array.from({ length: 7 }, (_, i) => ({ name: `${i}`, points: [] }))
-  t.throws(() => drawn({ ...SLOW, lines }), RangeError)
+  t.throws(() => renderSvg({ ...SLOW, lines }), RangeError)
 })

@@ -4,15 +4,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import type { ScenarioReport } from '#bench/report/report.js'
-import { inOwnProcess } from '#bench/system/isolate.js'
+import { runIsolated } from '#bench/system/isolate.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
-export const TINY = { seconds: 0.1, repeats: 1, shrink: 1_000, members: 1, rawSamples: 10, profile: undefined }
+export const TINY = { seconds: 0.1, repeats: 1, shrink: 1_000, members: 1, baselineSamples: 10, profile: undefined }
 
 export async function runTiny(t: Test, scenario: string, options: Partial<typeof TINY> = {}): Promise<ScenarioReport> {
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-test-'))
   t.teardown(() => rm(parent, { recursive: true, force: true }))
-  const report = await inOwnProcess({ scenario, options: { ...TINY, ...options }, parent }, WITHOUT_RUNNER)
+  const report = await runIsolated({ scenario, options: { ...TINY, ...options }, parent }, WITHOUT_RUNNER)
   t.not(report.findings.length, 0, 'it has figures')
   for (const { name, value, target } of report.findings) {
     t.ok(Number.isFinite(value), `${name}: ${value}`)
@@ -23,7 +23,7 @@ export async function runTiny(t: Test, scenario: string, options: Partial<typeof
 }
 
 /** Asserts that the run measured a baseline and has at least one target. */
-export function judged(t: Test, { raw, findings }: ScenarioReport): void {
+export function assertHasTargets(t: Test, { raw, findings }: ScenarioReport): void {
   t.ok(raw.syncedBatchMs > 0, 'a synced batch was measured')
   t.ok(raw.roundTripMs > 0, 'a round trip was measured')
   t.ok(

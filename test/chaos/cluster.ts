@@ -47,7 +47,7 @@ export class ChaosCluster {
       const insecure = network === null ? [] : ['--insecure']
       const flags = ['--listen', clientAt(number), '--log-format', 'json', ...peering, ...insecure]
       const dataPath = join(folder, `n${number}`, 'data')
-      const commandPrefix = network?.under(number) ?? []
+      const commandPrefix = network?.commandPrefix(number) ?? []
       return new ChaosMember({ number, dataPath, url: `http://${clientAt(number)}`, flags, commandPrefix })
     })
     const cluster = new ChaosCluster(members, network, disks)

@@ -2,12 +2,18 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t, { type Test } from 'tap'
-import { memberAddress, memberSpace, Network, NetworkMaker, networkMissing } from '#bench/system/network.js'
+import {
+  memberAddress,
+  memberNamespace,
+  Network,
+  NetworkNamespaces,
+  networkUnavailable,
+} from '#bench/system/network.js'
 import { until } from '../support/until.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const PORT = 7_420
-const skipReason = networkMissing()
+const skipReason = networkUnavailable()
 
 /** Prints each datagram that it receives. */
 const LISTENER = `
@@ -53,10 +59,10 @@ t.test(
   'a one-way partition drops packets in that direction until it is healed',
   { skip: skipReason ?? false },
   async (t) => {
-    const maker = new NetworkMaker(2)
+    const maker = new NetworkNamespaces(2)
     t.teardown(() => maker.close())
     const network = new Network(process.pid)
-    const [one, two] = [memberSpace(process.pid, 1), memberSpace(process.pid, 2)]
+    const [one, two] = [memberNamespace(process.pid, 1), memberNamespace(process.pid, 2)]
     const [atOne, atTwo] = [await listen(t, one), await listen(t, two)]
     /** Sends `text` between the members in both directions, and from the hub, where clients run, to member 1. */
     const broadcast = async (text: string) => {
@@ -82,8 +88,8 @@ t.test(
   'closing a network removes its namespaces and kills their processes',
   { skip: skipReason ?? false },
   async (t) => {
-    const maker = new NetworkMaker(1)
-    const child = spawnInNamespace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
+    const maker = new NetworkNamespaces(1)
+    const child = spawnInNamespace(memberNamespace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
     await once(child.stdout!, 'data')
     const closed = once(child, 'close')
     maker.close()

@@ -11,7 +11,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { insideNetwork, type Network, networkHere, networkMissing } from '#bench/system/network.js'
+import { currentNetwork, type Network, networkUnavailable, rerunInNetwork } from '#bench/system/network.js'
 import { NEMESES, type Nemesis, type Requirement } from './nemeses.js'
 import { runScenario, type ScenarioResult } from './scenario.js'
 import { smallDiskMissing } from './small-disk.js'
@@ -126,12 +126,12 @@ async function main(): Promise<number> {
     console.error(USAGE)
     return 2
   }
-  const network = networkHere()
+  const network = currentNetwork()
   if (network !== null) return runChaos(runOptions, network, null)
-  const reason = runOptions.members === 1 ? 'the cluster has only one member' : networkMissing()
-  return reason === null ? insideNetwork(MEMBERS) : runChaos(runOptions, null, reason)
+  const reason = runOptions.members === 1 ? 'the cluster has only one member' : networkUnavailable()
+  return reason === null ? rerunInNetwork(MEMBERS) : runChaos(runOptions, null, reason)
 }
 
-// Cleanup runs in exit hooks (exit-hooks.ts and `NetworkMaker`), which the default signal handling would skip.
+// Cleanup runs in exit hooks (exit-hooks.ts and `NetworkNamespaces`), which the default signal handling would skip.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 process.exitCode = await main()
