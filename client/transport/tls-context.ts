@@ -12,7 +12,7 @@ import {
   type Identity,
   type PemFile,
   secretlessPath,
-  TlsFault,
+  TlsFileError,
   trustStoreOf,
 } from '@leasehold/protocol/core'
 import { invalidArgument } from '../errors.js'
@@ -52,7 +52,7 @@ export class TlsContext {
     try {
       this.#loaded = load(options)
     } catch (error) {
-      if (!(error instanceof TlsFault)) throw error
+      if (!(error instanceof TlsFileError)) throw error
       throw invalidArgument(error.message)
     }
     this.#context = contextOf(this.#loaded)
@@ -125,7 +125,7 @@ function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined 
   try {
     return { path, text: asciiOfFile(readFileSync(value, 'latin1')) }
   } catch (error) {
-    throw new TlsFault(`${path}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
+    throw new TlsFileError(`${path}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
   }
 }
 

@@ -12,7 +12,7 @@ import {
   isValidAt,
   titleOf,
 } from './chain.js'
-import { type PemBlock, type PemFile, pemBlocks, pemText, TlsFault } from './pem.js'
+import { type PemBlock, type PemFile, pemBlocks, pemText, TlsFileError } from './pem.js'
 
 /** Node's functions, injected because this package has no platform imports. */
 export interface TlsPlatform<C extends Certificate> {
@@ -81,14 +81,14 @@ export class CertificateReader<C extends Certificate> {
       const help = misplaced
         ? `put the matching certificate first in ${cert.path}`
         : 'it belongs to a different certificate'
-      throw new TlsFault(`${key.path}: does not match the certificate in ${cert.path}: ${help}`)
+      throw new TlsFileError(`${key.path}: does not match the certificate in ${cert.path}: ${help}`)
     }
     checkChain(cert.path, chain, check)
     const pem = { cert: chain.map((one) => one.toString().trim()).join('\n'), key: keyPem }
     try {
       this.#platform.createSecureContext(pem)
     } catch (error) {
-      throw new TlsFault(`${cert.path}: cannot be used: ${(error as Error).message}`, { cause: error })
+      throw new TlsFileError(`${cert.path}: cannot be used: ${(error as Error).message}`, { cause: error })
     }
     return { cert, key, chain, pem }
   }
@@ -102,7 +102,7 @@ export class CertificateReader<C extends Certificate> {
     const all = this.#certificates(file, file.text.trimStart().startsWith('{') ? spiffeBlocks(file) : pemBlocks(file))
     const cas = all.filter(([certificate]) => isCa(certificate))
     if (cas.length === 0)
-      throw new TlsFault(
+      throw new TlsFileError(
         `${file.path}: ${titleOf(all[0]![0])} is not a CA: use the certificate of the CA that issued it`,
       )
     const certificates = cas.map(([certificate]) => certificate)
@@ -110,7 +110,7 @@ export class CertificateReader<C extends Certificate> {
       (one) => isSelfSigned(one) || !certificates.some((other) => hasIssued(other, one)),
     )
     if (!anchors.some((one) => isValidAt(one, nowMs))) {
-      if (anchors.length === 0) throw new TlsFault(`${file.path}: its CAs only sign each other: add their root`)
+      if (anchors.length === 0) throw new TlsFileError(`${file.path}: its CAs only sign each other: add their root`)
       checkTime(file.path, anchors[0]!, nowMs)
     }
     const trusted = cas.map(([one, block]) =>
@@ -122,25 +122,27 @@ export class CertificateReader<C extends Certificate> {
   #certificates({ path }: PemFile, blocks: readonly PemBlock[]): (readonly [C, PemBlock])[] {
     const found = blocks.filter(({ label }) => CERTIFICATE_LABEL.test(label))
     if (found.length === 0)
-      throw new TlsFault(`${path}: contains a ${blocks[0]!.label.toLowerCase()} but no certificate`)
+      throw new TlsFileError(`${path}: contains a ${blocks[0]!.label.toLowerCase()} but no certificate`)
     return found.map((block, at) => {
       try {
         return [new this.#platform.X509Certificate(pemText(block)), block]
       } catch {
-        throw new TlsFault(`${path}: is damaged: certificate ${at + 1} cannot be read`)
+        throw new TlsFileError(`${path}: is damaged: certificate ${at + 1} cannot be read`)
       }
     })
   }
 
   #key(file: PemFile): readonly [key: unknown, pem: string] {
     const block = pemBlocks(file).find(({ label }) => label.endsWith('PRIVATE KEY'))
-    if (block === undefined) throw new TlsFault(`${file.path}: contains no private key`)
+    if (block === undefined) throw new TlsFileError(`${file.path}: contains no private key`)
     if (/^ENCRYPTED|Proc-Type:4,ENCRYPTED/.test(block.label + block.body))
-      throw new TlsFault(`${file.path}: is encrypted, which is not supported: remove the passphrase with openssl pkey`)
+      throw new TlsFileError(
+        `${file.path}: is encrypted, which is not supported: remove the passphrase with openssl pkey`,
+      )
     try {
       return [this.#platform.createPrivateKey(pemText(block)), pemText(block)]
     } catch (error) {
-      throw new TlsFault(`${file.path}: is truncated or damaged: its key cannot be read`, { cause: error })
+      throw new TlsFileError(`${file.path}: is truncated or damaged: its key cannot be read`, { cause: error })
     }
   }
 
@@ -191,18 +193,18 @@ function checkChain(path: string, chain: Identity<Certificate>['chain'], check: 
     for (const use of uses) {
       if (one.keyUsage?.includes(USES[use].oid) ?? true) continue
       const subject = one === leaf ? 'its extended key usage' : `the extended key usage of ${titleOf(one)}`
-      throw new TlsFault(`${path}: does not allow ${use} use: ${subject} lacks ${USES[use].name}`)
+      throw new TlsFileError(`${path}: does not allow ${use} use: ${subject} lacks ${USES[use].name}`)
     }
   }
   // A missing issuer may be a CA that peers trust directly, so only the file in use can show that a renewal lost it.
   const formerIssuer = previous?.chain.find((one) => !isSelfSigned(one) && hasIssued(one, previous.chain[0]))
   if (formerIssuer === undefined || issuers.length > 0 || known.some((one) => hasIssued(one, leaf))) return
   if (chain.length > 1 || hasIssued(formerIssuer, leaf))
-    throw new TlsFault(`${path}: lacks the intermediate CA that issued ${titleOf(leaf)}: append it to the file`)
+    throw new TlsFileError(`${path}: lacks the intermediate CA that issued ${titleOf(leaf)}: append it to the file`)
 }
 
 function checkTime(path: string, certificate: Certificate, nowMs: number): void {
-  if (!isValidAt(certificate, nowMs)) throw new TlsFault(`${path}: ${explainInvalidTime(certificate, nowMs)}`)
+  if (!isValidAt(certificate, nowMs)) throw new TlsFileError(`${path}: ${explainInvalidTime(certificate, nowMs)}`)
 }
 
 /** The X.509 CAs of a SPIFFE bundle, which is a JWK set. */
@@ -214,8 +216,8 @@ function spiffeBlocks({ path, text }: PemFile): PemBlock[] {
       .filter(({ use }) => use === 'x509-svid')
       .map(({ x5c }) => ({ label: 'CERTIFICATE', body: x5c[0].trim() }))
   } catch {
-    throw new TlsFault(`${path}: is truncated or damaged: expected PEM or a SPIFFE bundle ({"keys":[...]})`)
+    throw new TlsFileError(`${path}: is truncated or damaged: expected PEM or a SPIFFE bundle ({"keys":[...]})`)
   }
-  if (blocks.length === 0) throw new TlsFault(`${path}: the SPIFFE bundle has no key with "use": "x509-svid"`)
+  if (blocks.length === 0) throw new TlsFileError(`${path}: the SPIFFE bundle has no key with "use": "x509-svid"`)
   return blocks
 }

@@ -1,7 +1,7 @@
 /** A lenient PEM parser. Error messages never echo the file's content. */
 
 /** A certificate, key or CA file that cannot be used. The message names the file. */
-export class TlsFault extends Error {
+export class TlsFileError extends Error {
   override readonly name = 'TlsFault'
 }
 
@@ -25,18 +25,19 @@ const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1----
  * incomplete.
  */
 export function pemBlocks({ path, text }: PemFile): PemBlock[] {
-  if (text.trim() === '') throw new TlsFault(`${path}: is empty`)
+  if (text.trim() === '') throw new TlsFileError(`${path}: is empty`)
   const active = text.replaceAll(/^[ \t]*#.*$/gm, '')
   const beginCount = active.split('-----BEGIN').length - 1
   if (beginCount === 0)
-    throw new TlsFault(
+    throw new TlsFileError(
       `${path}: contains no PEM block (-----BEGIN ...-----): convert a DER file with openssl x509 -inform der`,
     )
   const blocks = [...active.matchAll(BLOCK)].map(([, label, body]) => ({
     label: label!,
     body: body!.replaceAll(/\s/g, ''),
   }))
-  if (blocks.length < beginCount) throw new TlsFault(`${path}: is truncated or damaged: a PEM block has no END line`)
+  if (blocks.length < beginCount)
+    throw new TlsFileError(`${path}: is truncated or damaged: a PEM block has no END line`)
   return blocks
 }
 

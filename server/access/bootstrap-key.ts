@@ -6,7 +6,7 @@
 import { ADMIN, credentialIn, ERRORS, errorOfWire, isToken, keyIdOf, OK, OP } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
-import { readPem, TlsFault } from '../tls/index.js'
+import { readPem, TlsFileError } from '../tls/index.js'
 import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 
@@ -30,7 +30,7 @@ export async function readBootstrapKey(file: KeyFile, mayBeEnabled: boolean): Pr
     return { ...file, hash: hashKey(key) }
   } catch (error) {
     if (mayBeEnabled && file.kind === 'init' && text === '') return { ...file, hash: null }
-    throw new TlsFault(
+    throw new TlsFileError(
       `${(error as Error).message}. The file must contain the key for ${ADMIN}; create one with "openssl rand -hex 32"`,
     )
   }
@@ -90,7 +90,7 @@ function awaitInitFile(file: KeyFile, replica: Replica, clock: Clock, telemetry:
       if (!stopped) stop = installBootstrapKey(bootstrapKey, replica, clock, telemetry)
     } catch (error) {
       if (stopped) return
-      if (error instanceof TlsFault && !logged) {
+      if (error instanceof TlsFileError && !logged) {
         logged = true
         telemetry.log('error', 'access init file missing', { reason: error.message })
       }

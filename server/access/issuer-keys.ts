@@ -1,7 +1,7 @@
 /** Parses a JWT issuer's public keys from a JWK set or PEM. Rejects secret keys; errors never quote the file. */
 import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { pemBlocks, pemText } from '@leasehold/protocol'
-import { type PemFile, TlsFault } from '../tls/index.js'
+import { type PemFile, TlsFileError } from '../tls/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
 export interface IssuerKey {
@@ -15,7 +15,7 @@ export interface IssuerKey {
 /** Throws TlsFault. */
 export function parseIssuerKeys(file: PemFile): readonly IssuerKey[] {
   const { text } = file
-  const invalid = (what: string) => new TlsFault(`${file.path}: ${what}`)
+  const invalid = (what: string) => new TlsFileError(`${file.path}: ${what}`)
   if (text === '') throw invalid('is empty')
   if (/PRIVATE KEY-----|"[dk]"\s*:/.test(text))
     throw invalid("contains a private or shared key: use the issuer's public keys")

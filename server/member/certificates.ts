@@ -8,7 +8,7 @@ import {
   dnsNamesOf,
   type Identity,
   matchesMember,
-  TlsFault,
+  TlsFileError,
   type TlsPaths,
 } from '../tls/index.js'
 import { realClock } from './clock.js'
@@ -61,12 +61,14 @@ export function checkMemberCertificate(
   const names = dnsNamesOf(own)
   if (!matchesMember(names, memberId)) {
     const hint = `it needs a DNS name (subject alternative name) that is ${memberId} or begins with "${memberId}."`
-    throw new TlsFault(`${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`)
+    throw new TlsFileError(
+      `${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`,
+    )
   }
   if (authorities === null) return
   const valid = authorities.certificates.filter((one) => isValidAt(one, realClock.wallMs()))
   if (!chainsTo(own, valid, others)) {
-    throw new TlsFault(
+    throw new TlsFileError(
       `${cert.path}: does not chain to a currently valid CA in ${authorities.file.path}, so the other members would reject it`,
     )
   }

@@ -18,7 +18,7 @@ import {
 import type { Clock, Telemetry } from '../ports/index.js'
 import { CaUsageTracker } from './ca-usage-tracker.js'
 import { ErrorDebounce } from './error-debounce.js'
-import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
+import { type Authorities, certificateReader, type Identity, type PemFile, TlsFileError } from './pem.js'
 
 export interface TlsPaths {
   readonly cert: string
@@ -127,7 +127,7 @@ export class Credentials {
       try {
         return await read()
       } catch (error) {
-        if (!(error instanceof TlsFault)) throw error
+        if (!(error instanceof TlsFileError)) throw error
         errors.push(error.message)
         return null
       }
@@ -232,6 +232,6 @@ export async function readPem(path: string): Promise<PemFile> {
     return { path, text: asciiOfFile(await readFile(path, 'latin1')) }
   } catch (error) {
     const { code = '' } = error as NodeJS.ErrnoException
-    throw new TlsFault(`${secretlessPath(path)}: ${UNREADABLE[code] ?? `cannot be read (${code})`}`)
+    throw new TlsFileError(`${secretlessPath(path)}: ${UNREADABLE[code] ?? `cannot be read (${code})`}`)
   }
 }

@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext } from 'node:tls'
 import { type Authorities as AuthoritiesOf, CertificateReader, type Identity as IdentityOf } from '@leasehold/protocol'
 
-export { type PemFile, TlsFault } from '@leasehold/protocol'
+export { type PemFile, TlsFileError } from '@leasehold/protocol'
 
 export type Identity = IdentityOf<X509Certificate>
 export type Authorities = AuthoritiesOf<X509Certificate>

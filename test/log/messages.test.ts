@@ -23,7 +23,7 @@ import {
   MESSAGE_LIMITS,
   NewerEntryError,
 } from '#server/log/messages.js'
-import { assertRejected, commands, holds, same } from '../protocol/support.js'
+import { assertProperty, assertRejected, commands, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 
 // These tests throw tens of thousands of errors, whose stack traces are not needed.
@@ -139,12 +139,12 @@ const plain = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value, (_, v) => (v instanceof Uint8Array ? [...v] : v)))
 
 t.test('messages survive an encode and decode round trip', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(messages, (message) => same(plain(decodeMessage(encodeMessage(message))), plain(message))),
     500,
   )
-  holds(
+  assertProperty(
     t,
     fc.property(forwards, (forward) => same(plain(decodeForward(encodeForward(forward))), plain(forward))),
   )
@@ -157,7 +157,7 @@ t.test('the generator produces every kind of message', async (t) => {
 
 for (const { name, decode, bytes } of codecs) {
   t.test(`${name}: a truncated message, or one with trailing bytes, is rejected`, async (t) => {
-    holds(
+    assertProperty(
       t,
       fc.property(bytes, (whole) => {
         for (let end = 0; end < whole.length; end++) if (!rejects(() => decode(whole.subarray(0, end)))) return false
@@ -167,7 +167,7 @@ for (const { name, decode, bytes } of codecs) {
     )
   })
   t.test(`${name}: random bytes and corrupted messages either decode or throw ProtocolError`, async (t) => {
-    holds(
+    assertProperty(
       t,
       fc.property(fc.uint8Array({ maxLength: 80 }), (garbage) => {
         rejects(() => decode(garbage))
@@ -175,7 +175,7 @@ for (const { name, decode, bytes } of codecs) {
       3_000,
     )
     const change = fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 }))
-    holds(
+    assertProperty(
       t,
       fc.property(bytes, fc.array(change, { minLength: 1, maxLength: 4 }), (whole, changes) => {
         const broken = Uint8Array.from(whole)
@@ -269,7 +269,7 @@ t.test('a health report from 0.2.0 has no budget', async (t) => {
 })
 
 t.test('extra fields from a later version are ignored in a message, but rejected in an entry', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(messages, (message) => {
       const more = pack([...unpack(encodeMessage(message)), 'more'])
@@ -277,7 +277,7 @@ t.test('extra fields from a later version are ignored in a message, but rejected
     }),
     100,
   )
-  holds(
+  assertProperty(
     t,
     fc.property(forwards, (forward) => {
       const more = pack([...unpack(encodeForward(forward)), 7])

@@ -1,7 +1,7 @@
 import { FORMATS } from '@leasehold/protocol'
 import { BootstrapProtocol, type ClusterFacts, type Poll } from '@leasehold/server/peers'
 import t from 'tap'
-import { holds } from '../protocol/support.js'
+import { assertProperty } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 import { BootstrapSimulation } from './bootstrap-simulation.js'
 
@@ -104,7 +104,7 @@ const histories = fc.tuple(fc.integer({ min: 1, max: 3 }), steps)
 t.test('message loss, crashes, late starts and wipes never yield two clusters', async (t) => {
   let formed = 0
   let wiped = 0
-  holds(
+  assertProperty(
     t,
     fc.property(histories, ([size, steps]) => {
       const sim = new BootstrapSimulation(size)
@@ -122,7 +122,7 @@ t.test('message loss, crashes, late starts and wipes never yield two clusters', 
 })
 
 t.test('once the faults stop, there is one cluster, and every peer in its configuration has joined', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(histories, ([size, steps]) => {
       const sim = new BootstrapSimulation(size)
@@ -135,7 +135,7 @@ t.test('once the faults stop, there is one cluster, and every peer in its config
 })
 
 t.test('without wipes, every member joins', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(histories, ([size, steps]) => {
       const sim = new BootstrapSimulation(size, 0)

@@ -27,7 +27,7 @@ import { CHANNEL, type Channel } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { MESSAGE_LIMITS } from '#server/log/messages.js'
-import { holds, same } from '../protocol/support.js'
+import { assertProperty, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 import { Remembered } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -69,7 +69,7 @@ function throwsOnly(act: () => unknown, kind: new (message: string) => Error): b
 }
 
 t.test('a handshake round-trips, whatever bytes follow it', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(handshakes, fc.uint8Array(), (handshake, rest) => {
       const bytes = encodeHandshake(handshake)
@@ -124,18 +124,18 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
     },
     { requiredKeys: ['kind'] },
   )
-  holds(
+  assertProperty(
     t,
     fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => decodeHandshake(framed(bytes)), HandshakeError)),
     1_000,
   )
-  holds(
+  assertProperty(
     t,
     fc.property(fc.uint8Array(), (bytes) => throwsOnly(() => handshakeLength(bytes), HandshakeError)),
     1_000,
   )
   const text = new TextEncoder()
-  holds(
+  assertProperty(
     t,
     fc.property(fc.oneof(near, fc.jsonValue()), (value) => {
       const bytes = framed(text.encode(JSON.stringify(value)))
@@ -147,7 +147,7 @@ t.test('parsing arbitrary handshakes, queries and answers throws only HandshakeE
 })
 
 t.test('answers round-trip, and invalid queries and answers are rejected', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(answers, (answer) => {
       const back = parseAnswer(JSON.parse(JSON.stringify(serializeAnswer(answer))))
@@ -185,7 +185,7 @@ function framesOf(messages: readonly Sent[]): Uint8Array {
 }
 
 t.test('frames round-trip, however they are split into chunks', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(sent, fc.array(fc.integer({ min: 1, max: 40 })), (messages, sizes) => {
       const received: Sent[] = []
@@ -221,7 +221,7 @@ t.test('a reader stopped from its callback delivers no more frames from the same
 })
 
 t.test('garbage makes a reader throw a descriptive FrameError', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(fc.uint8Array({ minLength: 1, maxLength: 30 })), (pieces) => {
       const reader = new FrameReader(64, () => {})
@@ -249,7 +249,7 @@ t.test('an outbox keeps order within a channel, priority between them, and its b
   const steps = fc.array(
     fc.oneof(fc.constant('flush'), fc.record({ kind: fc.constantFrom(...Object.values(CHANNEL)), bytes: fc.nat(50) })),
   )
-  holds(
+  assertProperty(
     t,
     fc.property(steps, (all) => {
       const outbox = new LinkOutbox(bounded)

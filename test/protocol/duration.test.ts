@@ -1,7 +1,7 @@
 import { durationMs } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, holds } from './support.js'
+import { assertProperty, assertRejected } from './support.js'
 
 t.test('durations are parsed as decimals and rounded up to milliseconds', async (t) => {
   const written: [unknown, number][] = [
@@ -30,7 +30,7 @@ t.test('decimal durations have no floating-point error', async (t) => {
     fraction: fc.string({ unit: fc.constantFrom(...'0123456789'), minLength: 1, maxLength: 6 }),
     unit: fc.constantFrom('ms' as const, 's' as const, 'm' as const, 'h' as const, 'd' as const),
   })
-  holds(
+  assertProperty(
     t,
     fc.property(digits, ({ whole, fraction, unit }) => {
       const scale = 10n ** BigInt(fraction.length)

@@ -6,7 +6,7 @@ import { PlainReader } from '#protocol/codec/fast-reader.js'
 import { PlainWriter } from '#protocol/codec/fast-writer.js'
 import { scanArray } from '#protocol/codec/scan.js'
 import fc from '../support/fast-check.js'
-import { events, holds } from './support.js'
+import { assertProperty, events } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 
@@ -39,7 +39,7 @@ const { tree } = fc.letrec<{ tree: unknown[] }>((tie) => ({
 t.test('the fast writer matches the general encoder or bails out', async (t) => {
   const writer = new PlainWriter()
   let written = 0
-  holds(
+  assertProperty(
     t,
     fc.property(tree, (fields) => {
       const bytes = writer.write(fields)
@@ -49,7 +49,7 @@ t.test('the fast writer matches the general encoder or bails out', async (t) => 
     400,
   )
   t.ok(written > 0, `${written} took the fast path`)
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(plainLeaf, { maxLength: 40 }), (fields) => {
       const bytes = writer.write(fields)
@@ -81,7 +81,7 @@ t.test('the fast writer encodes large arrays and frames, and small ones afterwar
 })
 
 t.test('events encode to the same bytes on every path, for any strings', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(events, (event) => {
       const expected = hex(encode(eventFields(event)))
@@ -113,7 +113,7 @@ t.test('corrupted input that the fast reader accepts also passes the scan and de
   const small = fc.array(fc.oneof(plainLeaf, fc.array(plainLeaf, { maxLength: 4 })), { maxLength: 5 })
   const damages = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 })
   const seen = { read: 0, left: 0 }
-  holds(
+  assertProperty(
     t,
     fc.property(fc.oneof(small, tree), damages, (fields, damage) => {
       const bytes = encode(fields)

@@ -18,7 +18,7 @@ import {
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, holds, names, naturals, same, texts } from './support.js'
+import { assertProperty, assertRejected, names, naturals, same, texts } from './support.js'
 
 const hello = {
   clientName: 'billing',
@@ -49,7 +49,7 @@ t.test('a hello frame matches the golden bytes', async (t) => {
 })
 
 t.test('hello and welcome frames round-trip', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(
       fc.record({
@@ -131,7 +131,7 @@ t.test('replies round-trip, including a full page of leases', async (t) => {
     fc.integer({ min: 0, max: 0xffff }),
     fc.array(fc.oneof(naturals, texts, fc.boolean(), fc.constant(null)), { maxLength: 6 }),
   )
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(replies, { maxLength: 20 }), (sent) => same(decodeReplies(encodeReplies(sent)), sent)),
   )

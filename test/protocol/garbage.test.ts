@@ -28,7 +28,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { commands, holds } from './support.js'
+import { assertProperty, commands } from './support.js'
 
 // Capturing stacks for tens of thousands of errors would dominate the run time.
 Error.stackTraceLimit = 0
@@ -140,7 +140,7 @@ t.test('random bytes, with or without a valid header, are decoded or rejected', 
   const asBody = bytes.map((body) =>
     Uint8Array.from([1, 3, 0, 1, 1, 4, 0, 1, 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, body.length, ...body]),
   )
-  holds(t, fc.property(fc.oneof(bytes, withHeader, asBody), allFailSafely), 1_000)
+  assertProperty(t, fc.property(fc.oneof(bytes, withHeader, asBody), allFailSafely), 1_000)
 })
 
 t.test('large malicious bodies are handled quickly', async (t) => {

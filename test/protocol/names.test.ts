@@ -1,10 +1,10 @@
 import { checkName, checkPrefix, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, holds, names } from './support.js'
+import { assertProperty, assertRejected, names } from './support.js'
 
 t.test('valid names are returned unchanged', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(names, (name) => checkName(name, 'name') === name && checkPrefix(name, 'prefix') === name),
   )
@@ -51,7 +51,7 @@ t.test('exactly the documented characters are accepted', async (t) => {
 })
 
 t.test('a prefix may be empty or end anywhere within a name', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(names, fc.nat(), (name, cut) => {
       const prefix = name.slice(0, cut % (name.length + 1))
@@ -92,7 +92,7 @@ t.test('utf8Bytes and isWellFormed agree with TextEncoder', async (t) => {
     ),
     fc.nat({ max: 0xffff }).map((unit) => String.fromCharCode(unit)),
   )
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(units, { maxLength: 12 }), (parts) => {
       const text = parts.join('')

@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, configurations, holds, memberIds, NOT_WHOLE, same } from './support.js'
+import { assertProperty, assertRejected, configurations, memberIds, NOT_WHOLE, same } from './support.js'
 
 const three: Configuration = {
   voters: ['n1@a', 'n2@b', 'n3@c'],
@@ -22,7 +22,7 @@ const three: Configuration = {
 }
 
 t.test('memberOf extracts the member from a peer ID', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(memberIds, (member) => memberOf(checkPeerId(peerIdOf(member, '0a1b'))) === member),
   )
@@ -42,7 +42,7 @@ t.test('invalid member and peer IDs are rejected', async (t) => {
 })
 
 t.test('a configuration round-trips, sorted by peer ID', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(configurations, (c) => {
       const fields = configurationFields(c)

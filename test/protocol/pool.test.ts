@@ -35,7 +35,7 @@ import {
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { poolMap } from '../support/pool-maps.js'
-import { assertRejected, holds, NOT_WHOLE, same } from './support.js'
+import { assertProperty, assertRejected, NOT_WHOLE, same } from './support.js'
 
 const SPEC = checkPoolSpec({})
 const sender = { principal: 'p', scope: 's:1' }
@@ -159,7 +159,7 @@ const maps: fc.Arbitrary<PoolMap> = fc.record({
 })
 
 t.test('map and states frames round-trip, and have a fixed size', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(maps, (map) => {
       const frame = encodeMap(map, 10_000)

@@ -24,12 +24,12 @@ import {
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, commands, events, holds, names, naturals, same } from './support.js'
+import { assertProperty, assertRejected, commands, events, names, naturals, same } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 
 t.test('a batch of commands round-trips', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(commands, { maxLength: 20 }), (batch) => {
       return same(decodeCommands(encodeCommands(batch)), batch)
@@ -149,7 +149,7 @@ t.test('the canonical bytes of an event never change', async (t) => {
 })
 
 t.test('events round-trip, with and without their chain hashes', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(events, (sent) => {
       const links = { previousHash: 'aa', hash: 'bb' }
@@ -186,7 +186,7 @@ t.test('a malformed or unknown event is rejected', async (t) => {
 })
 
 t.test('a cursor round-trips, and is valid only in its own cluster', async (t) => {
-  holds(
+  assertProperty(
     t,
     fc.property(names, naturals, (id, seq) => decodeCursor(encodeCursor(id, seq), id) === seq),
   )

@@ -2,7 +2,7 @@ import { CLASS, CRITICALITY, encodeRefused, LIMITS, OP, RequestFrameWriter, Requ
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { assertRejected, holds, naturals, same, texts } from './support.js'
+import { assertProperty, assertRejected, naturals, same, texts } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 /** A frame with one acquire request that has this body. */
@@ -54,7 +54,7 @@ t.test('requests round-trip', async (t) => {
   })
   const writer = new RequestFrameWriter()
   const reader = new RequestReader()
-  holds(
+  assertProperty(
     t,
     fc.property(fc.array(requests, { maxLength: 30 }), (sent) => {
       for (const r of sent) writer.add(r.op, r.attempt, r.id, r.remainingMs, r.fields)
@@ -326,7 +326,7 @@ t.test('UTF-8 validation agrees with a strict TextDecoder', async (t) => {
       return undefined
     }
   }
-  holds(
+  assertProperty(
     t,
     fc.property(seeded, (raw) => {
       const body = Buffer.concat([Buffer.from([0x91, 0xd9, raw.length]), raw])

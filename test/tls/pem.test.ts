@@ -1,7 +1,7 @@
 /** Each problem with a certificate, key or CA yields a clear error that names the file. */
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
-import { certificateReader, dnsNamesOf, TlsFault } from '@leasehold/server/tls'
+import { certificateReader, dnsNamesOf, TlsFileError } from '@leasehold/server/tls'
 import t from 'tap'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 
@@ -65,7 +65,7 @@ t.test('each certificate or key error names the file', async (t) => {
     [/^own.crt: contains a private key but no certificate/, { ...own, cert: own.key }],
     [/^own.crt: contains no PEM block .*-inform der/, { ...own, cert: '0\x82\x01\x02' }],
   ]
-  for (const [message, issued] of cases) t.throws(() => readIdentity(issued), { name: TlsFault.name, message })
+  for (const [message, issued] of cases) t.throws(() => readIdentity(issued), { name: TlsFileError.name, message })
 })
 
 t.test('a CA file must contain CAs, at least one of them currently valid', async (t) => {

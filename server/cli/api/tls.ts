@@ -30,12 +30,12 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsPem> {
     if ((ca ?? cert ?? key) === undefined) return {}
     checkKeyPair({ cert, key })
     // Most commands use no TLS, and start faster without this module.
-    const { certificateReader, readPem, TlsFault } = await import('../../tls/index.js')
+    const { certificateReader, readPem, TlsFileError } = await import('../../tls/index.js')
     const reread = async <T>(previous: T | undefined, read: () => Promise<T>): Promise<T> => {
       try {
         return await read()
       } catch (error) {
-        if (!(error instanceof TlsFault)) throw error
+        if (!(error instanceof TlsFileError)) throw error
         if (previous === undefined) throw new CliError(EXIT.usage, error.message)
         return previous
       }

@@ -164,7 +164,7 @@ async function createTelemetry(settings: ServeSettings, io: Io) {
 async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal: (error: unknown) => never) {
   const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageError } = await import('../../storage/index.js')
-  const { TlsFault } = await import('../../tls/index.js')
+  const { TlsFileError } = await import('../../tls/index.js')
   try {
     return await startServer({
       memberId: settings.name,
@@ -188,7 +188,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
     })
   } catch (error) {
     if (error instanceof PeeringError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
-    if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.rejected, error.message)
+    if (error instanceof ListenError || error instanceof TlsFileError) throw new CliError(EXIT.rejected, error.message)
     if (error instanceof StorageError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     throw error
   }
