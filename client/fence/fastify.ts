@@ -1,31 +1,42 @@
-/**
- * The fence as a fastify hook: requests carry the token of their lease in the header `Fencing-Token`, and one with a lower
- * token than the resource has seen is answered 410, before its handler runs. Add it as a preHandler hook of the routes that write.
- */
+/** Fastify hook that checks a request's `Fencing-Token` header against a fence before the handler runs. */
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
 import { type Fence, FencedError } from './fence.js'
 
-/** What of fastify is needed here. */
+/** The part of a Fastify request that the hook uses. */
 export interface RequestLike {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
 }
+/** The part of a Fastify reply that the hook uses. */
 export interface ReplyLike {
   code(status: number): ReplyLike
   header(name: string, value: string): ReplyLike
   send(payload: unknown): unknown
 }
 
+/** Options of {@link fenceHook}. */
 export interface FenceHookOptions<Request extends RequestLike> {
-  /** Which resource the request writes to. */
+  /** Returns the name of the resource that the request writes to. */
   readonly resource: (request: Request) => string
-  /** Lower-case. `fencing-token` by default. */
+  /**
+   * Name of the header that carries the fencing token. Case-insensitive.
+   * @defaultValue `'fencing-token'`
+   */
   readonly header?: string | undefined
 }
 
 const TOKEN = /^[1-9][0-9]{0,15}$/
 
-/** A preHandler hook. Missing or malformed tokens are answered 400, superseded ones 410, both as problem documents. */
+/**
+ * Creates a `preHandler` hook for routes that write. It responds with a problem document: 400 if the fencing token is
+ * missing or malformed, 410 if the resource has seen a higher one. Store failures go to Fastify's error handler.
+ *
+ * @example
+ * ```ts
+ * const preHandler = fenceHook(fence, { resource: (request: FastifyRequest) => request.url })
+ * app.put('/disks/:id', { preHandler }, writeDisk)
+ * ```
+ */
 export function fenceHook<Request extends RequestLike, Reply extends ReplyLike>(
   fence: Fence,
   options: FenceHookOptions<Request>,

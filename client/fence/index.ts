@@ -1,4 +1,4 @@
-/** Fences: what a resource needs to refuse the holder of a lease that is no longer his. */
+/** Fencing helpers: let a resource reject writes from a holder whose lease has been superseded. */
 export { type FenceHookOptions, fenceHook, type ReplyLike, type RequestLike } from './fastify.js'
 export { createFence, type Fence, FencedError, type FenceStore, memoryFenceStore } from './fence.js'
 export { type LevelFenceStore, type LevelLike, levelFenceStore } from './level.js'

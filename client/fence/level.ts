@@ -1,11 +1,11 @@
 /**
- * The fence in a Level database (any abstract-level sublevel with UTF-8 keys and values): beside the data it protects, so
- * that both are written in one batch. Atomic within one process, which is all that a Level database ever has.
+ * Fence store in a Level database. Fencing tokens are stored next to the data they protect, so one batch writes both.
+ * Atomicity relies on an in-process queue, which suffices because only one process can open a Level database.
  */
 import { LeaseholdError } from '../errors.js'
 import { checkedToken, FencedError, type FenceStore } from './fence.js'
 
-/** What of abstract-level is needed here; a sublevel of `level` fits. */
+/** The part of abstract-level that the store uses. Any sublevel with UTF-8 keys and values satisfies it. */
 export interface LevelLike<Operation> {
   get(key: string): Promise<string | undefined>
   batch(operations: Operation[], options?: { sync?: boolean }): Promise<void>
@@ -21,21 +21,34 @@ interface Del {
   readonly key: string
 }
 
+/** A fence store that can also write data atomically with the check. Created by {@link levelFenceStore}. */
 export interface LevelFenceStore<Operation> extends FenceStore {
   /**
-   * Checks the token and writes the operations in the same synced batch as the token: no later holder's write can come in
-   * between. Throws FencedError, and then writes nothing.
+   * Checks the fencing token, then writes it and `operations` in one synced batch. A later holder's write cannot come
+   * between the check and the batch. Nothing is written if the check fails.
+   *
+   * @throws {@link FencedError} if the resource has seen a higher fencing token.
+   * @throws `INVALID_ARGUMENT` if `token` is not a positive safe integer.
+   * @throws `INTERNAL` if the stored fencing token is corrupt.
    */
   write(resource: string, token: number, operations: readonly Operation[]): Promise<void>
 }
 
 /**
- * `level` holds the tokens, one key per resource, and nothing else. Operations of write() are of the same level: give those
- * of other sublevels with their `sublevel` option.
+ * Creates a fence store in a Level sublevel. Create only one store per sublevel.
+ *
+ * @param level - A sublevel reserved for fencing tokens, one key per resource. Operations passed to `write()` also
+ * apply to it, unless they name another sublevel in their `sublevel` option.
+ *
+ * @example
+ * ```ts
+ * const store = levelFenceStore(db.sublevel<string, string>('fence', {}))
+ * await createFence(store).check('disk/1', lease.token)
+ * ```
  */
 export function levelFenceStore<Operation = Put | Del>(level: LevelLike<Operation | Put>): LevelFenceStore<Operation> {
   const lines = new Map<string, Promise<unknown>>()
-  /** One after the other for each resource. */
+  /** Runs tasks for the same resource one at a time, in order. */
   const inLine = <T>(resource: string, task: () => Promise<T>): Promise<T> => {
     const before = lines.get(resource) ?? Promise.resolve()
     const mine = before.then(task, task)
@@ -51,7 +64,7 @@ export function levelFenceStore<Operation = Put | Del>(level: LevelLike<Operatio
     if (text === undefined) return 0
     const highest = Number(text)
     if (Number.isSafeInteger(highest) && highest > 0) return highest
-    // A fence that cannot read its mark must not open.
+    // Fail closed if the stored fencing token is corrupt.
     const detail = `the fencing token of ${resource} cannot be read: ${JSON.stringify(text.slice(0, 64))}`
     throw new LeaseholdError('INTERNAL', detail, { executed: 'no' })
   }

@@ -1,48 +1,65 @@
 /**
- * The fence as SQL: statements that write only where no higher token has written before, so that check and write are one
- * atomic step of the database. No row touched means: fenced (or, for an UPDATE, no such row). Texts are parameterised;
- * identifiers are checked and quoted. Made for PostgreSQL and SQLite.
- *
- * The token is kept in the row, so it goes with the row: after a DELETE an older holder could write it again. Where rows are removed and may
- * be written again, they are therefore marked as removed, and stay.
+ * Builds fenced SQL statements for PostgreSQL and SQLite. The token check is part of each statement's WHERE clause, so
+ * the database checks and writes atomically. Values are parameterized; identifiers are validated and quoted.
  */
 
 import { LeaseholdError } from '../errors.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { checkedToken } from './fence.js'
 
+/** A value that can be bound to a statement parameter. */
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array
 
+/** A parameterized statement and its values, in order, ready for a database driver. */
 export interface SqlStatement {
   readonly text: string
   readonly values: readonly SqlValue[]
 }
 
+/** Options of {@link sqlFence}. */
 export interface SqlFenceOptions {
+  /** Name of the table, without a schema. */
   readonly table: string
-  /** The columns that name one row. */
+  /** The columns that uniquely identify a row. */
   readonly key: readonly string[]
-  /** The column that keeps the highest token: a BIGINT, NULL while nobody has written. `fencing_token` by default. */
+  /**
+   * The BIGINT column that stores the row's highest fencing token. It is NULL until the first fenced write.
+   * @defaultValue `'fencing_token'`
+   */
   readonly tokenColumn?: string | undefined
   /**
-   * A BOOLEAN column that marks removed rows, FALSE or NULL in all others: remove() then sets it instead of deleting the row, so that the fence
-   * stays shut, and whoever reads leaves marked rows out. Without it a removed row is deleted, and its token forgotten.
+   * A BOOLEAN column for soft deletes, FALSE or NULL in live rows. If set, `remove()` marks the row and keeps its
+   * fencing token, and readers must filter out marked rows. Otherwise the token is deleted with the row, and a
+   * superseded holder could insert the row again.
    */
   readonly removedColumn?: string | undefined
-  /** How parameters are written: `?` (SQLite) or `$1` (PostgreSQL). `?` by default. */
+  /**
+   * Placeholder style: `'?'` for SQLite, or `'$'` for PostgreSQL's `$1`, `$2`, and so on.
+   * @defaultValue `'?'`
+   */
   readonly parameters?: '?' | '$' | undefined
 }
 
 type Row = Readonly<Record<string, SqlValue>>
 
+/**
+ * Builds statements that change a row only if its stored fencing token is not higher than `token`. If a statement
+ * affects no row, the write was fenced or (except for `upsert`) the row does not exist.
+ *
+ * Methods throw `INVALID_ARGUMENT` for an invalid fencing token or column name, a `key` with other than the configured
+ * columns, or a `set` that includes a key, token or removed column.
+ */
 export interface SqlFence {
-  /** UPDATE of `set` where the key columns have these values and no higher token has written. A row that is marked as removed is none. */
+  /** Builds a fenced UPDATE of the columns in `set`. A soft-deleted row counts as missing. */
   update(key: Row, set: Row, token: number): SqlStatement
-  /** INSERT of key and columns; on a conflict of the key, an update under the same condition. */
+  /** Builds an INSERT that becomes a fenced update if the key exists. It also restores a soft-deleted row. */
   upsert(key: Row, set: Row, token: number): SqlStatement
-  /** DELETE under the same condition; with `removedColumn` an UPDATE that marks the row as removed and keeps the token. */
+  /** Builds a fenced DELETE or, with `removedColumn`, an UPDATE that soft-deletes the row and stores the token. */
   remove(key: Row, token: number): SqlStatement
-  /** The condition alone, for statements of one's own; `first` is the number of its parameter where they are numbered. */
+  /**
+   * Builds only the WHERE condition, for a custom statement. That statement must also set the token column.
+   * @param first - Number of the condition's placeholder in the `'$'` style. Defaults to 1.
+   */
   predicate(token: number, first?: number): SqlStatement
 }
 
@@ -56,7 +73,20 @@ const OPTIONS: KnownOptions<SqlFenceOptions> = {
 
 const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
 
-/** Throws INVALID_ARGUMENT for an identifier that is not letters, digits and underscores. */
+/**
+ * Creates a builder of fenced statements for one table.
+ *
+ * @throws `INVALID_ARGUMENT` if `key` is empty, or if a table or column name is not a plain identifier: at most 63
+ * letters, digits and underscores, not starting with a digit.
+ *
+ * @example
+ * ```ts
+ * const jobs = sqlFence({ table: 'jobs', key: ['id'], parameters: '$' })
+ * const { text, values } = jobs.update({ id: 5 }, { state: 'done' }, lease.token)
+ * const { rowCount } = await pg.query(text, [...values])
+ * if (rowCount === 0) throw new Error('fenced, or no such job')
+ * ```
+ */
 export function sqlFence(options: SqlFenceOptions): SqlFence {
   checkOptionNames(PROCESS_WARNINGS, 'sqlFence', options, OPTIONS)
   const table = quoted(options.table)
@@ -73,7 +103,7 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
     checkedKey(key)
       .map((name) => `${quoted(name)} = ${place(key[name]!)}`)
       .join(' AND ')
-  /** Of a row that is there. */
+  /** SQL condition: the row is neither fenced nor soft-deleted. */
   const mine = (token: string) =>
     removed === null ? open(column, token) : `(${open(column, token)} AND ${removed} IS NOT TRUE)`
   const checkedKey = (key: Row): string[] => {
@@ -121,7 +151,7 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
   }
 }
 
-/** Collects values and writes their places. */
+/** Returns a statement builder. Its callback argument binds a value and returns the placeholder for it. */
 const statements =
   (numbered: boolean) =>
   (write: (place: (value: SqlValue) => string) => string): SqlStatement => {
@@ -133,11 +163,12 @@ const statements =
     return { text: write(place), values }
   }
 
-/** Nobody with a higher token has written. */
+/** SQL condition: no higher fencing token has been stored. */
 const open = (subject: string, token: string) => `(${subject} IS NULL OR ${subject} <= ${token})`
 
 function quoted(name: string): string {
-  if (!IDENTIFIER.test(name)) throw wrong(`${JSON.stringify(name)} is no identifier of letters, digits and underscores`)
+  if (!IDENTIFIER.test(name))
+    throw wrong(`${JSON.stringify(name)} is not a valid identifier: use letters, digits and underscores`)
   return `"${name}"`
 }
 

@@ -1,21 +1,34 @@
 /**
- * Whose limit an address counts for. A client of IPv6 has a whole network, 2^64 addresses at least, so it is known by that: else it would have as many
- * buckets as it likes.
+ * Derives a rate-limit key from an IP address. IPv6 addresses are grouped by network prefix: a client controls at
+ * least 2^64 addresses, and could otherwise use a new bucket for every request.
  */
 import { isIPv4, isIPv6 } from 'node:net'
 import { checkInteger } from '@leasehold/protocol'
 import { checked } from '../errors.js'
 
+/** Options of {@link addressKey}. */
 export interface AddressKeyOptions {
-  /** Leading bits of an IPv6 address that tell clients apart. 64 by default; 56 or 48 where customers get larger networks. */
+  /**
+   * Length of the IPv6 prefix that identifies a client. Use 56 or 48 if customers are assigned larger networks.
+   * @defaultValue 64
+   */
   readonly v6?: number | undefined
 }
 
 const MAPPED = [0, 0, 0, 0, 0, 0xffff] as const
 
 /**
- * `203.0.113.7`, or the network of an IPv6 address: `2001:db8:1:2::/64`. Ports, brackets and zones are taken off, and an IPv4 address that is written as one of
- * IPv6 is what it is. Null for what is no address: the request has no key then.
+ * Returns the rate-limit key for an IP address: an IPv4 address itself, or the network of an IPv6 address. Ports,
+ * brackets and zone IDs are stripped, and an IPv4-mapped IPv6 address counts as IPv4.
+ *
+ * @returns The key, or `null` (no key) if `address` is not an IP address.
+ * @throws `INVALID_ARGUMENT` if `v6` is not an integer from 1 to 128.
+ *
+ * @example
+ * ```ts
+ * addressKey('203.0.113.7:8080') // '203.0.113.7'
+ * addressKey('2001:db8:1:2:3:4:5:6') // '2001:db8:1:2::/64'
+ * ```
  */
 export function addressKey(address: string | null | undefined, { v6 = 64 }: AddressKeyOptions = {}): string | null {
   const bits = checked(() => checkInteger(v6, 'v6', 1, 128))
@@ -37,7 +50,7 @@ function bareOf(address: string): string {
   return bare.replace(/%.*$/, '')
 }
 
-/** The eight numbers of an address that is one. */
+/** Expands a valid IPv6 address into its eight 16-bit groups. */
 function groupsOf(address: string): readonly number[] {
   const hex = address.replace(/[\d.]*\.[\d.]*$/, (v4) => {
     const [a = 0, b = 0, c = 0, d = 0] = v4.split('.').map(Number)

@@ -1,6 +1,7 @@
 /**
- * A quota in front of a request: whether it passes, and what is said about it in headers. Decided in this process from tokens that it holds, or by a
- * member, where there is a key. Who made the request hears of a denial; who wrote the program, of a mistake in it.
+ * Decides whether an HTTP request passes a rate limit, and builds the response headers. A shared quota is decided
+ * locally from prefetched tokens if possible; a per-key quota is decided by the cluster. Denials become HTTP
+ * responses, while programming errors are thrown to the application.
  */
 import {
   type Duration,
@@ -16,7 +17,7 @@ import type { Admission, AdmitOptions, Taken, TakeOptions, TryTakeResult } from 
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
-/** What of a client is needed here. */
+/** The part of a Leasehold client that the rate-limit adapters use. */
 export interface Limiter {
   readonly closed?: boolean | undefined
   quota(name: string): {
@@ -26,21 +27,35 @@ export interface Limiter {
   admit(name: string, key?: string | null, cost?: number, options?: AdmitOptions): Promise<Admission>
 }
 
-/** If the quota does not exist: pass the error to the framework, answer 503, or let the request pass. */
+/** What to do if the quota does not exist: pass the error to the framework, respond with 503, or allow the request. */
 export type WhenMissing = 'error' | 'deny' | 'allow'
 
+/** Options of `rateLimitHook` and `rateLimitMiddleware`. */
 export interface RateLimitOptions<Request> extends WishOptions<Request> {
-  /** How long a request may wait for its turn, or for a member's answer. 250 ms by default. */
+  /**
+   * How long a request may wait for quota tokens or for the cluster's decision.
+   * @defaultValue `'250ms'`
+   */
   readonly wait?: Duration | undefined
-  /** If the cluster gives no decision in time: answer 503 (`deny`, the default), or let the request pass. */
+  /**
+   * What to do if the cluster does not decide in time: respond with 503 (`'deny'`) or allow the request (`'allow'`).
+   * @defaultValue `'deny'`
+   */
   readonly whenUnavailable?: WhenUnavailable | undefined
-  /** If the quota does not exist. `error` by default, so that a misspelled name cannot disable the limit. */
+  /**
+   * What to do if the quota does not exist. The default ensures that a misspelled name cannot disable the limit.
+   * @defaultValue `'error'`
+   */
   readonly whenMissing?: WhenMissing | undefined
-  /** What a 429 says instead of its problem document: an object is JSON, a string plain text. The headers stay. */
+  /**
+   * Custom body for 429 responses. An object is sent as JSON and a string as plain text, with the usual rate-limit
+   * headers. If the function throws, the problem document is sent.
+   * @defaultValue the {@link Problem} document
+   */
   readonly body?: object | string | ((problem: Problem, request: Request) => object | string) | undefined
 }
 
-/** What a request that does not pass is answered with. */
+/** The `application/problem+json` body of a rejected request. */
 export interface Problem {
   readonly type: string
   readonly title: string
@@ -48,19 +63,22 @@ export interface Problem {
   readonly detail: string
   readonly code: string
   readonly retryable: boolean
+  /** How long to wait before retrying, in milliseconds. */
   readonly retryAfterMs?: number
-  /** Where no waiting helps: tokens that were asked for, and how many can ever be. */
+  /** The quota tokens requested. Present only if the quota can never admit that many. */
   readonly cost?: number
+  /** The highest cost that the quota can admit. Present together with `cost`. */
   readonly limit?: number
 }
 
+/** Response headers, by lowercase name. */
 export type Headers = Readonly<Record<string, string>>
 
 export type Verdict =
   | { readonly passes: true; readonly headers: Headers }
   | { readonly passes: false; readonly status: number; readonly headers: Headers; readonly body: Problem }
 
-/** As it is sent. */
+/** Headers and serialized body of a response. */
 export interface Written {
   readonly headers: Headers
   readonly text: string
@@ -72,11 +90,11 @@ const PASSES: Verdict = Object.freeze({ passes: true, headers: NO_HEADERS })
 const PROBLEM = { 'content-type': 'application/problem+json' } as const
 const TEXT = 'text/plain; charset=utf-8'
 const JSON_TYPE = 'application/json; charset=utf-8'
-/** The bucket of all requests without one. */
+/** Key of the bucket shared by all requests that have no key. */
 const NO_KEY = '(no key)'
 const AFTER_MS = 1_000
 
-/** Errors that only a change of the program mends. */
+/** Codes of programming errors, which no retry can fix. */
 const MISTAKES: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
 
 const OPTIONS: KnownOptions<RateLimitOptions<never>> = {
@@ -95,7 +113,7 @@ const CHOICES = {
   whenMissing: ['error', 'deny', 'allow'] satisfies WhenMissing[],
 }
 
-/** Throws what would otherwise be found out by requests, or by nobody. */
+/** Validates options at setup. An invalid one would otherwise fail only on a request, or go unnoticed. */
 export function checkOptions(options: RateLimitOptions<never>): void {
   checkOptionNames(PROCESS_WARNINGS, 'a rate limit', options, OPTIONS)
   for (const name of ['withoutKey', 'whenMissing'] as const) {
@@ -107,7 +125,17 @@ export function checkOptions(options: RateLimitOptions<never>): void {
   }
 }
 
-/** What a member's decision says in headers: RateLimit, RateLimit-Policy and, where it is a denial, Retry-After. */
+/**
+ * Builds the `RateLimit` and `RateLimit-Policy` headers for a decision, plus `Retry-After` for a denial. Use it if you
+ * call `client.admit()` and write the response yourself.
+ *
+ * @example
+ * ```ts
+ * const admission = await client.admit('api', customerId)
+ * reply.headers(rateLimitHeaders('api', admission))
+ * if (!admission.admitted) return reply.code(429).send()
+ * ```
+ */
 export function rateLimitHeaders(name: string, admission: Admission): Headers {
   const nextMs = admission.admitted ? admission.nextMs : admission.retryAfterMs
   const { limit, windowMs } = admission
@@ -118,7 +146,7 @@ export function rateLimitHeaders(name: string, admission: Admission): Headers {
   return admission.admitted ? headers : { ...headers, 'retry-after': retryAfter(admission.retryAfterMs) }
 }
 
-/** The answer to a request that does not pass. Where the program's own words cannot be had, it is the problem document. */
+/** Serializes a rejection. A 429 uses the `body` option if that yields a body; all else uses the problem document. */
 export function written<Request>(
   { status, headers, body }: Extract<Verdict, { passes: false }>,
   { body: own }: RateLimitOptions<Request>,
@@ -132,7 +160,10 @@ export function written<Request>(
   return typeof text === 'string' ? { headers: { ...headers, 'content-type': JSON_TYPE }, text } : problem
 }
 
-/** At once where this process has the tokens. Throws, or rejects with, an error of the program's functions, INVALID_ARGUMENT or QUOTA_NOT_FOUND. */
+/**
+ * Decides one request, synchronously if this process holds enough quota tokens. Throws or rejects with an error from
+ * the application's callbacks, `INVALID_ARGUMENT`, `TOO_LARGE` or `QUOTA_NOT_FOUND`.
+ */
 export function decide<Request>(
   limiter: Limiter,
   name: string,
@@ -158,7 +189,7 @@ function judge(
     const { withoutKey = 'share' } = options
     if (key === null && withoutKey === 'pass') return PASSES
     if (key === null && withoutKey === 'refuse') {
-      return refusal('INVALID_ARGUMENT', `the request does not say whose limit of ${name} it counts for`, {})
+      return refusal('INVALID_ARGUMENT', `missing rate-limit key for ${name}`, {})
     }
     const admit = (options: AdmitOptions) => limiter.admit(name, key ?? NO_KEY, cost, options)
     const admitted =
@@ -166,15 +197,15 @@ function judge(
         ? admit({ timeout })
         : admit({ timeout, plan }).catch((error) => {
             if (!isMistake(error)) throw error
-            // It came with the request, or was taken out of the quota meanwhile: whoever has it is held to the quota's own limit.
+            // The plan may come from the request, or may have just been removed. Fall back to the quota's own limit.
             return admit({ timeout }).then((admission) => {
-              warn('plan', `is none of ${name}: ${JSON.stringify(plan.slice(0, 40))}`)
+              warn('plan', `is not defined in quota ${name}: ${JSON.stringify(plan.slice(0, 40))}`)
               return admission
             })
           })
     return admitted.then((admission) => asked(name, admission), failed)
   }
-  // tryTake() does not tell a closed client from an outage.
+  // tryTake() does not distinguish a closed client from an outage.
   if (limiter.closed === true) return undecided(name, AFTER_MS)
   const quota = limiter.quota(name)
   const tried = tryTake(quota, cost)
@@ -183,7 +214,7 @@ function judge(
   return quota.take(cost, { timeout }).then(() => PASSES, failed)
 }
 
-/** Null where it throws: a limit may have been raised since, so a member is asked. */
+/** Returns null on a Leasehold error. The cached limit may be stale, so the caller then asks the cluster. */
 function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResult | null {
   try {
     return quota.tryTake(cost)
@@ -202,7 +233,7 @@ function asked(name: string, admission: Admission): Verdict {
 const isMistake = (error: unknown): boolean =>
   error instanceof LeaseholdError && !(error instanceof NeverAdmittedError) && MISTAKES.has(error.code)
 
-/** Throws what is a mistake. */
+/** Converts a failed take or admit into a verdict. Rethrows programming errors. */
 function outcomeOf(name: string, options: RateLimitOptions<never>, error: unknown): Verdict {
   if (!(error instanceof LeaseholdError)) throw error
   if (error instanceof NeverAdmittedError) {
@@ -237,7 +268,7 @@ function unavailable(name: string, { whenUnavailable = 'deny' }: RateLimitOption
 }
 
 function undecided(name: string, afterMs: number): Verdict {
-  const detail = `nobody can say now whether ${name} admits it`
+  const detail = `cannot check the rate limit ${name} right now`
   return refusal('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
 }
 

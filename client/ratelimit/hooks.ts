@@ -1,22 +1,22 @@
 /**
- * A quota in front of routes, in one line: as a hook of fastify, and as middleware of whoever passes on node's own requests (express, connect). A decision may
- * take a moment: who has been answered meanwhile by somebody else, or has gone, is let alone.
+ * Rate-limit adapters: a Fastify hook, and middleware for Express, Connect and node:http. A decision can be
+ * asynchronous, so neither touches a response that was sent or closed in the meantime.
  */
 import { checkOptions, decide, type Limiter, type RateLimitOptions, type Verdict, written } from './decide.js'
 import { mergeHeaders } from './merge-headers.js'
 
-/** What requests of fastify, express and node have in common: what `key`, `cost` and `skip` see, unless they say which request they want. */
+/** The request type that callbacks such as `key` receive, unless they declare a more specific one. */
 export interface RequestLike {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
   readonly method?: string | undefined
   readonly url?: string | undefined
-  /** Not of node's own. */
+  /** The client's address. Set by Fastify and Express, but not by node:http. */
   readonly ip?: string | undefined
 }
 
-/** What of fastify is needed here. */
+/** The part of a Fastify reply that the hook uses. */
 export interface ReplyLike {
-  /** It has been answered. */
+  /** Whether the response has already been sent. */
   readonly sent?: boolean
   code(status: number): ReplyLike
   header(name: string, value: string): ReplyLike
@@ -24,7 +24,7 @@ export interface ReplyLike {
   send(payload: unknown): unknown
 }
 
-/** What of node's ServerResponse is needed here. */
+/** The part of Node's `ServerResponse` that the middleware uses. */
 export interface ResponseLike {
   statusCode: number
   readonly headersSent?: boolean
@@ -38,8 +38,18 @@ export interface ResponseLike {
 type Next = (error?: Error) => void
 
 /**
- * An onRequest or preHandler hook. What does not pass is answered with a problem document: 429 where the quota is used up or can never admit the cost, 503
- * where nobody can say. An error thrown by `key`, `cost` or `skip`, and a mistake of the program (a missing quota, a key for a quota without keys), go to `done`.
+ * Creates a Fastify `onRequest` or `preHandler` hook that charges each request to the quota `name`.
+ *
+ * A rejected request gets a problem document: 429 if the quota is exhausted or can never admit the cost, 503 if no
+ * decision is available. Errors from `key`, `cost` or `skip` go to `done`, as do programming errors such as a missing
+ * quota or a key for a quota that is not `perKey`.
+ *
+ * @throws `INVALID_ARGUMENT` if an option is misspelled, or if `withoutKey` or `whenMissing` is invalid.
+ *
+ * @example
+ * ```ts
+ * app.addHook('onRequest', rateLimitHook(client, 'api', { key: (request) => addressKey(request.ip) }))
+ * ```
  */
 export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = ReplyLike>(
   limiter: Limiter,
@@ -64,7 +74,17 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
   }
 }
 
-/** The same as middleware: `(request, response, next)`. A mistake of the program goes to `next`. */
+/**
+ * Creates `(request, response, next)` middleware that charges each request to the quota `name`. It responds like
+ * {@link rateLimitHook}, and passes errors to `next`.
+ *
+ * @throws `INVALID_ARGUMENT` if an option is misspelled, or if `withoutKey` or `whenMissing` is invalid.
+ *
+ * @example
+ * ```ts
+ * app.use(rateLimitMiddleware(client, 'api', { key: (request) => request.headers['x-customer'] }))
+ * ```
+ */
 export function rateLimitMiddleware<Request = RequestLike, Response extends ResponseLike = ResponseLike>(
   limiter: Limiter,
   name: string,
@@ -93,7 +113,7 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
   }
 }
 
-/** Without a promise where it can be decided at once. */
+/** Gets a verdict and applies it unless the response is finished. Creates no promise for a synchronous verdict. */
 function settle(
   judge: () => Verdict | Promise<Verdict>,
   answered: () => boolean,

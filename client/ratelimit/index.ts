@@ -1,4 +1,4 @@
-/** Quotas in front of HTTP routes: a hook, a middleware, and the headers for those who answer by themselves. */
+/** Rate limiting for HTTP routes: a Fastify hook, Express-style middleware, and header and key helpers. */
 export { type AddressKeyOptions, addressKey } from './address.js'
 export {
   type Headers,

@@ -1,6 +1,6 @@
 /**
- * Runs the program's `skip`, `cost`, `key` and `plan` functions to find out what a request asks of a quota. If one of the
- * first three fails, the request must not go uncounted or undercharged, so the error is passed on.
+ * Gets a request's key, cost and plan from the application's callbacks. An error from `skip`, `cost` or `key` is
+ * propagated, so that the request cannot go uncounted or undercharged.
  */
 import { createHash } from 'node:crypto'
 import { isWellFormed, LIMITS, utf8Bytes } from '@leasehold/protocol'
@@ -10,36 +10,40 @@ const SKIPPED: KeyAndCost = Object.freeze({ cost: 0, key: undefined })
 
 type Maybe<T> = T | PromiseLike<T>
 
-/** A header's value, an id: what a key is made of, or a list of them. Undefined, null and what is empty are no key. */
+/** A rate-limit key, such as a header value or an ID, or a list of parts. A nullish or blank value means no key. */
 export type Key = string | number | bigint | readonly string[] | null | undefined
 
-/** Requests without a key share one bucket, pass uncounted, or are answered with 400. */
+/** What to do with requests that have no key: share one bucket, pass uncounted, or respond with 400. */
 export type WithoutKey = 'share' | 'pass' | 'refuse'
 
 export interface WishOptions<Request> {
-  /** Tokens of a request; parts of one count as a whole one, and 0 takes nothing. 1 by default. */
+  /**
+   * Quota tokens to charge for a request. Fractions are rounded up, and 0 is free.
+   * @defaultValue 1
+   */
   readonly cost?: number | ((request: Request) => Maybe<number>) | undefined
-  /** Of a perKey quota: whose bucket. A member decides then. */
+  /** Selects the request's bucket in a `perKey` quota. With a key, the cluster decides each request. */
   readonly key?: ((request: Request) => Maybe<Key>) | undefined
-  /** Under which of the quota's `plans` the key has its limit; undefined: under none. */
+  /** Selects one of the quota's `plans`. If it throws, or returns `undefined` or an unknown name, no plan is used. */
   readonly plan?: ((request: Request) => Maybe<string | undefined>) | undefined
-  /** Requests that are not counted, and always pass. */
+  /** Returns `true` for requests that always pass and are not counted. */
   readonly skip?: ((request: Request) => Maybe<boolean>) | undefined
   /**
-   * What to do with a request that has no key. By default, requests for which `key` returns nothing share one bucket, and an
-   * error thrown by `key` goes to the framework. If this option is set, it applies to both.
+   * What to do with a request that has no key. If set, it also applies when `key` throws. If unset, an error thrown by
+   * `key` goes to the framework.
+   * @defaultValue requests for which `key` returns nothing share one bucket
    */
   readonly withoutKey?: WithoutKey | undefined
 }
 
-/** `key`: null where the request has none, undefined where none is asked for. */
+/** What to charge for a request. `key` is null if the request has none, and undefined without the `key` option. */
 export interface KeyAndCost {
   readonly cost: number
   readonly key: string | null | undefined
   readonly plan?: string | undefined
 }
 
-/** Synchronous if the program's functions are and none of them throws. */
+/** Runs the callbacks. The result is synchronous if they all are and none throws. */
 export function wishOf<Request>(options: WishOptions<Request>, request: Request): KeyAndCost | Promise<KeyAndCost> {
   const unlessSkipped = (skip: unknown) => (skip === true ? SKIPPED : countedWish(options, request))
   const skip = options.skip?.(request)
@@ -61,7 +65,7 @@ type Parts = readonly [cost: number, key: KeyAndCost['key'], plan: KeyAndCost['p
 
 const wishFrom = ([cost, key, plan]: Parts): KeyAndCost => ({ cost, key, plan })
 
-/** Calls a function of the program and converts its result. `recover` handles an error of either step. Never throws. */
+/** Calls a callback and converts its result. `recover` handles an error from either step. Never throws. */
 function evaluate<T>(
   call: () => unknown,
   convert: (value: unknown) => T,
@@ -90,7 +94,7 @@ function noPlan(error: unknown): undefined {
 const invalid = (detail: string) =>
   new LeaseholdError('INVALID_ARGUMENT', `a rate limit's ${detail}`, { executed: 'no' })
 
-/** Whole tokens. */
+/** Validates a cost and rounds it up to whole quota tokens. */
 function costOf(value: unknown = 1): number {
   if (typeof value === 'number' && value >= 0) return Math.min(Math.ceil(value), LIMITS.quotaTokensMax)
   throw invalid(`cost must be a number of 0 or more, not ${typeof value === 'number' ? value : typeof value}`)
@@ -98,7 +102,7 @@ function costOf(value: unknown = 1): number {
 
 const planOf = (value: unknown): string | undefined => (typeof value === 'string' && value !== '' ? value : undefined)
 
-/** As quotas take them: what is longer, or no text, is told apart by its hash. */
+/** Converts a value to a valid quota key. A string that is too long or is not well-formed Unicode is hashed. */
 function keyOf(value: unknown): string | null {
   const text = textOf(value)
   if (text === null || text.trim() === '') return null
@@ -115,7 +119,10 @@ function textOf(value: unknown): string | null {
   throw invalid(`key must return a string, a number or an array of strings, not ${typeof value}`)
 }
 
-/** Where there are several, no text of one can pass for two: whoever chooses one must not get at another's bucket. None where all are missing. */
+/**
+ * Joins key parts, escaping the separator so that a caller who controls one part cannot reach another caller's
+ * bucket. Returns null if all parts are missing.
+ */
 function listOf(texts: readonly (string | null)[]): string | null {
   if (texts.length < 2) return texts[0] ?? null
   if (texts.every((text) => text === null || text.trim() === '')) return null
@@ -125,7 +132,7 @@ function listOf(texts: readonly (string | null)[]): string | null {
 const isPromise = (value: unknown): value is PromiseLike<unknown> =>
   typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function'
 
-/** The result of a function of the program, or undefined, with a warning, if it throws. */
+/** Returns a callback's result. If it throws, emits a warning and returns undefined. */
 export function told(what: string, ask: () => unknown): unknown {
   try {
     return ask()
@@ -138,7 +145,7 @@ export function told(what: string, ask: () => unknown): unknown {
 const warned = new Set<string>()
 const WARNINGS_MAX = 100
 
-/** Each once: whoever sends odd requests must not fill the log. */
+/** Emits each distinct warning once, up to a cap, so that malformed requests cannot flood the log. */
 export function warn(what: string, detail: string): void {
   const text = `a rate limit's ${what} ${detail}`
   if (warned.has(text) || warned.size >= WARNINGS_MAX) return

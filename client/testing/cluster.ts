@@ -1,6 +1,6 @@
 /**
- * A cluster in memory, for the tests of services that use Leasehold: the server's own code over a disk in RAM, connections
- * in memory, and clocks that the test moves. Needs @leasehold/server, an optional peer of this package.
+ * In-memory cluster for testing services that use Leasehold. It runs the real server code with an in-memory disk and
+ * network and simulated time. Requires `@leasehold/server`, an optional peer dependency of this package.
  */
 import { peerIdOf } from '@leasehold/protocol'
 import { bootstrapEntry } from '@leasehold/server/machine'
@@ -9,22 +9,30 @@ import { type Client, createClient } from '../client.js'
 import { systemEnvironment } from '../core/environment.js'
 import type { ClientOptions } from '../types.js'
 import { type MachineOptions, TestMachine } from './machine.js'
-import { MEMBER_ID, type Tampering, TestMember } from './member.js'
+import { type FaultInjection, MEMBER_ID, TestMember } from './member.js'
 import { type NetworkOptions, TestNetwork } from './network.js'
 import { SeededRandom } from './random.js'
 import { TestTime } from './time.js'
 
+/** Options of {@link createTestCluster}. */
 export interface TestClusterOptions extends NetworkOptions {
-  /** Decides whatever is random: the same seed, the same run. 1 by default. */
+  /**
+   * Seeds all randomness. The same seed reproduces the same run.
+   * @defaultValue 1
+   */
   readonly seed?: number | undefined
-  /** The clocks of the member. */
+  /** Clock settings of the member's machine. */
   readonly member?: MachineOptions | undefined
-  /** Faults that are planted in it. */
-  readonly tampering?: Tampering | undefined
+  /** Faults to inject into the member. */
+  readonly tampering?: FaultInjection | undefined
 }
 
+/** Options of {@link TestCluster.client}. */
 export interface TestClientOptions extends Omit<ClientOptions, 'endpoints'> {
-  /** The machine that the client runs on; one of its own by default. */
+  /**
+   * The simulated machine that the client runs on.
+   * @defaultValue a new machine
+   */
   readonly machine?: TestMachine | undefined
 }
 
@@ -32,13 +40,14 @@ const DIRECTORY_ID = 'd1'
 const ENDPOINT = 'http://member.test:7420'
 const UNTIL_MS = 3_600_000
 
+/** A single-member cluster in memory, on simulated time. Created by {@link createTestCluster}. */
 export class TestCluster implements AsyncDisposable {
   readonly time = new TestTime()
   readonly network: TestNetwork
   readonly disk = new MemoryDisk()
   readonly random: SeededRandom
   readonly #memberOptions: MachineOptions
-  readonly #tampering: Tampering
+  readonly #faults: FaultInjection
   readonly #clients: Client[] = []
   #member: TestMember | null = null
   #failure: Error | null = null
@@ -47,10 +56,10 @@ export class TestCluster implements AsyncDisposable {
     this.network = new TestNetwork(this.time, options)
     this.random = new SeededRandom(options.seed ?? 1)
     this.#memberOptions = options.member ?? {}
-    this.#tampering = options.tampering ?? {}
+    this.#faults = options.tampering ?? {}
   }
 
-  /** See createTestCluster. */
+  /** Same as {@link createTestCluster}. */
   static async create(options: TestClusterOptions): Promise<TestCluster> {
     const cluster = new TestCluster(options)
     const voters = [peerIdOf(MEMBER_ID, DIRECTORY_ID)]
@@ -61,17 +70,17 @@ export class TestCluster implements AsyncDisposable {
     return cluster
   }
 
-  /** The member that serves; null while the cluster is stopped. */
+  /** The running member, or null while the cluster is stopped. */
   get member(): TestMember | null {
     return this.#member
   }
 
-  /** A machine for clients: its clocks can be set, and it can sleep. */
+  /** Creates a simulated machine for clients, with its own clocks. */
   machine(options: MachineOptions = {}): TestMachine {
     return new TestMachine(this.time, options)
   }
 
-  /** A client of this cluster. close() closes it, too. */
+  /** Creates a client of this cluster. Closing the cluster also closes the client. */
   client(options: TestClientOptions = {}): Client {
     const { machine = this.machine(), name = 'test', ...rest } = options
     const client = createClient(
@@ -87,28 +96,36 @@ export class TestCluster implements AsyncDisposable {
     return client
   }
 
-  /** Moves all clocks on, and runs what becomes due. Throws what would have ended the member's process. */
+  /**
+   * Advances simulated time by `ms`, running timers as they become due.
+   * @throws Any fatal error that would have terminated a real member.
+   */
   async advance(ms: number): Promise<void> {
     await this.time.advance(ms)
-    this.#check()
+    this.#throwIfFailed()
   }
 
-  /** Moves the clocks on until the promise has settled, for an hour at most. */
+  /**
+   * Advances simulated time until `promise` settles, and returns its result.
+   * @param limitMs - Maximum simulated time to wait. Defaults to one hour.
+   * @throws If the promise rejects or does not settle in time, or if the member had a fatal error.
+   */
   async until<T>(promise: Promise<T>, limitMs: number = UNTIL_MS): Promise<T> {
     const value = await this.time.until(promise, limitMs)
-    this.#check()
+    this.#throwIfFailed()
     return value
   }
 
-  /** Nothing passes between clients and the cluster any more, and nobody is told. */
+  /** Partitions all clients from the cluster until `heal()`. Neither side is notified. */
   partition(): void {
     this.network.partition()
   }
+  /** Ends the partition and delivers the messages that it delayed. */
   heal(): void {
     this.network.heal()
   }
 
-  /** Power off: what was not synced is gone, connections break. */
+  /** Simulates a power failure: unsynced writes are lost and connections break. */
   async stop(): Promise<void> {
     this.#member?.machine.kill()
     this.#member = null
@@ -117,16 +134,17 @@ export class TestCluster implements AsyncDisposable {
     await this.time.settle()
   }
 
-  /** Starts it on the disk as it was left. */
+  /** Starts the member from the current contents of the disk. */
   async start(): Promise<void> {
     const machine = new TestMachine(this.time, this.#memberOptions)
     const fatal = (error: Error) => {
       if (this.#member?.machine === machine) this.#failure = error
     }
-    const started = TestMember.start(this.disk, machine, this.random, fatal, this.#tampering)
+    const started = TestMember.start(this.disk, machine, this.random, fatal, this.#faults)
     this.#member = await this.time.until(started)
   }
 
+  /** Simulates a power failure, then starts the member again. */
   async restart(): Promise<void> {
     await this.stop()
     await this.start()
@@ -147,7 +165,7 @@ export class TestCluster implements AsyncDisposable {
     await this.close()
   }
 
-  #check(): void {
+  #throwIfFailed(): void {
     if (this.#failure === null) return
     const failure = this.#failure
     this.#failure = null
@@ -155,7 +173,17 @@ export class TestCluster implements AsyncDisposable {
   }
 }
 
-/** Resolves once the cluster serves. Its clocks stand still until `advance` or `until` moves them. */
+/**
+ * Creates an in-memory cluster, and resolves once it is serving. Time passes only during `advance()` and `until()`.
+ *
+ * @example
+ * ```ts
+ * await using cluster = await createTestCluster()
+ * const lease = await cluster.until(cluster.client().acquire('jobs', { ttl: '10s' }))
+ * await cluster.advance(11_000)
+ * lease.remainingMs() // 0
+ * ```
+ */
 export function createTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   return TestCluster.create(options)
 }

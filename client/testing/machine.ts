@@ -1,32 +1,56 @@
-/**
- * The clocks of one machine in a world whose time a test moves: they run at a rate of their own, somebody may set the wall
- * clock, and the machine may sleep, while the monotonic clock stands still and nothing of it runs.
- */
+/** Simulated machine with its own clocks, for testing drift, wall-clock jumps, suspension and stalls. */
 import type { Clock } from '@leasehold/server/ports'
 import type { Clocks, Timer } from '../time/clocks.js'
 import type { TestTime } from './time.js'
 
+/** Rate and initial values of a simulated machine's clocks. */
 export interface MachineOptions {
-  /** How fast its clocks run: 1.005 is half a percent fast. */
+  /**
+   * Clock rate relative to simulated time: 1.005 runs 0.5% fast.
+   * @defaultValue 1
+   */
   readonly rate?: number | undefined
+  /**
+   * The monotonic clock at simulated time 0.
+   * @defaultValue 1000
+   */
   readonly monotonicMs?: number | undefined
+  /**
+   * The wall clock at simulated time 0, in milliseconds since the Unix epoch.
+   * @defaultValue 2026-01-01T00:00:00Z
+   */
   readonly wallMs?: number | undefined
+  /**
+   * The system uptime at simulated time 0.
+   * @defaultValue 5120
+   */
   readonly uptimeMs?: number | undefined
 }
 
+/**
+ * A simulated machine: its clocks, and the tasks scheduled on them.
+ *
+ * @example
+ * ```ts
+ * const machine = cluster.machine({ rate: 1.005 })
+ * const client = cluster.client({ machine })
+ * machine.sleep(30_000)
+ * await cluster.advance(30_000)
+ * ```
+ */
 export class TestMachine implements Clock {
   readonly #time: TestTime
   readonly #rate: number
   readonly #monotonicMs: number
   readonly #uptimeMs: number
   #wallMs: number
-  /** True time slept, without a sleep that is still going on. */
+  /** Total simulated time spent in all sleeps before the most recent one. */
   #sleptMs = 0
   #sleepFromMs = 0
   #wakeMs = 0
   #stalledMs = 0
   #dead = false
-  /** Became due during a sleep or a stall. Timers run first afterwards, as they do in Node. */
+  /** Tasks that became due during a sleep or stall. Timers run first afterward, as in Node. */
   readonly #held = { timers: [] as (() => void)[], others: [] as (() => void)[] }
 
   constructor(time: TestTime, options: MachineOptions = {}) {
@@ -45,11 +69,12 @@ export class TestMachine implements Clock {
   wallMs(): number {
     return Math.floor(this.#wallMs + this.#time.nowMs * this.#rate)
   }
-  /** Counts sleep, in hundredths of a second, as Linux does. */
+  /** System uptime. As on Linux, it includes sleep and has a resolution of 10 ms. */
   uptimeMs(): number {
     return Math.floor((this.#uptimeMs + this.#time.nowMs * this.#rate) / 10) * 10
   }
 
+  /** Runs `task` after `delayMs` on this machine's monotonic clock. Returns a function that cancels it. */
   after(delayMs: number, task: () => void): () => void {
     const dueMs = this.monotonicMs() + Math.max(0, delayMs)
     let cancel = () => {}
@@ -57,7 +82,7 @@ export class TestMachine implements Clock {
     const arm = () => {
       const leftMs = dueMs - this.monotonicMs()
       cancel = this.#time.after(Math.max(leftMs / this.#rate, 0), () => {
-        // A sleep held the monotonic clock up. What is left of rounding counts as due.
+        // Re-arm if a sleep paused the monotonic clock. The tolerance absorbs rounding errors.
         if (dueMs - this.monotonicMs() > 1e-6) arm()
         else this.#run(() => canceled || task(), this.#held.timers)
       })
@@ -69,6 +94,7 @@ export class TestMachine implements Clock {
     }
   }
 
+  /** Runs `task` every `periodMs`. Returns a function that cancels it. */
   every(periodMs: number, task: () => void): () => void {
     let cancel = () => {}
     const again = () => {
@@ -89,7 +115,7 @@ export class TestMachine implements Clock {
     this.#time.soon(() => this.run(task))
   }
 
-  /** Runs a task of this machine: now, or when it wakes; never when it is dead. */
+  /** Runs `task` now, or after the current sleep or stall. A killed machine drops it. */
   run(task: () => void): void {
     this.#run(task, this.#held.others)
   }
@@ -113,31 +139,34 @@ export class TestMachine implements Clock {
     }
   }
 
-  /** Somebody sets the wall clock forward, or back. */
+  /** Steps the wall clock by `ms`, which may be negative. */
   shiftWall(ms: number): void {
     this.#wallMs += ms
   }
 
-  /** From now on, for so long of true time, nothing of this machine runs. */
+  /**
+   * Suspends the machine for `ms` of simulated time. No task runs, and the monotonic clock stops.
+   * @throws If the machine is already asleep.
+   */
   sleep(ms: number): void {
     const { nowMs } = this.#time
-    if (nowMs < this.#wakeMs) throw new Error('it sleeps already')
+    if (nowMs < this.#wakeMs) throw new Error('the machine is already asleep')
     this.#sleptMs += this.#wakeMs - this.#sleepFromMs
     this.#sleepFromMs = nowMs
     this.#wakeMs = nowMs + ms
   }
 
-  /** From now on, for so long of true time, nothing of it runs, and its clocks go on: a long collection, a starved processor. */
+  /** Blocks all tasks for `ms` of simulated time while the clocks keep running, as in a GC pause or CPU starvation. */
   stall(ms: number): void {
     this.#stalledMs = Math.max(this.#stalledMs, this.#time.nowMs + ms)
   }
 
-  /** Power off: nothing that it had planned ever runs. */
+  /** Powers the machine off. Its scheduled tasks never run. */
   kill(): void {
     this.#dead = true
   }
 
-  /** These clocks as a client takes them. */
+  /** Returns this machine's clocks in the form that a client takes. */
   clocks(): Clocks {
     return {
       monotonicMs: () => this.monotonicMs(),

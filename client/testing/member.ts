@@ -1,4 +1,4 @@
-/** One member of the in-memory cluster: the server's own machine, log, store, replica and sessions over a disk in RAM. */
+/** Assembles a member from the real state machine, log, store, replica and sessions, on an in-memory disk. */
 import { createIntake, type Intake } from '@leasehold/server/intake'
 import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
@@ -14,12 +14,18 @@ import type { SeededRandom } from './random.js'
 
 export const MEMBER_ID = 'm1'
 
-/** Puts faults into a member on purpose, for simulations that show that they would be noticed. */
-export interface Tampering {
+/** Wrappers that inject faults into a member, so that a simulation can show that it detects them. */
+export interface FaultInjection {
+  /** Wraps the member's replicated log. */
   readonly log?: ((log: ReplicatedLog) => ReplicatedLog) | undefined
+  /** Wraps the member's replica. */
   readonly replica?: ((replica: Replica) => Replica) | undefined
 }
 
+/** Alias of {@link FaultInjection}. */
+export type Tampering = FaultInjection
+
+/** The member of an in-memory cluster. */
 export class TestMember implements Acceptor {
   readonly machine: TestMachine
   readonly replica: Replica
@@ -41,13 +47,13 @@ export class TestMember implements Acceptor {
     this.#sessions = createSessions({ ...shared, intake: this.#intake, publisher: this.#publisher, info })
   }
 
-  /** Resolves once it serves. `fatal` hears what would end a real member's process. */
+  /** Starts a member and resolves once it is serving. `fatal` receives errors that would terminate a real member. */
   static async start(
     disk: MemoryDisk,
     machine: TestMachine,
     random: SeededRandom,
     fatal: (error: Error) => void,
-    tampering: Tampering = {},
+    tampering: FaultInjection = {},
   ): Promise<TestMember> {
     const state = new Machine()
     const store = await openStore(disk, { tables: state.tables, fatal, memberId: MEMBER_ID })
@@ -63,7 +69,7 @@ export class TestMember implements Acceptor {
     return this.#sessions.accept(socket)
   }
 
-  /** Ends as a shutdown does: what was accepted is finished and written down. */
+  /** Shuts down gracefully: accepted requests are completed and persisted. */
   async close(): Promise<void> {
     this.#intake.drain()
     this.#sessions.close()

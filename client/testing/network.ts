@@ -1,34 +1,39 @@
 /**
- * Connections in memory: each keeps the order of its messages, takes a time that the test chooses for every one of them,
- * and may be cut (both sides notice, what is on its way is lost) or held up by a partition (nobody notices anything).
+ * In-memory network with ordered delivery and per-message latency. A cut closes connections and notifies both sides.
+ * A partition silently delays messages until it heals.
  */
 import type { Socket as MemberSocket, SocketHandle } from '@leasehold/server/session'
 import type { Dial, Socket, SocketEvents } from '../transport/socket.js'
 import type { TestMachine } from './machine.js'
 import type { TestTime } from './time.js'
 
-/** To the member, or to the client. */
+/** Direction of a message: `'up'` is to the member, `'down'` is to the client. */
 export type Direction = 'up' | 'down'
 
+/** A listener that accepts in-memory connections. */
 export interface Acceptor {
   readonly machine: TestMachine
   accept(socket: MemberSocket): SocketHandle
 }
 
+/** Options of {@link TestNetwork}. */
 export interface NetworkOptions {
-  /** How long a message takes; asked for each. 0 by default. */
+  /**
+   * Returns the latency of each message. `bytes` is null for control traffic such as connect, ping and close.
+   * @defaultValue no latency
+   */
   readonly latencyMs?: ((direction: Direction, bytes: Uint8Array | null) => number) | undefined
 }
 
-/** One direction of one connection: in order, one after the other. */
+/** One direction of a connection. Delivers messages in order. */
 class Lane {
   readonly #network: TestNetwork
   readonly #direction: Direction
   readonly #to: TestMachine
   #arrivalMs = 0
-  /** Sent into a partition. */
+  /** Messages sent during a partition. */
   readonly #held: { bytes: Uint8Array | null; task: () => void }[] = []
-  /** Arrived, and not read: null while the receiver reads. */
+  /** Messages that arrived while the receiver was paused. Null if it is not paused. */
   #unread: (() => void)[] | null = null
 
   constructor(network: TestNetwork, direction: Direction, to: TestMachine) {
@@ -57,7 +62,7 @@ class Lane {
     for (const { bytes, task } of this.#held.splice(0)) this.carry(bytes, task)
   }
 
-  /** The receiver stops reading, and goes on. */
+  /** Buffers arriving messages until `resume()`. */
   pause(): void {
     this.#unread ??= []
   }
@@ -105,7 +110,7 @@ class Connection {
     this.#down.release()
   }
 
-  /** What was sent before still arrives; the member's side is told after it. */
+  /** Closes the connection and drops messages in flight. The member is notified after the network latency. */
   end(why: string): void {
     if (!this.#alive) return
     this.#alive = false
@@ -133,12 +138,22 @@ class Connection {
   }
 }
 
+/**
+ * The simulated network between clients and a member.
+ *
+ * @example
+ * ```ts
+ * cluster.network.latencyMs = (direction) => (direction === 'up' ? 5 : 50)
+ * cluster.network.cut()
+ * ```
+ */
 export class TestNetwork {
   readonly time: TestTime
+  /** Returns the latency of each message. May be replaced at any time. */
   latencyMs: NonNullable<NetworkOptions['latencyMs']>
   #partitioned = false
   readonly #connections = new Set<Connection>()
-  /** Ended during the partition: the other side is still to be told. */
+  /** Connections closed during the partition, whose member side has not been notified yet. */
   readonly #ended = new Set<Connection>()
 
   constructor(time: TestTime, options: NetworkOptions = {}) {
@@ -149,11 +164,12 @@ export class TestNetwork {
   get partitioned(): boolean {
     return this.#partitioned
   }
+  /** Number of open connections. */
   get connections(): number {
     return this.#connections.size
   }
 
-  /** How a client on this machine connects. `acceptor` says who listens at the moment; null: nobody. */
+  /** Returns the dial function for a client machine. `acceptor` returns the current listener, or null to refuse. */
   dialler(client: TestMachine, acceptor: () => Acceptor | null): Dial {
     return (endpoint, events) => {
       const listening = acceptor()
@@ -167,23 +183,24 @@ export class TestNetwork {
     }
   }
 
-  /** Nothing arrives any more, and nobody is told. */
+  /** Delays all messages sent from now until `heal()`. Neither side is notified. */
   partition(): void {
     this.#partitioned = true
   }
 
-  /** What was held up arrives. */
+  /** Ends the partition and delivers the messages that it delayed. */
   heal(): void {
     this.#partitioned = false
     for (const connection of [...this.#connections, ...this.#ended]) connection.release()
     this.#ended.clear()
   }
 
-  /** Every connection ends; what was on its way is lost. */
+  /** Closes every connection. Messages in flight are lost. */
   cut(why = 'cut'): void {
     for (const connection of [...this.#connections]) connection.end(why)
   }
 
+  /** Stops tracking a closed connection. Called by the connection itself. */
   forget(connection: Connection): void {
     this.#connections.delete(connection)
     if (this.#partitioned) this.#ended.add(connection)

@@ -1,7 +1,7 @@
-/** Random numbers that a seed decides: the same seed, the same world. */
+/** Seeded pseudorandom numbers, for reproducible tests. */
 import type { Random } from '@leasehold/server/ports'
 
-/** Mulberry32 (Ettinger): 32 bits of state, good enough to vary tests, not for secrets. */
+/** The Mulberry32 generator (Ettinger). Its 32 bits of state are enough for tests, but not for secrets. */
 export class SeededRandom implements Random {
   #state: number
 
@@ -9,6 +9,7 @@ export class SeededRandom implements Random {
     this.#state = seed | 0
   }
 
+  /** Returns a number in [0, 1). */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) | 0
     let t = Math.imul(this.#state ^ (this.#state >>> 15), 1 | this.#state)
@@ -20,7 +21,7 @@ export class SeededRandom implements Random {
     return Uint8Array.from({ length: count }, () => Math.floor(this.next() * 256))
   }
 
-  /** A number in [min, max). */
+  /** Returns a number in [min, max). */
   between(min: number, max: number): number {
     return min + this.next() * (max - min)
   }

@@ -1,7 +1,4 @@
-/**
- * Time that a test moves. What takes no time happens by itself; what takes some happens while `advance` or `until` moves
- * on, in the order of due times, and promises settle in between.
- */
+/** Simulated time and its task scheduler. */
 
 interface Task {
   readonly run: () => void
@@ -12,36 +9,40 @@ interface Task {
 
 const SETTLE_MAX = 100_000
 
+/**
+ * Simulated time, shared by all machines of a test. Immediate tasks run by themselves. Timers run only during
+ * `advance()` and `until()`, in order of due time, and promises settle between them.
+ */
 export class TestTime {
   #nowMs = 0
   #order = 0
-  #alive = 0
-  /** A binary heap by due time, then by order. */
+  #pendingCount = 0
+  /** Binary min-heap, ordered by due time and then by insertion order. */
   readonly #heap: Task[] = []
   #soonCount = 0
 
-  /** True time in milliseconds since this world began. */
+  /** Simulated milliseconds since this instance was created. */
   get nowMs(): number {
     return this.#nowMs
   }
-  /** Tasks that are still to run. */
+  /** Number of timers that have neither run nor been canceled. */
   get pending(): number {
-    return this.#alive
+    return this.#pendingCount
   }
 
-  /** Runs `run` when true time has moved on by `delayMs`. Returns how to prevent it. */
+  /** Calls `run` after `delayMs` of simulated time. Returns a function that cancels it. */
   after(delayMs: number, run: () => void): () => void {
     const task = { run, order: this.#order++, dueMs: this.#nowMs + Math.max(0, delayMs), cancelled: false }
     this.#push(task)
-    this.#alive++
+    this.#pendingCount++
     return () => {
       if (task.cancelled) return
       task.cancelled = true
-      this.#alive--
+      this.#pendingCount--
     }
   }
 
-  /** Runs `task` once what is happening now has settled; true time does not move for it, and nobody needs to advance. */
+  /** Runs `task` on the next event-loop iteration, without any need to advance simulated time. */
   soon(task: () => void): void {
     this.#soonCount++
     setImmediate(() => {
@@ -50,7 +51,7 @@ export class TestTime {
     })
   }
 
-  /** Moves true time on by `ms`, running what becomes due. */
+  /** Advances simulated time by `ms`, running timers as they become due. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + ms
     await this.settle()
@@ -62,7 +63,11 @@ export class TestTime {
     this.#nowMs = endMs
   }
 
-  /** Advances until the promise has settled, for `limitMs` at most; then throws. */
+  /**
+   * Advances simulated time until `promise` settles, and returns its result.
+   * @param limitMs - Maximum simulated time to wait. Defaults to one hour.
+   * @throws If the promise rejects or does not settle in time.
+   */
   async until<T>(promise: Promise<T>, limitMs = 3_600_000): Promise<T> {
     let settled = false
     const done = () => {
@@ -73,7 +78,7 @@ export class TestTime {
     await this.settle()
     while (!settled) {
       const task = this.#take(endMs)
-      if (task === null) throw new Error(`not settled after ${limitMs} ms of this world`)
+      if (task === null) throw new Error(`not settled after ${limitMs} ms of simulated time`)
       this.#nowMs = Math.max(this.#nowMs, task.dueMs)
       task.run()
       await this.settle()
@@ -81,16 +86,19 @@ export class TestTime {
     return promise
   }
 
-  /** Lets what is under way come to rest without moving time: promises, soon-tasks, and real turns of the loop. */
+  /**
+   * Runs pending promise callbacks and immediate tasks until none is left, without advancing simulated time.
+   * @throws If tasks are still being scheduled after 100,000 event-loop iterations.
+   */
   async settle(): Promise<void> {
-    // One turn of the loop lets every promise settle; whatever asked for another turn is counted.
+    // One event-loop iteration drains all promise callbacks. Tasks that need another are counted in #soonCount.
     for (let turns = 0; turns === 0 || this.#soonCount > 0; turns++) {
-      if (turns === SETTLE_MAX) throw new Error('a world that never comes to rest')
+      if (turns === SETTLE_MAX) throw new Error(`tasks are still pending after ${SETTLE_MAX} event-loop iterations`)
       await new Promise<void>((resolve) => setImmediate(resolve))
     }
   }
 
-  /** The next task that is due by then, taken out of the heap. */
+  /** Removes and returns the next task due by `endMs`, or null if there is none. */
   #take(endMs: number): Task | null {
     for (;;) {
       const first = this.#heap[0]
@@ -98,7 +106,7 @@ export class TestTime {
       this.#pop()
       if (first.cancelled) continue
       first.cancelled = true
-      this.#alive--
+      this.#pendingCount--
       return first
     }
   }
