@@ -44,8 +44,8 @@ export class Admissions {
       bucket.level = Math.min(capacityOf(bandwidth), bucket.level + refill) - tokens
       bucket.atMs = atMs
       bucket.minLevel = Math.min(bucket.minLevel, bucket.level)
-      const over = -bucket.level - SLACK * bandwidth.burst
-      if (over > 0 && (worst === null || over > worst.tokens)) worst = { bandwidth, tokens: over, atMs }
+      const excess = -bucket.level - SLACK * bandwidth.burst
+      if (excess > 0 && (worst === null || excess > worst.tokens)) worst = { bandwidth, tokens: excess, atMs }
     }
     return worst
   }

@@ -32,12 +32,12 @@ const BACKOFF_MS_MAX = 200
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** Takes tokens one at a time, as fast as possible, until stopped. */
-async function takeGreedily(quota: Quota, state: { over: boolean }, admitted: () => void): Promise<void> {
-  while (!state.over) {
+async function takeGreedily(quota: Quota, state: { stopped: boolean }, admitted: () => void): Promise<void> {
+  while (!state.stopped) {
     try {
       await quota.take(1, { timeout: '2s' })
       admitted()
-      while (!state.over && quota.tryTake().ok) admitted()
+      while (!state.stopped && quota.tryTake().ok) admitted()
     } catch (error) {
       if (!(error instanceof LeaseholdError)) throw error
       await sleep(5)
@@ -49,10 +49,10 @@ async function measureFullDemand(bench: Bench, cluster: Cluster, clients: readon
   const { name, tokens, perMs, burst } = FULL
   await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
   const admissions = new Admissions([FULL], performance.now())
-  const state = { over: false, worst: 0 }
+  const state = { stopped: false, worst: 0 }
   const admit = () => {
-    const over = admissions.admit(1, performance.now())
-    if (over !== null) state.worst = Math.max(state.worst, over.tokens)
+    const excess = admissions.admit(1, performance.now())
+    if (excess !== null) state.worst = Math.max(state.worst, excess.tokens)
   }
   const loops = clients.map((client) => takeGreedily(client.quota(name), state, admit))
   const perS = (1_000 * tokens) / perMs
@@ -69,7 +69,7 @@ async function measureFullDemand(bench: Bench, cluster: Cluster, clients: readon
   await cluster.leader(leader)
   const first = await share(1_000)
   const after = await share(bench.seconds * 600)
-  state.over = true
+  state.stopped = true
   await Promise.all(loops)
   leader.respawn()
   await leader.ready()
@@ -123,10 +123,10 @@ async function measureTenants(bench: Bench, clients: readonly Client[]): Promise
   bench.progress(
     `before: ${before.map(({ perS, latency }) => `${Math.round(perS)}/s p99 ${latency.p99.toFixed(2)}`).join(', ')}`,
   )
-  const state = { over: false }
+  const state = { stopped: false }
   let greedyAdmitted = 0
   const greedyLoop = (async () => {
-    while (!state.over) {
+    while (!state.stopped) {
       // 10 ms worth of requests. Denied ones are not retried.
       for (let i = 0; i < (fairPerS * GREEDY_MULTIPLE) / 100; i++) if (quotas[0]!.tryTake().ok) greedyAdmitted++
       await sleep(10)
@@ -135,7 +135,7 @@ async function measureTenants(bench: Bench, clients: readonly Client[]): Promise
   const [startMs, early] = [performance.now(), greedyAdmitted]
   const during = await Promise.all(quotas.slice(1).map((quota) => takeAtRate(quota, normalPerS, seconds)))
   const greedyPerS = ((greedyAdmitted - early) * 1_000) / (performance.now() - startMs)
-  state.over = true
+  state.stopped = true
   await greedyLoop
   bench.progress(
     `during: ${during.map(({ perS, latency }) => `${Math.round(perS)}/s p99 ${latency.p99.toFixed(2)}`).join(', ')}`,
@@ -181,15 +181,15 @@ async function measureServerDecisions(bench: Bench, cluster: Cluster, clients: r
     return admitted / requested
   }
   const sessions = (await Promise.all(cluster.urls.map((url) => openSessions(url, 1, 'bench-fairness-greedy')))).flat()
-  const state = { over: false }
+  const state = { stopped: false }
   for (const session of sessions) {
     const next = () => {
-      if (!state.over) session.take(`${PARENT.name}/0`, 1, null, () => setTimeout(next, 1))
+      if (!state.stopped) session.take(`${PARENT.name}/0`, 1, null, () => setTimeout(next, 1))
     }
     for (let slot = 0; slot < GREEDY_SLOTS; slot++) next()
   }
   const others = await Promise.all(Array.from({ length: TENANTS - 1 }, (_, i) => admits(i + 1)))
-  state.over = true
+  state.stopped = true
   for (const session of sessions) session.close()
   bench.progress(`server-side decisions: ${others.map((share) => share.toFixed(3)).join(', ')}`)
   bench.note(
@@ -209,10 +209,10 @@ async function measureServerDecisions(bench: Bench, cluster: Cluster, clients: r
 async function measureFullBurst(bench: Bench, clients: readonly Client[]): Promise<Figure[]> {
   const { name, tokens, perMs, burst } = FULL_BURST
   await clients[0]!.setQuota(name, { bandwidths: [{ tokens, perMs, burst }] })
-  const state = { over: false }
+  const state = { stopped: false }
   let admitted = 0
   const loops = clients.map(async (client) => {
-    while (!state.over) {
+    while (!state.stopped) {
       const one = await client.admit(name, null, burst)
       if (one.admitted) admitted += burst
       else await sleep(Math.min(one.retryAfterMs, BACKOFF_MS_MAX))
@@ -221,7 +221,7 @@ async function measureFullBurst(bench: Bench, clients: readonly Client[]): Promi
   const startMs = performance.now()
   await sleep(bench.seconds * 2_000)
   const share = admitted / (burst + (tokens * (performance.now() - startMs)) / perMs)
-  state.over = true
+  state.stopped = true
   await Promise.all(loops)
   bench.note(
     `Full-burst requests: ${clients.length} clients request ${burst} tokens at a time, from a quota with a burst of ${burst} and a rate of ${tokens}/s.`,

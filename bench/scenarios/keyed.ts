@@ -120,18 +120,18 @@ async function memoryMB(servers: readonly ServerProcess[]): Promise<{ held: numb
 
 /** Runs the same load without keys, so that the memory baseline includes what any loaded server needs. */
 async function warmUp(bench: Bench, cluster: Cluster, sessions: MemberSessions): Promise<void> {
-  let over = false
+  let stopped = false
   let inFlight = 0
   const sendNext = () => {
     inFlight++
     sessions.next().take('bench/plain', 1, null, () => {
       inFlight--
-      if (!over) sendNext()
+      if (!stopped) sendNext()
     })
   }
   for (let slot = 0; slot < IN_FLIGHT; slot++) sendNext()
   await sleep(WARM * bench.seconds * 1_000)
-  over = true
+  stopped = true
   while (inFlight > 0) await sleep(10)
   await sleep(Math.min(1_000, bench.seconds * 1_000))
   await Promise.all(cluster.servers.map((server) => server.ready()))

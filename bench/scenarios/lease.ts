@@ -53,7 +53,7 @@ export const lease: Scenario = {
       // One request in flight is too little to warm up a new server's JIT, so the 64 run first.
       const some = await load(64)
       await bench.measureBaseline()
-      const alone = await load(1)
+      const single = await load(1)
       await bench.measureBaseline()
       const cost = await measureCpu(server, () => load(IN_FLIGHT))
       const full = cost.load
@@ -61,19 +61,19 @@ export const lease: Scenario = {
       const unit = acquireAndRelease(clients, 'open')
       const ratePerS = Math.max(1, full.perS / 2)
       const half = await openLoop({ unit, kinds: KINDS, ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
-      checkAndNoteLoads(bench, 'the client library', [alone, some, full, half])
+      checkAndNoteLoads(bench, 'the client library', [single, some, full, half])
       bench.note(
         'A command is one committed and acknowledged acquire or release. The 64-in-flight load runs first and warms up the server.',
       )
       return [
         {
           name: 'acquire, 1 in flight, p50',
-          value: alone.byKind.acquire!.p50,
+          value: single.byKind.acquire!.p50,
           unit: 'ms',
           target: { sense: 'at most', times: bench.members === 1 ? 2.5 : 3.5, of: 'synced batch + round trip' },
         },
-        { name: 'acquire, 1 in flight, p99', value: alone.byKind.acquire!.p99, unit: 'ms' },
-        { name: 'release, 1 in flight, p50', value: alone.byKind.release!.p50, unit: 'ms' },
+        { name: 'acquire, 1 in flight, p99', value: single.byKind.acquire!.p99, unit: 'ms' },
+        { name: 'release, 1 in flight, p50', value: single.byKind.release!.p50, unit: 'ms' },
         { name: 'commands, 64 in flight', value: some.perS, unit: '/s' },
         { name: 'acquire, 64 in flight, p50', value: some.byKind.acquire!.p50, unit: 'ms' },
         { name: 'acquire, 64 in flight, p99', value: some.byKind.acquire!.p99, unit: 'ms' },

@@ -26,15 +26,15 @@ async function takeGreedily(
   name: string,
   burst: number,
   admissions: Admissions,
-  state: { over: boolean; worst: number },
+  state: { stopped: boolean; worst: number },
 ) {
   const quota = client.quota(name)
   const size = Math.max(1, Math.floor(burst / 100))
-  while (!state.over) {
+  while (!state.stopped) {
     for (let i = 0; i < 64; i++) {
       if (!quota.tryTake(size).ok) break
-      const over = admissions.admit(size, performance.now())
-      if (over !== null) state.worst = Math.max(state.worst, over.tokens)
+      const excess = admissions.admit(size, performance.now())
+      if (excess !== null) state.worst = Math.max(state.worst, excess.tokens)
     }
     await sleep(2)
   }
@@ -57,7 +57,7 @@ export const overdraft: Scenario = {
     )
     const times = Math.max(1, Math.round(KILLS / bench.shrink))
     try {
-      const state = { over: false, worst: 0 }
+      const state = { stopped: false, worst: 0 }
       const startMs = performance.now()
       const admissions = QUOTAS.map((one) => new Admissions([one], startMs))
       for (const { name, tokens, perMs, burst } of QUOTAS)
@@ -76,7 +76,7 @@ export const overdraft: Scenario = {
           `kill ${time + 1} of ${times}: ${admissions.map(({ admitted }) => admitted).join(' ')} admitted, ${state.worst} above the bound`,
         )
       }
-      state.over = true
+      state.stopped = true
       await Promise.all(loops)
       const seconds = (performance.now() - startMs) / 1_000
       bench.note(

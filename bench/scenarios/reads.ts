@@ -25,12 +25,12 @@ function gets(sessions: readonly RawSession[], leases: RawLeases): Unit {
 
 async function measure(bench: Bench, where: string, unit: Unit): Promise<Figure[]> {
   const { seconds } = bench
-  const alone = await closedLoop({ unit, inFlight: 1, seconds })
+  const single = await closedLoop({ unit, inFlight: 1, seconds })
   const full = await closedLoop({ unit, inFlight: IN_FLIGHT, seconds })
-  checkAndNoteLoads(bench, 'raw sessions', [alone, full])
+  checkAndNoteLoads(bench, 'raw sessions', [single, full])
   return [
-    { name: `${where}: 1 in flight, p50`, value: alone.latency.p50, unit: 'ms' },
-    { name: `${where}: 1 in flight, p99`, value: alone.latency.p99, unit: 'ms' },
+    { name: `${where}: 1 in flight, p50`, value: single.latency.p50, unit: 'ms' },
+    { name: `${where}: 1 in flight, p99`, value: single.latency.p99, unit: 'ms' },
     { name: `${where}: ${IN_FLIGHT} in flight`, value: full.perS, unit: '/s' },
     { name: `${where}: ${IN_FLIGHT} in flight, p99`, value: full.latency.p99, unit: 'ms' },
   ]

@@ -22,17 +22,17 @@ export const renew: Scenario = {
       const leases = new RawLeases(sessions, IN_FLIGHT, 'bench/renew/', 24)
       await leases.acquireAll(IN_FLIGHT, () => TTL_MS)
       const { seconds } = bench
-      const alone = await closedLoop({ unit: leases.renewals(), inFlight: 1, seconds })
+      const single = await closedLoop({ unit: leases.renewals(), inFlight: 1, seconds })
       await bench.measureBaseline()
       const cost = await measureCpu(server, () => closedLoop({ unit: leases.renewals(), inFlight: IN_FLIGHT, seconds }))
       const full = cost.load
       await bench.measureBaseline()
       const ratePerS = Math.max(1, full.perS / 2)
       const half = await openLoop({ unit: leases.renewals(), ratePerS, inFlightMax: 4 * IN_FLIGHT, seconds })
-      checkAndNoteLoads(bench, 'raw sessions', [alone, full, half])
+      checkAndNoteLoads(bench, 'raw sessions', [single, full, half])
       return [
-        { name: '1 in flight, p50', value: alone.latency.p50, unit: 'ms' },
-        { name: '1 in flight, p99', value: alone.latency.p99, unit: 'ms' },
+        { name: '1 in flight, p50', value: single.latency.p50, unit: 'ms' },
+        { name: '1 in flight, p99', value: single.latency.p99, unit: 'ms' },
         {
           name: `${IN_FLIGHT} in flight`,
           value: full.perS,
