@@ -2,29 +2,29 @@ import { getEventListeners } from 'node:events'
 import { onAbort } from '@leasehold/client/internals'
 import t from 'tap'
 
-/** Who was called, in their order. */
+/** Creates named callbacks, and records the order in which they are called. */
 function waiters() {
   const called: string[] = []
   return { called, named: (name: string) => () => void called.push(name) }
 }
 
-t.test('however many wait under one signal, it has one listener, and none once nobody waits', async (t) => {
+t.test('all callbacks on a signal share one listener, which is removed with the last callback', async (t) => {
   const { signal } = new AbortController()
   const listeners = () => getEventListeners(signal, 'abort').length
-  const stops = Array.from({ length: 100 }, () => onAbort(signal, () => t.fail('nothing fires')))
+  const stops = Array.from({ length: 100 }, () => onAbort(signal, () => t.fail('must not be called')))
   t.equal(listeners(), 1)
   for (const stop of stops.slice(1)) stop()
   t.equal(listeners(), 1)
   stops[0]!()
   stops[0]!()
   t.equal(listeners(), 0)
-  const again = onAbort(signal, () => t.fail('nothing fires'))
+  const again = onAbort(signal, () => t.fail('must not be called'))
   stops[0]!()
-  t.equal(listeners(), 1, 'who has left cannot end the listening of others')
+  t.equal(listeners(), 1, 'a repeated unsubscribe does not affect other callbacks')
   again()
 })
 
-t.test('when the signal fires, those who still wait are called, once, in the order in which they came', async (t) => {
+t.test('an abort calls each remaining callback once, in registration order', async (t) => {
   const { called, named } = waiters()
   const controller = new AbortController()
   const { signal } = controller
@@ -37,7 +37,7 @@ t.test('when the signal fires, those who still wait are called, once, in the ord
   t.equal(getEventListeners(signal, 'abort').length, 0)
 })
 
-t.test('one who is called may make others leave, and come anew: who comes then is not called', async (t) => {
+t.test('callbacks that are removed or added during an abort are not called', async (t) => {
   const { called, named } = waiters()
   const controller = new AbortController()
   const { signal } = controller
@@ -54,7 +54,7 @@ t.test('one who is called may make others leave, and come anew: who comes then i
   t.same(called, ['first', 'last'])
 })
 
-t.test('signals know nothing of each other; without one there is nothing to stop', async (t) => {
+t.test('signals are independent, and an undefined signal is a no-op', async (t) => {
   const { called, named } = waiters()
   const [one, other] = [new AbortController(), new AbortController()]
   onAbort(one.signal, named('one'))

@@ -1,4 +1,4 @@
-/** Caches: one question for all who ask, no storm for what is not there, and nothing that depends on them. */
+/** Client caches: single-flight loads, refresh-ahead, negative caching, and running with caches disabled. */
 import type { Client, Pool } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
@@ -8,7 +8,7 @@ import { type Answer, error, FakeWorld } from './support/fake.js'
 
 const seen = (name: unknown): Answer => [0, [name, 'h', 5, 10_000, 8_000, 'held', 0, null]]
 
-t.test('a thousand who begin at the same moment ask once, each with a signal and a time of his own', async (t) => {
+t.test('concurrent reads share one request, and each keeps its own signal and timeout', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -35,11 +35,11 @@ t.test('a thousand who begin at the same moment ask once, each with a signal and
   await world.time.settle()
   alone.abort()
   t.match(await gone, { code: 'ABORTED' })
-  t.equal(client.stats().inFlight, 0, 'nobody waits for it any more')
+  t.equal(client.stats().inFlight, 0, 'the request is dropped when its last caller aborts')
   await world.time.until(client.close())
 })
 
-t.test('who asks often never waits: what will soon be too old is asked for meanwhile', async (t) => {
+t.test('a frequently read entry is refreshed before it expires, so reads never wait', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   let answers = true
@@ -61,11 +61,11 @@ t.test('who asks often never waits: what will soon be too old is asked for meanw
   const { hits, misses } = client.stats().caches.leases
   t.same([hits, misses], [1_000, 1])
   answers = false
-  t.ok((await read(240)) <= 1, 'where that is refused, it is let be for a second')
+  t.ok((await read(240)) <= 1, 'a rejected refresh is not retried immediately')
   await world.time.until(client.close())
 })
 
-t.test('a name that nobody has is asked for once a second, however many want it', async (t) => {
+t.test('a missing lease is requested once per second, however often it is read', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   for (let ms = 0; ms < 5_000; ms += 10) {
@@ -76,7 +76,7 @@ t.test('a name that nobody has is asked for once a second, however many want it'
   await world.time.until(client.close())
 })
 
-/** What a service does with leases, limits and shards. */
+/** Runs a typical workload of leases, quotas and shards, and returns the results. */
 async function work(cluster: TestCluster, client: Client): Promise<unknown[]> {
   const isolated = { class: 'isolated', shardSize: 1, overlapMax: 0, settleMs: 0 } as const
   await cluster.until(client.setPool('kept', isolated))
@@ -99,7 +99,7 @@ async function work(cluster: TestCluster, client: Client): Promise<unknown[]> {
   return results
 }
 
-claim('everything works without caches', async (t, cluster) => {
+claim('results are the same with caches disabled', async (t, cluster) => {
   const cached = cluster.client()
   const without = cluster.client({ cache: false })
   const expected = await work(cluster, cached)

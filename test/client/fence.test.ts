@@ -1,4 +1,4 @@
-/** The last guard: a resource refuses every token lower than the highest it has seen. */
+/** Fences: a resource rejects every fencing token lower than the highest it has seen. */
 
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -18,7 +18,7 @@ import { Level } from 'level'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 
-t.test('no token passes after a higher one, whatever the order', async () => {
+t.test('a fencing token is rejected if and only if a higher one came before it', async () => {
   const asks = fc.array(fc.record({ resource: fc.constantFrom('a', 'b'), token: fc.integer({ min: 1, max: 30 }) }))
   await fc.assert(
     fc.asyncProperty(asks, async (all) => {
@@ -40,7 +40,7 @@ t.test('no token passes after a higher one, whatever the order', async () => {
   )
 })
 
-t.test('what is no token is refused, and the error is that of a lost lease', async (t) => {
+t.test('an invalid fencing token is INVALID_ARGUMENT, and a superseded one is a LeaseLostError', async (t) => {
   const fence = createFence(memoryFenceStore())
   for (const token of [0, -1, 1.5, 2 ** 53, Number.NaN, '7' as unknown as number])
     await t.rejects(fence.check('r', token), { code: 'INVALID_ARGUMENT' }, String(token))
@@ -50,7 +50,7 @@ t.test('what is no token is refused, and the error is that of a lost lease', asy
   t.match(error, { code: 'LEASE_LOST', reason: 'superseded', token: 8, highest: 9, resource: 'r' })
 })
 
-t.test('a fastify hook answers 410 to a superseded token, 400 to none, before the handler runs', async (t) => {
+t.test('the Fastify hook responds 410 to a superseded token and 400 to an invalid one, before the handler', async (t) => {
   const app = fastify()
   let handled = 0
   app.addHook(
@@ -76,7 +76,7 @@ t.test('a fastify hook answers 410 to a superseded token, 400 to none, before th
   await app.close()
 })
 
-t.test('a store that breaks lets nothing through', async (t) => {
+t.test('the hook fails closed if the store throws', async (t) => {
   const app = fastify()
   const broken = {
     raise(): number {
@@ -89,7 +89,7 @@ t.test('a store that breaks lets nothing through', async (t) => {
   await app.close()
 })
 
-t.test('a Level store keeps the token with the data, atomically under concurrency and over restarts', async (t) => {
+t.test('a Level store writes token and data atomically, under concurrency and across restarts', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'fence-'))
   t.teardown(() => rm(directory, { recursive: true, force: true }))
   const open = async () => {
@@ -112,7 +112,7 @@ t.test('a Level store keeps the token with the data, atomically under concurrenc
   t.same(
     passed,
     [...passed].sort((a, b) => a - b),
-    'what passed only rose',
+    'accepted tokens only increase',
   )
   t.equal(passed.at(-1), 200)
   await first.store.write('disk', 7, [{ type: 'put', key: 'data', value: 'of 7' }])
@@ -121,15 +121,15 @@ t.test('a Level store keeps the token with the data, atomically under concurrenc
   await t.rejects(
     first.store.write('disk', 7, [{ type: 'put', key: 'data', value: 'of 7' }]),
     FencedError,
-    'removed is removed',
+    'deleting the data keeps the fence',
   )
   await first.store.write('disk', 8, [{ type: 'put', key: 'data', value: 'of 8' }])
   await first.level.close()
   const second = await open()
-  await t.rejects(second.fence.check('r', 199), FencedError, 'it is remembered')
+  await t.rejects(second.fence.check('r', 199), FencedError, 'the token survives a restart')
   t.equal(await second.level.sublevel<string, string>('fence', {}).get('data'), 'of 8')
   await second.level.sublevel<string, string>('fence', {}).put('r', 'garbage')
-  await t.rejects(second.fence.check('r', 500), { code: 'INTERNAL' }, 'a mark that cannot be read opens nothing')
+  await t.rejects(second.fence.check('r', 500), { code: 'INTERNAL' }, 'a corrupt stored token fails closed')
   await second.level.close()
 })
 
@@ -140,7 +140,7 @@ interface Database {
   close(): void
 }
 
-/** node:sqlite, where this Node has it. */
+/** Opens an in-memory node:sqlite database, or returns null if this Node version lacks the module. */
 async function sqlite(): Promise<Database | null> {
   const name = 'node:sqlite'
   const module = await import(name).catch(() => null)
@@ -154,7 +154,7 @@ async function sqlite(): Promise<Database | null> {
   }
 }
 
-t.test('SQL statements carry the condition with them, parameterised and quoted', async (t) => {
+t.test('SQL statements include the fence condition, with parameterized values and quoted identifiers', async (t) => {
   const fence = sqlFence({ table: 'jobs', key: ['id'] })
   t.same(fence.update({ id: 5 }, { state: 'done' }, 34), {
     text: 'UPDATE "jobs" SET "state" = ?, "fencing_token" = ? WHERE "id" = ? AND ("fencing_token" IS NULL OR "fencing_token" <= ?)',
@@ -176,15 +176,15 @@ t.test('SQL statements carry the condition with them, parameterised and quoted',
   t.same(numbered.predicate(34, 3), { text: '("tok" IS NULL OR "tok" <= $3)', values: [34] })
   for (const table of ['', 'a b', 'x"; DROP TABLE jobs; --', '1a']) t.throws(() => sqlFence({ table, key: ['id'] }))
   t.throws(() => sqlFence({ table: 'jobs', key: [] }), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => fence.update({}, { state: 'done' }, 34), { code: 'INVALID_ARGUMENT' }, 'no key would be every row')
+  t.throws(() => fence.update({}, { state: 'done' }, 34), { code: 'INVALID_ARGUMENT' }, 'an empty key is rejected')
   t.throws(() => fence.update({ id: 1 }, { fencing_token: 9 }, 34), { code: 'INVALID_ARGUMENT' })
   t.throws(() => fence.update({ id: 1 }, { 'a" = 1 --': 9 }, 34), { code: 'INVALID_ARGUMENT' })
   t.throws(() => fence.update({ id: 1 }, { state: 'x' }, 0), { code: 'INVALID_ARGUMENT' })
 })
 
-t.test('a database executes them as meant', async (t) => {
+t.test('in SQLite, statements with a superseded token change no row', async (t) => {
   const database = await sqlite()
-  if (database === null) return t.pass('this Node brings no database: the statements were checked by their text')
+  if (database === null) return t.pass('node:sqlite is unavailable: only the statement text was checked')
   database.exec('CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT, fencing_token BIGINT)')
   const fence = sqlFence({ table: 'jobs', key: ['id'] })
   t.equal(database.run(fence.upsert({ id: 5 }, { state: 'a' }, 34)), 1)
@@ -197,7 +197,7 @@ t.test('a database executes them as meant', async (t) => {
   database.close()
 })
 
-t.test('with a column for it, a removed row keeps its token, and no older holder writes it again', async (t) => {
+t.test('with removedColumn, a removed row keeps its token and an older holder cannot recreate it', async (t) => {
   const fence = sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed', parameters: '$' })
   t.same(fence.remove({ id: 5 }, 34), {
     text: 'UPDATE "jobs" SET "removed" = TRUE, "fencing_token" = $1 WHERE "id" = $2 AND (("fencing_token" IS NULL OR "fencing_token" <= $3) AND "removed" IS NOT TRUE)',
@@ -206,7 +206,7 @@ t.test('with a column for it, a removed row keeps its token, and no older holder
   t.throws(() => fence.update({ id: 1 }, { removed: false }, 34), { code: 'INVALID_ARGUMENT' })
   t.throws(() => sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'a b' }), { code: 'INVALID_ARGUMENT' })
   const database = await sqlite()
-  if (database === null) return t.pass('this Node brings no database: the statements were checked by their text')
+  if (database === null) return t.pass('node:sqlite is unavailable: only the statement text was checked')
   database.exec(
     'CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT NOT NULL, fencing_token BIGINT, removed BOOLEAN)',
   )
@@ -219,16 +219,16 @@ t.test('with a column for it, a removed row keeps its token, and no older holder
   t.equal(database.run(upsert({ id: 5 }, { state: 'late' }, 34)), 0)
   t.equal(database.run(upsert({ id: 5 }, { state: 'late, and never wrote before' }, 35)), 0)
   t.equal(database.run(update({ id: 5 }, { state: 'no such row' }, 36)), 0)
-  t.equal(database.run(remove({ id: 5 }, 36)), 0, 'it is gone already')
+  t.equal(database.run(remove({ id: 5 }, 36)), 0, 'the row is already removed')
   t.same(there(), { n: 0 })
   t.equal(
-    database.run(upsert({ id: 5 }, { state: 'anew' }, 36)),
+    database.run(upsert({ id: 5 }, { state: 'recreated' }, 36)),
     1,
-    'whoever removed it, or came later, writes it anew',
+    'the holder that removed the row can recreate it',
   )
   t.same(database.get('SELECT id, state, fencing_token, removed FROM jobs'), {
     id: 5,
-    state: 'anew',
+    state: 'recreated',
     fencing_token: 36,
     removed: 0,
   })

@@ -105,7 +105,7 @@ const sql: Unset<Fence.SqlFenceOptions> = { tokenColumn: _, removedColumn: _, pa
 
 const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
 const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }
-const tampering: Unset<Testing.Tampering> = { log: _, replica: _ }
+const tampering: Unset<Testing.FaultInjection> = { log: _, replica: _ }
 const clusterOptions: Unset<Testing.TestClusterOptions> = { ...network, seed: _, member: _, tampering: _ }
 const testClient: Unset<Testing.TestClientOptions> = { ...clientOptions, machine: _ }
 

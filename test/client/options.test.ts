@@ -1,11 +1,11 @@
-/** Options that do not exist, and policies that do. */
+/** Validation of client options, and the retry policy that they configure. */
 import type { AcquireOptions, ClientOptions, QuotaItem } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
 import { claim, failure } from './support/assertions.js'
 import { error, FakeWorld } from './support/fake.js'
 
-claim('an option that is misspelt is refused, wherever it stands', async (t, cluster) => {
+claim('every method rejects a misspelled option', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setPool('p', { settleMs: 0 }))
   const pool = client.pool('p')
@@ -35,7 +35,7 @@ claim('an option that is misspelt is refused, wherever it stands', async (t, clu
   }
 })
 
-t.test('what a program keeps beside its options does no harm, and it is told of once', async (t) => {
+t.test('an unrelated extra option is ignored, with one warning', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const options = { ttl: '5s', ttlMs: 60_000, host: 'a', plan: undefined } as AcquireOptions
@@ -43,11 +43,11 @@ t.test('what a program keeps beside its options does no harm, and it is told of 
   t.match(world.warnings, [/no option ttlMs, .* valid options: ttl, wait/, /no option host/])
   t.equal(world.warnings.length, 2)
   for (let n = 0; n < 200; n++) await client.acquire('c', { [`x${n}`]: n } as AcquireOptions)
-  t.equal(world.warnings.length, 100, 'and there is an end to it')
+  t.equal(world.warnings.length, 100, 'the number of warnings is capped')
   await world.time.until(client.close())
 })
 
-t.test('policies are checked, and say what is wrong', async (t) => {
+t.test('an invalid client option is rejected with a message that names it', async (t) => {
   const world = new FakeWorld()
   for (const [options, message] of [
     [{ retries: true }, /retries must be false, or an object/],
@@ -65,7 +65,7 @@ t.test('policies are checked, and say what is wrong', async (t) => {
   t.equal(world.dials, 0)
 })
 
-t.test('retries: how many, how soon, and none at all', async (t) => {
+t.test('the retry options set the number of attempts and the backoff, or disable retries', async (t) => {
   const attempts = async (options: Partial<ClientOptions>, answer: 'busy' | 'silent' | 'cut') => {
     const world = new FakeWorld()
     const client = world.client({ timeout: '4s', ...options })
@@ -81,7 +81,7 @@ t.test('retries: how many, how soon, and none at all', async (t) => {
     const released = lease.release({ timeout: '30s' })
     await world.time.advance(3_000)
     world.answer = (request) => world.obliging(request)
-    t.equal(await world.time.until(released), true, 'a release is always tried again')
+    t.equal(await world.time.until(released), true, 'a release is always retried')
     await world.time.until(client.close())
     return { code, tookMs, sent: world.got(OP.get).length }
   }

@@ -1,4 +1,4 @@
-/** What the library does to the process that uses it: nothing at import, and nothing that keeps it alive for a lease. */
+/** Effects on the host process: importing has no side effects, and a held lease does not keep the process alive. */
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -8,7 +8,7 @@ import { serve } from '../support/member.js'
 const run = promisify(execFile)
 const root = join(import.meta.dirname, '../../..')
 
-/** Runs a program that imports the library; resolves with what it printed. */
+/** Runs an ES module in a new process, and resolves with its stdout. */
 async function program(text: string, ...args: string[]): Promise<string> {
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', text, '--', ...args], {
     cwd: root,
@@ -17,9 +17,9 @@ async function program(text: string, ...args: string[]): Promise<string> {
   return stdout
 }
 
-t.test('importing it, and creating a client, opens nothing and starts no timer', async (t) => {
+t.test('importing the library and creating a client open no handle and start no timer', async (t) => {
   const out = await program(`
-    // The loader closes the files that it has read a little later. What stays open stays so for seconds.
+    // The module loader closes its files shortly after an import, so poll. A real leak stays open for seconds.
     const resting = async (wanted) => {
       for (let tries = 0; ; tries++) {
         await new Promise((resolve) => setTimeout(resolve, 50))
@@ -41,7 +41,7 @@ t.test('importing it, and creating a client, opens nothing and starts no timer',
   t.equal(created, before)
 })
 
-t.test('a process that holds a lease and has nothing else to do exits by itself', async (t) => {
+t.test('an idle process exits even though it holds a lease', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const out = await program(
@@ -51,17 +51,17 @@ t.test('a process that holds a lease and has nothing else to do exits by itself'
     const lease = await client.acquire('held/until-exit', { ttl: '1h' })
     lease.lostSignal()
     const watch = client.watch()
-    // Longer than any deadline of a request: what is left is the timer of the lost signal alone.
+    // Outlast every request deadline, so that only the timer of the lost signal remains.
     await new Promise((resolve) => setTimeout(resolve, 2_200))
     console.log(lease.token)
   `,
     served.url,
   )
   t.equal(out.trim(), '1')
-  t.match(served.replica.state.lease('held/until-exit')?.[5], 'held', 'its lease goes on: nobody released it')
+  t.match(served.replica.state.lease('held/until-exit')?.[5], 'held', 'exiting does not release the lease')
 })
 
-t.test('a process that waits for a lease stays until it has it', async (t) => {
+t.test('a pending acquire keeps the process alive until the lease is granted', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const out = await program(
@@ -79,8 +79,8 @@ t.test('a process that waits for a lease stays until it has it', async (t) => {
   t.equal(out, '1 2 null\nexpired\n')
 })
 
-t.test('a wait that is given up in the last moment does not keep the process long', async (t) => {
-  // It would go on trying for ten minutes, and this program has two.
+t.test('an aborted acquire does not keep the process alive', async (t) => {
+  // The client's timeout is 10 minutes, and program() kills the process after 2.
   const out = await program(`
     import { createClient } from '@leasehold/client'
     const client = createClient({ endpoints: ['http://127.0.0.1:1'], name: 'short', timeout: '10m' })

@@ -1,4 +1,4 @@
-/** What a client tells of itself: in numbers, and to those who subscribe to its channels. */
+/** Client observability: the stats() counters and the diagnostics channels. */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { RequestEvent } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
@@ -6,7 +6,7 @@ import t from 'tap'
 import { failure } from './support/assertions.js'
 import { error, FakeWorld } from './support/fake.js'
 
-t.test('a client counts what it does', async (t) => {
+t.test('stats() counts requests, retries, rejections, connections and cache entries', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   t.match(client.stats(), { requests: 0, attempts: 0, connections: { endpoint: null, opened: 0 }, refusals: {} })
@@ -37,7 +37,7 @@ t.test('a client counts what it does', async (t) => {
   await world.time.until(client.close())
 })
 
-t.test('a request that nobody could be sent to took as long as its caller waited', async (t) => {
+t.test('a request that was never sent reports how long its caller waited', async (t) => {
   const heard: RequestEvent[] = []
   const listen = (message: unknown) => void heard.push(message as RequestEvent)
   subscribe('leasehold:request', listen)
@@ -50,7 +50,7 @@ t.test('a request that nobody could be sent to took as long as its caller waited
   await world.time.until(client.close())
 })
 
-t.test('whoever subscribes hears of requests, retries, connections and leases', async (t) => {
+t.test('subscribers receive request, retry, connection and lease events', async (t) => {
   const heard: [string, object][] = []
   const listen = (message: unknown, name: string | symbol) => void heard.push([String(name), message as object])
   const names = ['request', 'retry', 'connection', 'lease'].map((name) => `leasehold:${name}`)
@@ -77,6 +77,6 @@ t.test('whoever subscribes hears of requests, retries, connections and leases', 
     ['leasehold:request', { ...of, request: 'revoke', outcome: 'ok' }],
     ['leasehold:request', { ...of, request: 'revoke', outcome: 'LEASE_NOT_FOUND' }],
   ])
-  t.equal(heard.length, 8, 'and nobody is told any more')
+  t.equal(heard.length, 8, 'no event arrives after unsubscribing')
   await world.time.until(client.close())
 })

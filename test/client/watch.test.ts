@@ -1,4 +1,4 @@
-/** Watches over connections that break, readers that are slow, and members that end them. */
+/** Watches under broken connections, slow readers, and termination by the server. */
 import type { LeaseEvent } from '@leasehold/client'
 import {
   auditSeq,
@@ -38,7 +38,7 @@ const event = (seq: number): ChainedEvent => ({
 const push = (request: Received, seq: number): Push => ['event', request.id, `c1.${seq}`, chainedFields(event(seq))]
 const seqOf = (result: IteratorResult<LeaseEvent, undefined>) => result.value?.seq
 
-t.test('after a lost connection it goes on from the last event that was read', async (t) => {
+t.test('after a lost connection, a watch resumes from the last event read', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const watch = client.watch({ prefix: 'n', after: 'c1.5' })
@@ -50,22 +50,22 @@ t.test('after a lost connection it goes on from the last event that was read', a
   t.equal(seqOf(await first), 6)
   world.network.cut()
   await world.time.advance(10_000)
-  t.equal(world.got(OP.watch).length, 1, 'nobody waits: nobody connects')
-  t.equal(seqOf(await watch.next()), 7, 'what had arrived is still there')
+  t.equal(world.got(OP.watch).length, 1, 'no reconnect while no reader is waiting')
+  t.equal(seqOf(await watch.next()), 7, 'buffered events are kept')
   t.equal(watch.cursor, 'c1.7')
   const next = watch.next()
   await world.time.advance(1_000)
   const again = world.got(OP.watch)[1]!
   t.same(again.fields, ['n', 'c1.7'])
   again.connection.push(push(again, 7), push(again, 8))
-  t.equal(seqOf(await next), 8, 'an event that comes twice is told once')
+  t.equal(seqOf(await next), 8, 'a duplicate event is delivered once')
   await watch.return()
   await world.time.settle()
   t.same(world.got(OP.unwatch)[0]!.fields, [again.id])
   await world.time.until(client.close())
 })
 
-t.test('a watch that begins now resumes from where it began, also before its first event', async (t) => {
+t.test('a watch without a cursor resumes from its start position, even before its first event', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const watch = client.watch()
@@ -82,7 +82,7 @@ t.test('a watch that begins now resumes from where it began, also before its fir
   await world.time.until(client.close())
 })
 
-t.test('a slow reader keeps a bounded number of events, and misses none', async (t) => {
+t.test('a slow reader has a bounded buffer and misses no event', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const watch = client.watch()
@@ -92,13 +92,13 @@ t.test('a slow reader keeps a bounded number of events, and misses none', async 
   for (let seq = 1; seq <= 6_000; seq += 500)
     opened.connection.push(...Array.from({ length: 500 }, (_, i) => push(opened, seq + i)))
   await world.time.settle()
-  t.equal(world.got(OP.unwatch).length, 1, 'the watch was given up when the buffer was full')
+  t.equal(world.got(OP.unwatch).length, 1, 'the watch is canceled when the buffer is full')
   t.equal(seqOf(await first), 1)
   for (let seq = 2; seq <= 4_097; seq++) if (seqOf(await watch.next()) !== seq) return t.fail(`event ${seq} is missing`)
   const next = watch.next()
   await world.time.settle()
   const again = world.got(OP.watch)[1]!
-  t.same(again.fields, ['', 'c1.4097'], 'and taken up again where it was left')
+  t.same(again.fields, ['', 'c1.4097'], 'it resumes after the last buffered event')
   again.connection.push(push(again, 4_098))
   t.equal(seqOf(await next), 4_098)
   await watch.return()
@@ -106,7 +106,7 @@ t.test('a slow reader keeps a bounded number of events, and misses none', async 
 })
 
 t.test(
-  'a member that ends a watch is asked again after a pause, unless it says that there is no going on',
+  'a watch that the server ends is retried with backoff, unless the error is permanent',
   async (t) => {
     const world = new FakeWorld()
     const client = world.client()
@@ -129,12 +129,12 @@ t.test(
     const last = world.got(OP.watch).at(-1)!
     last.connection.push(['watchEnd', last.id, ERRORS.CURSOR_COMPACTED.wire, 'trimmed'])
     t.match(await next, { code: 'CURSOR_COMPACTED', message: 'trimmed' })
-    t.same(await watch.next(), { done: true, value: undefined }, 'after that it is over')
+    t.same(await watch.next(), { done: true, value: undefined }, 'the iterator is then done')
     await world.time.until(client.close())
   },
 )
 
-t.test('several may wait for the next event, and all are told when it ends', async (t) => {
+t.test('concurrent next() calls get events in order, and an abort rejects the pending ones', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const stop = new AbortController()

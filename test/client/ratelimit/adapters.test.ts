@@ -1,4 +1,4 @@
-/** What both rate limit adapters must do alike: fail closed, combine their headers, and state the real rate. */
+/** Behavior common to both rate-limit adapters: failing closed, merging headers, and reporting the real rate. */
 import { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
 import { LeaseholdError } from '@leasehold/client'
@@ -100,7 +100,7 @@ for (const [adapter, send] of Object.entries(ADAPTERS)) {
     await t.rejects(send([client, 'api', { whenMissing: 'pass' as never }]), { message: /whenMissing .* not "pass"/ })
   })
 
-  claim(`${adapter}: a closed client, or one of another cluster, lets nothing pass`, async (t, cluster) => {
+  claim(`${adapter}: a closed client or a wrong cluster rejects every request`, async (t, cluster) => {
     const closed = cluster.client()
     await cluster.until(closed.close())
     const wrongCluster = throwing(new LeaseholdError('WRONG_CLUSTER', null, { executed: 'no' }))

@@ -1,4 +1,4 @@
-/** A quota in front of routes: as a hook of fastify, as middleware over node's own requests, and the headers alone. */
+/** HTTP rate limiting: the Fastify hook, the node:http middleware, and the header and key helpers. */
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { type Admission, LeaseholdError, type QuotaWish } from '@leasehold/client'
@@ -17,7 +17,7 @@ import { claim } from '../support/assertions.js'
 
 const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
 
-/** A service with one route, behind whatever the hook is. */
+/** Creates a Fastify app with one route behind `hook`. */
 function service(t: Test, hook: (request: FastifyRequest, reply: never, done: (error?: Error) => void) => void) {
   const app = fastify()
   t.teardown(() => app.close())
@@ -36,7 +36,7 @@ async function limited(cluster: TestCluster, wish: QuotaWish = FIVE, name = 'api
   return client
 }
 
-claim('a hook lets as many pass as the quota admits, and answers the others', async (t, cluster) => {
+claim('the hook passes requests up to the limit and responds 429 to the rest', async (t, cluster) => {
   const client = await limited(cluster)
   const { get, handled } = service(t, rateLimitHook(client, 'api'))
   for (let n = 1; n <= 5; n++) t.equal((await cluster.until(get())).statusCode, 200, `request ${n}`)
@@ -45,14 +45,14 @@ claim('a hook lets as many pass as the quota admits, and answers the others', as
   t.match(denied.headers['content-type'], /application\/problem\+json/)
   t.match(denied.json(), { status: 429, code: 'QUOTA_EXCEEDED', retryable: true, detail: 'api is used up' })
   const after = Number(denied.headers['retry-after'])
-  t.ok(after >= 1 && after <= 16, `${after} s: one flows in each 12 s`)
+  t.ok(after >= 1 && after <= 16, `${after} s: one token is refilled every 12 s`)
   t.match(denied.headers.ratelimit, /^"api";r=0;t=\d+$/)
   t.equal(handled(), 5)
   await cluster.advance(after * 1_000)
   t.equal((await cluster.until(get())).statusCode, 200)
 })
 
-claim('a route has a limit of its own, and what follows by type', async (t, cluster) => {
+claim('the hook works per route, with typed requests', async (t, cluster) => {
   const client = await limited(cluster)
   const app = fastify()
   t.teardown(() => app.close())
@@ -71,7 +71,7 @@ claim('a route has a limit of its own, and what follows by type', async (t, clus
     t.equal((await cluster.until(app.inject({ method: 'GET', url }))).statusCode, status)
 })
 
-claim('what a request costs, and which do not count', async (t, cluster) => {
+claim('cost sets the tokens charged, and skip exempts a request', async (t, cluster) => {
   const client = await limited(cluster)
   const { get, handled } = service(
     t,
@@ -88,13 +88,13 @@ claim('what a request costs, and which do not count', async (t, cluster) => {
   const never = await cluster.until(get({ 'x-cost': '6' }))
   t.equal(never.statusCode, 429)
   t.match(never.json(), { code: 'QUOTA_EXCEEDED', retryable: false, cost: 6, limit: 5, detail: /6 .* 5/ })
-  t.equal(never.headers['retry-after'], undefined, 'no waiting helps')
+  t.equal(never.headers['retry-after'], undefined, 'a retry cannot succeed')
   t.equal((await cluster.until(get({ 'x-cost': '0' }))).statusCode, 200, 'nothing is taken')
   t.equal((await cluster.until(get({ 'x-cost': '1.5' }))).statusCode, 429, 'a fraction is rounded up')
   t.equal(handled(), 4)
 })
 
-claim('a key has a bucket of its own, and its headers say how full it is', async (t, cluster) => {
+claim('each key has its own bucket, and the headers report its remaining tokens', async (t, cluster) => {
   const client = await limited(cluster, { ...FIVE, perKey: true })
   const { get } = service(
     t,
@@ -112,7 +112,7 @@ claim('a key has a bucket of its own, and its headers say how full it is', async
   t.equal((await cluster.until(get({ 'x-customer': 'globex' }))).statusCode, 200)
 })
 
-claim('requests without a key share a bucket, pass or are refused; odd keys are keys', async (t, cluster) => {
+claim('withoutKey decides requests that have no key, and unusual keys get their own buckets', async (t, cluster) => {
   const client = await limited(cluster, { ...FIVE, perKey: true })
   const key = (request: FastifyRequest) => {
     const value = request.headers['x-customer']
@@ -125,7 +125,7 @@ claim('requests without a key share a bucket, pass or are refused; odd keys are 
     (await cluster.until(how(customer === undefined ? {} : { 'x-customer': customer }))).statusCode
   const without = [await ask(), await ask(''), await ask('  '), await ask('throws'), await ask('rejects')]
   t.same(without, [200, 200, 200, 200, 200])
-  t.same([await ask(), await ask('')], [429, 429], 'five for all of them')
+  t.same([await ask(), await ask('')], [429, 429], 'requests without a key share five tokens')
   const long = 'x'.repeat(10_000)
   for (const odd of [long, `${long}y`, 'ключ', 'later', '%00', 'a, b'])
     t.same([await ask(odd), await ask(odd)], [200, 200], `${odd.slice(0, 9)}`)
@@ -134,9 +134,10 @@ claim('requests without a key share a bucket, pass or are refused; odd keys are 
   const passing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'pass' }))
   const refusing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'refuse' }))
   t.same([await ask(undefined, passing.get), await ask(undefined, refusing.get)], [200, 400])
+  t.equal((await refusing.get()).json().detail, 'missing rate-limit key for api')
 })
 
-/** A limiter that fails, or says what it is told to. */
+/** Creates a stub limiter that records its calls, and returns or throws `outcome`. */
 function limiter(outcome: Admission | Error): Limiter & { readonly asked: unknown[][] } {
   const asked: unknown[][] = []
   const settle = async () => {
@@ -165,7 +166,7 @@ const unavailable = new LeaseholdError('NO_QUORUM', null, { executed: 'no', retr
 const ADMITTED: Admission = { admitted: true, taken: 1, remaining: 7, limit: 10, resetMs: 2_100, how: 'key' }
 const DENIED: Admission = { admitted: false, retryAfterMs: 1_200, remaining: 0, limit: 10, resetMs: 9_000 }
 
-t.test('where nobody can say, the request is denied, or passes if that was asked for', async (t) => {
+t.test('without a decision, a request gets 503 unless whenUnavailable is allow', async (t) => {
   for (const key of [undefined, () => 'k']) {
     const denying = service(t, rateLimitHook(limiter(unavailable), 'api', key === undefined ? {} : { key }))
     const denied = await denying.get()
@@ -178,7 +179,7 @@ t.test('where nobody can say, the request is denied, or passes if that was asked
   }
 })
 
-t.test('what is no error of the library, and a mistake of the program, is an error of the request', async (t) => {
+t.test('programming errors and unknown errors cause a 500 even if whenUnavailable is allow', async (t) => {
   const mistake = new LeaseholdError('INVALID_ARGUMENT', 'api takes no key', { executed: 'no' })
   for (const error of [mistake, new TypeError('a defect')]) {
     const { get } = service(t, rateLimitHook(limiter(error), 'api', { whenUnavailable: 'allow' }))
@@ -186,7 +187,7 @@ t.test('what is no error of the library, and a mistake of the program, is an err
   }
 })
 
-t.test('who has been answered meanwhile, or has gone, is let alone', async (t) => {
+t.test('a response that was sent or closed before the decision is not touched', async (t) => {
   let decide = (_: Admission | Error) => {}
   const slow: Limiter = {
     ...limiter(DENIED),
@@ -214,7 +215,7 @@ t.test('who has been answered meanwhile, or has gone, is let alone', async (t) =
   t.same(touched, [])
 })
 
-t.test('a request says its plan', async (t) => {
+t.test('the result of the plan callback is passed to admit', async (t) => {
   const admits = limiter(ADMITTED)
   const plans = [() => 'pro', async () => 'pro', () => undefined]
   for (const plan of plans) await service(t, rateLimitHook(admits, 'api', { key: () => 'k', plan })).get()
@@ -226,14 +227,14 @@ t.test('a request says its plan', async (t) => {
   ])
 })
 
-t.test('what is to become of requests without a key is one of three things', async (t) => {
+t.test('an invalid withoutKey is rejected at setup', async (t) => {
   const options = { withoutKey: 'deny' } as unknown as RateLimitOptions<never>
   const refused = { code: 'INVALID_ARGUMENT', message: /not "deny"/ }
   t.throws(() => rateLimitHook(limiter(ADMITTED), 'api', options), refused)
   t.throws(() => rateLimitMiddleware(limiter(ADMITTED), 'api', options), refused)
 })
 
-t.test('lists that differ are different keys, and a list of nothing is none', async (t) => {
+t.test('different lists are different keys, and an empty or blank list is no key', async (t) => {
   const admits = limiter(ADMITTED)
   const lists = [['a, b', 'c'], ['a', 'b, c'], ['a', 'b', 'c'], ['a%2C b', 'c'], ['acme'], ['', ' '], []]
   for (const list of lists) await service(t, rateLimitHook(admits, 'api', { key: () => list })).get()
@@ -242,7 +243,7 @@ t.test('lists that differ are different keys, and a list of nothing is none', as
   t.same(keys.slice(4), ['acme', '(no key)', '(no key)'])
 })
 
-claim('a plan that the quota has not is no error: the quota itself is the limit then', async (t, cluster) => {
+claim("an unknown plan falls back to the quota's own limit", async (t, cluster) => {
   const plans = { pro: { bandwidths: [{ tokens: 9, perMs: 60_000 }] } }
   const client = await limited(cluster, { ...FIVE, perKey: true, plans })
   const plan = (request: FastifyRequest) => request.headers['x-plan'] as string
@@ -252,7 +253,7 @@ claim('a plan that the quota has not is no error: the quota itself is the limit 
   for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries()) t.match(await ask(odd), `r=${3 - at};`)
 })
 
-t.test('a denial has the words of the program, and the problem document where it has none', async (t) => {
+t.test('a 429 uses the body option, and falls back to the problem document', async (t) => {
   const DENYING = limiter(DENIED)
   const key = () => 'k'
   const own = async (body: RateLimitOptions<FastifyRequest>['body']) => {
@@ -272,10 +273,10 @@ t.test('a denial has the words of the program, and the problem document where it
   for (const none of [undefined, throwing, () => undefined as unknown as object])
     t.match(await own(none), [/problem\+json/, /"code":"QUOTA_EXCEEDED"/])
   const away = service(t, rateLimitHook(limiter(unavailable), 'api', { key, body: 'slow down' }))
-  t.match((await away.get()).json(), { code: 'NO_QUORUM' }, 'it is said of a used up limit alone')
+  t.match((await away.get()).json(), { code: 'NO_QUORUM' }, 'the body option applies only to 429')
 })
 
-t.test('an address is one client, however it is written, and a network of IPv6 is one', async (t) => {
+t.test('addressKey normalizes address formats and groups IPv6 addresses by network', async (t) => {
   const cases: [address: string | undefined, key: string | null][] = [
     ['203.0.113.7', '203.0.113.7'],
     ['203.0.113.7:8080', '203.0.113.7'],
@@ -300,7 +301,7 @@ t.test('an address is one client, however it is written, and a network of IPv6 i
   t.throws(() => addressKey('::1', { v6: 0 }), { code: 'INVALID_ARGUMENT' })
 })
 
-t.test('the headers alone, for those who answer by themselves', async (t) => {
+t.test('rateLimitHeaders builds the headers for an admission and for a denial', async (t) => {
   t.same(rateLimitHeaders('a/b', ADMITTED), { ratelimit: '"a/b";r=7;t=3', 'ratelimit-policy': '"a/b";q=10' })
   t.same(rateLimitHeaders('a/b', DENIED), {
     ratelimit: '"a/b";r=0;t=2',
@@ -308,10 +309,10 @@ t.test('the headers alone, for those who answer by themselves', async (t) => {
     'retry-after': '2',
   })
   const { 'ratelimit-policy': policy } = rateLimitHeaders('a/b', { ...ADMITTED, windowMs: 86_400_000 })
-  t.equal(policy, '"a/b";q=10;w=86400', 'members of earlier versions do not say it')
+  t.equal(policy, '"a/b";q=10;w=86400', 'the window is included if the server reports it')
 })
 
-t.test("middleware over node's own requests: passes on, answers, or hands an error to next", async (t) => {
+t.test('the middleware on node:http continues, responds, or passes an error to next', async (t) => {
   let outcome: Admission | Error = ADMITTED
   const seen: unknown[][] = []
   const middleware = rateLimitMiddleware(
@@ -341,7 +342,7 @@ t.test("middleware over node's own requests: passes on, answers, or hands an err
   const passed = await get()
   t.equal(await passed.text(), 'handled')
   t.equal(passed.headers.get('ratelimit'), '"api";r=7;t=3')
-  t.same(seen, [['api', '/me', 2, { timeout: '1s' }]], 'asked once')
+  t.same(seen, [['api', '/me', 2, { timeout: '1s' }]], 'admit is called once')
   outcome = DENIED
   const denied = await get()
   t.equal(denied.status, 429)
@@ -362,5 +363,5 @@ t.test("middleware over node's own requests: passes on, answers, or hands an err
     '',
   )
   broken({ headers: {} }, { statusCode: 0, setHeader() {}, end() {} }, (error) => thrown.push(error))
-  t.same(thrown, [outcome], 'what is thrown at once goes to next, too')
+  t.same(thrown, [outcome], 'a synchronous error also goes to next')
 })

@@ -1,18 +1,18 @@
-/** Claims about the client against the server's own code in memory, each with a cluster of its own. */
+/** Helpers for client tests: expected rejections, and tests that run against an in-memory cluster. */
 import type { LeaseholdError } from '@leasehold/client'
 import { createTestCluster, type TestCluster } from '@leasehold/client/testing'
 import t, { type Test } from 'tap'
 
-/** What the promise rejects with. */
+/** Resolves with the promise's rejection reason. Rejects if the promise resolves. */
 export const failure = (promise: Promise<unknown>): Promise<LeaseholdError> =>
   promise.then(
     () => {
-      throw new Error('it was expected to fail')
+      throw new Error('expected the promise to reject')
     },
     (reason) => reason,
   )
 
-/** A claim with a cluster of its own, closed at its end. */
+/** Defines a test with its own in-memory cluster, and checks that closing the cluster leaves no connection open. */
 export function claim(name: string, check: (t: Test, cluster: TestCluster) => Promise<void>): void {
   t.test(name, async (t) => {
     const cluster = await createTestCluster()

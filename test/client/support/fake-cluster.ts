@@ -1,6 +1,6 @@
 /**
- * Scripted members of one cluster behind connections in memory: they share what was executed, and each can be told to be
- * away, silent, slow, draining, without a quorum, or of another cluster. What is executed twice is written down.
+ * Scripted multi-member cluster on in-memory connections. Members share one state, and each can be made unreachable,
+ * unresponsive, draining, without quorum, or part of another cluster. Grants are recorded to detect double execution.
  */
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
@@ -14,7 +14,7 @@ interface Waiting {
   at: Received
 }
 
-/** What the members agree on: leases, queues, records of requests, events. */
+/** State shared by all members: leases, wait queues, deduplication records and events. */
 export class FakeState {
   readonly #tokens = new Map<string, number>()
   readonly #outcomes = new Map<unknown, Answer>()
@@ -23,7 +23,7 @@ export class FakeState {
   readonly #watches = new Set<{ request: Received; sent: number }>()
   readonly #time: TestTime
   #token = 0
-  /** Sequence numbers in the order in which their requests took effect, each once if all is well. */
+  /** Sequence numbers of granted acquires, in order. A duplicate means that a request was executed twice. */
   readonly executed: unknown[] = []
 
   constructor(time: TestTime) {
@@ -53,7 +53,7 @@ export class FakeState {
     }
   }
 
-  /** Somebody else gives the name back. */
+  /** Releases the lease on behalf of another holder, and offers it to the first waiter. */
   free(name: string): void {
     this.#tokens.delete(name)
     for (const [seq, waiting] of this.waiting) {
@@ -70,7 +70,7 @@ export class FakeState {
     this.#tokens.set(name, ++this.#token)
   }
 
-  /** Something happened: every watch is told, in so far as its connection lives. */
+  /** Appends an event and pushes it to every watch whose connection is open. */
   event(name: string): void {
     this.#events.push(name)
     for (const watch of this.#watches) this.#catchUp(watch)
@@ -149,9 +149,9 @@ export class FakeMember implements Script {
   clusterId = 'c1'
   clusterMs = 1_000
   leaderUrl: string | null = null
-  /** Somebody listens there. */
+  /** Whether the member accepts connections. */
   listening = true
-  /** When it was dialled. */
+  /** Time of each connection attempt. */
   readonly dialsMs: number[] = []
   greet = (connection: FakeConnection): void => connection.welcome()
   answer: (request: Received) => Answer | null
@@ -174,7 +174,7 @@ export class FakeMember implements Script {
   get open(): FakeConnection[] {
     return this.connections.filter((connection) => !connection.gone)
   }
-  /** Requests of one kind that came here. */
+  /** Returns the requests that this member received for one operation. */
   got(op: number): Received[] {
     return this.received.filter((request) => request.op === op)
   }
@@ -185,17 +185,17 @@ export class FakeMember implements Script {
     return connection
   }
 
-  /** Its process ends: connections break, and nobody listens. */
+  /** Simulates a crash: connections break, and new ones are refused. */
   kill(): void {
     this.listening = false
     this.network.cut('killed')
   }
-  /** It neither answers nor goes away. */
+  /** Stops responding but keeps connections open. */
   freeze(on = true): void {
     if (on) this.network.partition()
     else this.network.heal()
   }
-  /** Executes what it gets, and its answers are lost. */
+  /** Executes requests but drops the replies. */
   mute(): void {
     this.answer = (request) => {
       this.#state.execute(request)
@@ -208,7 +208,7 @@ export class FakeMember implements Script {
   serve(): void {
     this.answer = (request) => this.#state.execute(request)
   }
-  /** Tells its sessions that it is not the one to ask any more. */
+  /** Sends an `away` push on every session, which asks the client to use another member. */
   sendAway(code: ErrorCode, leaderUrl: string | null = null): void {
     for (const connection of this.open) connection.push(['away', ERRORS[code].wire, leaderUrl, 'said the fake'])
   }
@@ -254,11 +254,11 @@ export class FakeCluster {
     )
   }
 
-  /** The member that the only client talks to. */
+  /** The member that the client is connected to. Assumes a single client. */
   get used(): FakeMember {
     return this.members.find((member) => member.open.length > 0)!
   }
-  /** The others. */
+  /** All members except `used`. */
   get unused(): FakeMember[] {
     return this.members.filter((member) => member !== this.used)
   }

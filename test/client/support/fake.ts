@@ -1,4 +1,4 @@
-/** A scripted member behind connections in memory: speaks the frames, answers what the test tells it to, keeps what it got. */
+/** Scripted member on in-memory connections. It speaks the wire protocol, records requests and replies as scripted. */
 
 import { type Client, type ClientOptions, createClient, systemWorld } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
@@ -29,7 +29,7 @@ export interface Received {
   readonly remainingMs: number
   readonly criticality: Criticality
   readonly fields: readonly unknown[]
-  /** Which frame it came in, of all. */
+  /** 1-based number of the request frame that carried it, counted across connections. */
   readonly frame: number
   readonly connection: FakeConnection
   readonly atMs: number
@@ -42,7 +42,7 @@ export const error = (code: ErrorCode, ...fields: unknown[]): Answer => [
   ...(fields.length > 0 ? fields : ['said the fake', 0]),
 ]
 
-/** What a member does with what it gets. */
+/** The behavior and recorded state of a scripted member. */
 export interface Script {
   readonly time: TestTime
   readonly received: Received[]
@@ -57,14 +57,14 @@ export interface Script {
 }
 
 export class FakeConnection implements SocketHandle {
-  readonly #world: Script
+  readonly #script: Script
   readonly #socket: Socket
   readonly #reader = new RequestReader()
   hello: Hello | null = null
   gone = false
 
   constructor(world: Script, socket: Socket) {
-    this.#world = world
+    this.#script = world
     this.#socket = socket
   }
 
@@ -72,8 +72,8 @@ export class FakeConnection implements SocketHandle {
     const bytes = data as Uint8Array
     if (openFrame(bytes).kind === FRAME_KIND.hello) {
       this.hello = decodeHello(bytes)
-      this.#world.greet(this)
-    } else this.#requests(bytes)
+      this.#script.greet(this)
+    } else this.#handleRequests(bytes)
   }
   drained(): void {}
   closed(): void {
@@ -81,8 +81,8 @@ export class FakeConnection implements SocketHandle {
   }
 
   welcome(): void {
-    const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#world.inFlightMax }
-    const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#world
+    const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#script.inFlightMax }
+    const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#script
     this.#socket.send(encodeWelcome({ clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }))
   }
   refuse(code: ErrorCode): void {
@@ -102,17 +102,17 @@ export class FakeConnection implements SocketHandle {
     this.#socket.close(1001, 'going away')
   }
 
-  #requests(bytes: Uint8Array): void {
-    const frame = ++this.#world.frames
+  #handleRequests(bytes: Uint8Array): void {
+    const frame = ++this.#script.frames
     const replies: WireReply[] = []
     this.#reader.open(bytes)
     while (this.#reader.next()) {
       const { op, attempt, id, remainingMs, criticality } = this.#reader
       const fields = this.#reader.fields()
       const header = { op, attempt, id, remainingMs, criticality }
-      const request = { ...header, fields, frame, connection: this, atMs: this.#world.time.nowMs }
-      this.#world.received.push(request)
-      const answer = this.#world.answer(request)
+      const request = { ...header, fields, frame, connection: this, atMs: this.#script.time.nowMs }
+      this.#script.received.push(request)
+      const answer = this.#script.answer(request)
       if (answer !== null) replies.push([id, attempt, answer[0], answer.slice(1)])
     }
     if (replies.length > 0) this.reply(...replies)
@@ -130,15 +130,15 @@ export class FakeWorld implements Script {
   clusterId = 'c1'
   leaderUrl: string | null = null
   clusterMs = 1_000
-  /** What the client told its operator. */
+  /** Warnings emitted by the client. */
   readonly warnings: string[] = []
-  /** Connections that were tried. */
+  /** Number of connection attempts. */
   dials = 0
-  /** Whether somebody listens. */
+  /** Whether the member accepts connections. */
   listening = true
-  /** What happens to a greeting. */
+  /** Handles a client's handshake. */
   greet: (connection: FakeConnection) => void = (connection) => connection.welcome()
-  /** The answer to a request; null: none. */
+  /** Returns the reply to a request, or null to send none. */
   answer: (request: Received) => Answer | null = (request) => this.obliging(request)
   readonly #ttls = new Map<number, number>()
   #token = 0
@@ -168,18 +168,18 @@ export class FakeWorld implements Script {
     )
   }
 
-  /** Nothing passes, and nobody is told. */
+  /** Starts or heals a silent network partition. */
   partition(on: boolean): void {
     if (on) this.network.partition()
     else this.network.heal()
   }
 
-  /** Requests of one kind so far. */
+  /** Returns the requests received so far for one operation. */
   got(op: number): Received[] {
     return this.received.filter((request) => request.op === op)
   }
 
-  /** Grants whatever is asked for. */
+  /** The default script: grants every acquire and renewal, and finds no lease on reads. */
   obliging({ op, fields }: Received): Answer | null {
     switch (op) {
       case OP.acquire: {
