@@ -45,7 +45,7 @@ export function fenceHook<Request extends RequestLike, Reply extends ReplyLike>(
   return async (request, reply) => {
     const value = request.headers[header]
     if (typeof value !== 'string' || !TOKEN.test(value))
-      return problem(
+      return sendProblem(
         reply,
         'INVALID_ARGUMENT',
         `the header ${header} must be a fencing token: a whole number from 1 on`,
@@ -54,17 +54,17 @@ export function fenceHook<Request extends RequestLike, Reply extends ReplyLike>(
       await fence.check(options.resource(request), Number(value))
     } catch (error) {
       if (error instanceof FencedError)
-        return problem(reply, error.code, error.message, { reason: error.reason, highest: error.highest })
+        return sendProblem(reply, error.code, error.message, { reason: error.reason, highest: error.highest })
       if (error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT')
-        return problem(reply, error.code, error.message)
+        return sendProblem(reply, error.code, error.message)
       throw error
     }
     return undefined
   }
 }
 
-function problem(reply: ReplyLike, code: ErrorCode, detail: string, more: object = {}): unknown {
+function sendProblem(reply: ReplyLike, code: ErrorCode, detail: string, extra: object = {}): unknown {
   const { status, title, retryable } = ERRORS[code]
-  const body = { type: 'about:blank', title, status, detail, code, retryable, ...more }
+  const body = { type: 'about:blank', title, status, detail, code, retryable, ...extra }
   return reply.code(status).header('content-type', 'application/problem+json').send(body)
 }

@@ -47,19 +47,19 @@ export interface LevelFenceStore<Operation> extends FenceStore {
  * ```
  */
 export function levelFenceStore<Operation = Put | Del>(level: LevelLike<Operation | Put>): LevelFenceStore<Operation> {
-  const lines = new Map<string, Promise<unknown>>()
+  const queues = new Map<string, Promise<unknown>>()
   /** Runs tasks for the same resource one at a time, in order. */
-  const inLine = <T>(resource: string, task: () => Promise<T>): Promise<T> => {
-    const before = lines.get(resource) ?? Promise.resolve()
-    const mine = before.then(task, task)
-    const settled = mine.catch(() => {})
-    lines.set(resource, settled)
+  const enqueue = <T>(resource: string, task: () => Promise<T>): Promise<T> => {
+    const previous = queues.get(resource) ?? Promise.resolve()
+    const result = previous.then(task, task)
+    const settled = result.catch(() => {})
+    queues.set(resource, settled)
     settled.then(() => {
-      if (lines.get(resource) === settled) lines.delete(resource)
+      if (queues.get(resource) === settled) queues.delete(resource)
     })
-    return mine
+    return result
   }
-  const highestOf = async (resource: string): Promise<number> => {
+  const readHighest = async (resource: string): Promise<number> => {
     const text = await level.get(resource)
     if (text === undefined) return 0
     const highest = Number(text)
@@ -71,14 +71,14 @@ export function levelFenceStore<Operation = Put | Del>(level: LevelLike<Operatio
   const put = (resource: string, token: number): Put => ({ type: 'put', key: resource, value: String(token) })
   return {
     raise: (resource, token) =>
-      inLine(resource, async () => {
-        const highest = await highestOf(resource)
+      enqueue(resource, async () => {
+        const highest = await readHighest(resource)
         if (token > highest) await level.batch([put(resource, token)], { sync: true })
         return Math.max(token, highest)
       }),
     write: (resource, token, operations) =>
-      inLine(resource, async () => {
-        const highest = await highestOf(resource)
+      enqueue(resource, async () => {
+        const highest = await readHighest(resource)
         if (checkedToken(token) < highest) throw new FencedError(resource, token, highest)
         await level.batch([...operations, put(resource, token)], { sync: true })
       }),

@@ -93,85 +93,85 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
   const tokenName = options.tokenColumn ?? 'fencing_token'
   const column = quoted(tokenName)
   const removed = options.removedColumn === undefined ? null : quoted(options.removedColumn)
-  const own = new Set([tokenName, options.removedColumn])
+  const managedColumns = new Set([tokenName, options.removedColumn])
   const numbered = options.parameters === '$'
-  if (options.key.length === 0) throw wrong('key must name at least one column')
+  if (options.key.length === 0) throw invalidArgument('key must name at least one column')
   const keyNames = new Set(options.key)
 
-  const statement = statements(numbered)
-  const where = (key: Row, place: (value: SqlValue) => string) =>
+  const statement = statementBuilder(numbered)
+  const where = (key: Row, bind: (value: SqlValue) => string) =>
     checkedKey(key)
-      .map((name) => `${quoted(name)} = ${place(key[name]!)}`)
+      .map((name) => `${quoted(name)} = ${bind(key[name]!)}`)
       .join(' AND ')
   /** SQL condition: the row is neither fenced nor soft-deleted. */
-  const mine = (token: string) =>
-    removed === null ? open(column, token) : `(${open(column, token)} AND ${removed} IS NOT TRUE)`
+  const writable = (token: string) =>
+    removed === null ? notFenced(column, token) : `(${notFenced(column, token)} AND ${removed} IS NOT TRUE)`
   const checkedKey = (key: Row): string[] => {
     const names = Object.keys(key)
     if (names.length !== keyNames.size || names.some((name) => !keyNames.has(name)))
-      throw wrong(`the key has the columns ${options.key.join(', ')}, not ${names.join(', ')}`)
+      throw invalidArgument(`the key has the columns ${options.key.join(', ')}, not ${names.join(', ')}`)
     return names
   }
   const checkedSet = (set: Row): string[] => {
     const names = Object.keys(set)
-    const taken = names.find((name) => keyNames.has(name) || own.has(name))
-    if (taken !== undefined) throw wrong(`${taken} is set by the fence itself`)
+    const reserved = names.find((name) => keyNames.has(name) || managedColumns.has(name))
+    if (reserved !== undefined) throw invalidArgument(`${reserved} is set by the fence itself`)
     return names
   }
 
   return {
     predicate(token, first = 1) {
-      const place = numbered ? `$${first}` : '?'
-      return { text: mine(place), values: [checkedToken(token)] }
+      const bind = numbered ? `$${first}` : '?'
+      return { text: writable(bind), values: [checkedToken(token)] }
     },
     update: (key, set, token) =>
-      statement((place) => {
-        const changes = checkedSet(set).map((name) => `${quoted(name)} = ${place(set[name]!)}`)
-        changes.push(`${column} = ${place(checkedToken(token))}`)
-        return `UPDATE ${table} SET ${changes.join(', ')} WHERE ${where(key, place)} AND ${mine(place(token))}`
+      statement((bind) => {
+        const changes = checkedSet(set).map((name) => `${quoted(name)} = ${bind(set[name]!)}`)
+        changes.push(`${column} = ${bind(checkedToken(token))}`)
+        return `UPDATE ${table} SET ${changes.join(', ')} WHERE ${where(key, bind)} AND ${writable(bind(token))}`
       }),
     upsert: (key, set, token) =>
-      statement((place) => {
+      statement((bind) => {
         const row: Row = { ...key, ...set, [tokenName]: checkedToken(token) }
         const changed = [...checkedSet(set), tokenName].map((name) => `${quoted(name)} = excluded.${quoted(name)}`)
         if (removed !== null) changed.push(`${removed} = FALSE`)
         const target = checkedKey(key).map(quoted).join(', ')
         const names = Object.keys(row).map(quoted).join(', ')
-        const places = Object.values(row).map(place).join(', ')
-        const condition = open(`${table}.${column}`, `excluded.${column}`)
-        return `INSERT INTO ${table} (${names}) VALUES (${places}) ON CONFLICT (${target}) DO UPDATE SET ${changed.join(', ')} WHERE ${condition}`
+        const placeholders = Object.values(row).map(bind).join(', ')
+        const condition = notFenced(`${table}.${column}`, `excluded.${column}`)
+        return `INSERT INTO ${table} (${names}) VALUES (${placeholders}) ON CONFLICT (${target}) DO UPDATE SET ${changed.join(', ')} WHERE ${condition}`
       }),
     remove: (key, token) =>
-      statement((place) => {
+      statement((bind) => {
         if (removed === null)
-          return `DELETE FROM ${table} WHERE ${where(key, place)} AND ${mine(place(checkedToken(token)))}`
-        const marks = `${removed} = TRUE, ${column} = ${place(checkedToken(token))}`
-        return `UPDATE ${table} SET ${marks} WHERE ${where(key, place)} AND ${mine(place(token))}`
+          return `DELETE FROM ${table} WHERE ${where(key, bind)} AND ${writable(bind(checkedToken(token)))}`
+        const marks = `${removed} = TRUE, ${column} = ${bind(checkedToken(token))}`
+        return `UPDATE ${table} SET ${marks} WHERE ${where(key, bind)} AND ${writable(bind(token))}`
       }),
   }
 }
 
 /** Returns a statement builder. Its callback argument binds a value and returns the placeholder for it. */
-const statements =
+const statementBuilder =
   (numbered: boolean) =>
-  (write: (place: (value: SqlValue) => string) => string): SqlStatement => {
+  (write: (bind: (value: SqlValue) => string) => string): SqlStatement => {
     const values: SqlValue[] = []
-    const place = (value: SqlValue) => {
+    const bind = (value: SqlValue) => {
       values.push(value)
       return numbered ? `$${values.length}` : '?'
     }
-    return { text: write(place), values }
+    return { text: write(bind), values }
   }
 
 /** SQL condition: no higher fencing token has been stored. */
-const open = (subject: string, token: string) => `(${subject} IS NULL OR ${subject} <= ${token})`
+const notFenced = (subject: string, token: string) => `(${subject} IS NULL OR ${subject} <= ${token})`
 
 function quoted(name: string): string {
   if (!IDENTIFIER.test(name))
-    throw wrong(`${JSON.stringify(name)} is not a valid identifier: use letters, digits and underscores`)
+    throw invalidArgument(`${JSON.stringify(name)} is not a valid identifier: use letters, digits and underscores`)
   return `"${name}"`
 }
 
-function wrong(detail: string): LeaseholdError {
+function invalidArgument(detail: string): LeaseholdError {
   return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
 }

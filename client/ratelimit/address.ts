@@ -15,7 +15,7 @@ export interface AddressKeyOptions {
   readonly v6?: number | undefined
 }
 
-const MAPPED = [0, 0, 0, 0, 0, 0xffff] as const
+const IPV4_MAPPED_PREFIX = [0, 0, 0, 0, 0, 0xffff] as const
 
 /**
  * Returns the rate-limit key for an IP address: an IPv4 address itself, or the network of an IPv6 address. Ports,
@@ -32,18 +32,18 @@ const MAPPED = [0, 0, 0, 0, 0, 0xffff] as const
  */
 export function addressKey(address: string | null | undefined, { v6 = 64 }: AddressKeyOptions = {}): string | null {
   const bits = checked(() => checkInteger(v6, 'v6', 1, 128))
-  const bare = bareOf(address ?? '')
+  const bare = stripAddress(address ?? '')
   if (isIPv4(bare)) return bare
   if (!isIPv6(bare)) return null
-  const groups = groupsOf(bare)
-  if (MAPPED.every((group, at) => groups[at] === group)) return dotted(groups[6]!, groups[7]!)
+  const groups = parseGroups(bare)
+  if (IPV4_MAPPED_PREFIX.every((group, at) => groups[at] === group)) return dotted(groups[6]!, groups[7]!)
   const network = groups.map((group, at) => group & (0xffff << Math.min(16, Math.max(0, 16 * (at + 1) - bits))))
   const last = network.findLastIndex((group) => group !== 0)
   const text = network.slice(0, last + 1).map((group) => group.toString(16))
   return `${text.join(':')}${last === 7 ? '' : '::'}/${bits}`
 }
 
-function bareOf(address: string): string {
+function stripAddress(address: string): string {
   const text = address.trim()
   const bracketed = /^\[([^\]]*)\](?::\d+)?$/.exec(text)
   const bare = bracketed?.[1] ?? text.replace(/^([\d.]+):\d+$/, '$1')
@@ -51,7 +51,7 @@ function bareOf(address: string): string {
 }
 
 /** Expands a valid IPv6 address into its eight 16-bit groups. */
-function groupsOf(address: string): readonly number[] {
+function parseGroups(address: string): readonly number[] {
   const hex = address.replace(/[\d.]*\.[\d.]*$/, (v4) => {
     const [a = 0, b = 0, c = 0, d = 0] = v4.split('.').map(Number)
     return `${((a << 8) | b).toString(16)}:${((c << 8) | d).toString(16)}`

@@ -15,7 +15,14 @@ import {
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { Admission, AdmitOptions, Taken, TakeOptions, TryTakeResult } from '../quota/types.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
-import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
+import {
+  callOrWarn,
+  type KeyAndCost,
+  type KeyAndCostOptions,
+  resolveKeyAndCost,
+  type WithoutKey,
+  warn,
+} from './key-and-cost.js'
 
 /** The part of a Leasehold client that the rate-limit adapters use. */
 export interface Limiter {
@@ -31,7 +38,7 @@ export interface Limiter {
 export type WhenMissing = 'error' | 'deny' | 'allow'
 
 /** Options of `rateLimitHook` and `rateLimitMiddleware`. */
-export interface RateLimitOptions<Request> extends WishOptions<Request> {
+export interface RateLimitOptions<Request> extends KeyAndCostOptions<Request> {
   /**
    * How long a request may wait for quota tokens or for the cluster's decision.
    * @defaultValue `'250ms'`
@@ -79,12 +86,12 @@ export type Verdict =
   | { readonly passes: false; readonly status: number; readonly headers: Headers; readonly body: Problem }
 
 /** Headers and serialized body of a response. */
-export interface Written {
+export interface SerializedResponse {
   readonly headers: Headers
   readonly text: string
 }
 
-const WAIT = '250ms'
+const DEFAULT_WAIT = '250ms'
 const NO_HEADERS: Headers = Object.freeze({})
 const PASSES: Verdict = Object.freeze({ passes: true, headers: NO_HEADERS })
 const PROBLEM = { 'content-type': 'application/problem+json' } as const
@@ -92,10 +99,10 @@ const TEXT = 'text/plain; charset=utf-8'
 const JSON_TYPE = 'application/json; charset=utf-8'
 /** Key of the bucket shared by all requests that have no key. */
 const NO_KEY = '(no key)'
-const AFTER_MS = 1_000
+const DEFAULT_RETRY_AFTER_MS = 1_000
 
 /** Codes of programming errors, which no retry can fix. */
-const MISTAKES: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
+const PROGRAMMING_ERRORS: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
 
 const OPTIONS: KnownOptions<RateLimitOptions<never>> = {
   cost: true,
@@ -147,16 +154,16 @@ export function rateLimitHeaders(name: string, admission: Admission): Headers {
 }
 
 /** Serializes a rejection. A 429 uses the `body` option if that yields a body; all else uses the problem document. */
-export function written<Request>(
+export function serializeRejection<Request>(
   { status, headers, body }: Extract<Verdict, { passes: false }>,
-  { body: own }: RateLimitOptions<Request>,
+  { body: bodyOption }: RateLimitOptions<Request>,
   request: Request,
-): Written {
+): SerializedResponse {
   const problem = { headers, text: JSON.stringify(body) }
   if (status !== 429) return problem
-  const words = told('body', () => (typeof own === 'function' ? own(body, request) : own))
-  if (typeof words === 'string') return { headers: { ...headers, 'content-type': TEXT }, text: words }
-  const text = told('body', () => JSON.stringify(words))
+  const custom = callOrWarn('body', () => (typeof bodyOption === 'function' ? bodyOption(body, request) : bodyOption))
+  if (typeof custom === 'string') return { headers: { ...headers, 'content-type': TEXT }, text: custom }
+  const text = callOrWarn('body', () => JSON.stringify(custom))
   return typeof text === 'string' ? { headers: { ...headers, 'content-type': JSON_TYPE }, text } : problem
 }
 
@@ -170,43 +177,43 @@ export function decide<Request>(
   options: RateLimitOptions<Request>,
   request: Request,
 ): Verdict | Promise<Verdict> {
-  const wish = wishOf(options, request)
-  return wish instanceof Promise
-    ? wish.then((made) => judge(limiter, name, options, made))
-    : judge(limiter, name, options, wish)
+  const keyAndCost = resolveKeyAndCost(options, request)
+  return keyAndCost instanceof Promise
+    ? keyAndCost.then((resolved) => charge(limiter, name, options, resolved))
+    : charge(limiter, name, options, keyAndCost)
 }
 
-function judge(
+function charge(
   limiter: Limiter,
   name: string,
   options: RateLimitOptions<never>,
   { cost, key, plan }: KeyAndCost,
 ): Verdict | Promise<Verdict> {
   if (cost === 0) return PASSES
-  const timeout = options.wait ?? WAIT
-  const failed = (error: unknown) => outcomeOf(name, options, error)
+  const timeout = options.wait ?? DEFAULT_WAIT
+  const failed = (error: unknown) => handleError(name, options, error)
   if (key !== undefined) {
     const { withoutKey = 'share' } = options
     if (key === null && withoutKey === 'pass') return PASSES
     if (key === null && withoutKey === 'refuse') {
-      return refusal('INVALID_ARGUMENT', `missing rate-limit key for ${name}`, {})
+      return rejection('INVALID_ARGUMENT', `missing rate-limit key for ${name}`, {})
     }
     const admit = (options: AdmitOptions) => limiter.admit(name, key ?? NO_KEY, cost, options)
     const admitted =
       plan === undefined
         ? admit({ timeout })
         : admit({ timeout, plan }).catch((error) => {
-            if (!isMistake(error)) throw error
+            if (!isProgrammingError(error)) throw error
             // The plan may come from the request, or may have just been removed. Fall back to the quota's own limit.
             return admit({ timeout }).then((admission) => {
               warn('plan', `is not defined in quota ${name}: ${JSON.stringify(plan.slice(0, 40))}`)
               return admission
             })
           })
-    return admitted.then((admission) => asked(name, admission), failed)
+    return admitted.then((admission) => toVerdict(name, admission), failed)
   }
   // tryTake() does not distinguish a closed client from an outage.
-  if (limiter.closed === true) return undecided(name, AFTER_MS)
+  if (limiter.closed === true) return undecided(name, DEFAULT_RETRY_AFTER_MS)
   const quota = limiter.quota(name)
   const tried = tryTake(quota, cost)
   if (tried?.ok === true) return PASSES
@@ -224,17 +231,17 @@ function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResu
   }
 }
 
-function asked(name: string, admission: Admission): Verdict {
+function toVerdict(name: string, admission: Admission): Verdict {
   const headers = rateLimitHeaders(name, admission)
   if (admission.admitted) return { passes: true, headers }
-  return refusal('QUOTA_EXCEEDED', `${name} is used up`, headers, admission.retryAfterMs)
+  return rejection('QUOTA_EXCEEDED', `${name} is used up`, headers, admission.retryAfterMs)
 }
 
-const isMistake = (error: unknown): boolean =>
-  error instanceof LeaseholdError && !(error instanceof NeverAdmittedError) && MISTAKES.has(error.code)
+const isProgrammingError = (error: unknown): boolean =>
+  error instanceof LeaseholdError && !(error instanceof NeverAdmittedError) && PROGRAMMING_ERRORS.has(error.code)
 
 /** Converts a failed take or admit into a verdict. Rethrows programming errors. */
-function outcomeOf(name: string, options: RateLimitOptions<never>, error: unknown): Verdict {
+function handleError(name: string, options: RateLimitOptions<never>, error: unknown): Verdict {
   if (!(error instanceof LeaseholdError)) throw error
   if (error instanceof NeverAdmittedError) {
     const { status, title } = ERRORS.QUOTA_EXCEEDED
@@ -242,14 +249,14 @@ function outcomeOf(name: string, options: RateLimitOptions<never>, error: unknow
     const body = { type: 'about:blank', title, status, detail, code: 'QUOTA_EXCEEDED', retryable: false, cost, limit }
     return { passes: false, status, headers: PROBLEM, body }
   }
-  if (isMistake(error)) throw error
-  const afterMs = error.retryAfterMs ?? AFTER_MS
+  if (isProgrammingError(error)) throw error
+  const afterMs = error.retryAfterMs ?? DEFAULT_RETRY_AFTER_MS
   if (error.code === 'QUOTA_EXCEEDED') {
     const headers = {
       ratelimit: rateLimit(name, { remaining: 0, resetMs: afterMs }),
       'retry-after': retryAfter(afterMs),
     }
-    return refusal('QUOTA_EXCEEDED', `${name} is used up`, headers, afterMs)
+    return rejection('QUOTA_EXCEEDED', `${name} is used up`, headers, afterMs)
   }
   if (error.code === 'QUOTA_NOT_FOUND') {
     const { whenMissing = 'error' } = options
@@ -269,12 +276,12 @@ function unavailable(name: string, { whenUnavailable = 'deny' }: RateLimitOption
 
 function undecided(name: string, afterMs: number): Verdict {
   const detail = `cannot check the rate limit ${name} right now`
-  return refusal('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
+  return rejection('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
 }
 
-function refusal(code: ErrorCode, detail: string, headers: Headers, afterMs?: number): Verdict {
+function rejection(code: ErrorCode, detail: string, headers: Headers, afterMs?: number): Verdict {
   const { status, title, retryable } = ERRORS[code]
-  const later = afterMs === undefined ? {} : { retryAfterMs: Math.ceil(afterMs) }
-  const body = { type: 'about:blank', title, status, detail, code, retryable, ...later }
+  const retryFields = afterMs === undefined ? {} : { retryAfterMs: Math.ceil(afterMs) }
+  const body = { type: 'about:blank', title, status, detail, code, retryable, ...retryFields }
   return { passes: false, status, headers: { ...headers, ...PROBLEM }, body }
 }

@@ -2,7 +2,14 @@
  * Rate-limit adapters: a Fastify hook, and middleware for Express, Connect and node:http. A decision can be
  * asynchronous, so neither touches a response that was sent or closed in the meantime.
  */
-import { checkOptions, decide, type Limiter, type RateLimitOptions, type Verdict, written } from './decide.js'
+import {
+  checkOptions,
+  decide,
+  type Limiter,
+  type RateLimitOptions,
+  serializeRejection,
+  type Verdict,
+} from './decide.js'
 import { mergeHeaders } from './merge-headers.js'
 
 /** The request type that callbacks such as `key` receive, unless they declare a more specific one. */
@@ -58,13 +65,15 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
 ): <Its extends Request, Own extends Reply>(request: Its, reply: Own, done: Next) => void {
   checkOptions(options)
   return (request, reply, done) => {
-    const answered = () => reply.sent === true
-    settle(
+    const isFinished = () => reply.sent === true
+    applyVerdict(
       () => decide(limiter, name, options, request),
-      answered,
+      isFinished,
       done,
       (verdict) => {
-        const { headers, text } = verdict.passes ? { ...verdict, text: '' } : written(verdict, options, request)
+        const { headers, text } = verdict.passes
+          ? { ...verdict, text: '' }
+          : serializeRejection(verdict, options, request)
         const merged = mergeHeaders(headers, (header) => reply.getHeader?.(header))
         for (const [header, value] of merged) reply.header(header, value)
         if (verdict.passes) done()
@@ -92,14 +101,16 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
 ): (request: Request, response: Response, next: Next) => void {
   checkOptions(options)
   return (request, response, next) => {
-    const answered = () =>
+    const isFinished = () =>
       response.headersSent === true || response.writableEnded === true || response.destroyed === true
-    settle(
+    applyVerdict(
       () => decide(limiter, name, options, request),
-      answered,
+      isFinished,
       next,
       (verdict) => {
-        const { headers, text } = verdict.passes ? { ...verdict, text: '' } : written(verdict, options, request)
+        const { headers, text } = verdict.passes
+          ? { ...verdict, text: '' }
+          : serializeRejection(verdict, options, request)
         const merged = mergeHeaders(headers, (header) => response.getHeader?.(header))
         for (const [header, value] of merged) response.setHeader(header, value)
         if (verdict.passes) {
@@ -114,27 +125,27 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
 }
 
 /** Gets a verdict and applies it unless the response is finished. Creates no promise for a synchronous verdict. */
-function settle(
-  judge: () => Verdict | Promise<Verdict>,
-  answered: () => boolean,
+function applyVerdict(
+  getVerdict: () => Verdict | Promise<Verdict>,
+  isFinished: () => boolean,
   next: Next,
-  settled: (verdict: Verdict) => void,
+  apply: (verdict: Verdict) => void,
 ): void {
   // Frameworks take a falsy error, and express the string 'route', as permission to continue.
   const failed = (error: unknown) =>
     next(typeof error === 'object' && error !== null ? (error as Error) : new Error(String(error), { cause: error }))
   let verdict: Verdict | Promise<Verdict>
   try {
-    verdict = judge()
+    verdict = getVerdict()
   } catch (error) {
     failed(error)
     return
   }
-  const unless =
+  const unlessFinished =
     <T>(then: (value: T) => void) =>
     (value: T) => {
-      if (!answered()) then(value)
+      if (!isFinished()) then(value)
     }
-  if (verdict instanceof Promise) verdict.then(unless(settled), unless(failed))
-  else unless(settled)(verdict)
+  if (verdict instanceof Promise) verdict.then(unlessFinished(apply), unlessFinished(failed))
+  else unlessFinished(apply)(verdict)
 }

@@ -8,7 +8,7 @@ import { LeaseholdError } from '../errors.js'
 
 const SKIPPED: KeyAndCost = Object.freeze({ cost: 0, key: undefined })
 
-type Maybe<T> = T | PromiseLike<T>
+type Awaitable<T> = T | PromiseLike<T>
 
 /** A rate-limit key, such as a header value or an ID, or a list of parts. A nullish or blank value means no key. */
 export type Key = string | number | bigint | readonly string[] | null | undefined
@@ -16,18 +16,18 @@ export type Key = string | number | bigint | readonly string[] | null | undefine
 /** What to do with requests that have no key: share one bucket, pass uncounted, or respond with 400. */
 export type WithoutKey = 'share' | 'pass' | 'refuse'
 
-export interface WishOptions<Request> {
+export interface KeyAndCostOptions<Request> {
   /**
    * Quota tokens to charge for a request. Fractions are rounded up, and 0 is free.
    * @defaultValue 1
    */
-  readonly cost?: number | ((request: Request) => Maybe<number>) | undefined
+  readonly cost?: number | ((request: Request) => Awaitable<number>) | undefined
   /** Selects the request's bucket in a `perKey` quota. With a key, the cluster decides each request. */
-  readonly key?: ((request: Request) => Maybe<Key>) | undefined
+  readonly key?: ((request: Request) => Awaitable<Key>) | undefined
   /** Selects one of the quota's `plans`. If it throws, or returns `undefined` or an unknown name, no plan is used. */
-  readonly plan?: ((request: Request) => Maybe<string | undefined>) | undefined
+  readonly plan?: ((request: Request) => Awaitable<string | undefined>) | undefined
   /** Returns `true` for requests that always pass and are not counted. */
-  readonly skip?: ((request: Request) => Maybe<boolean>) | undefined
+  readonly skip?: ((request: Request) => Awaitable<boolean>) | undefined
   /**
    * What to do with a request that has no key. If set, it also applies when `key` throws. If unset, an error thrown by
    * `key` goes to the framework.
@@ -44,26 +44,32 @@ export interface KeyAndCost {
 }
 
 /** Runs the callbacks. The result is synchronous if they all are and none throws. */
-export function wishOf<Request>(options: WishOptions<Request>, request: Request): KeyAndCost | Promise<KeyAndCost> {
-  const unlessSkipped = (skip: unknown) => (skip === true ? SKIPPED : countedWish(options, request))
+export function resolveKeyAndCost<Request>(
+  options: KeyAndCostOptions<Request>,
+  request: Request,
+): KeyAndCost | Promise<KeyAndCost> {
+  const unlessSkipped = (skip: unknown) => (skip === true ? SKIPPED : evaluateCallbacks(options, request))
   const skip = options.skip?.(request)
   return isPromise(skip) ? Promise.resolve(skip).then(unlessSkipped) : unlessSkipped(skip)
 }
 
-function countedWish<Request>(options: WishOptions<Request>, request: Request): KeyAndCost | Promise<KeyAndCost> {
+function evaluateCallbacks<Request>(
+  options: KeyAndCostOptions<Request>,
+  request: Request,
+): KeyAndCost | Promise<KeyAndCost> {
   const { cost, key, plan, withoutKey } = options
-  const parts = [
-    evaluate(() => (typeof cost === 'function' ? cost(request) : (cost ?? 1)), costOf, rethrow),
-    key === undefined ? undefined : evaluate(() => key(request), keyOf, withoutKey === undefined ? rethrow : noKey),
-    plan === undefined ? undefined : evaluate(() => plan(request), planOf, noPlan),
+  const results = [
+    evaluate(() => (typeof cost === 'function' ? cost(request) : (cost ?? 1)), toCost, rethrow),
+    key === undefined ? undefined : evaluate(() => key(request), toKey, withoutKey === undefined ? rethrow : noKey),
+    plan === undefined ? undefined : evaluate(() => plan(request), toPlan, noPlan),
   ] as const
-  if (parts.some(isPromise)) return Promise.all(parts).then(wishFrom)
-  return wishFrom(parts as Parts)
+  if (results.some(isPromise)) return Promise.all(results).then(toKeyAndCost)
+  return toKeyAndCost(results as CallbackResults)
 }
 
-type Parts = readonly [cost: number, key: KeyAndCost['key'], plan: KeyAndCost['plan']]
+type CallbackResults = readonly [cost: number, key: KeyAndCost['key'], plan: KeyAndCost['plan']]
 
-const wishFrom = ([cost, key, plan]: Parts): KeyAndCost => ({ cost, key, plan })
+const toKeyAndCost = ([cost, key, plan]: CallbackResults): KeyAndCost => ({ cost, key, plan })
 
 /** Calls a callback and converts its result. `recover` handles an error from either step. Never throws. */
 function evaluate<T>(
@@ -95,26 +101,26 @@ const invalid = (detail: string) =>
   new LeaseholdError('INVALID_ARGUMENT', `a rate limit's ${detail}`, { executed: 'no' })
 
 /** Validates a cost and rounds it up to whole quota tokens. */
-function costOf(value: unknown = 1): number {
+function toCost(value: unknown = 1): number {
   if (typeof value === 'number' && value >= 0) return Math.min(Math.ceil(value), LIMITS.quotaTokensMax)
   throw invalid(`cost must be a number of 0 or more, not ${typeof value === 'number' ? value : typeof value}`)
 }
 
-const planOf = (value: unknown): string | undefined => (typeof value === 'string' && value !== '' ? value : undefined)
+const toPlan = (value: unknown): string | undefined => (typeof value === 'string' && value !== '' ? value : undefined)
 
 /** Converts a value to a valid quota key. A string that is too long or is not well-formed Unicode is hashed. */
-function keyOf(value: unknown): string | null {
-  const text = textOf(value)
+function toKey(value: unknown): string | null {
+  const text = stringifyKey(value)
   if (text === null || text.trim() === '') return null
   if (text.length <= LIMITS.quotaKeyBytesMax && utf8Bytes(text) <= LIMITS.quotaKeyBytesMax && isWellFormed(text))
     return text
   return `sha256:${createHash('sha256').update(text, 'utf16le').digest('base64url')}`
 }
 
-function textOf(value: unknown): string | null {
+function stringifyKey(value: unknown): string | null {
   if (typeof value === 'string') return value
   if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isNaN(value))) return String(value)
-  if (Array.isArray(value)) return listOf(value.map(textOf))
+  if (Array.isArray(value)) return joinKeyParts(value.map(stringifyKey))
   if (value === undefined || value === null || Number.isNaN(value)) return null
   throw invalid(`key must return a string, a number or an array of strings, not ${typeof value}`)
 }
@@ -123,7 +129,7 @@ function textOf(value: unknown): string | null {
  * Joins key parts, escaping the separator so that a caller who controls one part cannot reach another caller's
  * bucket. Returns null if all parts are missing.
  */
-function listOf(texts: readonly (string | null)[]): string | null {
+function joinKeyParts(texts: readonly (string | null)[]): string | null {
   if (texts.length < 2) return texts[0] ?? null
   if (texts.every((text) => text === null || text.trim() === '')) return null
   return texts.map((text) => (text ?? '').replace(/[%,]/g, encodeURIComponent)).join(', ')
@@ -133,9 +139,9 @@ const isPromise = (value: unknown): value is PromiseLike<unknown> =>
   typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function'
 
 /** Returns a callback's result. If it throws, emits a warning and returns undefined. */
-export function told(what: string, ask: () => unknown): unknown {
+export function callOrWarn(what: string, callback: () => unknown): unknown {
   try {
-    return ask()
+    return callback()
   } catch (error) {
     warn(what, `throws: ${String(error)}`)
     return undefined

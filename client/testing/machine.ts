@@ -97,13 +97,13 @@ export class TestMachine implements Clock {
   /** Runs `task` every `periodMs`. Returns a function that cancels it. */
   every(periodMs: number, task: () => void): () => void {
     let cancel = () => {}
-    const again = () => {
+    const schedule = () => {
       cancel = this.after(periodMs, () => {
-        again()
+        schedule()
         task()
       })
     }
-    again()
+    schedule()
     return () => cancel()
   }
 
@@ -122,15 +122,15 @@ export class TestMachine implements Clock {
 
   #run(task: () => void, queue: (() => void)[]): void {
     if (this.#dead) return
-    const heldUpMs = Math.max(this.#wakeMs, this.#stalledMs) - this.#time.nowMs
+    const blockedMs = Math.max(this.#wakeMs, this.#stalledMs) - this.#time.nowMs
     const { timers, others } = this.#held
     const first = timers.length + others.length === 0
-    if (heldUpMs <= 0 && first) {
+    if (blockedMs <= 0 && first) {
       task()
       return
     }
     queue.push(task)
-    if (first) this.#time.after(heldUpMs, () => this.#resume())
+    if (first) this.#time.after(blockedMs, () => this.#resume())
   }
 
   #resume(): void {

@@ -53,15 +53,15 @@ export class TestMember implements Acceptor {
     machine: TestMachine,
     random: SeededRandom,
     fatal: (error: Error) => void,
-    tampering: FaultInjection = {},
+    faults: FaultInjection = {},
   ): Promise<TestMember> {
     const state = new Machine()
     const store = await openStore(disk, { tables: state.tables, fatal, memberId: MEMBER_ID })
     const shared = { clock: machine, random, telemetry: silent, memberId: MEMBER_ID }
-    const honest = new RaftLog({ store, transport: null, fatal, ...shared })
-    const log = tampering.log?.(honest) ?? honest
-    const whole = await createReplica({ log, store, machine: state, fatal, ...shared })
-    const replica = tampering.replica?.(whole) ?? whole
+    const raftLog = new RaftLog({ store, transport: null, fatal, ...shared })
+    const log = faults.log?.(raftLog) ?? raftLog
+    const realReplica = await createReplica({ log, store, machine: state, fatal, ...shared })
+    const replica = faults.replica?.(realReplica) ?? realReplica
     return new TestMember(machine, store, replica, random)
   }
 

@@ -26,7 +26,7 @@ export interface NetworkOptions {
 }
 
 /** One direction of a connection. Delivers messages in order. */
-class Lane {
+class Pipe {
   readonly #network: TestNetwork
   readonly #direction: Direction
   readonly #to: TestMachine
@@ -42,7 +42,7 @@ class Lane {
     this.#to = to
   }
 
-  carry(bytes: Uint8Array | null, task: () => void): void {
+  send(bytes: Uint8Array | null, task: () => void): void {
     if (this.#network.partitioned) {
       this.#held.push({ bytes, task })
       return
@@ -59,7 +59,7 @@ class Lane {
   }
 
   release(): void {
-    for (const { bytes, task } of this.#held.splice(0)) this.carry(bytes, task)
+    for (const { bytes, task } of this.#held.splice(0)) this.send(bytes, task)
   }
 
   /** Buffers arriving messages until `resume()`. */
@@ -78,8 +78,8 @@ class Connection {
   readonly #events: SocketEvents
   readonly #client: TestMachine
   readonly #member: TestMachine
-  readonly #up: Lane
-  readonly #down: Lane
+  readonly #up: Pipe
+  readonly #down: Pipe
   #handle: SocketHandle | null = null
   #alive = true
 
@@ -88,18 +88,18 @@ class Connection {
     this.#events = events
     this.#client = client
     this.#member = acceptor.machine
-    this.#up = new Lane(network, 'up', acceptor.machine)
-    this.#down = new Lane(network, 'down', client)
-    this.#up.carry(null, () => {
+    this.#up = new Pipe(network, 'up', acceptor.machine)
+    this.#down = new Pipe(network, 'down', client)
+    this.#up.send(null, () => {
       if (!this.#alive) return
       this.#handle = acceptor.accept(this.#memberSide())
-      this.#down.carry(null, () => this.#alive && events.opened())
+      this.#down.send(null, () => this.#alive && events.opened())
     })
   }
 
   readonly clientSide: Socket = {
-    send: (bytes) => this.#up.carry(bytes, () => this.#alive && this.#handle?.message(bytes)),
-    ping: () => this.#up.carry(null, () => this.#down.carry(null, () => this.#alive && this.#events.pong())),
+    send: (bytes) => this.#up.send(bytes, () => this.#alive && this.#handle?.message(bytes)),
+    ping: () => this.#up.send(null, () => this.#down.send(null, () => this.#alive && this.#events.pong())),
     close: () => this.end('closed here'),
     terminate: () => this.end('terminated here'),
     hold: () => {},
@@ -111,25 +111,25 @@ class Connection {
   }
 
   /** Closes the connection and drops messages in flight. The member is notified after the network latency. */
-  end(why: string): void {
+  end(reason: string): void {
     if (!this.#alive) return
     this.#alive = false
     this.#network.forget(this)
-    this.#up.carry(null, () => this.#handle?.closed())
-    this.#network.time.soon(() => this.#client.run(() => this.#events.ended(why)))
+    this.#up.send(null, () => this.#handle?.closed())
+    this.#network.time.soon(() => this.#client.run(() => this.#events.ended(reason)))
   }
 
   #memberSide(): MemberSocket {
     return {
       bufferedBytes: 0,
-      send: (bytes, left) =>
-        this.#down.carry(bytes, () => {
+      send: (bytes, onSent) =>
+        this.#down.send(bytes, () => {
           if (!this.#alive) return
-          if (left !== undefined) this.#member.run(left)
+          if (onSent !== undefined) this.#member.run(onSent)
           this.#events.message(bytes)
         }),
       close: (code, reason) => {
-        this.#down.carry(null, () => this.end(`closed by the member: ${reason} (${code})`))
+        this.#down.send(null, () => this.end(`closed by the member: ${reason} (${code})`))
       },
       drop: () => this.end('dropped by the member'),
       pause: () => this.#up.pause(),
@@ -196,8 +196,8 @@ export class TestNetwork {
   }
 
   /** Closes every connection. Messages in flight are lost. */
-  cut(why = 'cut'): void {
-    for (const connection of [...this.#connections]) connection.end(why)
+  cut(reason = 'cut'): void {
+    for (const connection of [...this.#connections]) connection.end(reason)
   }
 
   /** Stops tracking a closed connection. Called by the connection itself. */

@@ -92,8 +92,9 @@ export class TestTime {
    */
   async settle(): Promise<void> {
     // One event-loop iteration drains all promise callbacks. Tasks that need another are counted in #soonCount.
-    for (let turns = 0; turns === 0 || this.#soonCount > 0; turns++) {
-      if (turns === SETTLE_MAX) throw new Error(`tasks are still pending after ${SETTLE_MAX} event-loop iterations`)
+    for (let iterations = 0; iterations === 0 || this.#soonCount > 0; iterations++) {
+      if (iterations === SETTLE_MAX)
+        throw new Error(`tasks are still pending after ${SETTLE_MAX} event-loop iterations`)
       await new Promise<void>((resolve) => setImmediate(resolve))
     }
   }
@@ -117,7 +118,7 @@ export class TestTime {
     heap.push(task)
     while (i > 0) {
       const parent = (i - 1) >> 1
-      if (!before(task, heap[parent]!)) break
+      if (!runsBefore(task, heap[parent]!)) break
       heap[i] = heap[parent]!
       i = parent
     }
@@ -132,8 +133,8 @@ export class TestTime {
     for (;;) {
       let child = 2 * i + 1
       if (child >= heap.length) break
-      if (child + 1 < heap.length && before(heap[child + 1]!, heap[child]!)) child++
-      if (!before(heap[child]!, last)) break
+      if (child + 1 < heap.length && runsBefore(heap[child + 1]!, heap[child]!)) child++
+      if (!runsBefore(heap[child]!, last)) break
       heap[i] = heap[child]!
       i = child
     }
@@ -141,6 +142,6 @@ export class TestTime {
   }
 }
 
-function before(a: Task, b: Task): boolean {
+function runsBefore(a: Task, b: Task): boolean {
   return a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.order < b.order)
 }

@@ -6,18 +6,18 @@ import t from 'tap'
 import { claim, failure } from './support/assertions.js'
 import { type Answer, error, FakeWorld } from './support/fake.js'
 
-const seen = (name: unknown): Answer => [0, [name, 'h', 5, 10_000, 8_000, 'held', 0, null]]
+const leaseReply = (name: unknown): Answer => [0, [name, 'h', 5, 10_000, 8_000, 'held', 0, null]]
 
 t.test('concurrent reads share one request, and each keeps its own signal and timeout', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
   world.answer = (request) => {
-    world.time.after(300, () => request.connection.reply([request.id, request.attempt, 0, seen('n').slice(1)]))
+    world.time.after(300, () => request.connection.reply([request.id, request.attempt, 0, leaseReply('n').slice(1)]))
     return null
   }
   const stop = new AbortController()
-  const impatient = failure(client.get('n', { maxAge: '1m', timeout: 100 }))
+  const timedOut = failure(client.get('n', { maxAge: '1m', timeout: 100 }))
   const aborted = failure(client.get('n', { maxAge: '1m', signal: stop.signal }))
   const others = Array.from({ length: 1_000 }, () =>
     client.get('n', { maxAge: '1m', signal: new AbortController().signal }),
@@ -25,7 +25,7 @@ t.test('concurrent reads share one request, and each keeps its own signal and ti
   await world.time.advance(50)
   stop.abort()
   t.match(await aborted, { code: 'ABORTED' })
-  t.match(await world.time.until(impatient), { code: 'UNREACHABLE' })
+  t.match(await world.time.until(timedOut), { code: 'UNREACHABLE' })
   t.ok((await world.time.until(Promise.all(others))).every((lease) => lease?.token === 5))
   t.equal(world.got(OP.get).length, 1)
   t.match(client.stats().caches.leases, { hits: 0, misses: 1_002, entries: 1 })
@@ -45,7 +45,7 @@ t.test('a frequently read entry is refreshed before it expires, so reads never w
   let answers = true
   world.answer = (request) => {
     if (request.op !== OP.get) return world.obliging(request)
-    return answers ? seen(request.fields[0]) : error('OVERLOADED', 'busy', 60_000)
+    return answers ? leaseReply(request.fields[0]) : error('OVERLOADED', 'busy', 60_000)
   }
   await client.get('n', { maxAge: '1s' })
   const read = async (forMs: number) => {
@@ -56,8 +56,8 @@ t.test('a frequently read entry is refreshed before it expires, so reads never w
     }
     return world.got(OP.get).length - before
   }
-  const asked = await read(10_000)
-  t.ok(asked >= 10 && asked <= 14, `${asked} in ten seconds`)
+  const requests = await read(10_000)
+  t.ok(requests >= 10 && requests <= 14, `${requests} in ten seconds`)
   const { hits, misses } = client.stats().caches.leases
   t.same([hits, misses], [1_000, 1])
   answers = false

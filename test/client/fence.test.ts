@@ -19,9 +19,9 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 
 t.test('a fencing token is rejected if and only if a higher one came before it', async () => {
-  const asks = fc.array(fc.record({ resource: fc.constantFrom('a', 'b'), token: fc.integer({ min: 1, max: 30 }) }))
+  const checks = fc.array(fc.record({ resource: fc.constantFrom('a', 'b'), token: fc.integer({ min: 1, max: 30 }) }))
   await fc.assert(
-    fc.asyncProperty(asks, async (all) => {
+    fc.asyncProperty(checks, async (all) => {
       const fence = createFence(memoryFenceStore())
       const highest = new Map<string, number>()
       for (const { resource, token } of all) {
@@ -50,31 +50,34 @@ t.test('an invalid fencing token is INVALID_ARGUMENT, and a superseded one is a 
   t.match(error, { code: 'LEASE_LOST', reason: 'superseded', token: 8, highest: 9, resource: 'r' })
 })
 
-t.test('the Fastify hook responds 410 to a superseded token and 400 to an invalid one, before the handler', async (t) => {
-  const app = fastify()
-  let handled = 0
-  app.addHook(
-    'preHandler',
-    fenceHook(createFence(memoryFenceStore()), { resource: (request: FastifyRequest) => request.url }),
-  )
-  app.put('/disk/:id', async () => ({ handled: ++handled }))
-  const put = (token?: string) =>
-    app.inject({ method: 'PUT', url: '/disk/1', headers: token === undefined ? {} : { 'Fencing-Token': token } })
-  t.equal((await put('34')).statusCode, 200)
-  t.equal((await put('34')).statusCode, 200, 'the same token again is the same holder')
-  t.equal((await put('35')).statusCode, 200)
-  const late = await put('34')
-  t.equal(late.statusCode, 410)
-  t.match(late.headers['content-type'], /application\/problem\+json/)
-  t.match(late.json(), { code: 'LEASE_LOST', reason: 'superseded', highest: 35, status: 410, retryable: false })
-  for (const bad of [undefined, '', '0', '-1', '1.5', 'abc', '99999999999999999', '0x10']) {
-    const refused = await put(bad)
-    t.equal(refused.statusCode, 400, `${bad}`)
-    t.equal(refused.json().code, 'INVALID_ARGUMENT')
-  }
-  t.equal(handled, 3)
-  await app.close()
-})
+t.test(
+  'the Fastify hook responds 410 to a superseded token and 400 to an invalid one, before the handler',
+  async (t) => {
+    const app = fastify()
+    let handled = 0
+    app.addHook(
+      'preHandler',
+      fenceHook(createFence(memoryFenceStore()), { resource: (request: FastifyRequest) => request.url }),
+    )
+    app.put('/disk/:id', async () => ({ handled: ++handled }))
+    const put = (token?: string) =>
+      app.inject({ method: 'PUT', url: '/disk/1', headers: token === undefined ? {} : { 'Fencing-Token': token } })
+    t.equal((await put('34')).statusCode, 200)
+    t.equal((await put('34')).statusCode, 200, 'the same token again is the same holder')
+    t.equal((await put('35')).statusCode, 200)
+    const late = await put('34')
+    t.equal(late.statusCode, 410)
+    t.match(late.headers['content-type'], /application\/problem\+json/)
+    t.match(late.json(), { code: 'LEASE_LOST', reason: 'superseded', highest: 35, status: 410, retryable: false })
+    for (const bad of [undefined, '', '0', '-1', '1.5', 'abc', '99999999999999999', '0x10']) {
+      const rejected = await put(bad)
+      t.equal(rejected.statusCode, 400, `${bad}`)
+      t.equal(rejected.json().code, 'INVALID_ARGUMENT')
+    }
+    t.equal(handled, 3)
+    await app.close()
+  },
+)
 
 t.test('the hook fails closed if the store throws', async (t) => {
   const app = fastify()
@@ -211,16 +214,16 @@ t.test('with removedColumn, a removed row keeps its token and an older holder ca
     'CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT NOT NULL, fencing_token BIGINT, removed BOOLEAN)',
   )
   const { upsert, update, remove } = sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed' })
-  const there = () => database.get('SELECT count(*) AS n FROM jobs WHERE removed IS NOT TRUE')
+  const countLive = () => database.get('SELECT count(*) AS n FROM jobs WHERE removed IS NOT TRUE')
   t.equal(database.run(upsert({ id: 5 }, { state: 'a' }, 34)), 1)
   t.equal(database.run(remove({ id: 5 }, 33)), 0)
   t.equal(database.run(remove({ id: 5 }, 36)), 1)
-  t.same(there(), { n: 0 })
+  t.same(countLive(), { n: 0 })
   t.equal(database.run(upsert({ id: 5 }, { state: 'late' }, 34)), 0)
   t.equal(database.run(upsert({ id: 5 }, { state: 'late, and never wrote before' }, 35)), 0)
   t.equal(database.run(update({ id: 5 }, { state: 'no such row' }, 36)), 0)
   t.equal(database.run(remove({ id: 5 }, 36)), 0, 'the row is already removed')
-  t.same(there(), { n: 0 })
+  t.same(countLive(), { n: 0 })
   t.equal(
     database.run(upsert({ id: 5 }, { state: 'recreated' }, 36)),
     1,

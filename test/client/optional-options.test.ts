@@ -51,7 +51,7 @@ const clientOptions: Unset<Main.ClientOptions> = {
 }
 
 const bandwidth: Unset<Main.BandwidthInput> = { burst: _ }
-const quotaWish: Unset<Main.QuotaInput> = {
+const quotaInput: Unset<Main.QuotaInput> = {
   parent: _,
   weight: _,
   guaranteedPercent: _,
@@ -70,7 +70,7 @@ const item: Unset<Main.QuotaItem> = { cost: _, key: _, plan: _ }
 const quotaList: Unset<Main.QuotaListOptions> = page
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
-const poolWish: Unset<Main.PoolInput> = {
+const poolInput: Unset<Main.PoolInput> = {
   shardSize: _,
   class: _,
   overlapMax: _,
@@ -105,13 +105,13 @@ const sql: Unset<Fence.SqlFenceOptions> = { tokenColumn: _, removedColumn: _, pa
 
 const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
 const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }
-const tampering: Unset<Testing.FaultInjection> = { log: _, replica: _ }
+const faults: Unset<Testing.FaultInjection> = { log: _, replica: _ }
 const clusterOptions: Unset<Testing.TestClusterOptions> = { ...network, seed: _, member: _, tampering: _ }
 const testClient: Unset<Testing.TestClientOptions> = { ...clientOptions, machine: _ }
 
 /** Uses every option type once, with its options passed through `o`. Returns what can be observed. */
 async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<unknown[]> {
-  await using cluster = await createTestCluster({ ...o(clusterOptions), member: o(machine), tampering: o(tampering) })
+  await using cluster = await createTestCluster({ ...o(clusterOptions), member: o(machine), tampering: o(faults) })
   const client = cluster.client(o(testClient))
   const other = cluster.client({ retries: o(retries), tls: o(tls), holder: 'other' })
   const seen: unknown[] = []
@@ -134,7 +134,7 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   await see(client.history(o(history)).next())
 
   const bandwidths = [{ tokens: 10, perMs: 60_000, ...o(bandwidth) }]
-  await see(client.setQuota('q', { bandwidths, ...o(quotaWish) }))
+  await see(client.setQuota('q', { bandwidths, ...o(quotaInput) }))
   await see(client.setQuota('k', { bandwidths, perKey: true, plans: { pro: { bandwidths } } }))
   await see(client.admit('k', 'acme', 1, o(admit)))
   await see(client.takeAll([{ quota: 'q', ...o(item) }]))
@@ -145,7 +145,7 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   const response = { statusCode: 200, setHeader() {}, end() {} }
   await see(new Promise((next) => rateLimitMiddleware(client, 'q', o(rateLimit))({ headers: {} }, response, next)))
 
-  await see(client.setPool('p', o(poolWish), o(poolChange)))
+  await see(client.setPool('p', o(poolInput), o(poolChange)))
   const pool = client.pool('p', o(poolOptions))
   await see(pool.join('w1', o(join)).then((worker) => worker.remainingMs()))
   await see(pool.ready().then(() => pool.shardOf('acme', o(shard))))

@@ -11,23 +11,24 @@ claim('every method rejects a misspelled option', async (t, cluster) => {
   const pool = client.pool('p')
   await cluster.until(pool.join('w'))
   await cluster.until(pool.ready())
-  const odd = (options: object) => options as never
+  const untyped = (options: object) => options as never
   const calls: Record<string, () => unknown> = {
-    'acquire has no option ttlMs: did you mean ttl?': () => client.acquire('n', odd({ ttlMs: 5_000 })),
-    'acquire has no option wiat: did you mean wait?': () => client.withLease('n', odd({ wiat: '5s' }), () => {}),
-    'get has no option maxage: did you mean maxAge?': () => client.get('n', odd({ maxage: 1 })),
-    'list has no option prefx: did you mean prefix?': () => client.list(odd({ prefx: 'a' })),
-    'history has no option limits: did you mean limit?': () => client.history(odd({ limits: 1 })).next(),
-    'watch has no option pool: did you mean pools?': async () => client.watch(odd({ pool: true })),
-    'admit has no option plna: did you mean plan?': () => client.admit('q', 'k', 1, odd({ plna: 'gold' })),
-    'a take has no option cots: did you mean cost?': () => client.takeAll([odd({ quota: 'q', cots: 5 }) as QuotaItem]),
-    'takeAll has no option time_out: did you mean timeout?': () => client.takeAll([], odd({ time_out: 5 })),
-    'take has no option upto: did you mean upTo?': () => client.quota('q').take(1, odd({ upto: true })),
-    'shardOf has no option layers: did you mean layer?': async () => pool.shardOf('t', odd({ layers: 'x' })),
-    'join has no option zones: did you mean zone?': () => pool.join('w2', odd({ zones: 'a' })),
-    'join has no option other': () => pool.join('w2', odd({ other: 'a' })),
-    'createClient has no option timout: did you mean timeout?': async () => cluster.client(odd({ timout: 5 })),
-    'retries has no option budget': async () => cluster.client(odd({ retries: { budget: 5 } })),
+    'acquire has no option ttlMs: did you mean ttl?': () => client.acquire('n', untyped({ ttlMs: 5_000 })),
+    'acquire has no option wiat: did you mean wait?': () => client.withLease('n', untyped({ wiat: '5s' }), () => {}),
+    'get has no option maxage: did you mean maxAge?': () => client.get('n', untyped({ maxage: 1 })),
+    'list has no option prefx: did you mean prefix?': () => client.list(untyped({ prefx: 'a' })),
+    'history has no option limits: did you mean limit?': () => client.history(untyped({ limits: 1 })).next(),
+    'watch has no option pool: did you mean pools?': async () => client.watch(untyped({ pool: true })),
+    'admit has no option plna: did you mean plan?': () => client.admit('q', 'k', 1, untyped({ plna: 'gold' })),
+    'a take has no option cots: did you mean cost?': () =>
+      client.takeAll([untyped({ quota: 'q', cots: 5 }) as QuotaItem]),
+    'takeAll has no option time_out: did you mean timeout?': () => client.takeAll([], untyped({ time_out: 5 })),
+    'take has no option upto: did you mean upTo?': () => client.quota('q').take(1, untyped({ upto: true })),
+    'shardOf has no option layers: did you mean layer?': async () => pool.shardOf('t', untyped({ layers: 'x' })),
+    'join has no option zones: did you mean zone?': () => pool.join('w2', untyped({ zones: 'a' })),
+    'join has no option other': () => pool.join('w2', untyped({ other: 'a' })),
+    'createClient has no option timout: did you mean timeout?': async () => cluster.client(untyped({ timout: 5 })),
+    'retries has no option budget': async () => cluster.client(untyped({ retries: { budget: 5 } })),
   }
   for (const [message, call] of Object.entries(calls)) {
     const thrown = await failure((async () => call())())

@@ -38,21 +38,21 @@ t.test('stats() counts requests, retries, rejections, connections and cache entr
 })
 
 t.test('a request that was never sent reports how long its caller waited', async (t) => {
-  const heard: RequestEvent[] = []
-  const listen = (message: unknown) => void heard.push(message as RequestEvent)
+  const events: RequestEvent[] = []
+  const listen = (message: unknown) => void events.push(message as RequestEvent)
   subscribe('leasehold:request', listen)
   const world = new FakeWorld()
   world.listening = false
   const client = world.client({ timeout: '3s' })
   await world.time.until(client.get('n').catch(() => {}))
   unsubscribe('leasehold:request', listen)
-  t.match(heard, [{ outcome: 'UNREACHABLE', attempts: 0, durationMs: 3_000 }])
+  t.match(events, [{ outcome: 'UNREACHABLE', attempts: 0, durationMs: 3_000 }])
   await world.time.until(client.close())
 })
 
 t.test('subscribers receive request, retry, connection and lease events', async (t) => {
-  const heard: [string, object][] = []
-  const listen = (message: unknown, name: string | symbol) => void heard.push([String(name), message as object])
+  const events: [string, object][] = []
+  const listen = (message: unknown, name: string | symbol) => void events.push([String(name), message as object])
   const names = ['request', 'retry', 'connection', 'lease'].map((name) => `leasehold:${name}`)
   for (const name of names) subscribe(name, listen)
   const world = new FakeWorld()
@@ -66,17 +66,17 @@ t.test('subscribers receive request, retry, connection and lease events', async 
   await client.revoke('n')
   for (const name of names) unsubscribe(name, listen)
   await client.revoke('n')
-  const of = { client: 'billing' }
-  t.match(heard, [
-    ['leasehold:connection', { ...of, endpoint: 'http://fake.test', state: 'open' }],
-    ['leasehold:retry', { ...of, request: 'acquire', attempt: 2, reason: 'OVERLOADED' }],
-    ['leasehold:request', { ...of, request: 'acquire', outcome: 'ok', attempts: 2, durationMs: Number }],
-    ['leasehold:lease', { ...of, name: 'n', token: 1, state: 'held' }],
-    ['leasehold:lease', { ...of, name: 'n', token: 1, state: 'released' }],
-    ['leasehold:request', { ...of, request: 'release', outcome: 'ok', attempts: 1 }],
-    ['leasehold:request', { ...of, request: 'revoke', outcome: 'ok' }],
-    ['leasehold:request', { ...of, request: 'revoke', outcome: 'LEASE_NOT_FOUND' }],
+  const common = { client: 'billing' }
+  t.match(events, [
+    ['leasehold:connection', { ...common, endpoint: 'http://fake.test', state: 'open' }],
+    ['leasehold:retry', { ...common, request: 'acquire', attempt: 2, reason: 'OVERLOADED' }],
+    ['leasehold:request', { ...common, request: 'acquire', outcome: 'ok', attempts: 2, durationMs: Number }],
+    ['leasehold:lease', { ...common, name: 'n', token: 1, state: 'held' }],
+    ['leasehold:lease', { ...common, name: 'n', token: 1, state: 'released' }],
+    ['leasehold:request', { ...common, request: 'release', outcome: 'ok', attempts: 1 }],
+    ['leasehold:request', { ...common, request: 'revoke', outcome: 'ok' }],
+    ['leasehold:request', { ...common, request: 'revoke', outcome: 'LEASE_NOT_FOUND' }],
   ])
-  t.equal(heard.length, 8, 'no event arrives after unsubscribing')
+  t.equal(events.length, 8, 'no event arrives after unsubscribing')
   await world.time.until(client.close())
 })

@@ -105,34 +105,30 @@ t.test('a slow reader has a bounded buffer and misses no event', async (t) => {
   await world.time.until(client.close())
 })
 
-t.test(
-  'a watch that the server ends is retried with backoff, unless the error is permanent',
-  async (t) => {
-    const world = new FakeWorld()
-    const client = world.client()
-    const watch = client.watch()
-    const next = failure(watch.next())
-    await world.time.settle()
-    const wire = ERRORS.LIMIT_REACHED.wire
-    world.answer = (request) => {
-      if (request.op === OP.watch)
-        world.time.soon(() => request.connection.push(['watchEnd', request.id, wire, 'full']))
-      return world.obliging(request)
-    }
-    const opened = world.got(OP.watch)[0]!
-    opened.connection.push(['watchEnd', opened.id, wire, 'full'])
-    await world.time.advance(20_000)
-    const tries = world.got(OP.watch).length
-    t.ok(tries > 5 && tries < 60, `${tries} tries in 20 s`)
-    world.answer = (request) => world.obliging(request)
-    await world.time.advance(15_000)
-    const last = world.got(OP.watch).at(-1)!
-    last.connection.push(['watchEnd', last.id, ERRORS.CURSOR_COMPACTED.wire, 'trimmed'])
-    t.match(await next, { code: 'CURSOR_COMPACTED', message: 'trimmed' })
-    t.same(await watch.next(), { done: true, value: undefined }, 'the iterator is then done')
-    await world.time.until(client.close())
-  },
-)
+t.test('a watch that the server ends is retried with backoff, unless the error is permanent', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  const watch = client.watch()
+  const next = failure(watch.next())
+  await world.time.settle()
+  const wire = ERRORS.LIMIT_REACHED.wire
+  world.answer = (request) => {
+    if (request.op === OP.watch) world.time.soon(() => request.connection.push(['watchEnd', request.id, wire, 'full']))
+    return world.obliging(request)
+  }
+  const opened = world.got(OP.watch)[0]!
+  opened.connection.push(['watchEnd', opened.id, wire, 'full'])
+  await world.time.advance(20_000)
+  const tries = world.got(OP.watch).length
+  t.ok(tries > 5 && tries < 60, `${tries} tries in 20 s`)
+  world.answer = (request) => world.obliging(request)
+  await world.time.advance(15_000)
+  const last = world.got(OP.watch).at(-1)!
+  last.connection.push(['watchEnd', last.id, ERRORS.CURSOR_COMPACTED.wire, 'trimmed'])
+  t.match(await next, { code: 'CURSOR_COMPACTED', message: 'trimmed' })
+  t.same(await watch.next(), { done: true, value: undefined }, 'the iterator is then done')
+  await world.time.until(client.close())
+})
 
 t.test('concurrent next() calls get events in order, and an abort rejects the pending ones', async (t) => {
   const world = new FakeWorld()

@@ -30,14 +30,14 @@ function service(t: Test, hook: (request: FastifyRequest, reply: never, done: (e
   }
 }
 
-async function limited(cluster: TestCluster, wish: QuotaWish = FIVE, name = 'api') {
+async function clientWithQuota(cluster: TestCluster, quota: QuotaWish = FIVE, name = 'api') {
   const client = cluster.client()
-  await cluster.until(client.setQuota(name, wish))
+  await cluster.until(client.setQuota(name, quota))
   return client
 }
 
 claim('the hook passes requests up to the limit and responds 429 to the rest', async (t, cluster) => {
-  const client = await limited(cluster)
+  const client = await clientWithQuota(cluster)
   const { get, handled } = service(t, rateLimitHook(client, 'api'))
   for (let n = 1; n <= 5; n++) t.equal((await cluster.until(get())).statusCode, 200, `request ${n}`)
   const denied = await cluster.until(get())
@@ -53,7 +53,7 @@ claim('the hook passes requests up to the limit and responds 429 to the rest', a
 })
 
 claim('the hook works per route, with typed requests', async (t, cluster) => {
-  const client = await limited(cluster)
+  const client = await clientWithQuota(cluster)
   const app = fastify()
   t.teardown(() => app.close())
   const cost = ({ params }: FastifyRequest<{ Params: { cost: string } }>) => Number(params.cost)
@@ -72,7 +72,7 @@ claim('the hook works per route, with typed requests', async (t, cluster) => {
 })
 
 claim('cost sets the tokens charged, and skip exempts a request', async (t, cluster) => {
-  const client = await limited(cluster)
+  const client = await clientWithQuota(cluster)
   const { get, handled } = service(
     t,
     rateLimitHook(client, 'api', {
@@ -95,7 +95,7 @@ claim('cost sets the tokens charged, and skip exempts a request', async (t, clus
 })
 
 claim('each key has its own bucket, and the headers report its remaining tokens', async (t, cluster) => {
-  const client = await limited(cluster, { ...FIVE, perKey: true })
+  const client = await clientWithQuota(cluster, { ...FIVE, perKey: true })
   const { get } = service(
     t,
     rateLimitHook(client, 'api', { key: (request: FastifyRequest) => String(request.headers['x-customer']) }),
@@ -113,7 +113,7 @@ claim('each key has its own bucket, and the headers report its remaining tokens'
 })
 
 claim('withoutKey decides requests that have no key, and unusual keys get their own buckets', async (t, cluster) => {
-  const client = await limited(cluster, { ...FIVE, perKey: true })
+  const client = await clientWithQuota(cluster, { ...FIVE, perKey: true })
   const key = (request: FastifyRequest) => {
     const value = request.headers['x-customer']
     if (value === 'throws') throw new TypeError('no such user')
@@ -121,19 +121,19 @@ claim('withoutKey decides requests that have no key, and unusual keys get their 
     return value === 'later' ? Promise.resolve(7) : value
   }
   const { get } = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'share' }))
-  const ask = async (customer?: string, how = get) =>
+  const send = async (customer?: string, how = get) =>
     (await cluster.until(how(customer === undefined ? {} : { 'x-customer': customer }))).statusCode
-  const without = [await ask(), await ask(''), await ask('  '), await ask('throws'), await ask('rejects')]
+  const without = [await send(), await send(''), await send('  '), await send('throws'), await send('rejects')]
   t.same(without, [200, 200, 200, 200, 200])
-  t.same([await ask(), await ask('')], [429, 429], 'requests without a key share five tokens')
+  t.same([await send(), await send('')], [429, 429], 'requests without a key share five tokens')
   const long = 'x'.repeat(10_000)
   for (const odd of [long, `${long}y`, 'ключ', 'later', '%00', 'a, b'])
-    t.same([await ask(odd), await ask(odd)], [200, 200], `${odd.slice(0, 9)}`)
-  for (let n = 0; n < 3; n++) t.equal(await ask(long), 200)
-  t.same([await ask(long), await ask(`${long}y`)], [429, 200], 'each has a bucket of its own')
+    t.same([await send(odd), await send(odd)], [200, 200], `${odd.slice(0, 9)}`)
+  for (let n = 0; n < 3; n++) t.equal(await send(long), 200)
+  t.same([await send(long), await send(`${long}y`)], [429, 200], 'each has a bucket of its own')
   const passing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'pass' }))
   const refusing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'refuse' }))
-  t.same([await ask(undefined, passing.get), await ask(undefined, refusing.get)], [200, 400])
+  t.same([await send(undefined, passing.get), await send(undefined, refusing.get)], [200, 400])
   t.equal((await refusing.get()).json().detail, 'missing rate-limit key for api')
 })
 
@@ -245,25 +245,26 @@ t.test('different lists are different keys, and an empty or blank list is no key
 
 claim("an unknown plan falls back to the quota's own limit", async (t, cluster) => {
   const plans = { pro: { bandwidths: [{ tokens: 9, perMs: 60_000 }] } }
-  const client = await limited(cluster, { ...FIVE, perKey: true, plans })
+  const client = await clientWithQuota(cluster, { ...FIVE, perKey: true, plans })
   const plan = (request: FastifyRequest) => request.headers['x-plan'] as string
   const { get } = service(t, rateLimitHook(client, 'api', { key: () => 'acme', plan }))
-  const ask = async (named: string) => (await cluster.until(get({ 'x-plan': named }))).headers.ratelimit
-  t.match(await ask('pro'), /r=8;/)
-  for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries()) t.match(await ask(odd), `r=${3 - at};`)
+  const send = async (named: string) => (await cluster.until(get({ 'x-plan': named }))).headers.ratelimit
+  t.match(await send('pro'), /r=8;/)
+  for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries())
+    t.match(await send(odd), `r=${3 - at};`)
 })
 
 t.test('a 429 uses the body option, and falls back to the problem document', async (t) => {
   const DENYING = limiter(DENIED)
   const key = () => 'k'
-  const own = async (body: RateLimitOptions<FastifyRequest>['body']) => {
+  const denyWith = async (body: RateLimitOptions<FastifyRequest>['body']) => {
     const answer = await service(t, rateLimitHook(DENYING, 'api', { key, ...(body && { body }) })).get()
     t.match([answer.statusCode, answer.headers['retry-after']], [429, '2'])
     return [answer.headers['content-type'], answer.body]
   }
-  t.same(await own({ error: 'slow down' }), ['application/json; charset=utf-8', '{"error":"slow down"}'])
-  t.same(await own('slow down'), ['text/plain; charset=utf-8', 'slow down'])
-  t.same(await own(({ retryAfterMs }, { url }) => ({ url, retryAfterMs })), [
+  t.same(await denyWith({ error: 'slow down' }), ['application/json; charset=utf-8', '{"error":"slow down"}'])
+  t.same(await denyWith('slow down'), ['text/plain; charset=utf-8', 'slow down'])
+  t.same(await denyWith(({ retryAfterMs }, { url }) => ({ url, retryAfterMs })), [
     'application/json; charset=utf-8',
     '{"url":"/","retryAfterMs":1200}',
   ])
@@ -271,9 +272,9 @@ t.test('a 429 uses the body option, and falls back to the problem document', asy
     throw new TypeError('no words')
   }
   for (const none of [undefined, throwing, () => undefined as unknown as object])
-    t.match(await own(none), [/problem\+json/, /"code":"QUOTA_EXCEEDED"/])
-  const away = service(t, rateLimitHook(limiter(unavailable), 'api', { key, body: 'slow down' }))
-  t.match((await away.get()).json(), { code: 'NO_QUORUM' }, 'the body option applies only to 429')
+    t.match(await denyWith(none), [/problem\+json/, /"code":"QUOTA_EXCEEDED"/])
+  const outage = service(t, rateLimitHook(limiter(unavailable), 'api', { key, body: 'slow down' }))
+  t.match((await outage.get()).json(), { code: 'NO_QUORUM' }, 'the body option applies only to 429')
 })
 
 t.test('addressKey normalizes address formats and groups IPv6 addresses by network', async (t) => {
