@@ -92,7 +92,7 @@ export class TlsContext {
   }
 }
 
-/** Throws TlsFault. */
+/** Throws TlsFileError. */
 function load(options: TlsOptions): Loaded {
   const [ca, cert, key] = [read(options, 'ca'), read(options, 'cert'), read(options, 'key')]
   const name = JSON.stringify([ca, cert, key])
@@ -114,7 +114,7 @@ function contextOf({ authorities, identity }: Loaded): SecureContext {
   return context
 }
 
-/** Throws TlsFault. */
+/** Throws TlsFileError. */
 function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined {
   const value = options[name]
   if (value === undefined) return undefined

@@ -47,7 +47,7 @@ export interface PoolSpec {
    */
   readonly workerBytesMax: number
   /**
-   * How many of a shard's workers may be replaced within an hour, 0 to 64. This bounds the blast radius of a tenant that
+   * How many of a shard's workers may be replaced within an hour, 0 to 64. This caps the blast radius of a tenant that
    * crashes its workers.
    * @defaultValue 2
    */

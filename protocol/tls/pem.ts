@@ -2,7 +2,7 @@
 
 /** A certificate, key or CA file that cannot be used. The message names the file. */
 export class TlsFileError extends Error {
-  override readonly name = 'TlsFault'
+  override readonly name = 'TlsFileError'
 }
 
 export interface PemFile {

@@ -12,7 +12,7 @@ export interface IssuerKey {
   readonly fingerprint: string
 }
 
-/** Throws TlsFault. */
+/** Throws TlsFileError. */
 export function parseIssuerKeys(file: PemFile): readonly IssuerKey[] {
   const { text } = file
   const invalid = (what: string) => new TlsFileError(`${file.path}: ${what}`)

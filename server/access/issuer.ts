@@ -45,7 +45,7 @@ export class Issuer {
   /** Stops reloading the key file. */
   readonly close: () => void
 
-  /** Throws TlsFault. */
+  /** Throws TlsFileError. */
   static async read(options: IssuerOptions, clock: Clock, telemetry: Telemetry): Promise<Issuer> {
     return new Issuer(options, await readPem(options.keysPath), clock, telemetry)
   }

@@ -44,7 +44,7 @@ async function mayHaveState({ dataPath, peering }: StateSources): Promise<boolea
   return (peering?.listen ?? null) !== null || (await readdir(dataPath).catch(() => [])).length > 0
 }
 
-/** Throws TlsFault. */
+/** Throws TlsFileError. */
 export async function loadAuthConfig(
   options: AuthOptions & StateSources,
   telemetry: Telemetry,

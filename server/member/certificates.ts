@@ -26,7 +26,7 @@ interface TlsOptions {
 /** Members both dial and accept, so their certificates need both usages. */
 const PEER_USES = ['server', 'client'] as const
 
-/** Loads the credentials of both ports; null for a port without TLS. Throws TlsFault. */
+/** Loads the credentials of both ports; null for a port without TLS. Throws TlsFileError. */
 export async function loadCredentials({ memberId, tls, peerTls, telemetry }: TlsOptions, onClose: OnClose) {
   const all: Credentials[] = []
   const gauge = () =>
@@ -51,7 +51,7 @@ export async function loadCredentials({ memberId, tls, peerTls, telemetry }: Tls
   return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] }) }
 }
 
-/** Throws TlsFault if the other members would reject this certificate. */
+/** Throws TlsFileError if the other members would reject this certificate. */
 export function checkMemberCertificate(
   memberId: string,
   { cert, chain }: Identity,

@@ -71,7 +71,7 @@ export class ListenError extends Error {
   override readonly name = 'ListenError'
 }
 
-/** Resolves once the server is serving. Throws StorageError, ListenError, PeeringError or TlsFault. */
+/** Resolves once the server is serving. Throws StorageError, ListenError, PeeringError or TlsFileError. */
 export async function startServer(config: ServerConfig): Promise<RunningServer> {
   const open: (() => Promise<void>)[] = []
   const closeAll = async () => {

@@ -32,7 +32,7 @@ export interface CredentialsOptions {
   readonly uses: readonly Use[]
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** An extra check. Throws TlsFault for files that are valid but unusable on this port. */
+  /** An extra check. Throws TlsFileError for files that are valid but unusable on this port. */
   readonly check?: (identity: Identity, authorities: Authorities | null) => void
   /** Called after each reload, whether or not the files changed. */
   readonly onReload?: () => void
@@ -61,7 +61,7 @@ export class Credentials {
   /** The fingerprint of the certificate whose expiry was last logged. */
   #warnedFingerprint = ''
 
-  /** Throws TlsFault. */
+  /** Throws TlsFileError. */
   static async read(options: CredentialsOptions): Promise<Credentials> {
     const { paths } = options
     const authorities = paths.ca === undefined ? null : await readAuthorities(paths.ca, options.clock)
@@ -226,7 +226,7 @@ const UNREADABLE: Readonly<Record<string, string>> = {
   EISDIR: 'is a directory',
 }
 
-/** Throws TlsFault. */
+/** Throws TlsFileError. */
 export async function readPem(path: string): Promise<PemFile> {
   try {
     return { path, text: asciiOfFile(await readFile(path, 'latin1')) }

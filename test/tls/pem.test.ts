@@ -72,7 +72,7 @@ t.test('a CA file must contain CAs, at least one of them currently valid', async
   const authorities = (text: string) =>
     certificateReader.authorities({ path: 'ca.crt', text }, Date.now()).certificates.length
   const expired = new CertificateAuthority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
-  t.throws(() => authorities(expired.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
+  t.throws(() => authorities(expired.cert), /^TlsFileError: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
   t.equal(authorities(expired.cert + authority.cert), 2)
   t.throws(() => authorities(own.cert), /CN=n1 is not a CA/)
   t.throws(() => authorities(authority.cert.slice(0, 200)), /ca.crt: is truncated/)
