@@ -1,11 +1,13 @@
-/** A client's clocks against the cluster's: whoever corrects them, a grant is never used for longer than the cluster keeps it. */
+/**
+ * Clock rate monitoring: however the client's clocks are corrected, it never uses a grant after the cluster expired it.
+ */
 import { ClockRateMonitor, type Clocks, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
 const DRIFT = 0.015
 
-/** True time, the cluster's clock, and those of one machine: each at a rate of its own. */
+/** Simulates real time, the cluster's clock and one machine's clocks, each running at its own rate. */
 class World implements Clocks {
   trueMs = 0
   #clusterMs = 1e6
@@ -32,12 +34,12 @@ class World implements Clocks {
     this.#clusterMs += ms * this.clusterRate
     this.#ownMs += ms * this.ownRate
   }
-  /** The cluster has no leader: its time stands still. */
+  /** Advances time while the cluster has no leader, so cluster time is paused. */
   leaderless(ms: number): void {
     this.trueMs += ms
     this.#ownMs += ms * this.ownRate
   }
-  /** All clocks of the machine stand still, as those of a virtual one do. */
+  /** Advances time while all of the machine's clocks are stopped, as in a paused VM. */
   paused(ms: number): void {
     this.trueMs += ms
     this.#clusterMs += ms * this.clusterRate
@@ -46,7 +48,7 @@ class World implements Clocks {
     this.#wallMs += byMs
   }
 
-  /** A renewal: what is granted ends at the cluster at `endMs`. */
+  /** Simulates a renewal. The returned grant expires at cluster time `endMs`. */
   renew(ttlMs: number, toMs = 2, backMs = 2): Grant {
     const sent = this.timeline.mark()
     this.pass(toMs)
@@ -58,7 +60,7 @@ class World implements Clocks {
   leftMs(grant: Grant): number {
     return this.timeline.leftMs(grant.mark, grant.validityMs)
   }
-  /** Runs on until the grant is over here; how much earlier than at the cluster. */
+  /** Advances time until the grant expires locally. Returns how much earlier that is than on the cluster. */
   sparedMs(grant: Grant): number {
     while (this.leftMs(grant) >= 1) this.pass(Math.max(0.5, this.leftMs(grant) / 2))
     return grant.endMs - this.clusterMs
@@ -72,7 +74,7 @@ interface Grant {
 }
 
 t.test(
-  'a clock that is slewed by as much as chrony does it unless told otherwise is found out, and said so',
+  "a clock slewed at chrony's default maximum rate is detected and reported",
   async (t) => {
     const world = new World()
     for (let i = 0; i < 4; i++) {
@@ -82,7 +84,7 @@ t.test(
     world.ownRate = 1 - 0.08333
     world.renew(10_000)
     world.pass(5_000)
-    t.ok(world.sparedMs(world.renew(10_000)) >= 0, 'one answer later nothing is used for too long')
+    t.ok(world.sparedMs(world.renew(10_000)) >= 0, 'after one response, no grant is used past its expiry')
     for (let i = 0; i < 8; i++) {
       t.ok(world.pace.drift > 0.08333 && world.pace.drift < 0.11, `${world.pace.drift}`)
       world.pass(5_000)
@@ -94,31 +96,31 @@ t.test(
       world.pass(5_000)
       world.renew(10_000)
     }
-    t.equal(world.pace.drift, DRIFT, 'and it is over when it is over')
+    t.equal(world.pace.drift, DRIFT, 'the drift returns to normal when slewing ends')
     t.equal(world.warnings.length, 1)
   },
 )
 
 t.test(
-  'a virtual machine that was paused learns it from the next answer, whoever puts its clock right, and when',
+  'a paused VM detects the pause from the next response, without waiting for a clock correction',
   async (t) => {
     const world = new World()
     world.renew(60_000)
     world.pass(5_000)
     const before = world.renew(60_000)
     world.paused(61_000)
-    t.ok(world.leftMs(before) > 50_000, 'nothing here can know')
+    t.ok(world.leftMs(before) > 50_000, 'the pause cannot be detected locally')
     const after = world.renew(10_000)
     t.ok(world.leftMs(before) <= 0)
     t.ok(world.timeline.suspended(before.mark, before.validityMs))
-    t.ok(world.leftMs(after) > 9_800, 'what is granted now loses nothing by it')
+    t.ok(world.leftMs(after) > 9_800, 'a new grant is not shortened')
     world.paused(61_000)
     world.pace.observe(world.clusterMs)
-    t.ok(world.leftMs(after) <= 0, 'a greeting tells as well')
+    t.ok(world.leftMs(after) <= 0, 'a handshake also reveals the pause')
   },
 )
 
-t.test('a cluster whose time stands still proves nothing, and older members say nothing', async (t) => {
+t.test('paused cluster time and responses without a timestamp do not change the drift estimate', async (t) => {
   const world = new World()
   for (let i = 0; i < 10; i++) {
     world.renew(10_000, 50, 1)
@@ -145,7 +147,7 @@ const step = fc.oneof(
 const rate = fc.constantFrom(0.995, 0.998, 1, 1.002, 1.005)
 
 t.test(
-  'with clocks as good as assumed nobody is warned, nothing is called suspended, and nothing used for too long',
+  'clocks within the assumed drift cause no warning, no false suspension and no use past expiry',
   async () => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), rate, rate, (steps, own, cluster) => {
@@ -173,7 +175,7 @@ t.test(
 )
 
 t.test(
-  'whatever rate its clocks take on, a client that has renewed twice since then uses nothing for too long',
+  'after a clock rate change and two renewals, no grant is used past its expiry',
   async () => {
     fc.assert(
       fc.property(

@@ -1,4 +1,4 @@
-/** How work under a lease ends when things go wrong: losses are reported, and a frozen cluster delays nothing beyond its bound. */
+/** How work under a lease ends on failure: losses are reported, and a frozen cluster causes only a bounded delay. */
 import { type Client, LeaseLostError, type Work } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
@@ -81,7 +81,7 @@ t.test('renew() rejects if the lease is lost while the renewal is in flight', as
   }
 })
 
-/** `freeze` starts the stopwatch. */
+/** One way to end a lease. It calls `freeze` to partition the cluster and start the measurement. */
 type Ending = (client: Client, freeze: () => void) => Promise<unknown>
 
 const closing =

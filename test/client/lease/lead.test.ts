@@ -1,8 +1,8 @@
-/** Coming to a lease and going from it in order: withLease, transfer, handover, lead. */
+/** Orderly acquisition and release of a lease: withLease, transfer, handover and lead. */
 import { type Lease, NotTransferredError } from '@leasehold/client'
 import { claim, failure } from '../support/assertions.js'
 
-claim('withLease releases whatever happens', async (t, cluster) => {
+claim('withLease releases the lease whether the work returns or throws', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   let seen: Lease | null = null
   t.equal(
@@ -19,11 +19,11 @@ claim('withLease releases whatever happens', async (t, cluster) => {
     }),
     { message: 'the work broke' },
   )
-  t.ok(await client.tryAcquire('n'), 'and it is free again')
+  t.ok(await client.tryAcquire('n'), 'the lease is free again')
 })
 
 claim(
-  'a transfer goes to the one who waits under that name, and the giver has ended before it is sent',
+  'a transfer goes to the named waiter, and ends the local lease before the request is sent',
   async (t, cluster) => {
     const [a, b, c] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' }), cluster.client({ name: 'c' })]
     const lease = await a.acquire('n', { ttl: '5s' })
@@ -32,22 +32,22 @@ claim(
     const second = c.acquire('n', { wait: '1m', holder: 'c' })
     await cluster.advance(10)
     const giving = lease.transfer('c')
-    t.equal(lease.remainingMs(), 0, 'ended already')
+    t.equal(lease.remainingMs(), 0, 'ended synchronously')
     await cluster.until(giving)
     const next = await cluster.until(second)
     t.equal(next.holder, 'c')
     t.match(await cluster.until(failure(lease.transfer('c'))), { code: 'LEASE_LOST', reason: 'transferred' })
     const refused = (await cluster.until(failure(next.transfer('nobody')))) as NotTransferredError
     t.ok(refused instanceof NotTransferredError)
-    t.equal(next.remainingMs(), 0, 'the object that was to be handed over has ended')
-    t.ok(refused.kept.remainingMs() > 4_000, 'the grant was kept, as a new one')
+    t.equal(next.remainingMs(), 0, 'the original lease object has ended')
+    t.ok(refused.kept.remainingMs() > 4_000, 'the grant is kept in a new lease object')
     t.equal(refused.kept.token, next.token)
     await cluster.until(refused.kept.release())
     t.equal((await cluster.until(first)).holder, 'b')
   },
 )
 
-claim('a handover takes no new work, waits for the work in flight, then lets the next one in', async (t, cluster) => {
+claim('a handover rejects new work, drains work in flight, then releases the lease', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const lease = await a.acquire('n', { ttl: '10s' })
   const next = b.acquire('n', { wait: '1m' })
@@ -70,7 +70,7 @@ claim('a handover takes no new work, waits for the work in flight, then lets the
   t.ok(order.includes('handed over, drained: true'))
 })
 
-claim('a handover waits no longer than it was told to, and the signal of the work fires', async (t, cluster) => {
+claim("a handover stops waiting at the drain timeout and aborts the work's signal", async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '10s' })
   const stopped = lease.run(
@@ -109,7 +109,7 @@ claim(
   },
 )
 
-claim('a handover that is called off takes work again; asked twice, it is one', async (t, cluster) => {
+claim('an aborted handover accepts work again, and concurrent handovers are merged', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '10s' })
   const hold = lease.hold()
@@ -121,12 +121,12 @@ claim('a handover that is called off takes work again; asked twice, it is one', 
   lease.hold()[Symbol.dispose]()
   const [one, two] = [lease.handover({ drain: '5s' }), lease.handover({ drain: '1ms' })]
   await cluster.advance(1_000)
-  t.ok(lease.remainingMs() > 0, 'the first one goes on')
+  t.ok(lease.remainingMs() > 0, 'the first drain timeout applies')
   hold[Symbol.dispose]()
   t.same(await cluster.until(Promise.all([one, two])), [true, true])
 })
 
-claim('lead begins again when the lease is lost, and ends with the signal', async (t, cluster) => {
+claim('lead reacquires a lost lease, and ends when its signal aborts', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const operator = cluster.client({ name: 'operator' })
   const stop = new AbortController()

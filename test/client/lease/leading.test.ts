@@ -1,11 +1,11 @@
-/** What leaders get wrong: work that fails, forgets its verdict, goes on too long, or is told to stop. */
+/** Edge cases of lead and withLease: work that throws, returns no verdict, outlasts the lease or is aborted. */
 import { type Client, type LeadOptions, LeaseLostError, type Work } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { claim, failure } from '../support/assertions.js'
 import { error, FakeWorld } from '../support/fake.js'
 
-/** A claim about one client before an obliging member. */
+/** Declares a test with one client and a fake member that grants every request. */
 function faked(name: string, check: (t: Test, client: Client, world: FakeWorld) => Promise<void>): void {
   t.test(name, async (t) => {
     const world = new FakeWorld()
@@ -15,7 +15,7 @@ function faked(name: string, check: (t: Test, client: Client, world: FakeWorld) 
   })
 }
 
-faked('a signal that has fired is obeyed, also where nothing has to be waited for', async (t, client, world) => {
+faked('an already aborted signal rejects the call, even if it would not have to wait', async (t, client, world) => {
   const signal = AbortSignal.abort()
   const lease = await client.acquire('mine')
   await client.get('n', { maxAge: '1m' })
@@ -37,10 +37,10 @@ faked('a signal that has fired is obeyed, also where nothing has to be waited fo
     t.match(await failure(call()), { code: 'ABORTED', executed: 'no' }, name)
   await world.time.advance(10)
   t.equal(world.received.length, sent, 'nothing was sent')
-  t.ok(lease.remainingMs() > 0, 'and nothing has changed')
+  t.ok(lease.remainingMs() > 0, 'the lease is still held')
 })
 
-faked('a leader whose signal fires steps down after the round under way', async (t, client, world) => {
+faked('a leader whose signal aborts steps down after the current round', async (t, client, world) => {
   const stop = new AbortController()
   let rounds = 0
   const leading = failure(
@@ -55,7 +55,7 @@ faked('a leader whose signal fires steps down after the round under way', async 
 })
 
 faked(
-  'the signal of the work fires with that of the caller, and work that heeds it has not failed',
+  "the caller's signal aborts the work's signal, and the resulting rejection is not reported",
   async (t, client, world) => {
     const stop = new AbortController()
     const heard: unknown[] = []
@@ -71,7 +71,7 @@ faked(
   },
 )
 
-faked('work that throws is told of, where nobody listens as a warning', async (t, client, world) => {
+faked('without onError, an error thrown by the work is logged as a warning', async (t, client, world) => {
   let calls = 0
   const leading = client.lead('mailer', {}, async () => {
     if (++calls < 3) throw new Error('no such table: mails')
@@ -83,7 +83,7 @@ faked('work that throws is told of, where nobody listens as a warning', async (t
 })
 
 faked(
-  'work that forgets its verdict is called again at a bounded pace, and that is told once',
+  'work that returns no verdict is retried at a bounded rate, with one warning',
   async (t, client, world) => {
     let calls = 0
     const forgetful = async () => void calls++
@@ -110,7 +110,7 @@ const tight: readonly [string, LeadOptions, Work, boolean][] = [
   ],
 ]
 for (const [name, options, work, held] of tight) {
-  faked(`${name} does not make a busy loop`, async (t, client, world) => {
+  faked(`${name} does not cause a busy loop`, async (t, client, world) => {
     world.answer = (request) => {
       if (request.op !== OP.acquire) return world.obliging(request)
       return held ? error('LEASE_HELD', 'other', 5_000, null, false) : world.obliging(request)
@@ -120,13 +120,13 @@ for (const [name, options, work, held] of tight) {
     const leading = failure(client.lead('n', { ...options, signal: stop.signal }, work))
     await world.time.advance(20_000)
     const asked = world.got(OP.acquire).length
-    t.ok(asked > 15 && asked <= 41, `asked ${asked} times in 20 s`)
+    t.ok(asked > 15 && asked <= 41, `${asked} acquires in 20 s`)
     stop.abort()
     t.equal((await world.time.until(leading)).code, 'ABORTED')
   })
 }
 
-faked('who closes the client need not wait for the pause of a leader', async (t, client, world) => {
+faked("close() does not wait for a leader's backoff", async (t, client, world) => {
   const leading = failure(client.lead('n', { onError: () => {} }, () => Promise.reject(new Error('broken'))))
   await world.time.advance(120_000)
   const fromMs = world.time.nowMs
@@ -135,7 +135,7 @@ faked('who closes the client need not wait for the pause of a leader', async (t,
   t.ok(world.time.nowMs - fromMs < 100)
 })
 
-claim('who worked on after the lease was lost is told', async (t, cluster) => {
+claim('work that outlasts its lease is reported as LEASE_LOST', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const pause = (ms: number) => new Promise<void>((resolve) => void cluster.time.after(ms, resolve))
   const late = failure(client.withLease('n', { ttl: '500ms' }, () => pause(2_000)))
@@ -158,7 +158,7 @@ claim('who worked on after the lease was lost is told', async (t, cluster) => {
   t.ok(heard[0] instanceof LeaseLostError)
 })
 
-faked('work may give the lease back and want to lead again', async (t, client, world) => {
+faked("work may release the lease and return 'again'", async (t, client, world) => {
   const tokens: number[] = []
   const leading = client.lead('n', {}, async (lease) => {
     await lease.release()
@@ -168,7 +168,7 @@ faked('work may give the lease back and want to lead again', async (t, client, w
   t.same([tokens, world.warnings], [[1, 2, 3], []])
 })
 
-claim('who gave the lease back or passed it on himself is not told that it was lost', async (t, cluster) => {
+claim('a lease that the work released or transferred is not reported as lost', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   t.equal(await cluster.until(client.withLease('n', {}, (lease) => lease.release())), true)
   const next = other.acquire('n', { wait: '1m', holder: 'b' })

@@ -1,10 +1,10 @@
-/** The surface, against the server's own code in memory, under clocks that the test moves. */
+/** The public lease API, tested against an in-memory server in simulated time. */
 import { LeaseHeldError, LeaseLostError } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 
-claim('a lease is checked locally, renewed on use, and ends by itself', async (t, cluster) => {
+claim('a lease is checked locally, renewed on demand, and expires otherwise', async (t, cluster) => {
   const client = cluster.client({ name: 'a', holder: 'host-1' })
   const lease = await client.acquire('billing/leader', { ttl: '2s', meta: 'at 10.0.0.1' })
   t.match(lease, { name: 'billing/leader', token: 1, holder: 'host-1', ttlMs: 2_000, meta: 'at 10.0.0.1', lost: null })
@@ -12,7 +12,7 @@ claim('a lease is checked locally, renewed on use, and ends by itself', async (t
   lease.assert()
   lease.assert('1.9s')
   await cluster.advance(1_000)
-  t.throws(() => lease.assert(1_500), { name: 'LeaseLostError' }, 'less is left than is asked for')
+  t.throws(() => lease.assert(1_500), { name: 'LeaseLostError' }, 'less time is left than required')
   t.equal(lease.remainingMs(), 968)
   await cluster.until(lease.renew())
   t.ok(lease.remainingMs() > 1_960)
@@ -25,7 +25,7 @@ claim('a lease is checked locally, renewed on use, and ends by itself', async (t
 })
 
 claim(
-  'somebody else gets it only after it has ended; tryAcquire says null, acquire says by whom',
+  'a held lease is granted to no other client; tryAcquire returns null and acquire names the holder',
   async (t, cluster) => {
     const [a, b] = [cluster.client({ name: 'a', holder: 'host-1' }), cluster.client({ name: 'b' })]
     const lease = await a.acquire('n', { ttl: '5s', meta: 'here' })
@@ -35,18 +35,18 @@ claim(
     t.match(held, { code: 'LEASE_HELD', holder: 'host-1', meta: 'here', executed: 'yes', retryable: true })
     t.ok(held.remainingMs > 4_000)
     const timedOut = await cluster.until(failure(b.acquire('n', { wait: '1s' })))
-    t.equal(timedOut.code, 'LEASE_HELD', 'the wait is over')
+    t.equal(timedOut.code, 'LEASE_HELD', 'the wait timed out')
     const waiting = b.acquire('n', { wait: '10s' })
     await cluster.advance(100)
     t.equal(await cluster.until(lease.release()), true)
     t.equal(lease.lost, 'released')
     const next = await cluster.until(waiting)
     t.ok(next.token > lease.token)
-    t.equal(await cluster.until(lease.release()), true, 'a repeated release answers the same')
+    t.equal(await cluster.until(lease.release()), true, 'a repeated release returns the same result')
   },
 )
 
-claim('a suspended machine has lost its lease when it wakes, and knows why', async (t, cluster) => {
+claim("a lease that expires while the machine sleeps is lost as 'suspended'", async (t, cluster) => {
   const machine = cluster.machine()
   const client = cluster.client({ name: 'a', machine })
   const lease = await client.acquire('n', { ttl: '5s' })
@@ -56,7 +56,7 @@ claim('a suspended machine has lost its lease when it wakes, and knows why', asy
   t.equal(lease.lost, 'suspended')
 })
 
-claim('the signal of a lost lease fires when the machine wakes, though its timers stood still', async (t, cluster) => {
+claim('the lost signal fires when the machine wakes, although its timers were paused', async (t, cluster) => {
   const machine = cluster.machine()
   const client = cluster.client({ name: 'a', machine })
   const leases = await Promise.all(['n/1', 'n/2'].map((name) => client.acquire(name, { ttl: '30s' })))
@@ -70,7 +70,7 @@ claim('the signal of a lost lease fires when the machine wakes, though its timer
 })
 
 claim(
-  'a machine whose clocks all stood still has lost its lease once its wall clock is put right',
+  'a machine whose clocks all stopped loses its lease once the wall clock is corrected',
   async (t, cluster) => {
     const machine = cluster.machine()
     const client = cluster.client({ name: 'a', machine })
@@ -82,7 +82,7 @@ claim(
   },
 )
 
-claim('a lease outlives its client, and its signal still fires at its end', async (t, cluster) => {
+claim('a lease outlives its client, and its signal still fires on expiry', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '5s' })
   const signal = lease.lostSignal()
@@ -92,7 +92,7 @@ claim('a lease outlives its client, and its signal still fires at its end', asyn
   t.match(signal, { aborted: true, reason: { reason: 'expired' } })
 })
 
-claim('a wall clock set back costs a lease next to nothing', async (t, cluster) => {
+claim('setting the wall clock back barely shortens a lease', async (t, cluster) => {
   const machine = cluster.machine()
   const client = cluster.client({ name: 'a', machine })
   const lease = await client.acquire('n', { ttl: '5s' })
@@ -100,7 +100,7 @@ claim('a wall clock set back costs a lease next to nothing', async (t, cluster) 
   t.ok(lease.remainingMs() > 4_800 && lease.remainingMs() <= 4_923)
 })
 
-claim('a lease that nobody renews has expired, whatever fraction of a millisecond was left', async (t, cluster) => {
+claim("an unrenewed lease is lost as 'expired', even with a fraction of a millisecond left", async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   for (let i = 0; i < 20; i++) {
     const lease = await client.acquire(`n/${i}`, { ttl: 200 })
@@ -110,7 +110,7 @@ claim('a lease that nobody renews has expired, whatever fraction of a millisecon
 })
 
 claim(
-  'who wants more of a lease than a renewal brings is told so, and does not renew without end',
+  'ensure rejects a minimum that no renewal can provide instead of renewing forever',
   async (t, cluster) => {
     let frames = 0
     cluster.network.latencyMs = (direction) => {
@@ -130,7 +130,7 @@ claim(
   },
 )
 
-claim('a lease that could not be renewed was lost as unreachable', async (t, cluster) => {
+claim("a lease that cannot be renewed is lost as 'unreachable'", async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '3s' })
   cluster.partition()
@@ -139,10 +139,10 @@ claim('a lease that could not be renewed was lost as unreachable', async (t, clu
   t.match(thrown, { code: 'LEASE_LOST', reason: 'unreachable' })
   cluster.heal()
   await cluster.advance(100)
-  t.equal(lease.remainingMs(), 0, 'the late answer does not bring it back')
+  t.equal(lease.remainingMs(), 0, 'a late response does not restore the lease')
 })
 
-claim('a revoked lease is told at once', async (t, cluster) => {
+claim('the holder is notified of a revocation immediately', async (t, cluster) => {
   const [a, operator] = [cluster.client({ name: 'a' }), cluster.client({ name: 'operator' })]
   const lease = await a.acquire('n', { ttl: '1h' })
   const signal = lease.lostSignal()
@@ -154,13 +154,13 @@ claim('a revoked lease is told at once', async (t, cluster) => {
   t.equal(await operator.revoke('n'), null)
 })
 
-claim('ensure sends nothing while enough is left, renews alongside below half, and waits when it must', async (t) => {
+claim('ensure renews in the background below half the ttl, and waits only if it must', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const lease = await client.acquire('n', { ttl: '10s' })
   const renewals = () => world.got(OP.renew).length
   const first = lease.ensure('2s')
-  t.equal(first, lease.ensure('2s'), 'not even a promise is made')
+  t.equal(first, lease.ensure('2s'), 'the fast path allocates no promise')
   await first
   await world.time.advance(4_000)
   await lease.ensure('2s')
@@ -177,7 +177,7 @@ claim('ensure sends nothing while enough is left, renews alongside below half, a
   await world.time.advance(9_000)
   await Promise.all([lease.ensure('5s'), lease.ensure('6s'), lease.ensure('7s')])
   t.ok(lease.remainingMs() > 9_000)
-  t.equal(renewals(), 2, 'one renewal for all who wait')
+  t.equal(renewals(), 2, 'one renewal for all waiting callers')
   const asked = await failure(lease.ensure('10s'))
   t.match(asked, { code: 'INVALID_ARGUMENT', message: /9848 ms/ }, 'more than a renewal can give')
   await world.time.until(client.close())
@@ -192,7 +192,7 @@ claim('a restart of the member loses no lease', async (t, cluster) => {
   t.match(await cluster.until(client.get('n')), { token: lease.token, holder: lease.holder, state: 'held' })
 })
 
-claim('a lease is resumed by its token, and by no other', async (t, cluster) => {
+claim("resume accepts only the lease's fencing token", async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '7s' })
   const same = await cluster.until(client.resume('n', lease.token))
@@ -201,7 +201,7 @@ claim('a lease is resumed by its token, and by no other', async (t, cluster) => 
   t.match(await cluster.until(failure(client.resume('n', 99))), { code: 'LEASE_LOST', reason: 'unknown' })
 })
 
-claim('get can do with an older answer, and asks once for all who ask', async (t) => {
+claim('get serves cached results within maxAge and coalesces concurrent reads', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   world.answer = (request) =>
@@ -211,30 +211,30 @@ claim('get can do with an older answer, and asks once for all who ask', async (t
   const gets = () => world.got(OP.get).length
   t.match(await client.get('n'), { name: 'n', holder: 'h', token: 5, remainingMs: 8_000, waiters: 2 })
   await client.get('n')
-  t.equal(gets(), 2, 'by default it always asks')
+  t.equal(gets(), 2, 'the cache is not used by default')
   await world.time.advance(500)
-  t.match(await client.get('n', { maxAge: '1s' }), { remainingMs: 7_500 }, 'less its age')
+  t.match(await client.get('n', { maxAge: '1s' }), { remainingMs: 7_500 }, 'reduced by the age of the cache entry')
   t.equal(gets(), 2)
   await world.time.advance(600)
   await Promise.all([client.get('n', { maxAge: 500 }), client.get('n', { maxAge: 500 })])
   t.equal(gets(), 3)
   t.equal(await client.get('gone', { maxAge: '1h' }), null)
   t.equal(await client.get('gone', { maxAge: '1h' }), null)
-  t.equal(gets(), 4, 'that there is none is remembered, too')
+  t.equal(gets(), 4, 'a missing lease is cached too')
   await world.time.advance(1_100)
   await client.get('gone', { maxAge: '1h' })
-  t.equal(gets(), 5, 'for a second')
+  t.equal(gets(), 5, 'a missing lease is cached for only a second')
   world.answer = () => null
   t.match(
     await world.time.until(client.get('n', { maxAge: '1s', maxStale: '1m' })),
     { token: 5 },
-    'the cluster is away',
+    'a stale result is served while the cluster is unreachable',
   )
   t.equal((await world.time.until(failure(client.get('n', { maxAge: '1s', maxStale: '5s' })))).code, 'UNREACHABLE')
   await world.time.until(client.close())
 })
 
-claim('list and history come in pages', async (t, cluster) => {
+claim('list and history are paginated', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   for (const name of ['p/1', 'p/2', 'p/3', 'q/1']) await client.acquire(name)
   const first = await client.list({ prefix: 'p/', limit: 2 })
@@ -256,7 +256,7 @@ claim('list and history come in pages', async (t, cluster) => {
   t.match(ofOne, [{ type: 'granted', name: 'p/2', holder: client.holder, token: 2, seq: 2 }])
 })
 
-claim('a watch tells every change once, in order, through restarts, and resumes from a cursor', async (t, cluster) => {
+claim('a watch delivers each change once, in order, across restarts, and resumes from a cursor', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   await client.ready()
   const watch = client.watch({ prefix: 'w/' })
@@ -290,7 +290,7 @@ claim('a watch tells every change once, in order, through restarts, and resumes 
   t.equal((await cluster.until(failure(foreign.next()))).code, 'CURSOR_COMPACTED')
 })
 
-claim('a closed client fails what waits, cancels its waits, and takes nothing more', async (t, cluster) => {
+claim('close() fails pending calls, cancels waits and rejects new calls', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const lease = await a.acquire('n', { ttl: '1m' })
   const waiting = failure(b.acquire('n', { wait: '1m' }))
@@ -301,7 +301,7 @@ claim('a closed client fails what waits, cancels its waits, and takes nothing mo
   await cluster.until(b.close())
   t.equal((await waiting).code, 'CLOSED')
   t.equal((await watching).code, 'CLOSED')
-  t.match(await cluster.until(a.get('n')), { waiters: 0 }, 'its wait is given back, not just forgotten')
+  t.match(await cluster.until(a.get('n')), { waiters: 0 }, 'the wait is canceled on the server too')
   t.equal((await failure(b.acquire('x'))).code, 'CLOSED')
   t.ok(lease.remainingMs() > 0)
 })

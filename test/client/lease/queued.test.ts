@@ -1,11 +1,11 @@
-/** What is known of a request once it has stood in a queue, whatever the members say to it afterwards. */
+/** Once a request has been queued, no later rejection may make the client report it as not executed. */
 import { OP, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
 
 t.test(
-  'a refusal after QUEUED takes nothing back: it is asked for again, and never said not to be executed',
+  'a request rejected after QUEUED is retried, and never reported as not executed',
   async (t) => {
     for (const code of ['SHUTTING_DOWN', 'OVERLOADED'] as const) {
       const world = new FakeWorld()
@@ -32,7 +32,7 @@ t.test(
       await world.time.advance(3_000)
       const queued = last()
       world.answer = (request) => (request.op === OP.acquire ? error(code) : world.obliging(request))
-      // The patience with its place has just ended: the refusal comes to an attempt that is not the last one any more.
+      // The client has just timed out on the queued attempt, so the rejection is for a superseded attempt.
       await world.time.advance(10)
       refuse(queued)
       t.same([(await world.time.until(failed)).executed, world.got(OP.cancelWait).length], ['unknown', 1], code)

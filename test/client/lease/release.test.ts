@@ -1,11 +1,11 @@
-/** Giving up: what a holder gives back reaches the cluster, whatever answers were lost. */
+/** Releasing a lease: the release reaches the cluster even if responses are lost. */
 import type { Lease, NotTransferredError, WaitOptions } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 
-claim('a release that got no answer reaches the cluster when it is repeated, and by itself', async (t, cluster) => {
+claim('an unanswered release can be repeated, and is also retried in the background', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const ways: Record<string, (lease: Lease, options: WaitOptions) => Promise<unknown>> = {
     release: (lease, options) => lease.release(options),
@@ -28,21 +28,21 @@ claim('a release that got no answer reaches the cluster when it is repeated, and
   cluster.network.cut()
   cluster.heal()
   await cluster.advance(15_000)
-  t.equal(await cluster.until(other.get('n')), null, 'nobody had to ask again')
+  t.equal(await cluster.until(other.get('n')), null, 'released without another call')
 })
 
-claim('a lease that nobody took over can be released, in whichever object it is held', async (t, cluster) => {
+claim('after a failed transfer, the original lease object can still release the lease', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
   const lease = await client.acquire('n', { ttl: '10m' })
   const { kept } = (await failure(lease.transfer('nobody'))) as NotTransferredError
   t.ok(kept.remainingMs() > 0)
   const releasing = lease.release()
-  t.equal(kept.remainingMs(), 0, 'no object that stands for it may be used any more')
+  t.equal(kept.remainingMs(), 0, 'every object for the grant has ended')
   t.equal(await cluster.until(releasing), true)
   t.equal(await cluster.until(client.get('n')), null)
 })
 
-t.test('a transfer that got no answer may be repeated', async (t) => {
+t.test('an unanswered transfer can be repeated', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const lease = await client.acquire('n', { ttl: '10m' })
@@ -52,12 +52,12 @@ t.test('a transfer that got no answer may be repeated', async (t) => {
   await world.time.until(lease.transfer('b'))
   t.match(await failure(lease.transfer('b')), { code: 'LEASE_LOST', reason: 'transferred' })
   t.equal(await lease.release(), false)
-  t.equal(world.got(OP.release).length, 0, 'there is nothing to give back')
+  t.equal(world.got(OP.release).length, 0, 'there is nothing to release')
   await world.time.until(client.close())
 })
 
 claim(
-  'a client gives back what it holds when it is closed so, also over a connection that it has yet to make',
+  'close({ release: true }) releases held leases, reconnecting if necessary',
   async (t, cluster) => {
     const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
     const leases = await Promise.all(['1', '2'].map((name) => client.acquire(name, { ttl: '10m' })))
@@ -71,7 +71,7 @@ claim(
   },
 )
 
-claim('a client that gives back as it closes lets nobody in beside work that goes on', async (t, cluster) => {
+claim('close({ release: true }) does not release a lease while work still runs under it', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const going: Record<string, () => void> = {}
   const work = (name: string) => () => new Promise<'again'>((done) => (going[name] = () => done('again')))
@@ -86,22 +86,22 @@ claim('a client that gives back as it closes lets nobody in beside work that goe
 
   const signal = lease.lostSignal()
   const closed = client.close({ release: true })
-  t.ok(signal.aborted, 'the work is told')
+  t.ok(signal.aborted, 'the work is signaled')
   await cluster.advance(500)
-  t.same(await names(), ['late', 'lead', 'run', 'under'], 'what nobody works under is free at once')
+  t.same(await names(), ['late', 'lead', 'run', 'under'], 'the idle lease is released immediately')
   for (const name of ['lead', 'run', 'under']) going[name]!()
   t.match(await cluster.until(leading), { code: 'CLOSED' })
   await cluster.until(Promise.all([under, run]))
   t.same(await names(), ['late'])
   await cluster.until(closed)
-  t.same(await names(), ['late'], 'work that does not stop keeps its lease until that ends')
+  t.same(await names(), ['late'], 'work that does not stop keeps its lease until it expires')
   going.late!()
   await cluster.until(late.catch(() => {}))
   await cluster.advance(10_000)
   t.same(await names(), [])
 })
 
-claim('a client that is closed releases nothing by default, and its lost signals still fire', async (t, cluster) => {
+claim('close() releases nothing by default, and lost signals still fire', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const lease = await client.acquire('n', { ttl: '5s' })
   const signal = lease.lostSignal()

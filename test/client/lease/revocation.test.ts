@@ -1,9 +1,11 @@
-/** Hearing of an end: whoever listens to a lost signal hears within seconds what ended while his connection was gone. */
+/**
+ * Revocation tracking: a lost signal fires within seconds even if the lease ended while the client was disconnected.
+ */
 import { ERRORS, OK, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { FakeWorld } from '../support/fake.js'
 
-/** A client with a lease of an hour and nothing else to do; `ended`: the cluster revoked it. */
+/** Creates an idle client that holds a one-hour lease. `ended` returns whether the cluster has revoked it. */
 async function holding(ended: () => boolean) {
   const world = new FakeWorld()
   const client = world.client()
@@ -17,7 +19,7 @@ async function holding(ended: () => boolean) {
   return { world, client, lease }
 }
 
-t.test('a holder who listens hears of a revocation that fell into a gap of his connection', async (t) => {
+t.test('a lost signal fires for a revocation that happened while disconnected', async (t) => {
   let revoked = false
   const { world, client, lease } = await holding(() => revoked)
   const signal = lease.lostSignal()
@@ -33,11 +35,11 @@ t.test('a holder who listens hears of a revocation that fell into a gap of his c
   const { dials } = world
   world.network.cut()
   await world.time.advance(10_000)
-  t.equal(world.dials, dials, 'nobody listens any more, and no connection is kept')
+  t.equal(world.dials, dials, 'with no listener left, the client does not reconnect')
   await world.time.until(client.close())
 })
 
-t.test('a member that has fallen silent is noticed by a holder who listens', async (t) => {
+t.test('a client with a lost signal detects an unresponsive member', async (t) => {
   let revoked = false
   const { world, client, lease } = await holding(() => revoked)
   const signal = lease.lostSignal()
@@ -51,7 +53,7 @@ t.test('a member that has fallen silent is noticed by a holder who listens', asy
   await world.time.until(client.close())
 })
 
-t.test('a lease that still stands is not renewed by a new connection', async (t) => {
+t.test('reconnecting checks a held lease without renewing it', async (t) => {
   const { world, client, lease } = await holding(() => false)
   lease.lostSignal()
   for (let i = 0; i < 5; i++) {
@@ -65,7 +67,7 @@ t.test('a lease that still stands is not renewed by a new connection', async (t)
   await world.time.until(client.close())
 })
 
-t.test('who begins to listen hears what ended before, while nobody did', async (t) => {
+t.test('a lost signal fires for a revocation that happened before it was requested', async (t) => {
   let revoked = false
   const { world, client, lease } = await holding(() => revoked)
   world.network.cut()
@@ -78,7 +80,7 @@ t.test('who begins to listen hears what ended before, while nobody did', async (
   await world.time.until(client.close())
 })
 
-t.test('so does he whose client has made another connection meanwhile', async (t) => {
+t.test('a lost signal fires for an earlier revocation even if the client has since reconnected', async (t) => {
   let revoked = false
   const { world, client, lease } = await holding(() => revoked)
   world.network.cut()

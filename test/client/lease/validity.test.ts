@@ -1,10 +1,10 @@
-/** For how long a grant may be used: whatever time, sleep and people do to the clocks, never longer than the cluster keeps it. */
+/** Grant validity: despite drift, sleep and clock changes, a grant is never usable after the cluster expired it. */
 import { type Clocks, checkDrift, DIVERGENCE_MS, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
 import { ProtocolError } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
-/** True time, and the clocks of one machine in it. */
+/** Simulates real time and the clocks of one machine. */
 class Machine implements Clocks {
   trueMs = 0
   #awakeMs = 0
@@ -36,7 +36,7 @@ class Machine implements Clocks {
   }
 }
 
-t.test('validity takes drift and rounding off what the cluster said', async (t) => {
+t.test('validity is the ttl minus allowances for drift and rounding', async (t) => {
   t.equal(validityMs(10_000, 0.015), 9_848)
   t.equal(validityMs(100, 0.015), 96)
   t.equal(validityMs(1, 0.015), -2)
@@ -58,7 +58,7 @@ const look = fc.constant({ kind: 'look' as const })
 const send = fc.constant({ kind: 'send' as const })
 const forward = fc.record({ kind: fc.constant('set' as const), ms: fc.oneof(ms(200), ms(4e6)) })
 const shortSleep = fc.record({ kind: fc.constant('sleep' as const), ms: ms(300) })
-/** Longer than the coarsest uptime needs to tell. */
+/** A sleep long enough for the coarsest uptime clock to detect. */
 const longSleep = fc.record({
   kind: fc.constant('sleep' as const),
   ms: fc.double({ min: 2_500, max: 40_000, noNaN: true }),
@@ -66,14 +66,14 @@ const longSleep = fc.record({
 const back = fc.record({ kind: fc.constant('set' as const), ms: fc.oneof(ms(200), ms(4e6)).map((by) => -by) })
 const rates = fc.constantFrom(0.995, 0.9985, 1, 1.005)
 
-/** Runs the steps; at each look, no grant may be usable that the fastest cluster clock would have ended. */
+/** Runs the steps, checking after each that no grant is usable that the fastest cluster clock would have expired. */
 function neverLonger(steps: readonly Step[], rate: number, ttlMs: number, grainMs: number): void {
   const machine = new Machine(rate, grainMs)
   const timeline = new Timeline(machine)
   const grants: { mark: Mark; sentMs: number; lost: boolean }[] = []
   const look = () => {
     for (const grant of grants) {
-      // An object whose check failed is not looked at again: loss is sticky there.
+      // A lease never recovers from a failed check, so a lost grant is not checked again.
       if (grant.lost) continue
       const leftMs = timeline.leftMs(grant.mark, validityMs(ttlMs, 0.015))
       if (leftMs < 1) grant.lost = true
@@ -97,37 +97,37 @@ t.test('no interleaving of work, sleep and clocks set forward lengthens a grant'
   })
 })
 
-t.test('nor does a clock set back between sleeps, by whatever', async () => {
-  // What the machine cannot see is a short sleep and a clock set back by as much, both between two looks.
+t.test('setting the clock back by any amount between long sleeps does not lengthen a grant', async () => {
+  // Short sleeps are excluded: one is undetectable if the clock is set back by as much before the next reading.
   const steps = fc.array(fc.oneof(work, look, send, forward, longSleep, back), { maxLength: 40 })
   fc.assert(fc.property(steps, rates, fc.integer({ min: 100, max: 20_000 }), fc.constantFrom(10, 1_000), neverLonger), {
     numRuns: 1_500,
   })
 })
 
-t.test('planted: by the monotonic clock alone, a sleep would lengthen a grant', async (t) => {
+t.test('a sleep that the monotonic clock misses does not lengthen a grant', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
   machine.sleep(20_000)
-  t.ok(10_000 - (machine.monotonicMs() - mark.monotonicMs) > 0, 'that clock stood still')
+  t.ok(10_000 - (machine.monotonicMs() - mark.monotonicMs) > 0, 'the monotonic clock was paused')
   t.ok(timeline.leftMs(mark, 10_000) <= 0)
-  t.ok(timeline.suspended(mark, 10_000), 'and this is known to be why')
+  t.ok(timeline.suspended(mark, 10_000), 'the loss is attributed to suspension')
 })
 
-t.test('a wall clock set forward counts as time that has passed, whoever moved it', async (t) => {
+t.test('setting the wall clock forward counts as elapsed time', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
   machine.work(1_000)
   machine.setWall(61_000)
-  t.ok(timeline.leftMs(mark, 60_000) <= 0, 'a virtual machine that was paused is set right like this')
+  t.ok(timeline.leftMs(mark, 60_000) <= 0, 'this is how the clock of a paused VM is corrected')
   t.ok(timeline.suspended(mark, 60_000))
   machine.work(1_000)
-  t.ok(timeline.leftMs(timeline.mark(), 10_000) > 9_900, 'a later grant loses nothing')
+  t.ok(timeline.leftMs(timeline.mark(), 10_000) > 9_900, 'a later grant is not shortened')
 })
 
-t.test('a wall clock set back costs a grant next to nothing, and never gives it more', async (t) => {
+t.test('setting the wall clock back barely shortens a grant and never lengthens it', async (t) => {
   for (const byMs of [-3_600_000, -100, -60]) {
     const machine = new Machine()
     const timeline = new Timeline(machine)
@@ -138,17 +138,17 @@ t.test('a wall clock set back costs a grant next to nothing, and never gives it 
     t.ok(leftMs <= 9_000, `${byMs}: never more than is left`)
     t.ok(leftMs >= 9_000 - 2 * DIVERGENCE_MS, `${byMs}: ${leftMs} ms are left`)
     machine.work(1_000)
-    t.ok(timeline.leftMs(timeline.mark(), 10_000) > 9_900, 'a later grant loses nothing')
+    t.ok(timeline.leftMs(timeline.mark(), 10_000) > 9_900, 'a later grant is not shortened')
   }
 })
 
-t.test('where no clock can tell what one set back hides, what was granted before is lost', async (t) => {
+t.test('without an uptime clock, setting the wall clock back ends earlier grants', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
   machine.uptime = false
   machine.work(1_000)
-  t.ok(timeline.leftMs(mark, 10_000) > 8_900, 'nothing parts: nothing to settle')
+  t.ok(timeline.leftMs(mark, 10_000) > 8_900, 'the grant is valid while the clocks agree')
   machine.setWall(-3_600_000)
   t.ok(timeline.leftMs(mark, 10_000) <= 0)
   t.ok(timeline.suspended(mark, 10_000))
@@ -157,7 +157,7 @@ t.test('where no clock can tell what one set back hides, what was granted before
   t.ok(timeline.leftMs(later, 10_000) > 9_800)
 })
 
-t.test('nobody hears of a suspended machine where none was: clocks are corrected all the time', async () => {
+t.test('routine clock corrections are not reported as a suspension', async () => {
   const corrected = fc.record({
     kind: fc.constant('set' as const),
     ms: fc.double({ min: -100, max: 100, noNaN: true }),
@@ -185,7 +185,7 @@ t.test('nobody hears of a suspended machine where none was: clocks are corrected
   )
 })
 
-t.test('a grant that outlived a leap of time, and then ran out, has run out', async (t) => {
+t.test('a grant that survives a time jump and expires later is not reported as suspended', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
@@ -196,7 +196,7 @@ t.test('a grant that outlived a leap of time, and then ran out, has run out', as
   t.notOk(timeline.suspended(mark, 10_000))
 })
 
-t.test('a process that is held up between two clocks does not take them for parted', async (t) => {
+t.test('a delay between reading two clocks is not mistaken for divergence', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
@@ -209,11 +209,11 @@ t.test('a process that is held up between two clocks does not take them for part
   t.ok(timeline.leftMs(mark, 10_000) > 9_500)
   heldUp = 0
   t.equal(timeline.jumps, 0)
-  t.ok(timeline.leftMs(mark, 10_000) > 9_500, 'and none of it adds up')
+  t.ok(timeline.leftMs(mark, 10_000) > 9_500, 'the delays do not accumulate')
 })
 
 t.test(
-  'a sleep that a clock set back hides from the quick clocks is found by the uptime when next something is sent',
+  'a sleep hidden by setting the wall clock back is detected from the uptime at the next send',
   async (t) => {
     const machine = new Machine()
     const timeline = new Timeline(machine)
@@ -226,7 +226,7 @@ t.test(
   },
 )
 
-t.test('slow corrections of the wall clock never part the clocks', async (t) => {
+t.test('gradual wall clock corrections are not mistaken for divergence', async (t) => {
   const machine = new Machine()
   const timeline = new Timeline(machine)
   const first = timeline.mark()
@@ -236,5 +236,5 @@ t.test('slow corrections of the wall clock never part the clocks', async (t) => 
     timeline.mark()
   }
   const leftMs = timeline.leftMs(first, 4_000_000)
-  t.ok(leftMs <= 1_000_000 && leftMs > 1_000_000 - 300 * 5 - 2, `${leftMs}: what the corrections came to, no more`)
+  t.ok(leftMs <= 1_000_000 && leftMs > 1_000_000 - 300 * 5 - 2, `${leftMs}: shortened by at most the sum of the corrections`)
 })

@@ -1,4 +1,7 @@
-/** What a client computes between two maps when workers leave: the machine, the publisher and the client's map, in simulated time. */
+/**
+ * Shards that a client computes between two maps when workers leave. Runs the state machine, the publisher and the
+ * client's map state in simulated time.
+ */
 import { PoolMapState } from '@leasehold/client/internals'
 import {
   decodeMap,
@@ -31,7 +34,7 @@ function fleet(size: number, spec: Partial<PoolSpec> = {}): PoolFixture {
   return w
 }
 
-/** A client that has the pool's current map, and gets no other for nine seconds. */
+/** Creates a client that has the pool's current map and receives no other for nine seconds. */
 function watch(t: Test, w: PoolFixture, extended = true) {
   const clock = new VirtualClock()
   const state = new EmptyState()
@@ -56,7 +59,7 @@ function watch(t: Test, w: PoolFixture, extended = true) {
     clock.advance(1_000)
   }
   const shards = (options?: object) => new Map(TENANTS.map((tenant) => [tenant, ids(tenant, options)]))
-  /** Members of these earlier shards that lookback does not return. */
+  /** Returns the workers of the earlier shards that lookback omits. */
   const missed = (...earlier: Map<string, string[]>[]): string[] =>
     TENANTS.flatMap((tenant) => {
       const found = ids(tenant, { lookback: true })
@@ -100,7 +103,7 @@ for (const how of ['expire', 'are removed'] as const) {
   })
 }
 
-t.test('lookback keeps the stand-ins of workers that left and returned between two maps', async (t) => {
+t.test('lookback keeps the replacements of workers that left and returned between two maps', async (t) => {
   const w = fleet(32)
   const client = watch(t, w)
   const before = client.shards()

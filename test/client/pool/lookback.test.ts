@@ -1,4 +1,4 @@
-/** Lookback against recorded shardOf results, through the machine, the published frames and the client's table. */
+/** Checks lookback against recorded shardOf results, through the state machine, map frames and the client's table. */
 import assert from 'node:assert/strict'
 import { ShardCache, ShardTable } from '@leasehold/client/internals'
 import { appendHistory, decodeMap, encodeMap, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
@@ -77,7 +77,7 @@ t.test(
   },
 )
 
-t.test('once the window has passed, lookback is the shard again, without a new map', async (t) => {
+t.test('after the window has passed, lookback equals the shard without a new map', async (t) => {
   const spec = { lookbackMs: LOOKBACK_MS, settleMs: 0 }
   const w = new PoolFixture(spec)
   for (let i = 0; i < 12; i++) w.join(`w${i}`)

@@ -1,4 +1,4 @@
-/** Which maps and states a client takes, and what it makes of them. */
+/** Which map and state frames a client accepts, and the shards it computes from them. */
 import { PoolMapState, ShardTable, STALE_MS } from '@leasehold/client/internals'
 import {
   decodeMap,
@@ -18,7 +18,7 @@ const published = (map: PoolMap) => decodeMap(encodeMap(map, 10_000))
 const statesOf = (map: PoolMap) => decodeStates(encodeStates(map, encodeMap(map, 10_000)))
 const inState = (state: WorkerState) => (one: PoolWorker) => ({ ...one, state })
 
-t.test('a map never makes way for an older one, or an empty one, but for any of another cluster', async (t) => {
+t.test('older and empty maps are ignored, but a map from another cluster is accepted at any version', async (t) => {
   const held = new PoolMapState()
   t.equal(held.applyMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
   t.equal(held.current, null)
@@ -32,29 +32,29 @@ t.test('a map never makes way for an older one, or an empty one, but for any of 
   t.equal(held.current!.table.map.version, 3)
 })
 
-t.test('states belong to the map of their digest, never go back, and never leave nobody', async (t) => {
+t.test("states apply only if they match the map's digest, are newer, and leave at least one worker", async (t) => {
   const held = new PoolMapState()
   const map = poolMap({ clusterMs: 60_000 })
   held.applyMap(published(map), 'c1')
   t.equal(held.complete, false)
   const down = { ...map, workers: map.workers.with(2, worker(2, { state: WORKER.down })) }
   t.equal(held.applyStates(statesOf(poolMap({ version: 10 })), 0), false)
-  t.equal(held.complete, false, 'states of another map say nothing')
+  t.equal(held.complete, false, 'states of another map are ignored')
   t.equal(held.applyStates(statesOf(down), 1_000), true)
   t.equal(held.staleFromMs, 1_000 + STALE_MS)
-  t.equal(held.applyStates(statesOf(map), 2_000), false, 'time stood still')
-  t.equal(held.applyStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'a member that lags behind')
+  t.equal(held.applyStates(statesOf(map), 2_000), false, 'cluster time did not advance')
+  t.equal(held.applyStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'states from a lagging member')
   t.equal(held.current!.table.stateOf('w0002'), WORKER.down)
   t.equal(held.staleFromMs, 1_000 + STALE_MS)
   const gone = { ...map, clusterMs: 61_000, workers: map.workers.map(inState(WORKER.forgotten)) }
   t.equal(held.applyStates(statesOf(gone), 3_000), false)
   t.equal(held.current!.table.stateOf('w0001'), WORKER.up)
-  t.equal(held.staleFromMs, 3_000 + STALE_MS, 'the cluster is there')
+  t.equal(held.staleFromMs, 3_000 + STALE_MS, 'the frame still counts as contact with the cluster')
   held.applyMap(published({ ...map, version: 11, workers: workers(13) }), 'c1')
-  t.equal(held.current!.table.stateOf('w0002'), WORKER.down, 'a new map brings nobody back to life')
+  t.equal(held.current!.table.stateOf('w0002'), WORKER.down, 'a new map does not mark a down worker as up')
 })
 
-t.test('whatever comes in whatever order, the version of one cluster never goes back', async () => {
+t.test('the map version of one cluster never decreases, whatever the order of frames', async () => {
   const frame = fc.record({
     epoch: fc.integer({ min: 1, max: 3 }),
     version: fc.integer({ min: 1, max: 6 }),
@@ -85,7 +85,7 @@ const plain = (from: ShardTable, tenant: string) => from.shardOf(tenant, undefin
 const ids = (from: ShardTable, tenant: string, options?: object) =>
   from.shardOf(tenant, options, false, 60_000).workers.map(({ id }) => id)
 
-t.test('who is up comes first; where a whole shard is down, those who follow it in the deal take over', async (t) => {
+t.test('up workers come first, and if a whole shard is down, the next workers in the deal take over', async (t) => {
   const before = table(12, {})
   const [first, second] = ids(before, 'x') as [string, string]
   const without =
@@ -99,7 +99,7 @@ t.test('who is up comes first; where a whole shard is down, those who follow it 
   const others = plain(table(12, {}, without(first, second)), 'x').workers
   t.match(others, [{ state: 'up' }, { state: 'up' }])
   const hand = ids(table(12, { shardSize: 4, replacementsMax: 0 }), 'x')
-  t.same(new Set([first, second, ...others.map(({ id }) => id)]), new Set(hand), 'and nobody beyond them')
+  t.same(new Set([first, second, ...others.map(({ id }) => id)]), new Set(hand), 'no worker outside the hand is used')
   const all = plain(table(12, {}, without(...hand)), 'x').workers
   t.match(
     all,
@@ -107,7 +107,7 @@ t.test('who is up comes first; where a whole shard is down, those who follow it 
       { id: first, state: 'down' },
       { id: second, state: 'down' },
     ],
-    'where all are down, they are tried anyway',
+    'if the replacements are down too, the original shard is returned',
   )
   const small = ids(table(7, {}), 'x') as [string, string]
   t.match(
@@ -117,7 +117,7 @@ t.test('who is up comes first; where a whole shard is down, those who follow it 
   )
 })
 
-t.test('who was forgotten is in no shard; too few workers, or too few in a zone, are told of', async (t) => {
+t.test('forgotten workers are in no shard, and short or uneven shards are flagged', async (t) => {
   const forgotten = table(12, {}, (i) => (i % 2 ? WORKER.forgotten : WORKER.up))
   for (let i = 0; i < 50; i++) for (const id of ids(forgotten, `t${i}`)) t.equal(Number(id.slice(1)) % 2, 0)
   t.match(plain(table(1, {}), 'x'), { short: true, uneven: false })
@@ -127,7 +127,7 @@ t.test('who was forgotten is in no shard; too few workers, or too few in a zone,
   t.match(plain(lone, 'x'), { short: false, uneven: true })
 })
 
-t.test('layers are drawn apart, sizes lie within each other, and a lookback has whoever was there', async (t) => {
+t.test('layers are independent, smaller shards are prefixes, and lookback includes earlier workers', async (t) => {
   const pool = table(40, { lookbackMs: 10_000 })
   const tenants = Array.from({ length: 40 }, (_, i) => `t${i}`)
   t.ok(tenants.some((one) => ids(pool, one).join() !== ids(pool, one, { layer: 'cache' }).join()))
@@ -145,6 +145,6 @@ t.test('layers are drawn apart, sizes lie within each other, and a lookback has 
   t.not(moved.length, 0)
   const asked = (clusterMs: number) =>
     new Set(moved.map((tenant) => newcomer.shardOf(tenant, { lookback: true }, false, clusterMs).workers.length))
-  t.same(asked(60_000), new Set([3]), 'who had the place is asked too')
-  t.same(asked(65_001), new Set([2]), 'for so long')
+  t.same(asked(60_000), new Set([3]), 'the displaced worker is included')
+  t.same(asked(65_001), new Set([2]), 'only until the lookback window ends')
 })

@@ -1,4 +1,4 @@
-/** The maps of pools through members that come and go: scripted ones, so that each may say what a real one says only on a bad day. */
+/** Pool maps across member failures. The members are scripted, so they can send what real ones send only rarely. */
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { STALE_MS } from '@leasehold/client/internals'
@@ -8,7 +8,7 @@ import { poolMap, workers } from '../../support/pool-maps.js'
 import { error, type Received } from '../support/fake.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 
-/** Members that publish a map each. */
+/** Creates a client and a fake cluster in which each member publishes its own map. */
 function publishing(t: Test, count: number) {
   const cluster = new FakeCluster(count)
   const client = cluster.client()
@@ -32,7 +32,7 @@ function publishing(t: Test, count: number) {
       return [OK, maps.get(member)!.epoch]
     }
   }
-  /** What members do every second, as far as they can. */
+  /** Advances time, with each member publishing its map once a second. */
   const advance = async (seconds: number) => {
     for (let i = 0; i < seconds; i++) {
       for (const member of cluster.members) send(member)
@@ -42,7 +42,7 @@ function publishing(t: Test, count: number) {
   return { cluster, client, maps, send, advance, pool: client.pool('ingest') }
 }
 
-t.test('the next member is asked for the map at once, and one that lags behind takes nobody back', async (t) => {
+t.test("after a failover the watch resumes immediately, and a lagging member's map is ignored", async (t) => {
   const { cluster, pool, maps, advance } = publishing(t, 3)
   await cluster.time.until(pool.ready())
   const { used, unused } = cluster
@@ -55,13 +55,13 @@ t.test('the next member is asked for the map at once, and one that lags behind t
   t.equal(cluster.used.got(OP.poolWatch).length, 1)
   t.equal(pool.version, 12)
   await advance(STALE_MS / 1_000)
-  t.equal(pool.stale, true, 'nobody vouches for it')
+  t.equal(pool.stale, true, 'no member confirms the map')
   maps.set(cluster.used, poolMap({ version: 13 }))
   await advance(2)
   t.match(pool, { version: 13, stale: false })
 })
 
-t.test('a member that has gone silent is noticed, though nobody asks it for anything', async (t) => {
+t.test('a pool watch detects an unresponsive member without any request in flight', async (t) => {
   const { cluster, pool, advance } = publishing(t, 2)
   await cluster.time.until(pool.ready())
   const silent = cluster.used
@@ -71,7 +71,7 @@ t.test('a member that has gone silent is noticed, though nobody asks it for anyt
   t.equal(pool.stale, false)
 })
 
-t.test('what cannot be read is passed over: the connection and the last map stay', async (t) => {
+t.test('malformed frames are ignored, keeping the connection and the last map', async (t) => {
   const { cluster, pool, advance } = publishing(t, 1)
   await cluster.time.until(pool.ready())
   const [connection] = cluster.used.open
@@ -87,7 +87,7 @@ t.test('what cannot be read is passed over: the connection and the last map stay
   t.match(cluster.warnings, [/ignoring a malformed pool frame: .*cannot be read/])
 })
 
-t.test('where all members are of another cluster, its map is taken whatever its version; leases are not', async (t) => {
+t.test('if all members belong to another cluster, its map is accepted but lease calls fail', async (t) => {
   const { cluster, client, pool, maps, advance } = publishing(t, 2)
   await cluster.time.until(pool.ready())
   await advance(1)
@@ -103,7 +103,7 @@ t.test('where all members are of another cluster, its map is taken whatever its 
   t.equal(pool.version, 9)
   second.listening = true
   await advance(15)
-  t.equal(pool.version, 9, 'the other member may still be of the cluster that it was')
+  t.equal(pool.version, 9, 'the other member may still belong to the original cluster')
   first.listening = true
   await advance(20)
   t.match(pool, { version: 3, stale: false })
@@ -111,7 +111,7 @@ t.test('where all members are of another cluster, its map is taken whatever its 
   t.ok(cluster.warnings.some((warning) => /switching to its pool maps/.test(warning)))
 })
 
-t.test('shards that the cluster keeps are asked for once, by however many, and anew beside their use', async (t) => {
+t.test('concurrent lookups of an isolated shard are coalesced, and refreshed in the background', async (t) => {
   const { cluster, pool, maps, advance } = publishing(t, 1)
   const [member] = cluster.members as [FakeMember]
   maps.set(member, poolMap({ spec: { class: 'isolated' } }))
@@ -127,13 +127,13 @@ t.test('shards that the cluster keeps are asked for once, by however many, and a
   t.equal(asked(), 1)
   workers = ['w0003', 'w0004']
   await advance(11)
-  t.match(await pool.find('a'), { workers: [{ id: 'w0001' }, {}] }, 'nobody waits for it')
+  t.match(await pool.find('a'), { workers: [{ id: 'w0001' }, {}] }, 'the caller does not wait for the refresh')
   await cluster.time.advance(10)
   t.match(await pool.find('a'), { workers: [{ id: 'w0003' }, {}] })
   t.equal(asked(), 2)
 })
 
-t.test('a pool that is gone is looked for now and then, and a refused watch is no reason to forget', async (t) => {
+t.test('the watch of a deleted pool is retried periodically, and the last map is kept', async (t) => {
   const { cluster, pool, advance } = publishing(t, 1)
   await cluster.time.until(pool.ready())
   const member = cluster.used
@@ -151,7 +151,7 @@ t.test('a pool that is gone is looked for now and then, and a refused watch is n
 })
 
 t.test(
-  'a file that is damaged, of another layout or of another pool is passed over, and an operator hears of it',
+  'a map file that is corrupt, has another layout or is for another pool is ignored with a warning',
   async (t) => {
     const file = `${t.testdir()}/map`
     const { cluster, client, pool, advance } = publishing(t, 1)
@@ -184,7 +184,7 @@ t.test(
 )
 
 t.test(
-  'who watches a pool goes back to the member that it began with once that serves again, each at his own time',
+  'pool watchers return to their original member, at staggered times, once it recovers',
   async (t) => {
     const { cluster, client, pool, send } = publishing(t, 3)
     await cluster.time.until(pool.ready())
@@ -197,14 +197,14 @@ t.test(
       await cluster.time.advance(60_000)
       return home.open.length
     }
-    for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'nobody moves while all serve')
+    for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'no client moves while all members are healthy')
     home.kill()
     for (let i = 0; i < 12; i++) await minute()
     t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
     home.listening = true
     const back: number[] = []
     for (let i = 0; i < 11; i++) back.push(await minute())
-    t.equal(back.at(-1), before, 'those that began there')
+    t.equal(back.at(-1), before, 'all of its original clients are back')
     t.ok(new Set(back).size >= 4, back.join())
     t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
     t.equal(await cluster.time.until(client.get('a')), null)
@@ -212,7 +212,7 @@ t.test(
   },
 )
 
-t.test('those who only watch come back little by little; who waits for an answer does at once', async (t) => {
+t.test('watchers reconnect gradually, but a client with a pending request reconnects immediately', async (t) => {
   const { cluster, client, pool } = publishing(t, 1)
   const others = Array.from({ length: 50 }, () => cluster.client())
   await cluster.time.until(Promise.all([pool, ...others.map((one) => one.pool('ingest'))].map((one) => one.ready())))
@@ -239,7 +239,7 @@ t.test('those who only watch come back little by little; who waits for an answer
   await Promise.all(others.map((one) => one.close()))
 })
 
-t.test('who watches none stays with the member that serves', async (t) => {
+t.test('a client that watches no pool stays with its current member', async (t) => {
   const { cluster, client } = publishing(t, 3)
   await cluster.time.until(client.get('a'))
   const home = cluster.used

@@ -1,18 +1,18 @@
-/** Routing by a pool's map, against the server's own code in memory, under clocks that the test moves. */
+/** Routing by a pool's map, tested against an in-memory server in simulated time. */
 import type { Client, Pool, PoolChange, PoolWorker } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { claim, failure } from '../support/assertions.js'
 
 const TENANTS = Array.from({ length: 50 }, (_, i) => `tenant-${i}`)
 
-/** Workers w0, w1 ... that have joined, in three zones; they check in when told to. */
+/** Creates the pool and joins workers w0, w1, ... across three zones. They do not check in on their own. */
 async function staffed(cluster: TestCluster, client: Client, count: number, spec = {}): Promise<PoolWorker[]> {
   await cluster.until(client.setPool('ingest', { shardSize: 2, settleMs: 0, forgetMs: 5_000, ...spec }))
   const joins = Array.from({ length: count }, (_, i) => client.pool('ingest').join(`w${i}`, { zone: 'abc'[i % 3]! }))
   return cluster.until(Promise.all(joins))
 }
 
-/** Lets time pass while these work on. */
+/** Advances time while the given workers check in once a second. */
 async function work(cluster: TestCluster, workers: readonly PoolWorker[], seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     for (const worker of workers) worker.checkIn()
@@ -23,7 +23,7 @@ async function work(cluster: TestCluster, workers: readonly PoolWorker[], second
 const idsOf = (pool: Pool, tenant: string) => pool.shardOf(tenant).workers.map(({ id }) => id)
 const routes = (pool: Pool): string[] => TENANTS.map((tenant) => idsOf(pool, tenant).join())
 
-claim('a tenant has the same workers at every client, and as the cluster says', async (t, cluster) => {
+claim('every client computes the same shard for a tenant', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   await staffed(cluster, a, 7)
   const [one, other] = [a.pool('ingest'), b.pool('ingest')]
@@ -41,7 +41,7 @@ claim('a tenant has the same workers at every client, and as the cluster says', 
 })
 
 claim(
-  'a worker that stops checking in is tried last, then by nobody, and its work goes on elsewhere',
+  'a worker that stops checking in is ordered last, then replaced',
   async (t, cluster) => {
     const client = cluster.client()
     const workers = await staffed(cluster, client, 12)
@@ -62,7 +62,7 @@ claim(
   },
 )
 
-claim('an hour without the cluster changes no route, and everybody knows that it is away', async (t, cluster) => {
+claim('a one-hour outage changes no route and marks the map as stale', async (t, cluster) => {
   const client = cluster.client()
   const workers = await staffed(cluster, client, 9)
   const pool = client.pool('ingest')
@@ -74,12 +74,12 @@ claim('an hour without the cluster changes no route, and everybody knows that it
   t.equal(pool.stale, false)
   await cluster.stop()
   await cluster.advance(4_000)
-  t.equal(pool.stale, false, 'a change of leader is no outage')
+  t.equal(pool.stale, false, 'a gap as short as a leader election does not make the map stale')
   await cluster.advance(3_600_000)
   t.same(routes(pool), before)
   t.match(pool.shardOf('x'), { stale: true, version })
   await cluster.start()
-  // Who only watches does not come back at the same moment as all others.
+  // Clients that only watch reconnect after a random delay.
   for (let ms = 0; pool.stale && ms < 15_000; ms += 100) await cluster.advance(100)
   t.match(pool, { stale: false, version })
   t.same(changes.slice(0, 3), ['workers', 'stale', 'fresh'])
@@ -89,7 +89,7 @@ claim('an hour without the cluster changes no route, and everybody knows that it
   t.equal(changes.length, count)
 })
 
-claim('a map that is kept in a file is used where the cluster is away from the start', async (t, cluster) => {
+claim('a map file is used if the cluster is down at startup', async (t, cluster) => {
   const file = `${t.testdir()}/ingest.map`
   const first = cluster.client()
   const workers = await staffed(cluster, first, 12)
@@ -102,14 +102,14 @@ claim('a map that is kept in a file is used where the cluster is away from the s
   await cluster.stop()
   const second = cluster.client().pool('ingest', { file })
   await second.ready()
-  t.same(routes(second), before, 'with those who had been forgotten')
+  t.same(routes(second), before, 'forgotten workers stay forgotten')
   t.ok(second.stale)
   await cluster.start()
   await cluster.advance(2_000)
   t.match(second, { stale: false, version: pool.version })
 })
 
-claim('who waits for a map hears why there is none', async (t, cluster) => {
+claim('ready() reports why there is no map', async (t, cluster) => {
   const client = cluster.client()
   t.match(await cluster.until(failure(client.pool('nobody').ready())), { code: 'POOL_NOT_FOUND' })
   await cluster.until(client.setPool('empty'))
@@ -123,7 +123,7 @@ claim('who waits for a map hears why there is none', async (t, cluster) => {
   t.match(await failure(empty.ready()), { code: 'CLOSED' })
 })
 
-claim('who waits for a pool that is made only now has its map at once', async (t, cluster) => {
+claim('ready() resolves promptly for a pool that has just been created', async (t, cluster) => {
   const client = cluster.client()
   const pools = Array.from({ length: 10 }, (_, i) => client.pool(`late/${i}`))
   for (const pool of pools) t.match(await cluster.until(failure(pool.ready())), { code: 'POOL_NOT_FOUND' })
@@ -135,7 +135,7 @@ claim('who waits for a pool that is made only now has its map at once', async (t
   for (const pool of pools) t.same(idsOf(pool, 'x'), ['w1'])
 })
 
-claim('a lookback is yes or no, and never passes for a shard without one', async (t, cluster) => {
+claim('the lookback option must be a boolean, and false is the default', async (t, cluster) => {
   const client = cluster.client()
   await staffed(cluster, client, 3, { lookbackMs: 60_000 })
   const pool = client.pool('ingest')
@@ -145,7 +145,7 @@ claim('a lookback is yes or no, and never passes for a shard without one', async
   t.equal(pool.shardOf('x', { lookback: false }), pool.shardOf('x', {}))
 })
 
-claim('a pool that is deleted is told of, and its last map is used on until there is a new one', async (t, cluster) => {
+claim('a deleted pool is reported, and its last map is used until there is a new one', async (t, cluster) => {
   const client = cluster.client()
   await staffed(cluster, client, 6)
   const pool = client.pool('ingest')

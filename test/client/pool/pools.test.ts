@@ -1,7 +1,7 @@
-/** Pools as such through the library, against the server's own code in memory: what an operator's program sees. */
+/** Pool administration through the client, tested against an in-memory server. */
 import { claim, failure } from '../support/assertions.js'
 
-claim('a pool is made, changed for the version that was read, listed and deleted', async (t, cluster) => {
+claim('a pool is created, updated conditionally, listed and deleted', async (t, cluster) => {
   const client = cluster.client()
   const version = await cluster.until(client.setPool('ingest', { shardSize: 3 }, { ifVersion: 0 }))
   t.match(await cluster.until(client.getPool('ingest')), {
@@ -37,7 +37,7 @@ claim('a pool is made, changed for the version that was read, listed and deleted
   t.match(await failure(client.setPool('x', { size: 4 } as never)), { code: 'INVALID_ARGUMENT', message: /size/ })
 })
 
-claim('a watch and a history tell of pools where they are asked to', async (t, cluster) => {
+claim('watch and history include pool events only on request', async (t, cluster) => {
   const client = cluster.client()
   const [some, all] = [client.watch(), client.watch({ pools: true })]
   const [first, second] = [some.next(), all.next()]

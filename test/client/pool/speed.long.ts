@@ -1,10 +1,12 @@
-/** What it costs to ask where a tenant's requests go: it stands in front of every one of them. Of several rounds the best counts, since others use the machine. */
+/**
+ * Measures shardOf, which runs on every tenant request. Uses the best of several rounds because the machine is shared.
+ */
 import { createTestCluster } from '@leasehold/client/testing'
 import t from 'tap'
 
 const ROUNDS = 15
 
-/** Nanoseconds for one, in the best round. */
+/** Returns the nanoseconds per call in the fastest round. */
 function best(times: number, work: (i: number) => void): number {
   let least = Number.POSITIVE_INFINITY
   for (let round = 0; round < ROUNDS; round++) {
@@ -16,7 +18,7 @@ function best(times: number, work: (i: number) => void): number {
 }
 
 t.test(
-  'a shard costs no more than six looks at the clock, and one that is new less than 20 us of 100 workers',
+  'a cached shard costs at most six clock reads, and an uncached one at most 20 us with 100 workers',
   async (t) => {
     await using cluster = await createTestCluster()
     const client = cluster.client()
@@ -30,10 +32,10 @@ t.test(
     const cached = best(200_000, (i) => pool.shardOf(tenants[i % tenants.length]!))
     const fresh = best(5_000, (i) => pool.shardOf(`new-${i}`))
     t.comment(
-      `${clock.toFixed(0)} ns to look at the clock, ${cached.toFixed(0)} ns for a shard, ${fresh.toFixed(0)} ns for a new one`,
+      `${clock.toFixed(0)} ns per clock read, ${cached.toFixed(0)} ns per cached shard, ${fresh.toFixed(0)} ns per uncached shard`,
     )
     t.ok(cached <= 6 * clock, `${cached} ns`)
-    // A machine that is busy, or slow, takes longer for both.
+    // Scale the limit with the cost of a clock read, to allow for a busy or slow machine.
     t.ok(fresh <= Math.max(20_000, 300 * clock), `${fresh} ns`)
   },
 )

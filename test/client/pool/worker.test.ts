@@ -1,11 +1,11 @@
-/** Workers of a pool in their own hands: leases on their ids, under clocks that the test moves. */
+/** Pool workers, each of which holds a lease on its ID, tested in simulated time. */
 import { ERRORS, hasPoolExtension, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 import { claim, failure } from '../support/assertions.js'
 
 const NOBODY: Recipient = { reply: () => {}, flush: () => {} }
 
-claim('a worker is one for as long as it checks in from its own loop', async (t, cluster) => {
+claim('a worker stays up for as long as it checks in', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setPool('ingest', { settleMs: 0 }))
   const pool = client.pool('ingest')
@@ -26,11 +26,11 @@ claim('a worker is one for as long as it checks in from its own loop', async (t,
   t.match(await cluster.until(client.getPool('ingest')), { up: 0, down: 1 })
   const again = await cluster.until(pool.join('w1'))
   t.ok(again.token > worker.token)
-  t.throws(() => worker.checkIn(), { code: 'LEASE_LOST' }, 'what is lost never comes back')
+  t.throws(() => worker.checkIn(), { code: 'LEASE_LOST' }, 'a lost worker stays lost')
   again.checkIn()
 })
 
-claim('checking in says nothing to the cluster while there is time', async (t, cluster) => {
+claim('checkIn sends nothing while more than half the ttl remains', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setPool('ingest', { settleMs: 0 }))
   const worker = await cluster.until(client.pool('ingest').join('w1', { ttl: '10s' }))
@@ -49,7 +49,7 @@ claim('checking in says nothing to the cluster while there is time', async (t, c
   t.ok(worker.remainingMs() > 9_000, 'below half of the ttl it is renewed')
 })
 
-claim('a second process under an id is refused, or waits until the first one is gone', async (t, cluster) => {
+claim('a second join with the same ID is rejected, or waits until the first worker is gone', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   await cluster.until(a.setPool('ingest', { settleMs: 0 }))
   const first = await cluster.until(a.pool('ingest').join('w1', { ttl: '10s' }))
@@ -68,14 +68,14 @@ claim('a second process under an id is refused, or waits until the first one is 
   t.match(await cluster.until(gives), { code: 'ABORTED' })
 })
 
-claim('who leaves has no more work, and closing the client makes its workers leave', async (t, cluster) => {
+claim('a worker that leaves gets no more work, and close({ release: true }) makes workers leave', async (t, cluster) => {
   const [client, other] = [cluster.client(), cluster.client({ name: 'other' })]
   await cluster.until(client.setPool('ingest', { settleMs: 0, shardSize: 1 }))
   const pool = client.pool('ingest')
   const [one, two] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2'), pool.join('w3')]))
   await cluster.until(pool.ready())
   t.equal(await cluster.until(one.leave()), true)
-  t.equal(await cluster.until(one.leave()), true, 'the same answer')
+  t.equal(await cluster.until(one.leave()), true, 'a repeated leave returns the same result')
   t.match(one, { lost: 'released' })
   await cluster.advance(2_100)
   for (let i = 0; i < 20; i++) t.not(pool.shardOf(`t${i}`).workers[0]!.id, 'w1')
@@ -89,7 +89,7 @@ claim('who leaves has no more work, and closing the client makes its workers lea
   t.match(await cluster.until(other.getPool('ingest')), { up: 0, down: 1 }, 'the last one stays in the map')
 })
 
-claim('a worker whose pool was deleted hears that, whatever it does next', async (t, cluster) => {
+claim('a worker learns that its pool was deleted', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setPool('ingest', { settleMs: 0 }))
   const [one, two] = await cluster.until(
@@ -98,10 +98,10 @@ claim('a worker whose pool was deleted hears that, whatever it does next', async
   await cluster.until(client.deletePool('ingest'))
   await cluster.advance(100)
   t.throws(() => one!.checkIn(), { code: 'LEASE_LOST', reason: 'deleted', message: /w1 .* Its pool was deleted/ })
-  t.equal(await cluster.until(two!.leave()), false, 'it had none any more')
+  t.equal(await cluster.until(two!.leave()), false, 'its lease had already ended')
 })
 
-claim('a worker that cannot join hears why', async (t, cluster) => {
+claim('a failed join reports the reason', async (t, cluster) => {
   const client = cluster.client()
   t.match(await cluster.until(failure(client.pool('nobody').join('w1'))), { code: 'POOL_NOT_FOUND' })
   await cluster.until(client.setPool('ingest', { workersMax: 4, workerBytesMax: 4 }))
@@ -185,7 +185,7 @@ for (const connected of [true, false]) {
 }
 
 claim(
-  'a cluster that is not upgraded yet gets a plain leave, and refuses an early rejoin as before',
+  'a cluster that is not upgraded yet gets a plain leave, and rejects an early rejoin',
   async (t, cluster) => {
     const client = cluster.client()
     const { replica } = cluster.member!
@@ -200,7 +200,7 @@ claim(
     const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '20s' })]))
     await cluster.until(disposed[Symbol.asyncDispose]())
     t.match(await cluster.until(client.getPool('ingest')), { up: 1, forgotten: 0 })
-    // The client gives its grant up slightly before the cluster does.
+    // The grant expires on the client slightly before it does on the cluster.
     await cluster.advance(lost.remainingMs() + 1)
     t.match(await cluster.until(failure(pool.join('w2'))), { code: 'LEASE_HELD' })
   },

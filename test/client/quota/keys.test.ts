@@ -1,4 +1,4 @@
-/** One key of a quota, from the client: what is left, a fresh start, and work whose cost is known only afterwards. */
+/** Per-key quotas through the client: reading and resetting a key, plans, and reserving tokens to settle later. */
 import { claim } from '../support/assertions.js'
 
 const DAY = { bandwidths: [{ tokens: 1_000, perMs: 86_400_000 }], perKey: true }
@@ -26,7 +26,7 @@ claim('a plan is chosen with each request', async (t, cluster) => {
   t.match(await cluster.until(reserved.settle(1)), { remaining: 9, limit: 10 })
 })
 
-claim('a key is given a plan of its own', async (t, cluster) => {
+claim('a plan can be assigned to a key', async (t, cluster) => {
   const client = cluster.client()
   const plans = { pro: { bandwidths: [{ tokens: 5_000, perMs: 86_400_000 }] } }
   await cluster.until(client.setQuota('q', { ...DAY, plans }))
@@ -38,7 +38,7 @@ claim('a key is given a plan of its own', async (t, cluster) => {
   t.match(await cluster.until(client.getKey('q', 'acme')), { remaining: 0, limit: 1_000 })
 })
 
-claim('work takes what it may need, and pays what it has cost, once', async (t, cluster) => {
+claim('a reservation takes the estimated cost and settles the actual cost once', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('q', DAY))
   const quota = client.quota('q')
@@ -49,20 +49,20 @@ claim('work takes what it may need, and pays what it has cost, once', async (t, 
   )
   t.match(await cluster.until(denied), { code: 'QUOTA_EXCEEDED', retryAfterMs: Number })
   t.match(await cluster.until(reserved.settle(100)), { remaining: 900 })
-  t.match(await cluster.until(reserved.settle(100)), { remaining: 900 }, 'as it was')
+  t.match(await cluster.until(reserved.settle(100)), { remaining: 900 }, 'a repeated settle changes nothing')
   const more = await cluster.until(quota.reserve(100, { key: 'acme' }))
-  t.match(await cluster.until(more.settle(1_500)), { remaining: 0 }, 'what it needed beyond is owed')
+  t.match(await cluster.until(more.settle(1_500)), { remaining: 0 }, 'cost beyond the reservation becomes debt')
   await t.rejects(more.settle(-1), { code: 'INVALID_ARGUMENT' })
 })
 
-claim('whoever takes from a limit by key without naming one hears how it is done', async (t, cluster) => {
+claim('take() on a per-key quota fails with a hint to use admit(name, key)', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('q', DAY))
   const refused = client.quota('q').take(1)
   await t.rejects(cluster.until(refused), { code: 'INVALID_ARGUMENT', message: /admit\(name, key\)/ })
 })
 
-claim('whoever reserves without a key hears what is missing', async (t, cluster) => {
+claim('reserve() without a key fails with a hint to pass one', async (t, cluster) => {
   const quota = cluster.client().quota('q') as unknown as {
     reserve(tokens: number, options?: object): Promise<unknown>
   }
@@ -70,7 +70,7 @@ claim('whoever reserves without a key hears what is missing', async (t, cluster)
     await t.rejects(quota.reserve(5, options), { code: 'INVALID_ARGUMENT', message: /reserve\(5, \{ key \}\)/ })
 })
 
-claim('where a quota lets pass without tokens, all of the cost counts', async (t, cluster) => {
+claim('if a shadow quota admits a reservation without tokens, settle charges the full cost', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('q', { ...DAY, shadow: true }))
   await cluster.until(client.admit('q', 'acme', 900))

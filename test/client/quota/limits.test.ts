@@ -1,4 +1,4 @@
-/** Limits as their users meet them: what is there is given, waits are as long as they have to be, and changes are heard of while a limit is used. */
+/** Quota behavior that users rely on: available tokens are granted, waits are minimal, and changes apply during use. */
 import { type Admission, type Client, NeverAdmittedError, type Quota } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import type { Test } from 'tap'
@@ -15,7 +15,7 @@ async function set(cluster: TestCluster, client: Client, name: string, tokens: n
   await cluster.until(client.setQuota(name, { bandwidths: [{ tokens, perMs }], ...more }))
 }
 
-claim('of a fresh limit one half is taken, and a moment later the other', async (t, cluster) => {
+claim('both halves of a new quota can be taken in quick succession', async (t, cluster) => {
   const client = cluster.client()
   for (const perMs of [HOUR, 1_000]) {
     for (let ms = 0; ms <= 60; ms += 5) {
@@ -28,17 +28,17 @@ claim('of a fresh limit one half is taken, and a moment later the other', async 
   }
 })
 
-claim('with two bandwidths the one that lacks tokens says how long to wait', async (t, cluster) => {
+claim('with two bandwidths, the exhausted one determines retryAfterMs', async (t, cluster) => {
   const client = cluster.client()
   const minute = { tokens: 100, perMs: 60_000 }
   await cluster.until(client.setQuota('api', { bandwidths: [minute, { tokens: 10_000, perMs: 24 * HOUR }] }))
   await cluster.until(client.admit('api', null, 100))
   const { retryAfterMs } = denied(t, await cluster.until(client.admit('api')))
-  t.ok(retryAfterMs > 500 && retryAfterMs < 800, `${retryAfterMs} ms: one flows in each 603`)
+  t.ok(retryAfterMs > 500 && retryAfterMs < 800, `${retryAfterMs} ms: one token is refilled every 603 ms`)
   t.match(await cluster.until(client.quota('api').take(3, { timeout: '5s' })), { taken: 3 })
 })
 
-claim('of several limits the answer names the one that is used up', async (t, cluster) => {
+claim('takeAll names the quota that is exhausted', async (t, cluster) => {
   const client = cluster.client()
   await set(cluster, client, 'much', 100, HOUR)
   await set(cluster, client, 'little', 2, HOUR)
@@ -48,7 +48,7 @@ claim('of several limits the answer names the one that is used up', async (t, cl
   t.same([quota, limit, remaining], ['little', 2, 0])
 })
 
-/** Somebody asks every 20 ms; how many were let in, by which right or why not. */
+/** Calls tryTake every 20 ms for `ms`. Returns the count of each outcome (`how` or `reason`). */
 async function used(cluster: TestCluster, quota: Quota, ms: number): Promise<Record<string, number>> {
   const seen: Record<string, number> = {}
   for (let at = 0; at < ms; at += 20) {
@@ -61,7 +61,7 @@ async function used(cluster: TestCluster, quota: Quota, ms: number): Promise<Rec
 }
 
 claim(
-  'a limit that is lowered while it is used, here or above, admits what it admits from then on',
+  'lowering a quota or its parent takes effect while the quota is in use',
   async (t, cluster) => {
     const client = cluster.client()
     await set(cluster, client, 'all', 1_000, 1_000)
@@ -76,12 +76,12 @@ claim(
     await set(cluster, client, 'all', 5, 1_000)
     await used(cluster, quota, 1_000)
     const above = (await used(cluster, quota, 4_000)).exact!
-    t.ok(above >= 17 && above <= 25, `${above} in 4 s, of 5 a second above it`)
+    t.ok(above >= 17 && above <= 25, `${above} in 4 s, with a parent limit of 5 a second`)
     t.match(await cluster.until(failure(quota.take(6))), { code: 'INVALID_ARGUMENT', cost: 6, limit: 5 })
   },
 )
 
-claim('a limit that was raised is heard of by who asks for more, and by who waits', async (t, cluster) => {
+claim('raising a quota takes effect for larger takes and for waiting takes', async (t, cluster) => {
   const client = cluster.client()
   const quota = client.quota('api')
   await set(cluster, client, 'api', 10, HOUR)
@@ -98,7 +98,7 @@ claim('a limit that was raised is heard of by who asks for more, and by who wait
 })
 
 claim(
-  'who asks for more than there can be hears so, with cost and limit; others who wait are served',
+  'a cost above the limit is rejected with cost and limit, and other waiters are served',
   async (t, cluster) => {
     const client = cluster.client()
     await set(cluster, client, 'api', 5, 1_000)
@@ -111,17 +111,17 @@ claim(
     t.match(await cluster.until(failure(client.admit('api', null, 8))), { cost: 8, limit: 5, message: /8 .* 5/ })
     t.match(await cluster.until(quota.take(8, { upTo: true })), { taken: Number })
     await cluster.advance(10_000)
-    t.match(quota.tryTake(8), { reason: 'cold' }, 'it may have been raised since')
+    t.match(quota.tryTake(8), { reason: 'cold' }, 'the limit may have been raised since')
     await cluster.advance(1_000)
-    t.throws(() => quota.tryTake(8), { code: 'INVALID_ARGUMENT', message: /8 .* 5/ }, 'it was not')
+    t.throws(() => quota.tryTake(8), { code: 'INVALID_ARGUMENT', message: /8 .* 5/ }, 'the limit was not raised')
     t.throws(() => quota.tryTake(Number.NaN), { code: 'INVALID_ARGUMENT' })
     await cluster.advance(100)
-    t.match(await cluster.until(quota.take(5)), { taken: 5 }, 'and it goes on')
+    t.match(await cluster.until(quota.take(5)), { taken: 5 }, 'the quota is still usable')
     t.throws(() => quota.tryTake(1.5), { code: 'INVALID_ARGUMENT' })
   },
 )
 
-claim('a limit that does not exist says so, and counts once it is made', async (t, cluster) => {
+claim('a missing quota is reported as not found, and is enforced once created', async (t, cluster) => {
   const client = cluster.client()
   const quota = client.quota('api')
   quota.tryTake()
@@ -140,7 +140,7 @@ claim('a limit that does not exist says so, and counts once it is made', async (
   t.ok((await used(cluster, quota, 1_000)).exact! >= 9)
 })
 
-claim('a limit that cannot be reached is unavailable, and is not said to be used up', async (t, cluster) => {
+claim('an unreachable quota is reported as unavailable, not as exhausted', async (t, cluster) => {
   const client = cluster.client()
   await set(cluster, client, 'strict', 10, 1_000)
   await set(cluster, client, 'open', 10, 1_000, { whenUnavailable: 'allow' })
@@ -155,12 +155,12 @@ claim('a limit that cannot be reached is unavailable, and is not said to be used
   t.same(await used(cluster, open, 10_000), { unavailable: 500 })
   const waits = strict.take(1, { timeout: '1m' })
   cluster.heal()
-  t.match(await cluster.until(waits), { how: 'exact' }, 'who still has time waits until somebody answers')
+  t.match(await cluster.until(waits), { how: 'exact' }, 'a take with time left waits for the cluster to return')
   await cluster.advance(1_000)
   t.ok((await used(cluster, open, 1_000)).exact! >= 9)
 })
 
-claim('who closes a limit may ask for it again, and nothing is counted twice', async (t, cluster) => {
+claim('a closed quota can be reopened, and no token is counted twice', async (t, cluster) => {
   const client = cluster.client()
   await set(cluster, client, 'api', 10, HOUR)
   const held = client.quota('api')
@@ -172,7 +172,7 @@ claim('who closes a limit may ask for it again, and nothing is counted twice', a
   for (let n = 0; n < 1_100; n++) client.quota(`other-${n}`)
   await cluster.advance(100)
   const again = client.quota('api')
-  t.not(again, held, 'the old one had to make way')
+  t.not(again, held, 'the old object was evicted')
   let taken = 0
   while (
     taken < 20 &&

@@ -1,4 +1,4 @@
-/** Quotas through the library, against the server's own code in memory, under clocks that the test moves: what a service sees. */
+/** The public quota API, tested against an in-memory server in simulated time. */
 import type { Admission, Client, Quota } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { claim, failure } from '../support/assertions.js'
@@ -11,7 +11,7 @@ async function quotaOf(cluster: TestCluster, client: Client, wish: object = PLAI
   return client.quota('api')
 }
 
-/** As many as there are, one by one. */
+/** Takes tokens one at a time until none are left, and returns the count. */
 function drain(quota: Quota): number {
   let count = 0
   while (quota.tryTake().ok) count++
@@ -44,7 +44,7 @@ claim('a specification is set, changed, read, listed and deleted', async (t, clu
   t.match(await failure(cluster.until(client.topKeys('api'))), { code: 'INVALID_ARGUMENT' })
 })
 
-claim('a try is cold, then served from what was drawn, then empty until a moment', async (t, cluster) => {
+claim('tryTake is cold at first, then served from prefetched tokens, then empty until the refill', async (t, cluster) => {
   const client = cluster.client()
   const quota = await quotaOf(cluster, client, SMALL)
   t.match(quota.tryTake(3), { ok: false, reason: 'cold' })
@@ -63,7 +63,7 @@ claim('a try is cold, then served from what was drawn, then empty until a moment
   t.match(await cluster.until(client.getQuota('api')), { spec: undefined, name: 'api' })
 })
 
-claim('at full demand what flows in is admitted, and never more', async (t, cluster) => {
+claim('under full demand, nearly all of burst + refill is admitted, and never more', async (t, cluster) => {
   const client = cluster.client()
   const quota = await quotaOf(cluster, client)
   const seconds = 20
@@ -77,7 +77,7 @@ claim('at full demand what flows in is admitted, and never more', async (t, clus
   t.ok(admitted >= 0.95 * bound, `${admitted} of ${bound}`)
 })
 
-claim('who waits is served in order, with one draw for all', async (t, cluster) => {
+claim('waiting takes are served in order', async (t, cluster) => {
   const client = cluster.client()
   const quota = await quotaOf(cluster, client, SMALL)
   const order: number[] = []
@@ -88,7 +88,7 @@ claim('who waits is served in order, with one draw for all', async (t, cluster) 
   t.ok(upTo.taken >= 1 && upTo.taken <= 10)
 })
 
-claim('who cannot have it in time hears so at once; who gives up takes nothing', async (t, cluster) => {
+claim('a take that cannot be served in time fails early, and an aborted take uses no tokens', async (t, cluster) => {
   const client = cluster.client()
   const quota = await quotaOf(cluster, client, SMALL)
   t.equal((await cluster.until(quota.take(10))).taken, 10)
@@ -104,18 +104,18 @@ claim('who cannot have it in time hears so at once; who gives up takes nothing',
   t.match(await failure(quota.take(0)), { code: 'INVALID_ARGUMENT' })
   t.match(await failure(quota.take(1, { timeout: 'soon' as never })), { code: 'INVALID_ARGUMENT' })
   await cluster.advance(2_000)
-  t.equal((await cluster.until(quota.take(10))).taken, 10, 'nothing was lost to them')
+  t.equal((await cluster.until(quota.take(10))).taken, 10, 'the failed takes used no tokens')
   t.match(await cluster.until(failure(client.quota('nobody').take())), { code: 'QUOTA_NOT_FOUND' })
 })
 
-claim('a closed quota refuses, even if it allows when the cluster is unavailable', async (t, cluster) => {
+claim("a closed quota rejects takes, even with whenUnavailable: 'allow'", async (t, cluster) => {
   const quota = await quotaOf(cluster, cluster.client(), { ...SMALL, whenUnavailable: 'allow' })
   await cluster.until(quota.take())
   await cluster.until(quota.close())
   t.match(quota.tryTake(), { ok: false, reason: 'unavailable' })
 })
 
-claim('tokens that were not used are given back, and go back to all when the quota is closed', async (t, cluster) => {
+claim('unused tokens can be given back, and return to the cluster when the quota is closed', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
   await cluster.until(quota.take(60))
@@ -130,10 +130,10 @@ claim('tokens that were not used are given back, and go back to all when the quo
   t.match(await failure(quota.take(5)), { code: 'CLOSED' })
   await cluster.advance(2_500)
   const rest = await cluster.until(b.admit('api', null, 40))
-  t.equal(rest.admitted, true, 'the forty are there for others')
+  t.equal(rest.admitted, true, 'the 40 tokens are available to other clients')
 })
 
-claim('what a client has drawn and not used goes back before its time is over', async (t, cluster) => {
+claim('unused prefetched tokens are returned before they expire', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
   t.match(quota.tryTake(8), { ok: false, reason: 'cold' })
@@ -148,7 +148,7 @@ claim('what a client has drawn and not used goes back before its time is over', 
 })
 
 claim(
-  'who wants less than what was refused is served; who wants as much, as soon as it is there',
+  'after a rejection, a smaller take is served, and an equal one as soon as tokens are available',
   async (t, cluster) => {
     const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
     const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
@@ -156,7 +156,7 @@ claim(
     await cluster.until(other.take(4))
     const late = await cluster.until(failure(quota.take(8, { timeout: '2s' })))
     t.match(late, { code: 'QUOTA_EXCEEDED' })
-    t.ok(late.retryAfterMs! > 700_000, 'two flow in meanwhile')
+    t.ok(late.retryAfterMs! > 700_000, 'the time needed to refill two tokens')
     t.match(await cluster.until(quota.take(1)), { taken: 1 })
     t.match(await cluster.until(failure(quota.take(8, { timeout: '2s' }))), { code: 'QUOTA_EXCEEDED' })
     t.equal(other.giveBack(4), 4)
@@ -164,11 +164,11 @@ claim(
     await cluster.advance(3_000)
     t.match(quota.tryTake(8), { ok: false, reason: 'empty' })
     await cluster.advance(100)
-    t.match(quota.tryTake(8), { ok: true }, 'four were not used')
+    t.match(quota.tryTake(8), { ok: true }, 'the four returned tokens are available')
   },
 )
 
-claim('what a client holds ends with its time, and a suspended one has nothing left', async (t, cluster) => {
+claim('prefetched tokens expire, including while the machine is suspended', async (t, cluster) => {
   const machine = cluster.machine()
   const client = cluster.client({ machine })
   const quota = await quotaOf(cluster, client, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
@@ -184,7 +184,7 @@ claim('what a client holds ends with its time, and a suspended one has nothing l
   t.ok(left <= 51, `${left}: what it held counts as spent`)
 })
 
-claim('a shadow quota denies nobody, and counts', async (t, cluster) => {
+claim('a shadow quota admits everything and counts what it would have rejected', async (t, cluster) => {
   const client = cluster.client()
   const quota = await quotaOf(cluster, client, { ...SMALL, shadow: true })
   t.match(await cluster.until(quota.take(10)), { taken: 10 })
@@ -207,7 +207,7 @@ claim('a shadow quota denies nobody, and counts', async (t, cluster) => {
   t.ok(asked.some((one) => one.admitted && one.how === 'shadow'))
 })
 
-claim('a member decides for those who ask, and says when to come back', async (t, cluster) => {
+claim('admit is decided by the member, and a rejection includes retryAfterMs', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('api', SMALL))
   t.match(await cluster.until(client.admit('api')), { admitted: true, taken: 1, remaining: 9, limit: 10, how: 'exact' })
@@ -222,12 +222,12 @@ claim('a member decides for those who ask, and says when to come back', async (t
   t.match(denied, { admitted: false, limit: 10 })
   t.ok(denied !== null && !denied.admitted && denied.retryAfterMs >= 1)
   t.match(await failure(cluster.until(client.admit('api', null, 11))), { code: 'INVALID_ARGUMENT' })
-  t.match(await failure(cluster.until(client.admit('api', 'key'))), { code: 'INVALID_ARGUMENT' }, 'it has no keys')
+  t.match(await failure(cluster.until(client.admit('api', 'key'))), { code: 'INVALID_ARGUMENT' }, 'the quota is not per-key')
   t.match(await failure(client.admit('api', null, 0)), { code: 'INVALID_ARGUMENT' })
   t.match(await failure(cluster.until(client.admit('nobody'))), { code: 'QUOTA_NOT_FOUND' })
 })
 
-claim('of several quotas all are taken from, or none', async (t, cluster) => {
+claim('takeAll takes from all quotas or from none', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('much', PLAIN))
   await cluster.until(client.setQuota('little', { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 2 }] }))
@@ -235,10 +235,10 @@ claim('of several quotas all are taken from, or none', async (t, cluster) => {
   t.match(await cluster.until(client.takeAll(both)), { admitted: true })
   t.match(await cluster.until(client.takeAll(both)), { admitted: true })
   t.match(await cluster.until(client.takeAll(both)), { admitted: false })
-  t.match(await cluster.until(client.takeAll([{ quota: 'much', cost: 100 }])), { admitted: true }, 'none of it is gone')
+  t.match(await cluster.until(client.takeAll([{ quota: 'much', cost: 100 }])), { admitted: true }, 'the rejected call took nothing')
 })
 
-claim('a limit for all and one for each key are taken from together, or not at all', async (t, cluster) => {
+claim('takeAll is atomic across a shared quota and a per-key quota', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('all', { bandwidths: [{ tokens: 6, perMs: 3_600_000 }] }))
   await cluster.until(client.setQuota('each', { bandwidths: [{ tokens: 4, perMs: 3_600_000 }], perKey: true }))
@@ -252,7 +252,7 @@ claim('a limit for all and one for each key are taken from together, or not at a
     return admitted
   }
   t.same([await take('a', 3), await take('a', 2), await take('a'), await take('a')], [true, false, true, false])
-  t.same([await take('b', 3), await take('b', 2), await take('b')], [false, true, false], 'six for all of them')
+  t.same([await take('b', 3), await take('b', 2), await take('b')], [false, true, false], 'the keys share six tokens')
   t.match(
     await cluster.until(client.admit('each', 'b', 2)),
     { admitted: true, how: 'key', limit: 4 },
@@ -263,12 +263,12 @@ claim('a limit for all and one for each key are taken from together, or not at a
   t.match(await failure(cluster.until(client.admit('all', 'a'))), { code: 'INVALID_ARGUMENT' })
   t.match(await failure(cluster.until(client.quota('each').take())), { code: 'INVALID_ARGUMENT' })
   const { keys } = await cluster.until(client.topKeys('each'))
-  t.same(keys.map(({ key }) => key).sort(), ['a', 'b'], 'both asked for as much')
+  t.same(keys.map(({ key }) => key).sort(), ['a', 'b'], 'both keys requested the same amount')
   t.equal((await cluster.until(client.topKeys('each', { limit: 1, timeout: '5s' }))).keys.length, 1)
-  t.equal((await cluster.until(client.topKeys('each', 1, { timeout: '5s' }))).keys.length, 1, 'a bare limit does, too')
+  t.equal((await cluster.until(client.topKeys('each', 1, { timeout: '5s' }))).keys.length, 1, 'the limit may be passed as a number')
 })
 
-claim('a limit by key that is deleted and made anew at once begins anew, also after a restart', async (t, cluster) => {
+claim('a per-key quota that is deleted and recreated starts full, even after a restart', async (t, cluster) => {
   const client = cluster.client({ timeout: '5s' })
   const each = { bandwidths: [{ tokens: 4, perMs: 3_600_000 }], perKey: true }
   const take = async () => (await cluster.until(client.admit('each', 'acme', 4))).admitted
@@ -280,7 +280,7 @@ claim('a limit by key that is deleted and made anew at once begins anew, also af
   t.same([await take(), await take()], [true, false])
 })
 
-claim('a limit survives restarts with exactly what it admits', async (t, cluster) => {
+claim('a quota admits exactly its limit across restarts', async (t, cluster) => {
   const client = cluster.client({ timeout: '5s' })
   await cluster.until(client.setQuota('hourly', { bandwidths: [{ tokens: 10, perMs: 3_600_000, burst: 10 }] }))
   let admitted = 0
@@ -292,7 +292,7 @@ claim('a limit survives restarts with exactly what it admits', async (t, cluster
   t.equal(admitted, 10)
 })
 
-claim('where nobody answers, the specification says what to do', async (t, cluster) => {
+claim('whenUnavailable decides the outcome while the cluster is unreachable', async (t, cluster) => {
   const client = cluster.client({ timeout: '1s' })
   const deny = await quotaOf(cluster, client, SMALL)
   await cluster.until(client.setQuota('open', { ...SMALL, whenUnavailable: 'allow' }))
@@ -313,11 +313,11 @@ claim('where nobody answers, the specification says what to do', async (t, clust
 })
 
 claim(
-  'several clients that wait for tokens of a small bucket take turns, and get most of what flows in',
+  'clients waiting on a small bucket are served in turn and get most of the refill',
   async (t, cluster) => {
     const clients = Array.from({ length: 3 }, () => cluster.client())
     await quotaOf(cluster, clients[0]!, { bandwidths: [{ tokens: 5, perMs: 1_000, burst: 1 }] })
-    // The initial burst goes to whoever asks first, before anybody waits.
+    // Use up the initial burst, which would go to the first caller before any client waits.
     await cluster.until(clients[0]!.admit('api'))
     const taken = clients.map(() => 0)
     const ended = new AbortController()

@@ -1,4 +1,4 @@
-/** A burst of calls against members with an admission limit, of which some pause. Shared by the quick and the long sweep. */
+/** Runs bursts of calls against members that limit admission and may pause. Shared by the quick and the long test. */
 import type { Client } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import { error, type Received } from '../support/fake.js'
@@ -6,7 +6,10 @@ import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 
 const ROUND_TRIP_MS = 10
 
-/** The member executes up to `limit` requests per round trip, and refuses the rest at once. Renewals and releases always pass. */
+/**
+ * Makes the member execute up to `limit` requests per round trip and reject the rest immediately. Renewals and releases
+ * are always admitted.
+ */
 export function admitUpTo(cluster: FakeCluster, member: FakeMember, limit: number): void {
   let batch: Received[] = []
   const commit = () => {
@@ -44,7 +47,7 @@ export async function failuresOf(cluster: FakeCluster, count: number, call: (i: 
 interface Layout {
   readonly members: number
   readonly balanced?: boolean
-  /** Which members are bad during the pause, and how. */
+  /** Which members fail during the pause, relative to the one the client is connected to. */
   readonly bad: 'own' | 'other' | 'all'
   readonly how: 'frozen' | 'no quorum'
 }
@@ -55,7 +58,7 @@ export const LAYOUTS: readonly Layout[] = (['frozen', 'no quorum'] as const).fla
   ...(['own', 'all'] as const).map((bad) => ({ members: 3, balanced: true, bad, how })),
 ])
 
-/** Runs one burst under the default timeout of 10 s. Returns what went wrong, or null. */
+/** Runs one burst under the default timeout of 10 s. Returns a description of the violations, or null. */
 export async function burstDuringPause(layout: Layout, count: number, pauseMs: number): Promise<string | null> {
   const cluster = new FakeCluster(layout.members, count + pauseMs)
   const client: Client = cluster.client(layout.balanced ? { endpoints: [FakeCluster.BALANCER] } : {})

@@ -1,4 +1,4 @@
-/** The sweep of burst.test.ts over its whole range. */
+/** Runs the sweep from burst.test.ts over the full range of burst sizes and pauses. */
 import t from 'tap'
 import { sweep } from './burst-sweep.js'
 

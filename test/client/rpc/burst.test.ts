@@ -1,4 +1,4 @@
-/** The client queues and paces a burst, waits out a pause, and leaves a member that stays overloaded. All in simulated time. */
+/** The client queues and paces a burst, waits out a pause, and leaves a member that stays overloaded. */
 import { createTestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
@@ -9,7 +9,7 @@ t.test('concurrent calls survive any pause that ends a second before their timeo
   t.same(await sweep([1, 40], [0, 3_000, 9_000]), [])
 })
 
-t.test('the same holds with the real server, also for requests that it had accepted before the pause', async (t) => {
+t.test('calls survive a pause of the real server, including requests it had already accepted', async (t) => {
   await using cluster = await createTestCluster({ latencyMs: () => 1 })
   const client = cluster.client()
   await cluster.until(client.ready())
@@ -20,10 +20,10 @@ t.test('the same holds with the real server, also for requests that it had accep
       await t.resolves(cluster.until(Promise.all(all)))
     }
   await t.resolves(cluster.until(Promise.all(Array.from({ length: 200 }, () => client.list({ limit: 1 })))))
-  t.same(client.stats().refusals, {}, 'pages are paced without a refusal')
+  t.same(client.stats().refusals, {}, 'list calls are paced without a rejection')
 })
 
-t.test('a burst is paced to any admission limit, with few refusals', async (t) => {
+t.test('a burst is paced to any admission limit, with few rejections', async (t) => {
   for (const [count, limit] of [
     [100, 1],
     [1_000, 30],
@@ -52,7 +52,7 @@ t.test('renewals, releases and reads do not wait behind a burst', async (t) => {
   await cluster.time.advance(100)
   const startMs = cluster.time.nowMs
   await cluster.time.until(Promise.all([kept.renew(), freed.release()]))
-  t.equal(cluster.time.nowMs, startMs, 'even if acquires take all the slots that they may')
+  t.equal(cluster.time.nowMs, startMs, 'even if acquires fill all the slots available to them')
   admitUpTo(cluster, member!, 5)
   await cluster.time.advance(3_000)
   const readMs = cluster.time.nowMs
@@ -61,7 +61,7 @@ t.test('renewals, releases and reads do not wait behind a burst', async (t) => {
   await cluster.time.until(client.close({ release: false }))
 })
 
-t.test('a burst that is refused entirely waits without a retry storm, and times out as OVERLOADED', async (t) => {
+t.test('a fully rejected burst waits without a retry storm, and times out as OVERLOADED', async (t) => {
   const cluster = new FakeCluster(1)
   const client = cluster.client()
   admitUpTo(cluster, cluster.members[0]!, 0)
@@ -92,7 +92,7 @@ t.test('an overload that outlasts a timeout is shed instead of queued, until it 
   await cluster.time.until(client.close())
 })
 
-/** Clients that each send one read per 100 ms. Resolves to when each of them changed its member. */
+/** Makes each client send one read per 100 ms. Resolves to the times at which each one switched members. */
 async function steadyLoad(cluster: FakeCluster, clients: ReturnType<FakeCluster['client']>[], forMs: number) {
   const movesMs = clients.map((): number[] => [])
   const opened = clients.map(() => 1)
@@ -121,13 +121,13 @@ t.test('clients leave an overloaded member one by one, and spread over the other
     })
     const movesMs = (await done).flat()
     t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${there} stayed`)
-    t.equal(movesMs.length, there! - after[0]!, 'nobody else moves, and nobody twice')
+    t.equal(movesMs.length, there! - after[0]!, 'no other client moves, and none moves twice')
     t.ok(new Set(movesMs).size >= 5, 'at different times')
     t.ok(idle.every((_, i) => after[i + 1]! > before[i]!))
   }
 })
 
-t.test('a client also leaves a slow member whose refusals its window avoids', async (t) => {
+t.test('a client leaves a slow member even if its window avoids further rejections', async (t) => {
   const cluster = new FakeCluster(3)
   const client = cluster.client()
   await cluster.time.until(client.ready())
@@ -149,12 +149,12 @@ t.test('if all members are overloaded, moves become rare', async (t) => {
   for (const ofOne of movesMs) t.ok(ofOne.length >= 1 && ofOne.length <= 4, `${ofOne}`)
 })
 
-t.test('if all members respond late, the client stays, and repeats nothing', async (t) => {
+t.test('if all members respond late, the client neither moves nor retries', async (t) => {
   const cluster = new FakeCluster(3)
   const client = cluster.client()
   await cluster.time.until(client.ready())
   const first = cluster.used
-  // Late enough to look silent, and slower to answer than to greet.
+  // The first member is slow enough to look unresponsive; the others are faster, but slow too.
   for (const member of cluster.members) member.network.latencyMs = () => (member === first ? 350 : 150)
   for (let round = 0; round < 5; round++)
     t.same(await failuresOf(cluster, 50, (i) => client.acquire(`${round}/${i}`)), [])

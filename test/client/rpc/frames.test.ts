@@ -1,24 +1,24 @@
-/** What travels in one frame, and when it leaves. */
+/** Request batching: which requests share a frame, and when the frame is sent. */
 import t from 'tap'
 import { FakeWorld } from '../support/fake.js'
 
-t.test('requests of one turn travel in one frame, and connect only then', async (t) => {
+t.test('requests from one event-loop iteration share a frame, and the client connects lazily', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await world.time.advance(60_000)
-  t.equal(world.connections.length, 0, 'a client that is not used opens nothing')
-  t.equal(world.time.pending, 0, 'and starts no timer')
+  t.equal(world.connections.length, 0, 'an unused client opens no connection')
+  t.equal(world.time.pending, 0, 'an unused client starts no timer')
   const leases = await Promise.all(Array.from({ length: 500 }, (_, i) => client.acquire(`n/${i}`)))
-  t.equal(world.frames, 2, 'the 256 that a new connection starts with, then the rest')
+  t.equal(world.frames, 2, 'the initial window of 256, then the rest')
   t.equal(world.connections.length, 1)
   t.same(world.connections[0]!.hello!.clientName, 'billing')
   await Promise.all(leases.map((lease) => lease.renew()))
   t.equal(world.frames, 3, 'renewals are not paced')
-  t.equal(new Set(world.received.map((request) => request.id)).size, 1_000, 'each under a number of its own')
+  t.equal(new Set(world.received.map((request) => request.id)).size, 1_000, 'each request has a unique ID')
   await world.time.until(client.close())
 })
 
-t.test('after a request that was alone the next leaves at once; what follows it waits for the turn', async (t) => {
+t.test('after a lone request the next is sent immediately; concurrent requests are batched', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const { machine } = world
@@ -28,21 +28,21 @@ t.test('after a request that was alone the next leaves at once; what follows it 
     machine.soon(task)
   }
   const lease = await client.acquire('n')
-  t.equal(atOnce, 0, 'nothing is known yet')
+  t.equal(atOnce, 0, 'the first request is not sent early')
   await lease.renew()
   t.equal(atOnce, 1)
   await Promise.all([lease.renew(), client.acquire('a'), client.acquire('b')])
-  t.equal(atOnce, 2, 'all of them travel in this frame')
+  t.equal(atOnce, 2, 'all three share one frame')
   t.equal(world.frames, 3)
   await lease.renew()
-  t.equal(atOnce, 2, 'there was company')
+  t.equal(atOnce, 2, 'the previous frame held several requests')
   world.answer = () => null
   const first = t.rejects(lease.renew(), { code: 'CLOSED' })
   await world.time.settle()
   t.equal(atOnce, 3)
   const others = ['c', 'd'].map((name) => t.rejects(client.acquire(name), { code: 'CLOSED' }))
   await world.time.settle()
-  t.equal(atOnce, 3, 'another is under way')
+  t.equal(atOnce, 3, 'another request is in flight')
   t.equal(world.frames, 6)
   await world.time.until(client.close())
   await Promise.all([first, ...others])

@@ -1,11 +1,11 @@
-/** What becomes of leases when the cluster could not decide anything for a while, and can again. */
+/** Lease renewals recover promptly after a cluster outage. */
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
 import { type Answer, error, FakeWorld } from '../support/fake.js'
 
 const LEASES = 20
 
-/** How it is, how long the last of them may take once it is over, and how it begins. */
+/** Each outage: its description, the time allowed for all renewals after it ends, and a function that starts it. */
 const outages: readonly [string, number, (world: FakeWorld) => void][] = [
   [
     'there is no quorum',
@@ -14,7 +14,7 @@ const outages: readonly [string, number, (world: FakeWorld) => void][] = [
       world.answer = () => error('NO_QUORUM', 'most members are away', 75)
     },
   ],
-  // Whoever asked last waits for that answer first.
+  // Recovery takes longer here because the last attempt must time out first.
   [
     'nobody answers',
     4_000,
@@ -33,7 +33,7 @@ const outages: readonly [string, number, (world: FakeWorld) => void][] = [
 ]
 
 for (const [what, withinMs, begin] of outages) {
-  t.test(`after 30 s in which ${what}, all renewals go on within ${withinMs / 1_000} s`, async (t) => {
+  t.test(`after 30 s in which ${what}, all renewals resume within ${withinMs / 1_000} s`, async (t) => {
     const world = new FakeWorld()
     const client = world.client()
     const names = Array.from({ length: LEASES }, (_, at) => `n${at}`)
@@ -48,7 +48,7 @@ for (const [what, withinMs, begin] of outages) {
     })
     await world.time.advance(30_000)
     const tried = world.got(OP.renew).length
-    t.ok(tried < LEASES * 12, `the budget keeps them from asking without end (${tried})`)
+    t.ok(tried < LEASES * 12, `the retry budget bounds the attempts (${tried})`)
     world.answer = (request) => world.obliging(request)
     world.listening = true
     await world.time.advance(withinMs)

@@ -1,11 +1,11 @@
-/** What a client does not do to a member that has too much to do: ask it again and again, all at the same moment, or for what comes too late. */
+/** Client behavior under overload: retries are bounded, jittered, and not sent if the response would be too late. */
 import type { Client } from '@leasehold/client'
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { failure } from '../support/assertions.js'
 import { error, FakeWorld, type Received } from '../support/fake.js'
 
-t.test('each request says how much it would be missed; what frees something is never let go first', async (t) => {
+t.test('each request carries its criticality, and renewals and releases are never sheddable', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ criticality: 'sheddable' })
   const lease = await client.acquire('n', { criticality: 'critical' })
@@ -26,7 +26,7 @@ t.test('each request says how much it would be missed; what frees something is n
   await world.time.until(client.close())
 })
 
-/** One request after the other, for so long. */
+/** Sends sequential requests for `forMs`, and returns their count. */
 async function insist(world: FakeWorld, client: Client, forMs: number): Promise<number> {
   let asked = 0
   for (const untilMs = world.time.nowMs + forMs; world.time.nowMs < untilMs; asked++) {
@@ -37,7 +37,7 @@ async function insist(world: FakeWorld, client: Client, forMs: number): Promise<
 }
 
 t.test(
-  'where every answer is a refusal for a minute, a client makes no more retries than its budget has',
+  'during a minute of rejections, retries stay within the budget',
   async (t) => {
     for (const hintMs of [0, 100]) {
       const world = new FakeWorld()
@@ -45,7 +45,7 @@ t.test(
       await client.ready()
       world.answer = () => error('OVERLOADED', 'busy', hintMs)
       const asked = await insist(world, client, 60_000)
-      t.ok(asked > 100, `${asked} were asked for`)
+      t.ok(asked > 100, `${asked} calls were made`)
       t.equal(world.got(OP.get).filter(({ attempt }) => attempt > 1).length, 10)
       world.answer = (request) => world.obliging(request)
       await world.time.until(client.close())
@@ -53,7 +53,7 @@ t.test(
   },
 )
 
-/** The largest part of these moments that one tenth of a second has. */
+/** Returns the largest fraction of the timestamps that falls within any 100 ms window. */
 function densest(atMs: readonly number[]): number {
   const sorted = [...atMs].sort((a, b) => a - b)
   let most = 0
@@ -64,7 +64,7 @@ function densest(atMs: readonly number[]): number {
   return most / sorted.length
 }
 
-t.test('a thousand who are refused together, with the same hint, do not come back together', async (t) => {
+t.test('1,000 clients rejected together with the same hint spread out their retries', async (t) => {
   for (const hintMs of [20, 300, 2_000]) {
     const world = new FakeWorld()
     const clients = Array.from({ length: 1_000 }, () => world.client())
@@ -76,12 +76,12 @@ t.test('a thousand who are refused together, with the same hint, do not come bac
     const afterMs = again.map(({ atMs }) => atMs - refusedMs)
     t.equal(again.length, 1_000)
     t.ok(Math.min(...afterMs) >= hintMs, `none sooner than after ${hintMs} ms`)
-    t.ok(densest(afterMs) <= 0.2, `${Math.round(100 * densest(afterMs))} % within 100 ms`)
+    t.ok(densest(afterMs) <= 0.2, `${Math.round(100 * densest(afterMs))}% within 100 ms`)
     await world.time.until(Promise.all(clients.map((client) => client.close())))
   }
 })
 
-t.test('what could not be answered in time is not sent', async (t) => {
+t.test('a request that cannot be answered before its deadline is not sent', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -97,7 +97,7 @@ t.test('what could not be answered in time is not sent', async (t) => {
   const asked = failure(client.get('n', { timeout: 1_000 }))
   const startMs = world.time.nowMs
   t.match(await world.time.until(asked), { code: 'OVERLOADED', retryAfterMs: 300, executed: 'no' })
-  t.equal(world.time.nowMs - startMs, 400, 'at 700 there is no time left for an answer that takes 400')
+  t.equal(world.time.nowMs - startMs, 400, 'a retry at 700 ms leaves no time for a 400 ms response')
   t.equal(slow.length, 1)
   const sent = world.received.length
   const late = failure(client.get('n', { timeout: 0 }))
@@ -106,11 +106,11 @@ t.test('what could not be answered in time is not sent', async (t) => {
   await world.time.until(client.close())
 })
 
-t.test('a client whose requests are mostly refused holds back, and is itself again within seconds', async (t) => {
+t.test('a client throttles itself when most requests are rejected, and recovers within seconds', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ retries: false })
   const lease = await client.acquire('mine', { ttl: '10m' })
-  /** Each 10 ms one request: what became of them. */
+  /** Makes `count` concurrent reads. Returns how many were sent and how many failed with OVERLOADED. */
   const ask = async (count: number) => {
     const outcomes: string[] = []
     const sent = world.got(OP.get).length
@@ -141,8 +141,8 @@ t.test('a client whose requests are mostly refused holds back, and is itself aga
   const held = await second()
   t.ok(held < 60, `${held} of 100 were sent`)
   await lease.renew()
-  t.equal(world.got(OP.renew).length, 1, 'renewals always are')
-  t.ok(await client.acquire('other'), 'and other work has an account of its own')
+  t.equal(world.got(OP.renew).length, 1, 'renewals are never throttled')
+  t.ok(await client.acquire('other'), 'acquires are throttled separately from reads')
   t.ok(client.stats().heldBack > 0)
   world.answer = (request) => world.obliging(request)
   for (let n = 0; n < 5; n++) await second()
@@ -150,13 +150,13 @@ t.test('a client whose requests are mostly refused holds back, and is itself aga
   await world.time.until(client.close())
 })
 
-/** So many requests at once. Resolves to how many of them were served. */
+/** Makes `count` concurrent reads. Resolves to the number that succeeded. */
 async function burst(world: FakeWorld, client: Client, count: number): Promise<number> {
   const ends = await world.time.until(Promise.allSettled(Array.from({ length: count }, () => client.get('n'))))
   return ends.filter(({ status }) => status === 'fulfilled').length
 }
 
-t.test('so is a client that asks in bursts', async (t) => {
+t.test('a client that sends in bursts also recovers from throttling within seconds', async (t) => {
   for (const pauseMs of [300, 1_000, 3_000]) {
     const world = new FakeWorld()
     const client = world.client({ retries: false })
@@ -173,7 +173,7 @@ t.test('so is a client that asks in bursts', async (t) => {
   }
 })
 
-t.test('an acquire that may wait outlasts the holding back, unless its caller gives up', async (t) => {
+t.test('an acquire with a long wait outlasts throttling unless it is aborted', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ retries: false })
   await client.ready()
@@ -193,7 +193,7 @@ t.test('an acquire that may wait outlasts the holding back, unless its caller gi
   await world.time.until(client.close())
 })
 
-t.test('a client that holds back sends little more than is served, in whole frames, and no retries', async (t) => {
+t.test('a throttled client sends little more than is served, in whole frames, without retries', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -203,7 +203,7 @@ t.test('a client that holds back sends little more than is served, in whole fram
     room--
     return world.obliging(request)
   }
-  // It asks for 800 a second, and the member has room for 200.
+  // The client makes 800 calls a second, and the member has capacity for 200.
   for (let tick = 0; tick < 800; tick++) {
     room += 2
     for (let i = 0; i < 8; i++) client.get('n').catch(() => {})
@@ -216,7 +216,7 @@ t.test('a client that holds back sends little more than is served, in whole fram
   await world.time.until(client.close())
 })
 
-t.test('who is held back hears it in the next turn of the loop, by an error that costs no stack trace', async (t) => {
+t.test('a throttled call fails in the next event-loop iteration, without a stack trace', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ retries: false })
   const { stackTraceLimit } = Error
@@ -230,13 +230,13 @@ t.test('who is held back hears it in the next turn of the loop, by an error that
   })
   const refusal = await Promise.race(many())
   t.ok(client.stats().heldBack > 100)
-  t.ok(turned, 'or else callers who ask again at once would keep the process from its connections')
+  t.ok(turned, 'otherwise callers that retry immediately would starve I/O')
   t.match(refusal, { code: 'OVERLOADED', stack: /^[^\n]*$/ })
-  t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep theirs')
+  t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep their stack traces')
   await world.time.until(client.close())
 })
 
-t.test('a refusal does not say that nothing was executed while another attempt has no answer', async (t) => {
+t.test('a rejection does not claim that nothing was executed while another attempt is unanswered', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ attemptTimeout: '1s' })
   world.answer = (request) => {

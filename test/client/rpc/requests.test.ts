@@ -1,11 +1,11 @@
-/** One layer retries: attempts are numbered, answers matched to them, and `executed` says no more than is known. */
+/** The RPC layer: attempts are numbered, responses are matched to them, and `executed` claims only what is known. */
 import { type AcquireOptions, LeaseholdError } from '@leasehold/client'
 import { OK, OP, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
 
-t.test('no more than the member allows is in flight', async (t) => {
+t.test("requests in flight never exceed the member's limit", async (t) => {
   const world = new FakeWorld()
   world.inFlightMax = 3
   const waiting: Received[] = []
@@ -29,7 +29,7 @@ t.test('no more than the member allows is in flight', async (t) => {
 })
 
 t.test(
-  'what a lost connection leaves unanswered is sent again as the next attempt, under the same number',
+  'after a lost connection, an unanswered request is resent with the same ID as the next attempt',
   async (t) => {
     const world = new FakeWorld()
     const client = world.client()
@@ -53,7 +53,7 @@ t.test(
 )
 
 t.test(
-  'an attempt without an answer is made again, and the answer to any attempt counts, from its own sending',
+  'an unanswered attempt is retried, and validity counts from the send time of the answered attempt',
   async (t) => {
     const world = new FakeWorld()
     const client = world.client()
@@ -72,31 +72,31 @@ t.test(
     const sentMs = seen.map((request) => request.atMs)
     seen[0]!.connection.reply([seen[0]!.id, 1, OK, [9, 10_000, 10_000, false, 'h']])
     const lease = await acquired
-    t.equal(lease.remainingMs(), Math.floor(9_848 - (world.time.nowMs - sentMs[0]!)), 'counted from the first sending')
+    t.equal(lease.remainingMs(), Math.floor(9_848 - (world.time.nowMs - sentMs[0]!)), 'counted from the first attempt')
     seen[1]!.connection.reply([seen[1]!.id, 2, OK, [9, 10_000, 10_000, true, 'h']])
     await world.time.settle()
-    t.ok(lease.remainingMs() < 9_848 - 2_000, 'the second answer finds nobody')
+    t.ok(lease.remainingMs() < 9_848 - 2_000, 'the second response is ignored')
     await world.time.until(client.close())
   },
 )
 
-t.test('a timeout alone never closes a connection; a ping that finds silence does', async (t) => {
+t.test('a request timeout does not close the connection, but an unanswered ping does', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
   world.answer = () => null
   t.equal((await world.time.until(failure(client.get('n')))).code, 'UNREACHABLE')
-  t.equal(world.connections.length, 1, 'somebody answered the pings')
+  t.equal(world.connections.length, 1, 'the pings were answered')
   world.partition(true)
   const asked = failure(client.get('n'))
   await world.time.advance(6_000)
-  t.ok(world.dials > 1, 'it looks elsewhere')
+  t.ok(world.dials > 1, 'the client dials again')
   world.partition(false)
   t.equal((await world.time.until(asked)).executed, 'unknown')
   await world.time.until(client.close())
 })
 
-t.test('a member that turns the session away for good fails what waits, at once', async (t) => {
+t.test('a permanent handshake rejection fails pending calls immediately', async (t) => {
   const world = new FakeWorld()
   world.greet = (connection) => connection.refuse('UNAUTHENTICATED')
   const client = world.client()
@@ -105,15 +105,15 @@ t.test('a member that turns the session away for good fails what waits, at once'
   t.equal(refused.executed, 'no')
   world.greet = (connection) => connection.refuse('LIMIT_REACHED')
   const away = await world.time.until(failure(client.acquire('n')))
-  t.equal(away.code, 'UNREACHABLE', 'one that is only full is tried until the deadline')
+  t.equal(away.code, 'UNREACHABLE', 'a full member is retried until the deadline')
   t.ok(world.connections.length > 3)
   const { dials } = world
   await world.time.advance(60_000)
-  t.equal(world.dials, dials, 'and nobody connects for nobody')
+  t.equal(world.dials, dials, 'an idle client does not reconnect')
   await world.time.until(client.close())
 })
 
-t.test('frames that break the protocol end the connection, not the client', async (t) => {
+t.test('a protocol violation closes the connection, and the client reconnects', async (t) => {
   const world = new FakeWorld()
   world.greet = (connection) => {
     if (world.connections.length === 1) connection.send(Uint8Array.of(1, 4, 0, 1, 0xc1))
@@ -126,7 +126,7 @@ t.test('frames that break the protocol end the connection, not the client', asyn
   t.equal(world.connections.length, 3)
   world.connections[2]!.reply([999_999, 1, OK, []], [1, 77, OK, []])
   await world.time.settle()
-  t.ok(lease.remainingMs() > 0, 'answers to nothing are ignored')
+  t.ok(lease.remainingMs() > 0, 'responses to unknown requests are ignored')
   await world.time.until(client.close())
 })
 
@@ -183,7 +183,7 @@ const FATES: readonly Fate[] = [
   },
 ]
 
-t.test('executed is no only if every attempt was refused', async (t) => {
+t.test("executed is 'no' only if every attempt was rejected", async (t) => {
   for (const fate of FATES) {
     const world = new FakeWorld()
     const client = world.client()
@@ -209,13 +209,13 @@ t.test('a request that was never sent was not executed', async (t) => {
   const client = world.client({ timeout: '1s' })
   const away = await world.time.until(failure(client.acquire('n')))
   t.same([away.code, away.executed, away.retryable], ['UNREACHABLE', 'no', true])
-  t.match(away.message, /connection refused/, 'it says why')
+  t.match(away.message, /connection refused/, 'the message includes the cause')
   await world.time.until(client.close())
   const late = await failure(client.acquire('n'))
   t.same([late.code, late.executed], ['CLOSED', 'no'])
 })
 
-t.test('whoever gives up before the first greeting is told which member was silent', async (t) => {
+t.test('a timeout before the first handshake names the unresponsive member', async (t) => {
   const world = new FakeWorld()
   world.greet = () => {}
   const client = world.client()
@@ -224,7 +224,7 @@ t.test('whoever gives up before the first greeting is told which member was sile
   await world.time.until(client.close())
 })
 
-t.test("the server's hint is kept to, and never waited for beyond the deadline", async (t) => {
+t.test("the server's retry hint is honored unless it exceeds the deadline", async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -236,11 +236,11 @@ t.test("the server's hint is kept to, and never waited for beyond the deadline",
   const beforeMs = world.time.nowMs
   const refusal = await world.time.until(failure(client.acquire('n')))
   t.same([refusal.code, refusal.retryAfterMs], ['OVERLOADED', 30_000])
-  t.equal(world.time.nowMs, beforeMs, 'it is told at once')
+  t.equal(world.time.nowMs, beforeMs, 'the call fails immediately')
   await world.time.until(client.close())
 })
 
-t.test('giving up a wait cancels it, and its number stays unanswered until the cancel is answered', async (t) => {
+t.test('aborting a wait cancels it, and its sequence number stays unanswered until the cancel succeeds', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -262,22 +262,22 @@ t.test('giving up a wait cancels it, and its number stays unanswered until the c
   const seq = world.got(OP.acquire)[0]!.fields[0]
   t.same(world.got(OP.cancelWait)[0]!.fields, [seq])
   await client.acquire('free/1')
-  t.equal(world.got(OP.acquire).at(-1)!.fields[1], seq, 'the mark stays')
+  t.equal(world.got(OP.acquire).at(-1)!.fields[1], seq, 'lowestUnanswered does not advance')
   await world.time.advance(10_000)
   cancels = true
   world.network.cut()
   await world.time.until(client.acquire('free/2'))
   await world.time.settle()
   await client.acquire('free/3')
-  t.ok((world.got(OP.acquire).at(-1)!.fields[1] as number) > (seq as number), 'once it is answered, the mark moves on')
+  t.ok((world.got(OP.acquire).at(-1)!.fields[1] as number) > (seq as number), 'lowestUnanswered advances once the cancel is answered')
   await world.time.until(client.close())
 })
 
-t.test('the cluster time is asked for when what is known is older than half the retention', async (t) => {
+t.test('cluster time is fetched again when the known value is older than half the retention', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.acquire('a')
-  t.equal(world.got(OP.acquire)[0]!.fields[2], 1_000, 'the welcome brought it')
+  t.equal(world.got(OP.acquire)[0]!.fields[2], 1_000, 'taken from the handshake')
   t.equal(world.got(OP.time).length, 0)
   await world.time.advance(299_000)
   await client.acquire('b')
@@ -285,17 +285,17 @@ t.test('the cluster time is asked for when what is known is older than half the 
   world.clusterMs = 302_000
   await world.time.advance(2_000)
   await Promise.all([client.acquire('c'), client.acquire('d')])
-  t.equal(world.got(OP.time).length, 1, 'once for all')
+  t.equal(world.got(OP.time).length, 1, 'one fetch for both calls')
   t.equal(world.got(OP.acquire).at(-1)!.fields[2], 302_000)
   await world.time.advance(301_000)
   world.answer = () => error('OVERLOADED', 'busy', 60_000)
   const refusal = await world.time.until(failure(client.acquire('e')))
-  t.same([refusal.code, refusal.executed], ['OVERLOADED', 'no'], 'what waits for it fails with it, unsent')
+  t.same([refusal.code, refusal.executed], ['OVERLOADED', 'no'], 'a call waiting for the fetch fails with it, unsent')
   t.equal(world.got(OP.acquire).length, 4)
   await world.time.until(client.close())
 })
 
-t.test('whatever waits takes a signal, and throws ABORTED when it fires', async (t) => {
+t.test('every waiting call accepts a signal and throws ABORTED when it fires', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
@@ -324,7 +324,7 @@ t.test('whatever waits takes a signal, and throws ABORTED when it fires', async 
     stop.abort()
     t.equal((await waiting).code, 'ABORTED', name)
     const early = await failure(wait(AbortSignal.abort()))
-    t.equal(early.code, 'ABORTED', `${name}, with a signal that has fired`)
+    t.equal(early.code, 'ABORTED', `${name}, with an already aborted signal`)
   }
   const stop = new AbortController()
   const releasing = failure(lease.release({ signal: stop.signal }))
@@ -335,7 +335,7 @@ t.test('whatever waits takes a signal, and throws ABORTED when it fires', async 
   await world.time.until(client.close())
 })
 
-t.test('an option that does not exist is told of, once', async (t) => {
+t.test('an unknown option causes one warning', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const options = { ttl: '5s', ttlMs: 60_000 } as AcquireOptions
@@ -345,7 +345,7 @@ t.test('an option that does not exist is told of, once', async (t) => {
   await world.time.until(client.close())
 })
 
-t.test('bad arguments are refused before anything is sent', async (t) => {
+t.test('invalid arguments are rejected before anything is sent', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const bad: Record<string, () => Promise<unknown>> = {

@@ -32,7 +32,7 @@ t.test('jitter is a function of client, request and attempt, and spreads over it
   for (const count of buckets) t.ok(count > 800 && count < 1_200, `${count} of 10,000 in a tenth`)
 })
 
-t.test('backoff doubles its bound up to the largest', async (t) => {
+t.test('the backoff bound doubles up to the maximum', async (t) => {
   for (let attempt = 1; attempt < 40; attempt++) {
     const boundMs = Math.min(BACKOFF_MAX_MS, BACKOFF_BASE_MS * 2 ** (attempt - 1))
     const drawn = Array.from({ length: 50 }, (_, request) => backoffMs(3, request, attempt))
@@ -43,7 +43,7 @@ t.test('backoff doubles its bound up to the largest', async (t) => {
   }
 })
 
-t.test('the budget starts at 10, holds 50, and earns a tenth a success', async (t) => {
+t.test('the budget starts at 10, is capped at 50, and gains 0.1 per success', async (t) => {
   const budget = new RetryBudget()
   let spent = 0
   while (budget.spend(0)) spent++
@@ -57,7 +57,7 @@ t.test('the budget starts at 10, holds 50, and earns a tenth a success', async (
   t.equal(poor.waitMs(1_000), PROBE_EVERY_MS - 1_000)
 })
 
-t.test('a run is repeated by its seed: the same attempts at the same moments', async (t) => {
+t.test('the same seed reproduces the same attempts at the same times', async (t) => {
   const run = async () => {
     const world = new FakeWorld()
     const client = world.client()
@@ -71,7 +71,7 @@ t.test('a run is repeated by its seed: the same attempts at the same moments', a
   t.same(await run(), first)
 })
 
-t.test('an ensure in a tight loop, with the cluster away, sends no more than the budget allows', async (t) => {
+t.test('ensure in a tight loop during an outage stays within the retry budget', async (t) => {
   const outages: Record<string, () => Answer | null> = {
     'no answers': () => null,
     refusals: () => error('OVERLOADED', 'busy', 0),
@@ -94,7 +94,7 @@ t.test('an ensure in a tight loop, with the cluster away, sends no more than the
     const sent = world.got(OP.renew).length
     const allowed = 1 + 10 + Math.ceil(301_000 / PROBE_EVERY_MS)
     t.ok(sent >= 10 && sent <= allowed, `${name}: ${sent} sent, ${allowed} allowed`)
-    t.ok(failures <= sent + 60, `${name}: and it does not spin (${failures} failures)`)
+    t.ok(failures <= sent + 60, `${name}: the loop does not spin (${failures} failures)`)
     t.ok(lease.remainingMs() > 0, `${name}: the lease is still held`)
     world.answer = (request) => world.obliging(request)
     for (let second = 0; second < 15; second++) await world.time.advance(1_000)
@@ -105,7 +105,7 @@ t.test('an ensure in a tight loop, with the cluster away, sends no more than the
   }
 })
 
-t.test('a connection that opens and breaks again and again costs the budget, too', async (t) => {
+t.test('resends over a flapping connection are charged to the retry budget', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
   const lease = await client.acquire('n', { ttl: '10m' })
@@ -134,7 +134,7 @@ class Probe extends WheelEntry {
   }
 }
 
-t.test('the wheel calls everything once, never early, and on time, whatever its round', async () => {
+t.test('the timer wheel fires each entry once and on time, however long its delay', async () => {
   const delays = fc.array(fc.double({ min: 0, max: 20_000, noNaN: true }), { minLength: 1, maxLength: 30 })
   await fc.assert(
     fc.asyncProperty(delays, fc.array(fc.nat(29)), fc.array(fc.nat(29)), async (delaysMs, cleared, moved) => {

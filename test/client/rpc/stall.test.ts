@@ -7,9 +7,9 @@ import { FakeWorld } from '../support/fake.js'
 
 const LATENCY_MS = 10
 const TIMEOUT_MS = 250
-/** Shorter than the timeout, just short of it, just beyond it, and longer than every timeout of a connection. */
+/** Stall lengths: well below the timeout, just below it, just above it, and above every connection timeout. */
 const LENGTHS_MS = [40, 215, 235, 249, 251, 300, 990, 2_500, 12_000, 70_000]
-/** Before the request is sent, then during each step: dial, handshake, request, answer. */
+/** Stall start times: before the request is sent, then during the dial, handshake, request and response. */
 const STARTS_MS = [0, 5, 15, 25, 35, 45, 55]
 
 type Prepare = (client: Client) => Promise<() => Promise<unknown>>

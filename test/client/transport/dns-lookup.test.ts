@@ -1,8 +1,8 @@
-/** Names that take the system longer to look up than a connection may take. */
+/** DNS lookups that take longer than the connection timeout. */
 import { coalescingLookup } from '@leasehold/client/internals'
 import t from 'tap'
 
-t.test('a name that is looked up slowly is asked for once, and the next try has it at once', async (t) => {
+t.test('a slow lookup is shared by concurrent callers and cached for the next attempt', async (t) => {
   let nowMs = 0
   const asked: ((error: null, address: string, family: number) => void)[] = []
   const lookUp = coalescingLookup(
@@ -24,10 +24,10 @@ t.test('a name that is looked up slowly is asked for once, and the next try has 
   t.same(found.at(-1), 'third: 10.0.0.1')
   nowMs = 36_000
   ask('much later')
-  t.equal(asked.length, 2, 'members move')
+  t.equal(asked.length, 2, 'the cached address expires')
 })
 
-t.test('a quick answer, and a failure, are asked for anew', async (t) => {
+t.test('fast results and failures are not cached', async (t) => {
   let asked = 0
   const lookUp = coalescingLookup(
     (_name, _options, found) => (++asked === 1 ? found(null, '10.0.0.1', 4) : found(new Error('ENOTFOUND'), '')),

@@ -1,4 +1,4 @@
-/** Members come and go, and the callers notice nothing but time: what is asked for goes on elsewhere as the same request. */
+/** Failover: when a member fails, its requests are retried on another one and callers notice only a delay. */
 import { OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { failure } from '../support/assertions.js'
@@ -9,7 +9,7 @@ function claim(name: string, check: (t: Test, cluster: FakeCluster) => Promise<v
 }
 
 claim(
-  'a killed member costs a reconnect: the first one comes at once, and nothing is executed twice',
+  'when a member is killed, the client reconnects immediately and nothing is executed twice',
   async (t, cluster) => {
     const client = cluster.client()
     await client.ready()
@@ -20,17 +20,17 @@ claim(
     const killedMs = cluster.time.nowMs
     first.kill()
     const lease = await cluster.time.until(acquired)
-    t.equal(cluster.time.nowMs, killedMs, 'without a pause')
+    t.equal(cluster.time.nowMs, killedMs, 'without backoff')
     t.not(cluster.used, first)
-    t.equal(cluster.state.executed.length, 1, 'the other member knows what was executed')
+    t.equal(cluster.state.executed.length, 1, 'the other member deduplicates the retry')
     t.same([first.got(OP.acquire)[0]!.attempt, cluster.used.got(OP.acquire)[0]!.attempt], [1, 2])
-    t.equal(lease.remainingMs(), 9_848, 'counted from before the attempt that was answered was sent')
+    t.equal(lease.remainingMs(), 9_848, 'counted from the send time of the answered attempt')
     await cluster.time.until(client.close())
   },
 )
 
 claim(
-  'validity counts from the attempt that was answered, also where its answer crosses the change',
+  'validity counts from the answered attempt, even if the old member responds after the failover',
   async (t, cluster) => {
     const client = cluster.client()
     const lease = await cluster.time.until(client.acquire('n', { ttl: '10s' }))
@@ -45,13 +45,13 @@ claim(
     const second = cluster.used
     first.freeze(false)
     await cluster.time.settle()
-    t.equal(cluster.used, second, 'what the frozen one says when it wakes is not listened to')
+    t.equal(cluster.used, second, 'a late response from the frozen member is ignored')
     t.equal(lease.remainingMs(), 9_848)
     await cluster.time.until(client.close())
   },
 )
 
-claim('clients of one name begin at different members, and all members are begun with', async (t) => {
+claim('clients with the same name spread their first connections over all members', async (t) => {
   const begun = new Set<string>()
   for (let seed = 0; seed < 20; seed++) {
     const cluster = new FakeCluster(3, seed)
@@ -63,7 +63,7 @@ claim('clients of one name begin at different members, and all members are begun
   t.equal(begun.size, 3)
 })
 
-claim('a silent member is left within half a second; the others are not disturbed', async (t, cluster) => {
+claim('the client leaves an unresponsive member within half a second, with one new connection', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const first = cluster.used
@@ -75,7 +75,7 @@ claim('a silent member is left within half a second; the others are not disturbe
   await cluster.time.until(client.close())
 })
 
-claim('a member that is slow, and answers pings, keeps its clients', async (t, cluster) => {
+claim('a slow member that answers pings keeps its clients', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   cluster.used.answer = (request) => {
@@ -88,7 +88,7 @@ claim('a member that is slow, and answers pings, keeps its clients', async (t, c
 })
 
 for (const code of ['NO_QUORUM', 'SHUTTING_DOWN'] as const) {
-  claim(`${code}: what is refused is asked for elsewhere at once, and no caller sees an error`, async (t, cluster) => {
+  claim(`${code}: rejected requests are retried elsewhere immediately, and no call fails`, async (t, cluster) => {
     const client = cluster.client()
     const held = await cluster.time.until(client.acquire('held'))
     const first = cluster.used
@@ -103,7 +103,7 @@ for (const code of ['NO_QUORUM', 'SHUTTING_DOWN'] as const) {
   })
 
   claim(
-    `${code}, told before anything was asked: the session moves, and what is under way is still answered`,
+    `${code} as a go-away notice: the session moves, and requests in flight are still answered`,
     async (t, cluster) => {
       const client = cluster.client()
       await client.ready()
@@ -120,7 +120,7 @@ for (const code of ['NO_QUORUM', 'SHUTTING_DOWN'] as const) {
       t.equal(first.got(OP.acquire).length, 1, 'nothing new is sent to it')
       const answer = cluster.state.execute(request)
       request.connection.reply([request.id, request.attempt, answer[0], answer.slice(1)])
-      t.equal((await cluster.time.until(underWay)).token, 1, 'its last answers count')
+      t.equal((await cluster.time.until(underWay)).token, 1, "the old member's last responses are accepted")
       for (const other of cluster.unused) other.freeze(false)
       await cluster.time.until(asked)
       t.equal(first.open.length, 0)
@@ -130,20 +130,20 @@ for (const code of ['NO_QUORUM', 'SHUTTING_DOWN'] as const) {
   )
 }
 
-claim('an idle session that is sent away is let go, and the next request goes elsewhere', async (t, cluster) => {
+claim('an idle session closes on a go-away notice, and the next request goes elsewhere', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const first = cluster.used
   first.sendAway('SHUTTING_DOWN')
   await cluster.time.advance(5_000)
   t.equal(first.open.length, 0)
-  t.equal(cluster.dials, 1, 'nobody connects for nobody')
+  t.equal(cluster.dials, 1, 'an idle client does not reconnect')
   await cluster.time.until(client.acquire('n'))
   t.not(cluster.used, first)
   await cluster.time.until(client.close())
 })
 
-claim('a member that drains with nobody else there is used to its end', async (t, cluster) => {
+claim('a draining member is still used if no other member is reachable', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const first = cluster.used
@@ -152,12 +152,12 @@ claim('a member that drains with nobody else there is used to its end', async (t
   const lease = await cluster.time.until(client.acquire('n'))
   t.equal(cluster.used, first)
   t.equal(lease.token, 1)
-  t.equal(first.dials, 1, 'over the connection that there was')
+  t.equal(first.dials, 1, 'over the existing connection')
   await cluster.time.until(client.close())
 })
 
 claim(
-  'with one endpoint, there is nowhere to go: its refusals are waited out',
+  'with one endpoint, the client waits out rejections on the same connection',
   async (t, cluster) => {
     const client = cluster.client()
     await client.ready()
@@ -174,7 +174,7 @@ claim(
   1,
 )
 
-claim('no member has a quorum for a while: nothing fails, and the pace is bounded', async (t, cluster) => {
+claim('during a temporary loss of quorum, no call fails and the reconnect rate is bounded', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const before = cluster.dials
@@ -189,7 +189,7 @@ claim('no member has a quorum for a while: nothing fails, and the pace is bounde
   await cluster.time.until(client.close())
 })
 
-claim('nobody is there: the error says so, and that nothing was executed', async (t, cluster) => {
+claim('if all members are down, a call fails as UNREACHABLE and not executed', async (t, cluster) => {
   const client = cluster.client({ timeout: '2s' })
   for (const member of cluster.members) member.kill()
   const away = await cluster.time.until(failure(client.acquire('n')))
@@ -199,7 +199,7 @@ claim('nobody is there: the error says so, and that nothing was executed', async
   await cluster.time.until(client.close())
 })
 
-claim('an outcome that no member tells is unknown', async (t, cluster) => {
+claim('if no member responds, the outcome is unknown', async (t, cluster) => {
   const client = cluster.client({ timeout: '3s' })
   await client.ready()
   for (const member of cluster.members) member.mute()
@@ -208,7 +208,7 @@ claim('an outcome that no member tells is unknown', async (t, cluster) => {
   await cluster.time.until(client.close())
 })
 
-claim('an endpoint that failed lately is tried last', async (t, cluster) => {
+claim('an endpoint that failed recently is tried last', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const [a, b, c] = [cluster.used, ...cluster.unused] as [FakeMember, FakeMember, FakeMember]
@@ -224,11 +224,11 @@ claim('an endpoint that failed lately is tried last', async (t, cluster) => {
   second.listening = true
   third.kill()
   await cluster.time.until(client.acquire('3'))
-  t.equal(cluster.used, a, 'the one whose failure is the longest ago')
+  t.equal(cluster.used, a, 'the endpoint whose failure is oldest')
   await cluster.time.until(client.close())
 })
 
-claim('a connection that breaks again and again is not hammered', async (t, cluster) => {
+claim('reconnects are rate-limited if the connection keeps breaking', async (t, cluster) => {
   const client = cluster.client({ timeout: '10s' })
   for (const member of cluster.members)
     member.answer = (request) => {
@@ -241,7 +241,7 @@ claim('a connection that breaks again and again is not hammered', async (t, clus
   await cluster.time.until(client.close())
 })
 
-claim('a greeting that does not come is given up after a second, and another member greets', async (t, cluster) => {
+claim('a handshake times out after a second, and another member is used', async (t, cluster) => {
   const probe = cluster.client()
   await cluster.time.until(probe.ready())
   const first = cluster.used
@@ -252,7 +252,7 @@ claim('a greeting that does not come is given up after a second, and another mem
   t.ok(cluster.time.nowMs - startMs <= 1_100)
 })
 
-claim('a member that turns sessions away for now is passed over', async (t, cluster) => {
+claim('a member that temporarily rejects sessions is skipped', async (t, cluster) => {
   for (const full of cluster.members.slice(1)) full.greet = (connection) => connection.refuse('LIMIT_REACHED')
   const client = cluster.client()
   await cluster.time.until(client.acquire('n'))

@@ -1,4 +1,4 @@
-/** One endpoint that leads to several members, as a load balancer or a DNS name does, and a proxy that cuts connections. */
+/** One endpoint in front of several members (a load balancer or DNS name), and a proxy that closes connections. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
 import { webSocketDialer } from '@leasehold/client/internals'
@@ -72,7 +72,7 @@ t.test('waits and watches outlive a proxy that keeps closing their connection', 
   }
 })
 
-t.test('connections to one name go round its addresses, and skip a dead one', async (t) => {
+t.test('connections to one name rotate through its addresses and skip a dead one', async (t) => {
   const reached: string[] = []
   let port = 0
   for (const address of ['127.0.0.2', '127.0.0.4']) {

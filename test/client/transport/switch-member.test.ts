@@ -1,4 +1,6 @@
-/** What a session has at one member goes with it to the next: places in queues, watches, what it knows; and never to another cluster. */
+/**
+ * Session state (queue positions, watches, pending requests) moves to the next member, but never to another cluster.
+ */
 import { LIMITS, OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { failure } from '../support/assertions.js'
@@ -9,7 +11,7 @@ function claim(name: string, check: (t: Test, cluster: FakeCluster) => Promise<v
 }
 
 claim(
-  'a wait keeps its place when its member is killed: the same request stands at another one, at once',
+  'a wait keeps its queue position when its member is killed: the same request is resent immediately',
   async (t, cluster) => {
     const client = cluster.client()
     await client.ready()
@@ -31,13 +33,13 @@ claim(
   },
 )
 
-claim('a wait notices within the time of an offer that its member has fallen silent', async (t, cluster) => {
+claim('a wait detects an unresponsive member before its offer expires', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   cluster.state.hold('n')
   const waiting = client.acquire('n', { wait: '10m' })
   await cluster.time.advance(20_000)
-  t.equal(cluster.used.got(OP.acquire).length, 1, 'nothing is asked for again as long as pings are answered')
+  t.equal(cluster.used.got(OP.acquire).length, 1, 'nothing is resent while pings are answered')
   t.equal(cluster.dials, 1)
   const first = cluster.used
   first.freeze()
@@ -49,7 +51,7 @@ claim('a wait notices within the time of an offer that its member has fallen sil
   await cluster.time.until(client.close())
 })
 
-claim('a thousand waits move for one token of the retry budget', async (t, cluster) => {
+claim('moving 1,000 waits does not exhaust the retry budget', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   for (let i = 0; i < 1_000; i++) cluster.state.hold(`n/${i}`)
@@ -64,7 +66,7 @@ claim('a thousand waits move for one token of the retry budget', async (t, clust
   await cluster.time.until(client.close())
 })
 
-claim('a watch goes on elsewhere from its cursor, without a gap and without a duplicate', async (t, cluster) => {
+claim('a watch resumes from its cursor on another member, without gaps or duplicates', async (t, cluster) => {
   const client = cluster.client()
   const watch = client.watch()
   const names: string[] = []
@@ -95,7 +97,7 @@ claim('a watch goes on elsewhere from its cursor, without a gap and without a du
   await cluster.time.until(client.close())
 })
 
-claim('a watch alone notices that its member has fallen silent, or is told to move', async (t, cluster) => {
+claim('a client with only a watch leaves a member that is unresponsive or sends a go-away notice', async (t, cluster) => {
   const client = cluster.client()
   const watch = client.watch()
   let next = watch.next()
@@ -116,7 +118,7 @@ claim('a watch alone notices that its member has fallen silent, or is told to mo
   await watch.return()
 })
 
-claim('a read is asked for again elsewhere', async (t, cluster) => {
+claim('a read is retried on another member', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   cluster.state.hold('n')
@@ -140,7 +142,7 @@ claim('a release that was executed and not answered is not executed again, and s
   await cluster.time.until(client.close())
 })
 
-claim('the leader is gone to next, when its name is an endpoint of ours and it comes to a move', async (t, cluster) => {
+claim('a client that has to move prefers the leader if it is a configured endpoint', async (t, cluster) => {
   for (const [i, leader] of cluster.members.entries()) {
     const client = cluster.client()
     for (const member of cluster.members) member.leaderUrl = `${leader.url}/`
@@ -148,7 +150,7 @@ claim('the leader is gone to next, when its name is an endpoint of ours and it c
     await cluster.time.until(client.ready())
     const first = cluster.used
     await cluster.time.until(client.acquire(`before/${i}`))
-    t.equal(cluster.dials, before + 1, 'a member that serves is not left for it')
+    t.equal(cluster.dials, before + 1, 'the client does not leave a healthy member for the leader')
     first.sendAway('NO_QUORUM', leader.url)
     await cluster.time.until(client.acquire(`n/${i}`))
     if (first !== leader) t.equal(cluster.used, leader)
@@ -156,7 +158,7 @@ claim('the leader is gone to next, when its name is an endpoint of ours and it c
   }
 })
 
-claim('a hint never makes a loop: to itself, to strangers, to the dead, to each other', async (t, cluster) => {
+claim('leader hints that are circular or point to unknown or dead members cause no loop', async (t, cluster) => {
   const client = cluster.client()
   const [a, b, c] = cluster.members as [FakeMember, FakeMember, FakeMember]
   a.leaderUrl = b.url
@@ -177,12 +179,12 @@ claim('a hint never makes a loop: to itself, to strangers, to the dead, to each 
   await cluster.time.advance(2_000)
   c.sendAway('SHUTTING_DOWN', a.url)
   await cluster.time.until(client.acquire('o'))
-  t.equal(a.dials, dials, 'nor to one that has failed lately, while there is another')
+  t.equal(a.dials, dials, 'a hint to a recently failed member is ignored if there is an alternative')
   t.equal(cluster.used, b)
   await cluster.time.until(client.close())
 })
 
-claim('a member of another cluster is never used: it is told of, and passed over', async (t, cluster) => {
+claim('a member of another cluster is skipped with a warning', async (t, cluster) => {
   const client = cluster.client()
   const lease = await cluster.time.until(client.acquire('n'))
   const first = cluster.used
@@ -198,13 +200,13 @@ claim('a member of another cluster is never used: it is told of, and passed over
     }
   }
   t.ok(other.dials > 0)
-  t.same(cluster.warnings, [`${other.url} belongs to cluster c2; this client is bound to cluster c1`], 'once')
+  t.same(cluster.warnings, [`${other.url} belongs to cluster c2; this client is bound to cluster c1`], 'warned once')
   t.ok(lease.remainingMs() < 9_848)
   await cluster.time.until(client.close())
 })
 
 claim(
-  'where only another cluster answers, everything fails at once and for good',
+  'if only another cluster responds, all calls fail immediately with a non-retryable error',
   async (t, cluster) => {
     const client = cluster.client()
     const [only] = cluster.members as [FakeMember]
@@ -223,10 +225,10 @@ claim(
     t.equal((await cluster.time.until(next)).code, 'WRONG_CLUSTER')
     const later = await cluster.time.until(failure(client.get('n')))
     t.same([later.code, later.executed], ['WRONG_CLUSTER', 'no'])
-    t.ok(lease.remainingMs() > 0, 'what was granted lasts for as long as it was granted')
+    t.ok(lease.remainingMs() > 0, 'an existing lease stays valid until it expires')
     only.clusterId = 'c1'
     only.serve()
-    t.ok(await cluster.time.until(client.get('n')), 'the right one is taken back')
+    t.ok(await cluster.time.until(client.get('n')), 'the original cluster is accepted again')
     await cluster.time.until(client.close())
   },
   1,

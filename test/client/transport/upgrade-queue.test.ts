@@ -1,16 +1,19 @@
-/** A member that many want at once says so. Its clients then wait for it: if they came again and again, it would never get through. */
+/**
+ * A member with a backlog of WebSocket upgrades notifies queued clients. They must wait, because redialing would keep
+ * the backlog from draining.
+ */
 import { createClient } from '@leasehold/client'
 import { TestMachine, TestTime } from '@leasehold/client/testing'
 import { LINE_WORD_MS } from '@leasehold/protocol'
 import t from 'tap'
 
-/** Members that take connections, and do not greet. */
+/** Creates a client whose members accept connections but never complete the handshake. */
 function silent(count: number) {
   const time = new TestTime()
   const machine = new TestMachine(time)
   const sayWait: (() => void)[] = []
   const reach: (() => void)[] = []
-  /** The numbers of the sockets that the client gave up. */
+  /** Indexes of the sockets that the client terminated. */
   const dropped: number[] = []
   const client = createClient(
     { endpoints: Array.from({ length: count }, (_, i) => `http://m${i}.test`), name: 'billing', timeout: '2m' },
@@ -29,7 +32,7 @@ function silent(count: number) {
   return { time, machine, sayWait, reach, dropped, client }
 }
 
-t.test('who is told to wait waits, for as long as he is told so', async (t) => {
+t.test('a queued client waits for as long as it receives queue notices', async (t) => {
   const { time, sayWait, client } = silent(1)
   await time.advance(2_900)
   sayWait[0]!()
@@ -39,11 +42,11 @@ t.test('who is told to wait waits, for as long as he is told so', async (t) => {
   await time.advance(LINE_WORD_MS - 10)
   t.equal(sayWait.length, 1)
   await time.advance(20)
-  t.equal(sayWait.length, 2, 'a member that says nothing any more is given up')
+  t.equal(sayWait.length, 2, 'the client redials when the notices stop')
   await time.until(client.close())
 })
 
-t.test('a machine that takes the connection is waited for where there is no other one', async (t) => {
+t.test('the client keeps waiting on an accepted connection if there is no other endpoint', async (t) => {
   for (const [count, dials] of [
     [1, 4],
     [2, 5],
@@ -69,7 +72,7 @@ t.test('a member that has responded gets no hedge', async (t) => {
   await time.until(client.close())
 })
 
-t.test('where there are other members, these are tried first', async (t) => {
+t.test('a queued client tries other members if there are any', async (t) => {
   const { time, sayWait, client } = silent(2)
   await time.advance(10)
   sayWait[0]!()
@@ -78,18 +81,18 @@ t.test('where there are other members, these are tried first', async (t) => {
   await time.until(client.close())
 })
 
-t.test('a process that stood still does not blame the member, and dial again', async (t) => {
+t.test("a stall of the client's own process does not cause a redial", async (t) => {
   const { time, machine, reach, client } = silent(1)
   await time.advance(10)
   machine.stall(5_000)
   await time.advance(7_900)
   t.equal(reach.length, 1)
   await time.advance(200)
-  t.equal(reach.length, 2, 'until the member has had its time')
+  t.equal(reach.length, 2, 'it redials after the extended timeout')
   await time.until(client.close())
 })
 
-t.test("a crowd that takes most of a minute does not send its clients to the end of the system's queue", async (t) => {
+t.test("a client keeps its place in the kernel's accept queue for up to a minute", async (t) => {
   const { time, reach, dropped, client } = silent(1)
   await time.advance(10)
   reach[0]!()
