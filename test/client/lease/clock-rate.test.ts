@@ -8,7 +8,7 @@ import fc from '../../support/fast-check.js'
 const DRIFT = 0.015
 
 /** Simulates real time, the cluster's clock and one machine's clocks, each running at its own rate. */
-class World implements Clocks {
+class Simulation implements Clocks {
   trueMs = 0
   #clusterMs = 1e6
   #ownMs = 0
@@ -17,7 +17,7 @@ class World implements Clocks {
   ownRate = 1
   readonly warnings: string[] = []
   readonly timeline = new Timeline(this)
-  readonly pace = new ClockRateMonitor(this.timeline, DRIFT, (detail) => this.warnings.push(detail))
+  readonly monitor = new ClockRateMonitor(this.timeline, DRIFT, (detail) => this.warnings.push(detail))
 
   monotonicMs = () => 5_000 + this.#ownMs
   wallMs = () => Math.floor(this.#wallMs + this.#ownMs)
@@ -52,16 +52,16 @@ class World implements Clocks {
   renew(ttlMs: number, toMs = 2, backMs = 2): Grant {
     const sent = this.timeline.mark()
     this.pass(toMs)
-    const stampMs = this.clusterMs
+    const timestampMs = this.clusterMs
     this.pass(backMs)
-    const mark = this.pace.answered(sent, stampMs)
-    return { mark, validityMs: validityMs(ttlMs, this.pace.drift), endMs: stampMs + ttlMs }
+    const mark = this.monitor.answered(sent, timestampMs)
+    return { mark, validityMs: validityMs(ttlMs, this.monitor.drift), endMs: timestampMs + ttlMs }
   }
   leftMs(grant: Grant): number {
     return this.timeline.leftMs(grant.mark, grant.validityMs)
   }
   /** Advances time until the grant expires locally. Returns how much earlier that is than on the cluster. */
-  sparedMs(grant: Grant): number {
+  marginMs(grant: Grant): number {
     while (this.leftMs(grant) >= 1) this.pass(Math.max(0.5, this.leftMs(grant) / 2))
     return grant.endMs - this.clusterMs
   }
@@ -73,63 +73,57 @@ interface Grant {
   readonly endMs: number
 }
 
-t.test(
-  "a clock slewed at chrony's default maximum rate is detected and reported",
-  async (t) => {
-    const world = new World()
-    for (let i = 0; i < 4; i++) {
-      world.renew(10_000)
-      world.pass(5_000)
-    }
-    world.ownRate = 1 - 0.08333
-    world.renew(10_000)
-    world.pass(5_000)
-    t.ok(world.sparedMs(world.renew(10_000)) >= 0, 'after one response, no grant is used past its expiry')
-    for (let i = 0; i < 8; i++) {
-      t.ok(world.pace.drift > 0.08333 && world.pace.drift < 0.11, `${world.pace.drift}`)
-      world.pass(5_000)
-      world.renew(10_000)
-    }
-    t.match(world.warnings, [/this machine's clocks run 8\.\d% slower than the cluster's/])
-    world.ownRate = 1
-    for (let i = 0; i < 8; i++) {
-      world.pass(5_000)
-      world.renew(10_000)
-    }
-    t.equal(world.pace.drift, DRIFT, 'the drift returns to normal when slewing ends')
-    t.equal(world.warnings.length, 1)
-  },
-)
+t.test("a clock slewed at chrony's default maximum rate is detected and reported", async (t) => {
+  const sim = new Simulation()
+  for (let i = 0; i < 4; i++) {
+    sim.renew(10_000)
+    sim.pass(5_000)
+  }
+  sim.ownRate = 1 - 0.08333
+  sim.renew(10_000)
+  sim.pass(5_000)
+  t.ok(sim.marginMs(sim.renew(10_000)) >= 0, 'after one response, no grant is used past its expiry')
+  for (let i = 0; i < 8; i++) {
+    t.ok(sim.monitor.drift > 0.08333 && sim.monitor.drift < 0.11, `${sim.monitor.drift}`)
+    sim.pass(5_000)
+    sim.renew(10_000)
+  }
+  t.match(sim.warnings, [/this machine's clocks run 8\.\d% slower than the cluster's/])
+  sim.ownRate = 1
+  for (let i = 0; i < 8; i++) {
+    sim.pass(5_000)
+    sim.renew(10_000)
+  }
+  t.equal(sim.monitor.drift, DRIFT, 'the drift returns to normal when slewing ends')
+  t.equal(sim.warnings.length, 1)
+})
 
-t.test(
-  'a paused VM detects the pause from the next response, without waiting for a clock correction',
-  async (t) => {
-    const world = new World()
-    world.renew(60_000)
-    world.pass(5_000)
-    const before = world.renew(60_000)
-    world.paused(61_000)
-    t.ok(world.leftMs(before) > 50_000, 'the pause cannot be detected locally')
-    const after = world.renew(10_000)
-    t.ok(world.leftMs(before) <= 0)
-    t.ok(world.timeline.suspended(before.mark, before.validityMs))
-    t.ok(world.leftMs(after) > 9_800, 'a new grant is not shortened')
-    world.paused(61_000)
-    world.pace.observe(world.clusterMs)
-    t.ok(world.leftMs(after) <= 0, 'a handshake also reveals the pause')
-  },
-)
+t.test('a paused VM detects the pause from the next response, without waiting for a clock correction', async (t) => {
+  const sim = new Simulation()
+  sim.renew(60_000)
+  sim.pass(5_000)
+  const before = sim.renew(60_000)
+  sim.paused(61_000)
+  t.ok(sim.leftMs(before) > 50_000, 'the pause cannot be detected locally')
+  const after = sim.renew(10_000)
+  t.ok(sim.leftMs(before) <= 0)
+  t.ok(sim.timeline.suspended(before.mark, before.validityMs))
+  t.ok(sim.leftMs(after) > 9_800, 'a new grant is not shortened')
+  sim.paused(61_000)
+  sim.monitor.observe(sim.clusterMs)
+  t.ok(sim.leftMs(after) <= 0, 'a handshake also reveals the pause')
+})
 
 t.test('paused cluster time and responses without a timestamp do not change the drift estimate', async (t) => {
-  const world = new World()
+  const sim = new Simulation()
   for (let i = 0; i < 10; i++) {
-    world.renew(10_000, 50, 1)
-    world.leaderless(4_000)
-    world.pass(1_000)
+    sim.renew(10_000, 50, 1)
+    sim.leaderless(4_000)
+    sim.pass(1_000)
   }
-  t.equal(world.pace.drift, DRIFT)
-  const mark = world.timeline.mark()
-  t.equal(world.pace.answered(mark, undefined), mark)
+  t.equal(sim.monitor.drift, DRIFT)
+  const mark = sim.timeline.mark()
+  t.equal(sim.monitor.answered(mark, undefined), mark)
 })
 
 const ms = (max: number) => fc.double({ min: 0, max, noNaN: true })
@@ -146,59 +140,52 @@ const step = fc.oneof(
 )
 const rate = fc.constantFrom(0.995, 0.998, 1, 1.002, 1.005)
 
-t.test(
-  'clocks within the assumed drift cause no warning, no false suspension and no use past expiry',
-  async () => {
-    fc.assert(
-      fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), rate, rate, (steps, own, cluster) => {
-        const world = new World()
-        world.ownRate = own
-        world.clusterRate = cluster
-        let grant = world.renew(10_000)
-        let over = false
-        for (const one of steps) {
-          if (one.kind === 'renew') {
-            grant = world.renew(one.ttlMs, one.toMs, one.backMs)
-            over = false
-          } else world[one.kind](one.ms)
-          const leftMs: number = over ? Math.min(0, world.leftMs(grant)) : world.leftMs(grant)
-          if (leftMs >= 1 && world.clusterMs >= grant.endMs) throw new Error(`${leftMs} ms left after the end`)
-          if (leftMs < 1 && !over && world.timeline.suspended(grant.mark, grant.validityMs))
-            throw new Error('suspended')
-          over = leftMs < 1
-        }
-        return world.warnings.length === 0 && world.pace.drift < 0.025
-      }),
-      { numRuns: 1_500 },
-    )
-  },
-)
+t.test('clocks within the assumed drift cause no warning, no false suspension and no use past expiry', async () => {
+  fc.assert(
+    fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), rate, rate, (steps, own, cluster) => {
+      const sim = new Simulation()
+      sim.ownRate = own
+      sim.clusterRate = cluster
+      let grant = sim.renew(10_000)
+      let expired = false
+      for (const one of steps) {
+        if (one.kind === 'renew') {
+          grant = sim.renew(one.ttlMs, one.toMs, one.backMs)
+          expired = false
+        } else sim[one.kind](one.ms)
+        const leftMs: number = expired ? Math.min(0, sim.leftMs(grant)) : sim.leftMs(grant)
+        if (leftMs >= 1 && sim.clusterMs >= grant.endMs) throw new Error(`${leftMs} ms left after the end`)
+        if (leftMs < 1 && !expired && sim.timeline.suspended(grant.mark, grant.validityMs)) throw new Error('suspended')
+        expired = leftMs < 1
+      }
+      return sim.warnings.length === 0 && sim.monitor.drift < 0.025
+    }),
+    { numRuns: 1_500 },
+  )
+})
 
-t.test(
-  'after a clock rate change and two renewals, no grant is used past its expiry',
-  async () => {
-    fc.assert(
-      fc.property(
-        fc.double({ min: 0.915, max: 1.085, noNaN: true }),
-        rate,
-        fc.integer({ min: 3_000, max: 60_000 }),
-        fc.double({ min: 0, max: 0.002, noNaN: true }),
-        (own, cluster, ttlMs, way) => {
-          const world = new World()
-          world.clusterRate = cluster
-          for (let i = 0; i < 5; i++) {
-            world.renew(ttlMs)
-            world.pass(ttlMs / 2)
-          }
-          world.ownRate = own
-          for (let i = 0; i < 2; i++) {
-            world.renew(ttlMs, ttlMs * way, ttlMs * way)
-            world.pass(ttlMs / 2)
-          }
-          return world.sparedMs(world.renew(ttlMs, ttlMs * way, ttlMs * way)) >= 0
-        },
-      ),
-      { numRuns: 1_000 },
-    )
-  },
-)
+t.test('after a clock rate change and two renewals, no grant is used past its expiry', async () => {
+  fc.assert(
+    fc.property(
+      fc.double({ min: 0.915, max: 1.085, noNaN: true }),
+      rate,
+      fc.integer({ min: 3_000, max: 60_000 }),
+      fc.double({ min: 0, max: 0.002, noNaN: true }),
+      (own, cluster, ttlMs, latencyRatio) => {
+        const sim = new Simulation()
+        sim.clusterRate = cluster
+        for (let i = 0; i < 5; i++) {
+          sim.renew(ttlMs)
+          sim.pass(ttlMs / 2)
+        }
+        sim.ownRate = own
+        for (let i = 0; i < 2; i++) {
+          sim.renew(ttlMs, ttlMs * latencyRatio, ttlMs * latencyRatio)
+          sim.pass(ttlMs / 2)
+        }
+        return sim.marginMs(sim.renew(ttlMs, ttlMs * latencyRatio, ttlMs * latencyRatio)) >= 0
+      },
+    ),
+    { numRuns: 1_000 },
+  )
+})

@@ -6,7 +6,7 @@ import { claim, failure } from '../support/assertions.js'
 import { error, FakeWorld } from '../support/fake.js'
 
 /** Declares a test with one client and a fake member that grants every request. */
-function faked(name: string, check: (t: Test, client: Client, world: FakeWorld) => Promise<void>): void {
+function testWithFake(name: string, check: (t: Test, client: Client, world: FakeWorld) => Promise<void>): void {
   t.test(name, async (t) => {
     const world = new FakeWorld()
     const client = world.client()
@@ -15,32 +15,35 @@ function faked(name: string, check: (t: Test, client: Client, world: FakeWorld) 
   })
 }
 
-faked('an already aborted signal rejects the call, even if it would not have to wait', async (t, client, world) => {
-  const signal = AbortSignal.abort()
-  const lease = await client.acquire('mine')
-  await client.get('n', { maxAge: '1m' })
-  const sent = world.received.length
-  const calls: Record<string, () => Promise<unknown>> = {
-    ensure: () => lease.ensure(1, { signal }),
-    renew: () => lease.renew({ signal }),
-    release: () => lease.release({ signal }),
-    finish: () => lease.finish({ signal }),
-    transfer: () => lease.transfer('b', { signal }),
-    handover: () => lease.handover({ signal }),
-    acquire: () => client.acquire('n', { signal }),
-    resume: () => client.resume('n', 7, { signal }),
-    get: () => client.get('n', { maxAge: '1m', signal }),
-    withLease: () => client.withLease('n', { signal }, () => t.fail('no work is done')),
-    lead: () => client.lead('n', { signal }, () => Promise.reject(new Error('nobody leads'))),
-  }
-  for (const [name, call] of Object.entries(calls))
-    t.match(await failure(call()), { code: 'ABORTED', executed: 'no' }, name)
-  await world.time.advance(10)
-  t.equal(world.received.length, sent, 'nothing was sent')
-  t.ok(lease.remainingMs() > 0, 'the lease is still held')
-})
+testWithFake(
+  'an already aborted signal rejects the call, even if it would not have to wait',
+  async (t, client, world) => {
+    const signal = AbortSignal.abort()
+    const lease = await client.acquire('mine')
+    await client.get('n', { maxAge: '1m' })
+    const sent = world.received.length
+    const calls: Record<string, () => Promise<unknown>> = {
+      ensure: () => lease.ensure(1, { signal }),
+      renew: () => lease.renew({ signal }),
+      release: () => lease.release({ signal }),
+      finish: () => lease.finish({ signal }),
+      transfer: () => lease.transfer('b', { signal }),
+      handover: () => lease.handover({ signal }),
+      acquire: () => client.acquire('n', { signal }),
+      resume: () => client.resume('n', 7, { signal }),
+      get: () => client.get('n', { maxAge: '1m', signal }),
+      withLease: () => client.withLease('n', { signal }, () => t.fail('no work is done')),
+      lead: () => client.lead('n', { signal }, () => Promise.reject(new Error('nobody leads'))),
+    }
+    for (const [name, call] of Object.entries(calls))
+      t.match(await failure(call()), { code: 'ABORTED', executed: 'no' }, name)
+    await world.time.advance(10)
+    t.equal(world.received.length, sent, 'nothing was sent')
+    t.ok(lease.remainingMs() > 0, 'the lease is still held')
+  },
+)
 
-faked('a leader whose signal aborts steps down after the current round', async (t, client, world) => {
+testWithFake('a leader whose signal aborts steps down after the current round', async (t, client, world) => {
   const stop = new AbortController()
   let rounds = 0
   const leading = failure(
@@ -54,24 +57,24 @@ faked('a leader whose signal aborts steps down after the current round', async (
   t.equal(world.got(OP.release).length, 1)
 })
 
-faked(
+testWithFake(
   "the caller's signal aborts the work's signal, and the resulting rejection is not reported",
   async (t, client, world) => {
     const stop = new AbortController()
-    const heard: unknown[] = []
+    const errors: unknown[] = []
     const work: Work = async (_, signal) => {
       await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
       return 'again'
     }
-    const leading = failure(client.lead('n', { signal: stop.signal, onError: (one) => heard.push(one) }, work))
+    const leading = failure(client.lead('n', { signal: stop.signal, onError: (one) => errors.push(one) }, work))
     await world.time.advance(10)
     stop.abort()
     t.equal((await world.time.until(leading)).code, 'ABORTED')
-    t.same(heard, [])
+    t.same(errors, [])
   },
 )
 
-faked('without onError, an error thrown by the work is logged as a warning', async (t, client, world) => {
+testWithFake('without onError, an error thrown by the work is logged as a warning', async (t, client, world) => {
   let calls = 0
   const leading = client.lead('mailer', {}, async () => {
     if (++calls < 3) throw new Error('no such table: mails')
@@ -82,7 +85,7 @@ faked('without onError, an error thrown by the work is logged as a warning', asy
   t.match(world.warnings[0], /leading mailer: Error: no such table: mails\n +at /)
 })
 
-faked(
+testWithFake(
   'work that returns no verdict is retried at a bounded rate, with one warning',
   async (t, client, world) => {
     let calls = 0
@@ -97,7 +100,7 @@ faked(
   },
 )
 
-const tight: readonly [string, LeadOptions, Work, boolean][] = [
+const busyLoopCases: readonly [string, LeadOptions, Work, boolean][] = [
   ['a leader that does not want to wait', { wait: 0 }, async () => 'again', true],
   [
     'a lease that never lasts long enough',
@@ -109,8 +112,8 @@ const tight: readonly [string, LeadOptions, Work, boolean][] = [
     false,
   ],
 ]
-for (const [name, options, work, held] of tight) {
-  faked(`${name} does not cause a busy loop`, async (t, client, world) => {
+for (const [name, options, work, held] of busyLoopCases) {
+  testWithFake(`${name} does not cause a busy loop`, async (t, client, world) => {
     world.answer = (request) => {
       if (request.op !== OP.acquire) return world.obliging(request)
       return held ? error('LEASE_HELD', 'other', 5_000, null, false) : world.obliging(request)
@@ -119,14 +122,14 @@ for (const [name, options, work, held] of tight) {
     world.network.latencyMs = () => 1
     const leading = failure(client.lead('n', { ...options, signal: stop.signal }, work))
     await world.time.advance(20_000)
-    const asked = world.got(OP.acquire).length
-    t.ok(asked > 15 && asked <= 41, `${asked} acquires in 20 s`)
+    const acquires = world.got(OP.acquire).length
+    t.ok(acquires > 15 && acquires <= 41, `${acquires} acquires in 20 s`)
     stop.abort()
     t.equal((await world.time.until(leading)).code, 'ABORTED')
   })
 }
 
-faked("close() does not wait for a leader's backoff", async (t, client, world) => {
+testWithFake("close() does not wait for a leader's backoff", async (t, client, world) => {
   const leading = failure(client.lead('n', { onError: () => {} }, () => Promise.reject(new Error('broken'))))
   await world.time.advance(120_000)
   const fromMs = world.time.nowMs
@@ -137,28 +140,28 @@ faked("close() does not wait for a leader's backoff", async (t, client, world) =
 
 claim('work that outlasts its lease is reported as LEASE_LOST', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  const pause = (ms: number) => new Promise<void>((resolve) => void cluster.time.after(ms, resolve))
-  const late = failure(client.withLease('n', { ttl: '500ms' }, () => pause(2_000)))
+  const sleep = (ms: number) => new Promise<void>((resolve) => void cluster.time.after(ms, resolve))
+  const late = failure(client.withLease('n', { ttl: '500ms' }, () => sleep(2_000)))
   await cluster.advance(100)
-  await cluster.until(other.withLease('n', { wait: '10s' }, () => pause(100)))
+  await cluster.until(other.withLease('n', { wait: '10s' }, () => sleep(100)))
   t.match(await cluster.until(late), { code: 'LEASE_LOST', reason: 'expired' })
 
-  const revoked = failure(client.withLease('n', { ttl: '1m' }, () => pause(1_000)))
+  const revoked = failure(client.withLease('n', { ttl: '1m' }, () => sleep(1_000)))
   await cluster.advance(100)
   await cluster.until(other.revoke('n'))
   t.match(await cluster.until(revoked), { code: 'LEASE_LOST', reason: 'revoked' })
 
-  const heard: unknown[] = []
-  const leading = client.lead('n', { ttl: '500ms', onError: (one) => heard.push(one) }, async () => {
-    await pause(2_000)
+  const errors: unknown[] = []
+  const leading = client.lead('n', { ttl: '500ms', onError: (one) => errors.push(one) }, async () => {
+    await sleep(2_000)
     return 'stop'
   })
   await cluster.until(leading)
-  t.equal(heard.length, 1)
-  t.ok(heard[0] instanceof LeaseLostError)
+  t.equal(errors.length, 1)
+  t.ok(errors[0] instanceof LeaseLostError)
 })
 
-faked("work may release the lease and return 'again'", async (t, client, world) => {
+testWithFake("work may release the lease and return 'again'", async (t, client, world) => {
   const tokens: number[] = []
   const leading = client.lead('n', {}, async (lease) => {
     await lease.release()

@@ -69,18 +69,15 @@ claim('the lost signal fires when the machine wakes, although its timers were pa
   for (const signal of signals) t.match(signal, { aborted: true, reason: { reason: 'suspended' } })
 })
 
-claim(
-  'a machine whose clocks all stopped loses its lease once the wall clock is corrected',
-  async (t, cluster) => {
-    const machine = cluster.machine()
-    const client = cluster.client({ name: 'a', machine })
-    const lease = await client.acquire('n', { ttl: '60s' })
-    const signal = lease.lostSignal()
-    machine.shiftWall(61_000)
-    await cluster.advance(260)
-    t.match(signal, { aborted: true, reason: { reason: 'suspended' } })
-  },
-)
+claim('a machine whose clocks all stopped loses its lease once the wall clock is corrected', async (t, cluster) => {
+  const machine = cluster.machine()
+  const client = cluster.client({ name: 'a', machine })
+  const lease = await client.acquire('n', { ttl: '60s' })
+  const signal = lease.lostSignal()
+  machine.shiftWall(61_000)
+  await cluster.advance(260)
+  t.match(signal, { aborted: true, reason: { reason: 'suspended' } })
+})
 
 claim('a lease outlives its client, and its signal still fires on expiry', async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
@@ -109,26 +106,23 @@ claim("an unrenewed lease is lost as 'expired', even with a fraction of a millis
   }
 })
 
-claim(
-  'ensure rejects a minimum that no renewal can provide instead of renewing forever',
-  async (t, cluster) => {
-    let frames = 0
-    cluster.network.latencyMs = (direction) => {
-      if (direction === 'up') frames++
-      return 5
-    }
-    const client = cluster.client({ name: 'a' })
-    const lease = await cluster.until(client.acquire('n', { ttl: '10s' }))
-    frames = 0
-    const thrown = await cluster.until(failure(lease.ensure(9_845)))
-    t.match(thrown, {
-      code: 'INVALID_ARGUMENT',
-      message: /^min must be at most 98\d\d ms with a ttl of 10000 ms, not 9845$/,
-    })
-    t.equal(frames, 3)
-    t.equal(lease.lost, null)
-  },
-)
+claim('ensure rejects a minimum that no renewal can provide instead of renewing forever', async (t, cluster) => {
+  let frames = 0
+  cluster.network.latencyMs = (direction) => {
+    if (direction === 'up') frames++
+    return 5
+  }
+  const client = cluster.client({ name: 'a' })
+  const lease = await cluster.until(client.acquire('n', { ttl: '10s' }))
+  frames = 0
+  const thrown = await cluster.until(failure(lease.ensure(9_845)))
+  t.match(thrown, {
+    code: 'INVALID_ARGUMENT',
+    message: /^min must be at most 98\d\d ms with a ttl of 10000 ms, not 9845$/,
+  })
+  t.equal(frames, 3)
+  t.equal(lease.lost, null)
+})
 
 claim("a lease that cannot be renewed is lost as 'unreachable'", async (t, cluster) => {
   const client = cluster.client({ name: 'a' })
@@ -178,8 +172,8 @@ claim('ensure renews in the background below half the ttl, and waits only if it 
   await Promise.all([lease.ensure('5s'), lease.ensure('6s'), lease.ensure('7s')])
   t.ok(lease.remainingMs() > 9_000)
   t.equal(renewals(), 2, 'one renewal for all waiting callers')
-  const asked = await failure(lease.ensure('10s'))
-  t.match(asked, { code: 'INVALID_ARGUMENT', message: /9848 ms/ }, 'more than a renewal can give')
+  const tooLong = await failure(lease.ensure('10s'))
+  t.match(tooLong, { code: 'INVALID_ARGUMENT', message: /9848 ms/ }, 'more than a renewal can give')
   await world.time.until(client.close())
 })
 
@@ -260,13 +254,13 @@ claim('a watch delivers each change once, in order, across restarts, and resumes
   const client = cluster.client({ name: 'a' })
   await client.ready()
   const watch = client.watch({ prefix: 'w/' })
-  const told: string[] = []
+  const events: string[] = []
   let cursor = ''
   const reading = (async () => {
     for await (const event of watch) {
-      told.push(`${event.type} ${event.name}`)
+      events.push(`${event.type} ${event.name}`)
       cursor = event.cursor
-      if (told.length === 4) break
+      if (events.length === 4) break
     }
   })()
   await cluster.advance(10)
@@ -279,7 +273,7 @@ claim('a watch delivers each change once, in order, across restarts, and resumes
   await cluster.advance(3_000)
   await cluster.until(client.acquire('w/3'))
   await cluster.until(reading)
-  t.same(told, ['granted w/1', 'released w/1', 'granted w/2', 'granted w/3'])
+  t.same(events, ['granted w/1', 'released w/1', 'granted w/2', 'granted w/3'])
   await cluster.until(client.acquire('w/4'))
   const resumed = client.watch({ prefix: 'w/', after: cursor })
   const { value } = await cluster.until(resumed.next())

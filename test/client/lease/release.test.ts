@@ -7,14 +7,14 @@ import { FakeWorld } from '../support/fake.js'
 
 claim('an unanswered release can be repeated, and is also retried in the background', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  const ways: Record<string, (lease: Lease, options: WaitOptions) => Promise<unknown>> = {
+  const methods: Record<string, (lease: Lease, options: WaitOptions) => Promise<unknown>> = {
     release: (lease, options) => lease.release(options),
     transfer: (lease, options) => lease.transfer('b', options),
   }
-  for (const [name, way] of Object.entries(ways)) {
+  for (const [name, method] of Object.entries(methods)) {
     const lease = await cluster.until(client.acquire(name, { ttl: '10m' }))
     cluster.partition()
-    t.match(await cluster.until(failure(way(lease, { timeout: '1s' }))), { code: 'UNREACHABLE' }, name)
+    t.match(await cluster.until(failure(method(lease, { timeout: '1s' }))), { code: 'UNREACHABLE' }, name)
     cluster.network.cut()
     cluster.heal()
     t.equal(await cluster.until(lease.release()), true, `${name}: it was held until now`)
@@ -56,32 +56,29 @@ t.test('an unanswered transfer can be repeated', async (t) => {
   await world.time.until(client.close())
 })
 
-claim(
-  'close({ release: true }) releases held leases, reconnecting if necessary',
-  async (t, cluster) => {
-    const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-    const leases = await Promise.all(['1', '2'].map((name) => client.acquire(name, { ttl: '10m' })))
-    const signal = leases[0]!.lostSignal()
-    cluster.network.cut()
-    const fromMs = cluster.time.nowMs
-    await cluster.until(client.close({ release: true }))
-    t.ok(cluster.time.nowMs - fromMs < 2_100)
-    t.match(signal, { aborted: true, reason: { reason: 'released' } })
-    t.same((await cluster.until(other.list())).leases, [])
-  },
-)
+claim('close({ release: true }) releases held leases, reconnecting if necessary', async (t, cluster) => {
+  const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
+  const leases = await Promise.all(['1', '2'].map((name) => client.acquire(name, { ttl: '10m' })))
+  const signal = leases[0]!.lostSignal()
+  cluster.network.cut()
+  const fromMs = cluster.time.nowMs
+  await cluster.until(client.close({ release: true }))
+  t.ok(cluster.time.nowMs - fromMs < 2_100)
+  t.match(signal, { aborted: true, reason: { reason: 'released' } })
+  t.same((await cluster.until(other.list())).leases, [])
+})
 
 claim('close({ release: true }) does not release a lease while work still runs under it', async (t, cluster) => {
   const [client, other] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  const going: Record<string, () => void> = {}
-  const work = (name: string) => () => new Promise<'again'>((done) => (going[name] = () => done('again')))
+  const finishers: Record<string, () => void> = {}
+  const work = (name: string) => () => new Promise<'again'>((done) => (finishers[name] = () => done('again')))
   const leading = failure(client.lead('lead', { ttl: '10s' }, work('lead')))
-  const under = client.withLease('under', { ttl: '10s' }, work('under'))
+  const withLease = client.withLease('under', { ttl: '10s' }, work('under'))
   const late = client.withLease('late', { ttl: '10s' }, work('late'))
   const lease = await client.acquire('run', { ttl: '10s' })
   const run = lease.run(work('run'))
   await cluster.until(client.acquire('idle', { ttl: '10s' }))
-  while (Object.keys(going).length < 4) await cluster.advance(10)
+  while (Object.keys(finishers).length < 4) await cluster.advance(10)
   const names = async () => (await cluster.until(other.list())).leases.map(({ name }) => name)
 
   const signal = lease.lostSignal()
@@ -89,13 +86,13 @@ claim('close({ release: true }) does not release a lease while work still runs u
   t.ok(signal.aborted, 'the work is signaled')
   await cluster.advance(500)
   t.same(await names(), ['late', 'lead', 'run', 'under'], 'the idle lease is released immediately')
-  for (const name of ['lead', 'run', 'under']) going[name]!()
+  for (const name of ['lead', 'run', 'under']) finishers[name]!()
   t.match(await cluster.until(leading), { code: 'CLOSED' })
-  await cluster.until(Promise.all([under, run]))
+  await cluster.until(Promise.all([withLease, run]))
   t.same(await names(), ['late'])
   await cluster.until(closed)
   t.same(await names(), ['late'], 'work that does not stop keeps its lease until it expires')
-  going.late!()
+  finishers.late!()
   await cluster.until(late.catch(() => {}))
   await cluster.advance(10_000)
   t.same(await names(), [])

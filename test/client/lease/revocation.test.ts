@@ -6,7 +6,7 @@ import t from 'tap'
 import { FakeWorld } from '../support/fake.js'
 
 /** Creates an idle client that holds a one-hour lease. `ended` returns whether the cluster has revoked it. */
-async function holding(ended: () => boolean) {
+async function setUpHolder(ended: () => boolean) {
   const world = new FakeWorld()
   const client = world.client()
   const lease = await client.acquire('n', { ttl: '1h' })
@@ -21,7 +21,7 @@ async function holding(ended: () => boolean) {
 
 t.test('a lost signal fires for a revocation that happened while disconnected', async (t) => {
   let revoked = false
-  const { world, client, lease } = await holding(() => revoked)
+  const { world, client, lease } = await setUpHolder(() => revoked)
   const signal = lease.lostSignal()
   world.listening = false
   world.network.cut()
@@ -41,7 +41,7 @@ t.test('a lost signal fires for a revocation that happened while disconnected', 
 
 t.test('a client with a lost signal detects an unresponsive member', async (t) => {
   let revoked = false
-  const { world, client, lease } = await holding(() => revoked)
+  const { world, client, lease } = await setUpHolder(() => revoked)
   const signal = lease.lostSignal()
   await world.time.advance(10_000)
   world.partition(true)
@@ -54,7 +54,7 @@ t.test('a client with a lost signal detects an unresponsive member', async (t) =
 })
 
 t.test('reconnecting checks a held lease without renewing it', async (t) => {
-  const { world, client, lease } = await holding(() => false)
+  const { world, client, lease } = await setUpHolder(() => false)
   lease.lostSignal()
   for (let i = 0; i < 5; i++) {
     world.network.cut()
@@ -69,7 +69,7 @@ t.test('reconnecting checks a held lease without renewing it', async (t) => {
 
 t.test('a lost signal fires for a revocation that happened before it was requested', async (t) => {
   let revoked = false
-  const { world, client, lease } = await holding(() => revoked)
+  const { world, client, lease } = await setUpHolder(() => revoked)
   world.network.cut()
   revoked = true
   await world.time.advance(10_000)
@@ -82,7 +82,7 @@ t.test('a lost signal fires for a revocation that happened before it was request
 
 t.test('a lost signal fires for an earlier revocation even if the client has since reconnected', async (t) => {
   let revoked = false
-  const { world, client, lease } = await holding(() => revoked)
+  const { world, client, lease } = await setUpHolder(() => revoked)
   world.network.cut()
   revoked = true
   await world.time.until(client.ready())

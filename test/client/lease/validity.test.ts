@@ -67,7 +67,7 @@ const back = fc.record({ kind: fc.constant('set' as const), ms: fc.oneof(ms(200)
 const rates = fc.constantFrom(0.995, 0.9985, 1, 1.005)
 
 /** Runs the steps, checking after each that no grant is usable that the fastest cluster clock would have expired. */
-function neverLonger(steps: readonly Step[], rate: number, ttlMs: number, grainMs: number): void {
+function assertNeverOutlivesGrant(steps: readonly Step[], rate: number, ttlMs: number, grainMs: number): void {
   const machine = new Machine(rate, grainMs)
   const timeline = new Timeline(machine)
   const grants: { mark: Mark; sentMs: number; lost: boolean }[] = []
@@ -92,17 +92,35 @@ function neverLonger(steps: readonly Step[], rate: number, ttlMs: number, grainM
 
 t.test('no interleaving of work, sleep and clocks set forward lengthens a grant', async () => {
   const steps = fc.array(fc.oneof(work, look, send, forward, shortSleep, longSleep), { maxLength: 40 })
-  fc.assert(fc.property(steps, rates, fc.integer({ min: 100, max: 20_000 }), fc.constantFrom(10, 1_000), neverLonger), {
-    numRuns: 1_500,
-  })
+  fc.assert(
+    fc.property(
+      steps,
+      rates,
+      fc.integer({ min: 100, max: 20_000 }),
+      fc.constantFrom(10, 1_000),
+      assertNeverOutlivesGrant,
+    ),
+    {
+      numRuns: 1_500,
+    },
+  )
 })
 
 t.test('setting the clock back by any amount between long sleeps does not lengthen a grant', async () => {
   // Short sleeps are excluded: one is undetectable if the clock is set back by as much before the next reading.
   const steps = fc.array(fc.oneof(work, look, send, forward, longSleep, back), { maxLength: 40 })
-  fc.assert(fc.property(steps, rates, fc.integer({ min: 100, max: 20_000 }), fc.constantFrom(10, 1_000), neverLonger), {
-    numRuns: 1_500,
-  })
+  fc.assert(
+    fc.property(
+      steps,
+      rates,
+      fc.integer({ min: 100, max: 20_000 }),
+      fc.constantFrom(10, 1_000),
+      assertNeverOutlivesGrant,
+    ),
+    {
+      numRuns: 1_500,
+    },
+  )
 })
 
 t.test('a sleep that the monotonic clock misses does not lengthen a grant', async (t) => {
@@ -201,30 +219,27 @@ t.test('a delay between reading two clocks is not mistaken for divergence', asyn
   const timeline = new Timeline(machine)
   const mark = timeline.mark()
   const { wallMs } = machine
-  let heldUp = 2
+  let delayedReads = 2
   machine.wallMs = () => {
-    if (heldUp-- > 0) machine.work(200)
+    if (delayedReads-- > 0) machine.work(200)
     return wallMs()
   }
   t.ok(timeline.leftMs(mark, 10_000) > 9_500)
-  heldUp = 0
+  delayedReads = 0
   t.equal(timeline.jumps, 0)
   t.ok(timeline.leftMs(mark, 10_000) > 9_500, 'the delays do not accumulate')
 })
 
-t.test(
-  'a sleep hidden by setting the wall clock back is detected from the uptime at the next send',
-  async (t) => {
-    const machine = new Machine()
-    const timeline = new Timeline(machine)
-    const mark = timeline.mark()
-    machine.work(61_000)
-    machine.sleep(100_000)
-    machine.setWall(-100_000)
-    timeline.mark()
-    t.ok(timeline.leftMs(mark, 120_000) < 0)
-  },
-)
+t.test('a sleep hidden by setting the wall clock back is detected from the uptime at the next send', async (t) => {
+  const machine = new Machine()
+  const timeline = new Timeline(machine)
+  const mark = timeline.mark()
+  machine.work(61_000)
+  machine.sleep(100_000)
+  machine.setWall(-100_000)
+  timeline.mark()
+  t.ok(timeline.leftMs(mark, 120_000) < 0)
+})
 
 t.test('gradual wall clock corrections are not mistaken for divergence', async (t) => {
   const machine = new Machine()
@@ -236,5 +251,8 @@ t.test('gradual wall clock corrections are not mistaken for divergence', async (
     timeline.mark()
   }
   const leftMs = timeline.leftMs(first, 4_000_000)
-  t.ok(leftMs <= 1_000_000 && leftMs > 1_000_000 - 300 * 5 - 2, `${leftMs}: shortened by at most the sum of the corrections`)
+  t.ok(
+    leftMs <= 1_000_000 && leftMs > 1_000_000 - 300 * 5 - 2,
+    `${leftMs}: shortened by at most the sum of the corrections`,
+  )
 })

@@ -41,19 +41,19 @@ function watch(t: Test, w: PoolFixture, extended = true) {
   state.poolMap = () => w.map
   const publisher = createPublisher({ replica: { state }, clock, telemetry: new Remembered() })
   t.teardown(() => publisher.close())
-  const held = new PoolMapState()
+  const mapState = new PoolMapState()
   const sizes: number[] = []
   const take = (frames: readonly Uint8Array[]): boolean => {
     for (const frame of frames) {
       sizes.push(frame.length)
-      if (openFrame(frame).kind === FRAME_KIND.map) held.applyMap(decodeMap(frame), 'c1')
-      else held.applyStates(decodeStates(frame), clock.monotonicMs())
+      if (openFrame(frame).kind === FRAME_KIND.map) mapState.applyMap(decodeMap(frame), 'c1')
+      else mapState.applyStates(decodeStates(frame), clock.monotonicMs())
     }
     return true
   }
   publisher.watch(POOL, 0, { send: take, onTooSlow: () => {}, onEnded: () => {} }, extended)
   const ids = (tenant: string, options?: object): string[] =>
-    held.current!.table.shardOf(tenant, options, false, held.clusterMs).workers.map(({ id }) => id)
+    mapState.current!.table.shardOf(tenant, options, false, mapState.clusterMs).workers.map(({ id }) => id)
   const second = (): void => {
     w.step(1_000)
     clock.advance(1_000)
@@ -65,7 +65,7 @@ function watch(t: Test, w: PoolFixture, extended = true) {
       const found = ids(tenant, { lookback: true })
       return earlier.flatMap((one) => one.get(tenant)!).filter((id) => !found.includes(id))
     })
-  return { held, sizes, second, shards, missed }
+  return { mapState, sizes, second, shards, missed }
 }
 
 for (const size of [4, 8, 32, 200]) {
@@ -134,7 +134,7 @@ t.test('a 0.2.0 client still sees a worker that left as forgotten', async (t) =>
   const client = watch(t, w, false)
   w.leave('w0')
   client.second()
-  t.equal(client.held.current!.table.stateOf('w0'), WORKER.forgotten)
+  t.equal(client.mapState.current!.table.stateOf('w0'), WORKER.forgotten)
 })
 
 t.test('a client keeps its shards if all of its workers are removed before the next map', async (t) => {

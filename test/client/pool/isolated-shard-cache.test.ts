@@ -5,7 +5,7 @@ import { claim, failure } from '../support/assertions.js'
 
 const DAY = '1d'
 
-async function isolated(cluster: TestCluster, client: Client, count: number): Promise<Pool> {
+async function createIsolatedPool(cluster: TestCluster, client: Client, count: number): Promise<Pool> {
   await cluster.until(client.setPool('search', { class: 'isolated', shardSize: 2, overlapMax: 0, settleMs: 0 }))
   const pool = client.pool('search')
   await cluster.until(Promise.all(Array.from({ length: count }, (_, i) => pool.join(`w${i}`, { ttl: DAY }))))
@@ -16,7 +16,7 @@ const idsOf = (shard: Awaited<ReturnType<Pool['find']>>) => shard?.workers.map((
 
 claim('each tenant is assigned exclusive workers until the pool is full', async (t, cluster) => {
   const client = cluster.client()
-  const pool = await isolated(cluster, client, 5)
+  const pool = await createIsolatedPool(cluster, client, 5)
   const [a, b] = await cluster.until(Promise.all([pool.assign('a'), pool.assign('b')]))
   t.equal(new Set([...idsOf(a)!, ...idsOf(b)!]).size, 4)
   t.match(a, { short: false, stale: false, workers: [{ state: 'up', zone: 'default' }, { state: 'up' }] })
@@ -34,11 +34,11 @@ claim('each tenant is assigned exclusive workers until the pool is full', async 
 
 claim('a shard is looked up once and served from the cache while the cluster is down', async (t, cluster) => {
   const client = cluster.client()
-  const pool = await isolated(cluster, client, 6)
+  const pool = await createIsolatedPool(cluster, client, 6)
   const reader = cluster.client({ name: 'reader' }).pool('search')
   const shard = await cluster.until(pool.assign('a'))
-  const asked = Promise.all([reader.find('a'), reader.find('a'), reader.find('nobody')])
-  const [one, two, none] = await cluster.until(asked)
+  const lookups = Promise.all([reader.find('a'), reader.find('a'), reader.find('nobody')])
+  const [one, two, none] = await cluster.until(lookups)
   t.same([idsOf(one), idsOf(two), none], [idsOf(shard), idsOf(shard), null])
   await cluster.stop()
   t.same(idsOf(await reader.find('a')), idsOf(shard), 'served from the cache')
@@ -50,12 +50,16 @@ claim('a shard is looked up once and served from the cache while the cluster is 
 
 claim('a shard is looked up again when one of its workers is replaced', async (t, cluster) => {
   const client = cluster.client()
-  const pool = await isolated(cluster, client, 0)
+  const pool = await createIsolatedPool(cluster, client, 0)
   const workers = await cluster.until(Promise.all(['w0', 'w1', 'w2'].map((id) => pool.join(id, { ttl: DAY }))))
   const before = idsOf(await cluster.until(pool.assign('a')))!
   await cluster.until(workers.find(({ id }) => id === before[0])!.leave())
   await cluster.advance(11_000)
-  t.match(await cluster.until(pool.find('a')), { short: true, workers: [{ id: before[1] }] }, 'no replacement is available yet')
+  t.match(
+    await cluster.until(pool.find('a')),
+    { short: true, workers: [{ id: before[1] }] },
+    'no replacement is available yet',
+  )
   await cluster.until(pool.join('new', { ttl: DAY }))
   await cluster.advance(11_000)
   t.match(await cluster.until(pool.find('a')), { short: false, workers: [{ id: 'new' }, { id: before[1] }] })

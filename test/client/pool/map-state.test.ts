@@ -19,39 +19,39 @@ const statesOf = (map: PoolMap) => decodeStates(encodeStates(map, encodeMap(map,
 const inState = (state: WorkerState) => (one: PoolWorker) => ({ ...one, state })
 
 t.test('older and empty maps are ignored, but a map from another cluster is accepted at any version', async (t) => {
-  const held = new PoolMapState()
-  t.equal(held.applyMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
-  t.equal(held.current, null)
-  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 20 })), 'c1'), null)
-  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 19 })), 'c1'), 'older')
-  t.equal(held.applyMap(published(poolMap({ epoch: 6, version: 90 })), 'c1'), 'older')
-  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 21, workers: [] })), 'c1'), 'empty')
-  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 20, clusterMs: 99_000 })), 'c1'), 'same')
-  t.equal(held.current!.table.map.version, 20)
-  t.equal(held.applyMap(published(poolMap({ epoch: 2, version: 3 })), 'c2'), null)
-  t.equal(held.current!.table.map.version, 3)
+  const mapState = new PoolMapState()
+  t.equal(mapState.applyMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
+  t.equal(mapState.current, null)
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 7, version: 20 })), 'c1'), null)
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 7, version: 19 })), 'c1'), 'older')
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 6, version: 90 })), 'c1'), 'older')
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 7, version: 21, workers: [] })), 'c1'), 'empty')
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 7, version: 20, clusterMs: 99_000 })), 'c1'), 'same')
+  t.equal(mapState.current!.table.map.version, 20)
+  t.equal(mapState.applyMap(published(poolMap({ epoch: 2, version: 3 })), 'c2'), null)
+  t.equal(mapState.current!.table.map.version, 3)
 })
 
 t.test("states apply only if they match the map's digest, are newer, and leave at least one worker", async (t) => {
-  const held = new PoolMapState()
+  const mapState = new PoolMapState()
   const map = poolMap({ clusterMs: 60_000 })
-  held.applyMap(published(map), 'c1')
-  t.equal(held.complete, false)
+  mapState.applyMap(published(map), 'c1')
+  t.equal(mapState.complete, false)
   const down = { ...map, workers: map.workers.with(2, worker(2, { state: WORKER.down })) }
-  t.equal(held.applyStates(statesOf(poolMap({ version: 10 })), 0), false)
-  t.equal(held.complete, false, 'states of another map are ignored')
-  t.equal(held.applyStates(statesOf(down), 1_000), true)
-  t.equal(held.staleFromMs, 1_000 + STALE_MS)
-  t.equal(held.applyStates(statesOf(map), 2_000), false, 'cluster time did not advance')
-  t.equal(held.applyStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'states from a lagging member')
-  t.equal(held.current!.table.stateOf('w0002'), WORKER.down)
-  t.equal(held.staleFromMs, 1_000 + STALE_MS)
+  t.equal(mapState.applyStates(statesOf(poolMap({ version: 10 })), 0), false)
+  t.equal(mapState.complete, false, 'states of another map are ignored')
+  t.equal(mapState.applyStates(statesOf(down), 1_000), true)
+  t.equal(mapState.staleFromMs, 1_000 + STALE_MS)
+  t.equal(mapState.applyStates(statesOf(map), 2_000), false, 'cluster time did not advance')
+  t.equal(mapState.applyStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'states from a lagging member')
+  t.equal(mapState.current!.table.stateOf('w0002'), WORKER.down)
+  t.equal(mapState.staleFromMs, 1_000 + STALE_MS)
   const gone = { ...map, clusterMs: 61_000, workers: map.workers.map(inState(WORKER.forgotten)) }
-  t.equal(held.applyStates(statesOf(gone), 3_000), false)
-  t.equal(held.current!.table.stateOf('w0001'), WORKER.up)
-  t.equal(held.staleFromMs, 3_000 + STALE_MS, 'the frame still counts as contact with the cluster')
-  held.applyMap(published({ ...map, version: 11, workers: workers(13) }), 'c1')
-  t.equal(held.current!.table.stateOf('w0002'), WORKER.down, 'a new map does not mark a down worker as up')
+  t.equal(mapState.applyStates(statesOf(gone), 3_000), false)
+  t.equal(mapState.current!.table.stateOf('w0001'), WORKER.up)
+  t.equal(mapState.staleFromMs, 3_000 + STALE_MS, 'the frame still counts as contact with the cluster')
+  mapState.applyMap(published({ ...map, version: 11, workers: workers(13) }), 'c1')
+  t.equal(mapState.current!.table.stateOf('w0002'), WORKER.down, 'a new map does not mark a down worker as up')
 })
 
 t.test('the map version of one cluster never decreases, whatever the order of frames', async () => {
@@ -62,12 +62,12 @@ t.test('the map version of one cluster never decreases, whatever the order of fr
   })
   fc.assert(
     fc.property(fc.array(frame, { maxLength: 40 }), (frames) => {
-      const held = new PoolMapState()
+      const mapState = new PoolMapState()
       let last = [0, 0]
       for (const { epoch, version, size } of frames) {
-        held.applyMap(published(poolMap({ epoch, version: 10 * epoch + version, workers: workers(size) })), 'c1')
-        if (held.current === null) continue
-        const { map } = held.current.table
+        mapState.applyMap(published(poolMap({ epoch, version: 10 * epoch + version, workers: workers(size) })), 'c1')
+        if (mapState.current === null) continue
+        const { map } = mapState.current.table
         if (map.workers.length === 0) throw new Error('an empty map was taken')
         if (map.epoch < last[0]! || (map.epoch === last[0] && map.version < last[1]!)) throw new Error('it went back')
         last = [map.epoch, map.version]
@@ -77,9 +77,11 @@ t.test('the map version of one cluster never decreases, whatever the order of fr
 })
 
 const table = (count: number, spec: object, stateOf: (i: number) => WorkerState = () => WORKER.up) => {
-  const made = new ShardTable(poolMap({ spec: { shardSize: 2, replacementsMax: 2, ...spec }, workers: workers(count) }))
-  made.setStates(stateOf)
-  return made
+  const shardTable = new ShardTable(
+    poolMap({ spec: { shardSize: 2, replacementsMax: 2, ...spec }, workers: workers(count) }),
+  )
+  shardTable.setStates(stateOf)
+  return shardTable
 }
 const plain = (from: ShardTable, tenant: string) => from.shardOf(tenant, undefined, false, 60_000)
 const ids = (from: ShardTable, tenant: string, options?: object) =>
@@ -143,8 +145,8 @@ t.test('layers are independent, smaller shards are prefixes, and lookback includ
   )
   const moved = tenants.filter((one) => ids(newcomer, one).includes('w0005'))
   t.not(moved.length, 0)
-  const asked = (clusterMs: number) =>
+  const lookbackSizes = (clusterMs: number) =>
     new Set(moved.map((tenant) => newcomer.shardOf(tenant, { lookback: true }, false, clusterMs).workers.length))
-  t.same(asked(60_000), new Set([3]), 'the displaced worker is included')
-  t.same(asked(65_001), new Set([2]), 'only until the lookback window ends')
+  t.same(lookbackSizes(60_000), new Set([3]), 'the displaced worker is included')
+  t.same(lookbackSizes(65_001), new Set([2]), 'only until the lookback window ends')
 })

@@ -9,7 +9,7 @@ import { error, type Received } from '../support/fake.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 
 /** Creates a client and a fake cluster in which each member publishes its own map. */
-function publishing(t: Test, count: number) {
+function setUpPublishers(t: Test, count: number) {
   const cluster = new FakeCluster(count)
   const client = cluster.client()
   t.teardown(async () => {
@@ -43,7 +43,7 @@ function publishing(t: Test, count: number) {
 }
 
 t.test("after a failover the watch resumes immediately, and a lagging member's map is ignored", async (t) => {
-  const { cluster, pool, maps, advance } = publishing(t, 3)
+  const { cluster, pool, maps, advance } = setUpPublishers(t, 3)
   await cluster.time.until(pool.ready())
   const { used, unused } = cluster
   for (const member of unused) maps.set(member, poolMap({ version: 5 }))
@@ -62,7 +62,7 @@ t.test("after a failover the watch resumes immediately, and a lagging member's m
 })
 
 t.test('a pool watch detects an unresponsive member without any request in flight', async (t) => {
-  const { cluster, pool, advance } = publishing(t, 2)
+  const { cluster, pool, advance } = setUpPublishers(t, 2)
   await cluster.time.until(pool.ready())
   const silent = cluster.used
   silent.freeze()
@@ -72,7 +72,7 @@ t.test('a pool watch detects an unresponsive member without any request in fligh
 })
 
 t.test('malformed frames are ignored, keeping the connection and the last map', async (t) => {
-  const { cluster, pool, advance } = publishing(t, 1)
+  const { cluster, pool, advance } = setUpPublishers(t, 1)
   await cluster.time.until(pool.ready())
   const [connection] = cluster.used.open
   const broken = encodeMap(poolMap({ version: 20 }), 10_000)
@@ -88,7 +88,7 @@ t.test('malformed frames are ignored, keeping the connection and the last map', 
 })
 
 t.test('if all members belong to another cluster, its map is accepted but lease calls fail', async (t) => {
-  const { cluster, client, pool, maps, advance } = publishing(t, 2)
+  const { cluster, client, pool, maps, advance } = setUpPublishers(t, 2)
   await cluster.time.until(pool.ready())
   await advance(1)
   const restored = poolMap({ epoch: 2, version: 3, workers: workers(5) })
@@ -112,7 +112,7 @@ t.test('if all members belong to another cluster, its map is accepted but lease 
 })
 
 t.test('concurrent lookups of an isolated shard are coalesced, and refreshed in the background', async (t) => {
-  const { cluster, pool, maps, advance } = publishing(t, 1)
+  const { cluster, pool, maps, advance } = setUpPublishers(t, 1)
   const [member] = cluster.members as [FakeMember]
   maps.set(member, poolMap({ spec: { class: 'isolated' } }))
   const { answer } = member
@@ -134,7 +134,7 @@ t.test('concurrent lookups of an isolated shard are coalesced, and refreshed in 
 })
 
 t.test('the watch of a deleted pool is retried periodically, and the last map is kept', async (t) => {
-  const { cluster, pool, advance } = publishing(t, 1)
+  const { cluster, pool, advance } = setUpPublishers(t, 1)
   await cluster.time.until(pool.ready())
   const member = cluster.used
   const { answer } = member
@@ -150,85 +150,79 @@ t.test('the watch of a deleted pool is retried periodically, and the last map is
   t.equal(pool.stale, false)
 })
 
-t.test(
-  'a map file that is corrupt, has another layout or is for another pool is ignored with a warning',
-  async (t) => {
-    const file = `${t.testdir()}/map`
-    const { cluster, client, pool, advance } = publishing(t, 1)
-    client.pool('ingest', { file })
-    await cluster.time.until(pool.ready())
-    await advance(1)
-    await client.close()
-    const whole = readFileSync(file, 'utf8')
-    cluster.members[0]!.kill()
-    const others = [
-      [whole.slice(0, 900), /ignoring the pool map/],
-      [whole.replace(/A(?=\w{0,9}=*"\],"hash")/, 'B'), /: checksum mismatch/],
-      [whole.replace('"layout":1', '"layout":2'), /unsupported layout 2/],
-    ] as const
-    for (const [text, says] of others) {
-      writeFileSync(file, text)
-      const started = cluster.client()
-      const { version } = started.pool('ingest', { file })
-      t.equal(version, 0)
-      t.match(cluster.warnings.pop(), says)
-      await started.close()
-    }
-    writeFileSync(file, whole)
+t.test('a map file that is corrupt, has another layout or is for another pool is ignored with a warning', async (t) => {
+  const file = `${t.testdir()}/map`
+  const { cluster, client, pool, advance } = setUpPublishers(t, 1)
+  client.pool('ingest', { file })
+  await cluster.time.until(pool.ready())
+  await advance(1)
+  await client.close()
+  const whole = readFileSync(file, 'utf8')
+  cluster.members[0]!.kill()
+  const others = [
+    [whole.slice(0, 900), /ignoring the pool map/],
+    [whole.replace(/A(?=\w{0,9}=*"\],"hash")/, 'B'), /: checksum mismatch/],
+    [whole.replace('"layout":1', '"layout":2'), /unsupported layout 2/],
+  ] as const
+  for (const [text, warningPattern] of others) {
+    writeFileSync(file, text)
     const started = cluster.client()
-    t.equal(started.pool('other', { file }).version, 0)
-    t.match(cluster.warnings.pop(), /holds the map of ingest, not of other/)
-    t.equal(started.pool('ingest', { file }).version, 9)
+    const { version } = started.pool('ingest', { file })
+    t.equal(version, 0)
+    t.match(cluster.warnings.pop(), warningPattern)
     await started.close()
-  },
-)
+  }
+  writeFileSync(file, whole)
+  const started = cluster.client()
+  t.equal(started.pool('other', { file }).version, 0)
+  t.match(cluster.warnings.pop(), /holds the map of ingest, not of other/)
+  t.equal(started.pool('ingest', { file }).version, 9)
+  await started.close()
+})
 
-t.test(
-  'pool watchers return to their original member, at staggered times, once it recovers',
-  async (t) => {
-    const { cluster, client, pool, send } = publishing(t, 3)
-    await cluster.time.until(pool.ready())
-    const home = cluster.used
-    const others = Array.from({ length: 20 }, () => cluster.client())
-    await cluster.time.until(Promise.all(others.map((one) => one.pool('ingest').ready())))
-    const before = home.open.length
-    const minute = async () => {
-      for (const member of cluster.members) send(member)
-      await cluster.time.advance(60_000)
-      return home.open.length
-    }
-    for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'no client moves while all members are healthy')
-    home.kill()
-    for (let i = 0; i < 12; i++) await minute()
-    t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
-    home.listening = true
-    const back: number[] = []
-    for (let i = 0; i < 11; i++) back.push(await minute())
-    t.equal(back.at(-1), before, 'all of its original clients are back')
-    t.ok(new Set(back).size >= 4, back.join())
-    t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
-    t.equal(await cluster.time.until(client.get('a')), null)
-    await Promise.all(others.map((one) => one.close()))
-  },
-)
+t.test('pool watchers return to their original member, at staggered times, once it recovers', async (t) => {
+  const { cluster, client, pool, send } = setUpPublishers(t, 3)
+  await cluster.time.until(pool.ready())
+  const home = cluster.used
+  const others = Array.from({ length: 20 }, () => cluster.client())
+  await cluster.time.until(Promise.all(others.map((one) => one.pool('ingest').ready())))
+  const before = home.open.length
+  const minute = async () => {
+    for (const member of cluster.members) send(member)
+    await cluster.time.advance(60_000)
+    return home.open.length
+  }
+  for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'no client moves while all members are healthy')
+  home.kill()
+  for (let i = 0; i < 12; i++) await minute()
+  t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
+  home.listening = true
+  const back: number[] = []
+  for (let i = 0; i < 11; i++) back.push(await minute())
+  t.equal(back.at(-1), before, 'all of its original clients are back')
+  t.ok(new Set(back).size >= 4, back.join())
+  t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
+  t.equal(await cluster.time.until(client.get('a')), null)
+  await Promise.all(others.map((one) => one.close()))
+})
 
 t.test('watchers reconnect gradually, but a client with a pending request reconnects immediately', async (t) => {
-  const { cluster, client, pool } = publishing(t, 1)
+  const { cluster, client, pool } = setUpPublishers(t, 1)
   const others = Array.from({ length: 50 }, () => cluster.client())
   await cluster.time.until(Promise.all([pool, ...others.map((one) => one.pool('ingest'))].map((one) => one.ready())))
   const [member] = cluster.members as [FakeMember]
-  const dialled = async (ms: number) => {
+  const countDials = async (ms: number) => {
     const before = member.dials
     await cluster.time.advance(ms)
     return member.dials - before
   }
   member.network.cut()
-  const first = [await dialled(500), await dialled(500), await dialled(500), await dialled(500)]
+  const first = [await countDials(500), await countDials(500), await countDials(500), await countDials(500)]
   t.ok(Math.max(...first) < 25, first.join())
   t.equal(member.open.length, 51)
   member.kill()
   await cluster.time.advance(120_000)
-  const perMinute = await dialled(60_000)
+  const perMinute = await countDials(60_000)
   t.ok(perMinute < 51 * 12, `${perMinute} tries in a minute`)
   member.listening = true
   const asked = client.get('a')
@@ -240,7 +234,7 @@ t.test('watchers reconnect gradually, but a client with a pending request reconn
 })
 
 t.test('a client that watches no pool stays with its current member', async (t) => {
-  const { cluster, client } = publishing(t, 3)
+  const { cluster, client } = setUpPublishers(t, 3)
   await cluster.time.until(client.get('a'))
   const home = cluster.used
   home.kill()

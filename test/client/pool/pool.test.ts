@@ -6,14 +6,19 @@ import { claim, failure } from '../support/assertions.js'
 const TENANTS = Array.from({ length: 50 }, (_, i) => `tenant-${i}`)
 
 /** Creates the pool and joins workers w0, w1, ... across three zones. They do not check in on their own. */
-async function staffed(cluster: TestCluster, client: Client, count: number, spec = {}): Promise<PoolWorker[]> {
+async function createPoolWithWorkers(
+  cluster: TestCluster,
+  client: Client,
+  count: number,
+  spec = {},
+): Promise<PoolWorker[]> {
   await cluster.until(client.setPool('ingest', { shardSize: 2, settleMs: 0, forgetMs: 5_000, ...spec }))
   const joins = Array.from({ length: count }, (_, i) => client.pool('ingest').join(`w${i}`, { zone: 'abc'[i % 3]! }))
   return cluster.until(Promise.all(joins))
 }
 
 /** Advances time while the given workers check in once a second. */
-async function work(cluster: TestCluster, workers: readonly PoolWorker[], seconds: number): Promise<void> {
+async function keepCheckingIn(cluster: TestCluster, workers: readonly PoolWorker[], seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     for (const worker of workers) worker.checkIn()
     await cluster.advance(1_000)
@@ -25,7 +30,7 @@ const routes = (pool: Pool): string[] => TENANTS.map((tenant) => idsOf(pool, ten
 
 claim('every client computes the same shard for a tenant', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  await staffed(cluster, a, 7)
+  await createPoolWithWorkers(cluster, a, 7)
   const [one, other] = [a.pool('ingest'), b.pool('ingest')]
   t.equal(one, a.pool('ingest'))
   t.throws(() => one.shardOf('x'), { code: 'UNREACHABLE', message: /ready\(\)/ })
@@ -40,36 +45,33 @@ claim('every client computes the same shard for a tenant', async (t, cluster) =>
   t.throws(() => one.shardOf('x', { size: 0 }), { code: 'INVALID_ARGUMENT' })
 })
 
-claim(
-  'a worker that stops checking in is ordered last, then replaced',
-  async (t, cluster) => {
-    const client = cluster.client()
-    const workers = await staffed(cluster, client, 12)
-    const pool = client.pool('ingest')
-    await cluster.until(pool.ready())
-    const tenant = TENANTS.find((one) => idsOf(pool, one)[0] === 'w3')!
-    const other = idsOf(pool, tenant)[1]!
-    const others = workers.filter(({ id }) => id !== 'w3')
-    await work(cluster, others, 13)
-    t.match(pool.shardOf(tenant).workers, [
-      { id: other, state: 'up' },
-      { id: 'w3', state: 'down' },
-    ])
-    t.throws(() => workers[3]!.checkIn(), { code: 'LEASE_LOST', reason: 'expired' })
-    await work(cluster, others, 6)
-    t.match(pool.shardOf(tenant).workers, [{ id: other }, { state: 'up' }])
-    t.not(pool.shardOf(tenant).workers[1]!.id, 'w3')
-  },
-)
+claim('a worker that stops checking in is ordered last, then replaced', async (t, cluster) => {
+  const client = cluster.client()
+  const workers = await createPoolWithWorkers(cluster, client, 12)
+  const pool = client.pool('ingest')
+  await cluster.until(pool.ready())
+  const tenant = TENANTS.find((one) => idsOf(pool, one)[0] === 'w3')!
+  const other = idsOf(pool, tenant)[1]!
+  const others = workers.filter(({ id }) => id !== 'w3')
+  await keepCheckingIn(cluster, others, 13)
+  t.match(pool.shardOf(tenant).workers, [
+    { id: other, state: 'up' },
+    { id: 'w3', state: 'down' },
+  ])
+  t.throws(() => workers[3]!.checkIn(), { code: 'LEASE_LOST', reason: 'expired' })
+  await keepCheckingIn(cluster, others, 6)
+  t.match(pool.shardOf(tenant).workers, [{ id: other }, { state: 'up' }])
+  t.not(pool.shardOf(tenant).workers[1]!.id, 'w3')
+})
 
 claim('a one-hour outage changes no route and marks the map as stale', async (t, cluster) => {
   const client = cluster.client()
-  const workers = await staffed(cluster, client, 9)
+  const workers = await createPoolWithWorkers(cluster, client, 9)
   const pool = client.pool('ingest')
   const changes: PoolChange[] = []
   const stop = pool.onChange((change) => changes.push(change))
   await cluster.until(pool.ready())
-  await work(cluster, workers, 12)
+  await keepCheckingIn(cluster, workers, 12)
   const [before, { version }] = [routes(pool), pool]
   t.equal(pool.stale, false)
   await cluster.stop()
@@ -92,10 +94,10 @@ claim('a one-hour outage changes no route and marks the map as stale', async (t,
 claim('a map file is used if the cluster is down at startup', async (t, cluster) => {
   const file = `${t.testdir()}/ingest.map`
   const first = cluster.client()
-  const workers = await staffed(cluster, first, 12)
+  const workers = await createPoolWithWorkers(cluster, first, 12)
   const pool = first.pool('ingest', { file })
   await cluster.until(pool.ready())
-  await work(cluster, workers.slice(1), 25)
+  await keepCheckingIn(cluster, workers.slice(1), 25)
   const before = routes(pool)
   t.throws(() => first.pool('ingest', { file: `${file}2` }), { code: 'INVALID_ARGUMENT' })
   await cluster.until(first.close())
@@ -137,7 +139,7 @@ claim('ready() resolves promptly for a pool that has just been created', async (
 
 claim('the lookback option must be a boolean, and false is the default', async (t, cluster) => {
   const client = cluster.client()
-  await staffed(cluster, client, 3, { lookbackMs: 60_000 })
+  await createPoolWithWorkers(cluster, client, 3, { lookbackMs: 60_000 })
   const pool = client.pool('ingest')
   await cluster.until(pool.ready())
   const wrong = { lookback: '1h' } as unknown as { lookback: boolean }
@@ -147,7 +149,7 @@ claim('the lookback option must be a boolean, and false is the default', async (
 
 claim('a deleted pool is reported, and its last map is used until there is a new one', async (t, cluster) => {
   const client = cluster.client()
-  await staffed(cluster, client, 6)
+  await createPoolWithWorkers(cluster, client, 6)
   const pool = client.pool('ingest')
   const changes: PoolChange[] = []
   pool.onChange((change) => changes.push(change))
@@ -157,7 +159,7 @@ claim('a deleted pool is reported, and its last map is used until there is a new
   await cluster.advance(60_000)
   t.same(changes, ['workers', 'deleted', 'stale'])
   t.same(routes(pool), before)
-  await staffed(cluster, client, 3)
+  await createPoolWithWorkers(cluster, client, 3)
   await cluster.advance(11_000)
   t.same(changes.slice(3, 5), ['workers', 'fresh'])
   t.equal(new Set(routes(pool).flatMap((route) => route.split(','))).size, 3)

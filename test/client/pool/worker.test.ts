@@ -3,7 +3,7 @@ import { ERRORS, hasPoolExtension, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 import { claim, failure } from '../support/assertions.js'
 
-const NOBODY: Recipient = { reply: () => {}, flush: () => {} }
+const NULL_RECIPIENT: Recipient = { reply: () => {}, flush: () => {} }
 
 claim('a worker stays up for as long as it checks in', async (t, cluster) => {
   const client = cluster.client()
@@ -53,8 +53,8 @@ claim('a second join with the same ID is rejected, or waits until the first work
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   await cluster.until(a.setPool('ingest', { settleMs: 0 }))
   const first = await cluster.until(a.pool('ingest').join('w1', { ttl: '10s' }))
-  const refused = await cluster.until(failure(b.pool('ingest').join('w1')))
-  t.match(refused, { code: 'LEASE_HELD', holder: 'a', message: /worker w1 of ingest is held by a/ })
+  const rejection = await cluster.until(failure(b.pool('ingest').join('w1')))
+  t.match(rejection, { code: 'LEASE_HELD', holder: 'a', message: /worker w1 of ingest is held by a/ })
   const late = await cluster.until(failure(b.pool('ingest').join('w1', { wait: '2s' })))
   t.match(late, { code: 'LEASE_HELD' })
   const waits = b.pool('ingest').join('w1', { wait: '1m' })
@@ -62,32 +62,35 @@ claim('a second join with the same ID is rejected, or waits until the first work
   t.ok(second.token > first.token)
   t.throws(() => first.checkIn(), { code: 'LEASE_LOST' })
   const stop = new AbortController()
-  const gives = failure(a.pool('ingest').join('w1', { wait: '1m', signal: stop.signal }))
+  const abortedJoin = failure(a.pool('ingest').join('w1', { wait: '1m', signal: stop.signal }))
   await cluster.advance(100)
   stop.abort()
-  t.match(await cluster.until(gives), { code: 'ABORTED' })
+  t.match(await cluster.until(abortedJoin), { code: 'ABORTED' })
 })
 
-claim('a worker that leaves gets no more work, and close({ release: true }) makes workers leave', async (t, cluster) => {
-  const [client, other] = [cluster.client(), cluster.client({ name: 'other' })]
-  await cluster.until(client.setPool('ingest', { settleMs: 0, shardSize: 1 }))
-  const pool = client.pool('ingest')
-  const [one, two] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2'), pool.join('w3')]))
-  await cluster.until(pool.ready())
-  t.equal(await cluster.until(one.leave()), true)
-  t.equal(await cluster.until(one.leave()), true, 'a repeated leave returns the same result')
-  t.match(one, { lost: 'released' })
-  await cluster.advance(2_100)
-  for (let i = 0; i < 20; i++) t.not(pool.shardOf(`t${i}`).workers[0]!.id, 'w1')
-  {
-    await using leaving = two
-    t.equal(leaving.id, 'w2')
-    cluster.advance(10)
-  }
-  const closed = client.close({ release: true })
-  await cluster.until(closed)
-  t.match(await cluster.until(other.getPool('ingest')), { up: 0, down: 1 }, 'the last one stays in the map')
-})
+claim(
+  'a worker that leaves gets no more work, and close({ release: true }) makes workers leave',
+  async (t, cluster) => {
+    const [client, other] = [cluster.client(), cluster.client({ name: 'other' })]
+    await cluster.until(client.setPool('ingest', { settleMs: 0, shardSize: 1 }))
+    const pool = client.pool('ingest')
+    const [one, two] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2'), pool.join('w3')]))
+    await cluster.until(pool.ready())
+    t.equal(await cluster.until(one.leave()), true)
+    t.equal(await cluster.until(one.leave()), true, 'a repeated leave returns the same result')
+    t.match(one, { lost: 'released' })
+    await cluster.advance(2_100)
+    for (let i = 0; i < 20; i++) t.not(pool.shardOf(`t${i}`).workers[0]!.id, 'w1')
+    {
+      await using leaving = two
+      t.equal(leaving.id, 'w2')
+      cluster.advance(10)
+    }
+    const closed = client.close({ release: true })
+    await cluster.until(closed)
+    t.match(await cluster.until(other.getPool('ingest')), { up: 0, down: 1 }, 'the last one stays in the map')
+  },
+)
 
 claim('a worker learns that its pool was deleted', async (t, cluster) => {
   const client = cluster.client()
@@ -110,8 +113,8 @@ claim('a failed join reports the reason', async (t, cluster) => {
   for (const options of [{ weight: 0 }, { zone: 'a b' }, { ttl: 1 }, { wait: '2h' }] as const)
     t.match(await failure(pool.join('w1', options)), { code: 'INVALID_ARGUMENT', executed: 'no' })
   t.match(await failure(pool.join('w 1')), { code: 'INVALID_ARGUMENT' })
-  const misspelt = { zoen: 'a' } as object
-  t.match(await failure(pool.join('w1', misspelt)), { code: 'INVALID_ARGUMENT', message: /no option zoen/ })
+  const misspelled = { zoen: 'a' } as object
+  t.match(await failure(pool.join('w1', misspelled)), { code: 'INVALID_ARGUMENT', message: /no option zoen/ })
 })
 
 claim('disposal leaves a tombstone unless leave() was called', async (t, cluster) => {
@@ -170,7 +173,7 @@ for (const connected of [true, false]) {
       { op: OP.workerLeave, ...operator, name: 'removed', worker: 'w1', token: 0 },
       { op: OP.poolDelete, ...operator, name: 'deleted', request: null },
     ]
-    for (const command of commands) replica.submit(command, NOBODY, 1, 1, Number.POSITIVE_INFINITY)
+    for (const command of commands) replica.submit(command, NULL_RECIPIENT, 1, 1, Number.POSITIVE_INFINITY)
     await cluster.advance(5_000)
     t.same(
       signals.map(({ aborted }) => aborted),
@@ -184,24 +187,21 @@ for (const connected of [true, false]) {
   })
 }
 
-claim(
-  'a cluster that is not upgraded yet gets a plain leave, and rejects an early rejoin',
-  async (t, cluster) => {
-    const client = cluster.client()
-    const { replica } = cluster.member!
-    const submit = replica.submit.bind(replica)
-    replica.submit = (command, to, id, attempt, deadlineMs) => {
-      if (!hasPoolExtension(command)) return submit(command, to, id, attempt, deadlineMs)
-      to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
-      to.flush()
-    }
-    await cluster.until(client.setPool('ingest', { settleMs: 0 }))
-    const pool = client.pool('ingest')
-    const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '20s' })]))
-    await cluster.until(disposed[Symbol.asyncDispose]())
-    t.match(await cluster.until(client.getPool('ingest')), { up: 1, forgotten: 0 })
-    // The grant expires on the client slightly before it does on the cluster.
-    await cluster.advance(lost.remainingMs() + 1)
-    t.match(await cluster.until(failure(pool.join('w2'))), { code: 'LEASE_HELD' })
-  },
-)
+claim('a cluster that is not upgraded yet gets a plain leave, and rejects an early rejoin', async (t, cluster) => {
+  const client = cluster.client()
+  const { replica } = cluster.member!
+  const submit = replica.submit.bind(replica)
+  replica.submit = (command, to, id, attempt, deadlineMs) => {
+    if (!hasPoolExtension(command)) return submit(command, to, id, attempt, deadlineMs)
+    to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
+    to.flush()
+  }
+  await cluster.until(client.setPool('ingest', { settleMs: 0 }))
+  const pool = client.pool('ingest')
+  const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '20s' })]))
+  await cluster.until(disposed[Symbol.asyncDispose]())
+  t.match(await cluster.until(client.getPool('ingest')), { up: 1, forgotten: 0 })
+  // The grant expires on the client slightly before it does on the cluster.
+  await cluster.advance(lost.remainingMs() + 1)
+  t.match(await cluster.until(failure(pool.join('w2'))), { code: 'LEASE_HELD' })
+})

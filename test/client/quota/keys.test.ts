@@ -58,8 +58,8 @@ claim('a reservation takes the estimated cost and settles the actual cost once',
 claim('take() on a per-key quota fails with a hint to use admit(name, key)', async (t, cluster) => {
   const client = cluster.client()
   await cluster.until(client.setQuota('q', DAY))
-  const refused = client.quota('q').take(1)
-  await t.rejects(cluster.until(refused), { code: 'INVALID_ARGUMENT', message: /admit\(name, key\)/ })
+  const rejected = client.quota('q').take(1)
+  await t.rejects(cluster.until(rejected), { code: 'INVALID_ARGUMENT', message: /admit\(name, key\)/ })
 })
 
 claim('reserve() without a key fails with a hint to pass one', async (t, cluster) => {

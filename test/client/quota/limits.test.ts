@@ -6,7 +6,7 @@ import { claim, failure } from '../support/assertions.js'
 
 const HOUR = 3_600_000
 
-function denied(t: Test, answer: Admission): Extract<Admission, { admitted: false }> {
+function expectDenied(t: Test, answer: Admission): Extract<Admission, { admitted: false }> {
   if (answer.admitted) t.fail('it was admitted')
   return answer as Extract<Admission, { admitted: false }>
 }
@@ -33,7 +33,7 @@ claim('with two bandwidths, the exhausted one determines retryAfterMs', async (t
   const minute = { tokens: 100, perMs: 60_000 }
   await cluster.until(client.setQuota('api', { bandwidths: [minute, { tokens: 10_000, perMs: 24 * HOUR }] }))
   await cluster.until(client.admit('api', null, 100))
-  const { retryAfterMs } = denied(t, await cluster.until(client.admit('api')))
+  const { retryAfterMs } = expectDenied(t, await cluster.until(client.admit('api')))
   t.ok(retryAfterMs > 500 && retryAfterMs < 800, `${retryAfterMs} ms: one token is refilled every 603 ms`)
   t.match(await cluster.until(client.quota('api').take(3, { timeout: '5s' })), { taken: 3 })
 })
@@ -44,42 +44,39 @@ claim('takeAll names the quota that is exhausted', async (t, cluster) => {
   await set(cluster, client, 'little', 2, HOUR)
   const both = [{ quota: 'much' }, { quota: 'little', cost: 2 }]
   t.match(await cluster.until(client.takeAll(both)), { admitted: true })
-  const { quota, limit, remaining } = denied(t, await cluster.until(client.takeAll(both)))
+  const { quota, limit, remaining } = expectDenied(t, await cluster.until(client.takeAll(both)))
   t.same([quota, limit, remaining], ['little', 2, 0])
 })
 
 /** Calls tryTake every 20 ms for `ms`. Returns the count of each outcome (`how` or `reason`). */
-async function used(cluster: TestCluster, quota: Quota, ms: number): Promise<Record<string, number>> {
+async function countOutcomes(cluster: TestCluster, quota: Quota, ms: number): Promise<Record<string, number>> {
   const seen: Record<string, number> = {}
   for (let at = 0; at < ms; at += 20) {
     const answer = quota.tryTake()
-    const what = answer.ok ? answer.how : answer.reason
-    seen[what] = (seen[what] ?? 0) + 1
+    const outcome = answer.ok ? answer.how : answer.reason
+    seen[outcome] = (seen[outcome] ?? 0) + 1
     await cluster.advance(20)
   }
   return seen
 }
 
-claim(
-  'lowering a quota or its parent takes effect while the quota is in use',
-  async (t, cluster) => {
-    const client = cluster.client()
-    await set(cluster, client, 'all', 1_000, 1_000)
-    await set(cluster, client, 'api', 100, 1_000, { parent: 'all' })
-    const quota = client.quota('api')
-    t.ok((await used(cluster, quota, 1_000)).exact! > 45)
-    await set(cluster, client, 'api', 5, 1_000, { parent: 'all' })
-    await used(cluster, quota, 1_000)
-    const lowered = (await used(cluster, quota, 4_000)).exact!
-    t.ok(lowered >= 17 && lowered <= 25, `${lowered} in 4 s, of 5 a second`)
-    await set(cluster, client, 'api', 100, 1_000, { parent: 'all' })
-    await set(cluster, client, 'all', 5, 1_000)
-    await used(cluster, quota, 1_000)
-    const above = (await used(cluster, quota, 4_000)).exact!
-    t.ok(above >= 17 && above <= 25, `${above} in 4 s, with a parent limit of 5 a second`)
-    t.match(await cluster.until(failure(quota.take(6))), { code: 'INVALID_ARGUMENT', cost: 6, limit: 5 })
-  },
-)
+claim('lowering a quota or its parent takes effect while the quota is in use', async (t, cluster) => {
+  const client = cluster.client()
+  await set(cluster, client, 'all', 1_000, 1_000)
+  await set(cluster, client, 'api', 100, 1_000, { parent: 'all' })
+  const quota = client.quota('api')
+  t.ok((await countOutcomes(cluster, quota, 1_000)).exact! > 45)
+  await set(cluster, client, 'api', 5, 1_000, { parent: 'all' })
+  await countOutcomes(cluster, quota, 1_000)
+  const lowered = (await countOutcomes(cluster, quota, 4_000)).exact!
+  t.ok(lowered >= 17 && lowered <= 25, `${lowered} in 4 s, of 5 a second`)
+  await set(cluster, client, 'api', 100, 1_000, { parent: 'all' })
+  await set(cluster, client, 'all', 5, 1_000)
+  await countOutcomes(cluster, quota, 1_000)
+  const above = (await countOutcomes(cluster, quota, 4_000)).exact!
+  t.ok(above >= 17 && above <= 25, `${above} in 4 s, with a parent limit of 5 a second`)
+  t.match(await cluster.until(failure(quota.take(6))), { code: 'INVALID_ARGUMENT', cost: 6, limit: 5 })
+})
 
 claim('raising a quota takes effect for larger takes and for waiting takes', async (t, cluster) => {
   const client = cluster.client()
@@ -97,29 +94,26 @@ claim('raising a quota takes effect for larger takes and for waiting takes', asy
   t.match(await cluster.until(quota.take(60)), { taken: 60 })
 })
 
-claim(
-  'a cost above the limit is rejected with cost and limit, and other waiters are served',
-  async (t, cluster) => {
-    const client = cluster.client()
-    await set(cluster, client, 'api', 5, 1_000)
-    const quota = client.quota('api')
-    const [eight, two] = [failure(quota.take(8)), quota.take(2)]
-    const error = await cluster.until(eight)
-    t.ok(error instanceof NeverAdmittedError)
-    t.match(error, { code: 'INVALID_ARGUMENT', cost: 8, limit: 5, message: /8 .* 5/ })
-    t.match(await cluster.until(two), { taken: 2 })
-    t.match(await cluster.until(failure(client.admit('api', null, 8))), { cost: 8, limit: 5, message: /8 .* 5/ })
-    t.match(await cluster.until(quota.take(8, { upTo: true })), { taken: Number })
-    await cluster.advance(10_000)
-    t.match(quota.tryTake(8), { reason: 'cold' }, 'the limit may have been raised since')
-    await cluster.advance(1_000)
-    t.throws(() => quota.tryTake(8), { code: 'INVALID_ARGUMENT', message: /8 .* 5/ }, 'the limit was not raised')
-    t.throws(() => quota.tryTake(Number.NaN), { code: 'INVALID_ARGUMENT' })
-    await cluster.advance(100)
-    t.match(await cluster.until(quota.take(5)), { taken: 5 }, 'the quota is still usable')
-    t.throws(() => quota.tryTake(1.5), { code: 'INVALID_ARGUMENT' })
-  },
-)
+claim('a cost above the limit is rejected with cost and limit, and other waiters are served', async (t, cluster) => {
+  const client = cluster.client()
+  await set(cluster, client, 'api', 5, 1_000)
+  const quota = client.quota('api')
+  const [eight, two] = [failure(quota.take(8)), quota.take(2)]
+  const error = await cluster.until(eight)
+  t.ok(error instanceof NeverAdmittedError)
+  t.match(error, { code: 'INVALID_ARGUMENT', cost: 8, limit: 5, message: /8 .* 5/ })
+  t.match(await cluster.until(two), { taken: 2 })
+  t.match(await cluster.until(failure(client.admit('api', null, 8))), { cost: 8, limit: 5, message: /8 .* 5/ })
+  t.match(await cluster.until(quota.take(8, { upTo: true })), { taken: Number })
+  await cluster.advance(10_000)
+  t.match(quota.tryTake(8), { reason: 'cold' }, 'the limit may have been raised since')
+  await cluster.advance(1_000)
+  t.throws(() => quota.tryTake(8), { code: 'INVALID_ARGUMENT', message: /8 .* 5/ }, 'the limit was not raised')
+  t.throws(() => quota.tryTake(Number.NaN), { code: 'INVALID_ARGUMENT' })
+  await cluster.advance(100)
+  t.match(await cluster.until(quota.take(5)), { taken: 5 }, 'the quota is still usable')
+  t.throws(() => quota.tryTake(1.5), { code: 'INVALID_ARGUMENT' })
+})
 
 claim('a missing quota is reported as not found, and is enforced once created', async (t, cluster) => {
   const client = cluster.client()
@@ -134,10 +128,10 @@ claim('a missing quota is reported as not found, and is enforced once created', 
   t.match(await cluster.until(quota.take()), { taken: 1 })
   t.match(await cluster.until(failure(client.takeAll(both))), { code: 'QUOTA_NOT_FOUND', message: /other/ })
   t.equal(await cluster.until(client.deleteQuota('api')), true)
-  t.ok((await used(cluster, quota, 2_000)).notFound! > 50)
+  t.ok((await countOutcomes(cluster, quota, 2_000)).notFound! > 50)
   await set(cluster, client, 'api', 10, 1_000)
-  await used(cluster, quota, 1_000)
-  t.ok((await used(cluster, quota, 1_000)).exact! >= 9)
+  await countOutcomes(cluster, quota, 1_000)
+  t.ok((await countOutcomes(cluster, quota, 1_000)).exact! >= 9)
 })
 
 claim('an unreachable quota is reported as unavailable, not as exhausted', async (t, cluster) => {
@@ -151,13 +145,13 @@ claim('an unreachable quota is reported as unavailable, not as exhausted', async
   t.match(await cluster.until(failure(strict.take(1, { timeout: 250 }))), { code: 'UNREACHABLE', executed: 'no' })
   t.match(await cluster.until(open.take(1, { timeout: 250 })), { how: 'unavailable' })
   await cluster.advance(500)
-  t.same(await used(cluster, strict, 60_000), { unavailable: 3_000 })
-  t.same(await used(cluster, open, 10_000), { unavailable: 500 })
+  t.same(await countOutcomes(cluster, strict, 60_000), { unavailable: 3_000 })
+  t.same(await countOutcomes(cluster, open, 10_000), { unavailable: 500 })
   const waits = strict.take(1, { timeout: '1m' })
   cluster.heal()
   t.match(await cluster.until(waits), { how: 'exact' }, 'a take with time left waits for the cluster to return')
   await cluster.advance(1_000)
-  t.ok((await used(cluster, open, 1_000)).exact! >= 9)
+  t.ok((await countOutcomes(cluster, open, 1_000)).exact! >= 9)
 })
 
 claim('a closed quota can be reopened, and no token is counted twice', async (t, cluster) => {

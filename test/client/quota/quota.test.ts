@@ -6,8 +6,8 @@ import { claim, failure } from '../support/assertions.js'
 const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] }
 const SMALL = { bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] }
 
-async function quotaOf(cluster: TestCluster, client: Client, wish: object = PLAIN): Promise<Quota> {
-  await cluster.until(client.setQuota('api', { ...PLAIN, ...wish }))
+async function createQuota(cluster: TestCluster, client: Client, overrides: object = PLAIN): Promise<Quota> {
+  await cluster.until(client.setQuota('api', { ...PLAIN, ...overrides }))
   return client.quota('api')
 }
 
@@ -44,28 +44,31 @@ claim('a specification is set, changed, read, listed and deleted', async (t, clu
   t.match(await failure(cluster.until(client.topKeys('api'))), { code: 'INVALID_ARGUMENT' })
 })
 
-claim('tryTake is cold at first, then served from prefetched tokens, then empty until the refill', async (t, cluster) => {
-  const client = cluster.client()
-  const quota = await quotaOf(cluster, client, SMALL)
-  t.match(quota.tryTake(3), { ok: false, reason: 'cold' })
-  await cluster.advance(50)
-  t.match(quota.tryTake(3), { ok: true, how: 'exact' })
-  t.same(await cluster.until(quota.take(7)), { taken: 7, how: 'exact' })
-  const denied = quota.tryTake()
-  t.match(denied, { ok: false })
-  await cluster.advance(60)
-  t.match(quota.tryTake(), { ok: false, reason: 'empty' })
-  t.throws(() => quota.tryTake(0), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => quota.tryTake(1.5), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => quota.tryTake(11), { code: 'INVALID_ARGUMENT' }, 'it can never be admitted')
-  await cluster.advance(1_100)
-  t.match(await cluster.until(quota.take(5)), { taken: 5 })
-  t.match(await cluster.until(client.getQuota('api')), { spec: undefined, name: 'api' })
-})
+claim(
+  'tryTake is cold at first, then served from prefetched tokens, then empty until the refill',
+  async (t, cluster) => {
+    const client = cluster.client()
+    const quota = await createQuota(cluster, client, SMALL)
+    t.match(quota.tryTake(3), { ok: false, reason: 'cold' })
+    await cluster.advance(50)
+    t.match(quota.tryTake(3), { ok: true, how: 'exact' })
+    t.same(await cluster.until(quota.take(7)), { taken: 7, how: 'exact' })
+    const denied = quota.tryTake()
+    t.match(denied, { ok: false })
+    await cluster.advance(60)
+    t.match(quota.tryTake(), { ok: false, reason: 'empty' })
+    t.throws(() => quota.tryTake(0), { code: 'INVALID_ARGUMENT' })
+    t.throws(() => quota.tryTake(1.5), { code: 'INVALID_ARGUMENT' })
+    t.throws(() => quota.tryTake(11), { code: 'INVALID_ARGUMENT' }, 'it can never be admitted')
+    await cluster.advance(1_100)
+    t.match(await cluster.until(quota.take(5)), { taken: 5 })
+    t.match(await cluster.until(client.getQuota('api')), { spec: undefined, name: 'api' })
+  },
+)
 
 claim('under full demand, nearly all of burst + refill is admitted, and never more', async (t, cluster) => {
   const client = cluster.client()
-  const quota = await quotaOf(cluster, client)
+  const quota = await createQuota(cluster, client)
   const seconds = 20
   let admitted = 0
   for (let ms = 0; ms < seconds * 1_000; ms += 5) {
@@ -79,7 +82,7 @@ claim('under full demand, nearly all of burst + refill is admitted, and never mo
 
 claim('waiting takes are served in order', async (t, cluster) => {
   const client = cluster.client()
-  const quota = await quotaOf(cluster, client, SMALL)
+  const quota = await createQuota(cluster, client, SMALL)
   const order: number[] = []
   const waits = [4, 6, 5].map((tokens, i) => quota.take(tokens).then(() => order.push(i)))
   await cluster.until(Promise.all(waits))
@@ -90,16 +93,16 @@ claim('waiting takes are served in order', async (t, cluster) => {
 
 claim('a take that cannot be served in time fails early, and an aborted take uses no tokens', async (t, cluster) => {
   const client = cluster.client()
-  const quota = await quotaOf(cluster, client, SMALL)
+  const quota = await createQuota(cluster, client, SMALL)
   t.equal((await cluster.until(quota.take(10))).taken, 10)
   const late = await cluster.until(failure(quota.take(10, { timeout: '300ms' })))
   t.match(late, { code: 'QUOTA_EXCEEDED', executed: 'no' })
   t.ok(late.retryAfterMs! > 0)
-  const giver = new AbortController()
-  const given = failure(quota.take(10, { signal: giver.signal }))
+  const controller = new AbortController()
+  const abortedTake = failure(quota.take(10, { signal: controller.signal }))
   await cluster.advance(20)
-  giver.abort()
-  t.match(await cluster.until(given), { code: 'ABORTED', executed: 'no' })
+  controller.abort()
+  t.match(await cluster.until(abortedTake), { code: 'ABORTED', executed: 'no' })
   t.match(await failure(quota.take(5, { signal: AbortSignal.abort() })), { code: 'ABORTED' })
   t.match(await failure(quota.take(0)), { code: 'INVALID_ARGUMENT' })
   t.match(await failure(quota.take(1, { timeout: 'soon' as never })), { code: 'INVALID_ARGUMENT' })
@@ -109,7 +112,7 @@ claim('a take that cannot be served in time fails early, and an aborted take use
 })
 
 claim("a closed quota rejects takes, even with whenUnavailable: 'allow'", async (t, cluster) => {
-  const quota = await quotaOf(cluster, cluster.client(), { ...SMALL, whenUnavailable: 'allow' })
+  const quota = await createQuota(cluster, cluster.client(), { ...SMALL, whenUnavailable: 'allow' })
   await cluster.until(quota.take())
   await cluster.until(quota.close())
   t.match(quota.tryTake(), { ok: false, reason: 'unavailable' })
@@ -117,7 +120,7 @@ claim("a closed quota rejects takes, even with whenUnavailable: 'allow'", async 
 
 claim('unused tokens can be given back, and return to the cluster when the quota is closed', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
+  const quota = await createQuota(cluster, a, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
   await cluster.until(quota.take(60))
   const held = quota.peek()
   t.equal(quota.giveBack(25), 25)
@@ -135,7 +138,7 @@ claim('unused tokens can be given back, and return to the cluster when the quota
 
 claim('unused prefetched tokens are returned before they expire', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-  const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
+  const quota = await createQuota(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
   t.match(quota.tryTake(8), { ok: false, reason: 'cold' })
   await cluster.advance(100)
   t.equal(quota.peek(), 8)
@@ -151,7 +154,7 @@ claim(
   'after a rejection, a smaller take is served, and an equal one as soon as tokens are available',
   async (t, cluster) => {
     const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
-    const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
+    const quota = await createQuota(cluster, a, { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
     const other = b.quota('api')
     await cluster.until(other.take(4))
     const late = await cluster.until(failure(quota.take(8, { timeout: '2s' })))
@@ -171,7 +174,7 @@ claim(
 claim('prefetched tokens expire, including while the machine is suspended', async (t, cluster) => {
   const machine = cluster.machine()
   const client = cluster.client({ machine })
-  const quota = await quotaOf(cluster, client, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
+  const quota = await createQuota(cluster, client, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
   await cluster.until(quota.take(50))
   t.equal(quota.giveBack(30), 30)
   machine.sleep(60_000)
@@ -186,7 +189,7 @@ claim('prefetched tokens expire, including while the machine is suspended', asyn
 
 claim('a shadow quota admits everything and counts what it would have rejected', async (t, cluster) => {
   const client = cluster.client()
-  const quota = await quotaOf(cluster, client, { ...SMALL, shadow: true })
+  const quota = await createQuota(cluster, client, { ...SMALL, shadow: true })
   t.match(await cluster.until(quota.take(10)), { taken: 10 })
   await cluster.advance(50)
   let shadowed = 0
@@ -198,13 +201,13 @@ claim('a shadow quota admits everything and counts what it would have rejected',
   t.ok(shadowed > 30)
   t.equal(quota.counts.shadow, shadowed)
   t.match(await cluster.until(quota.take(9)), { taken: 9, how: 'shadow' })
-  const asked: Admission[] = []
-  for (let i = 0; i < 15; i++) asked.push(await cluster.until(client.admit('api', null, 5)))
+  const admissions: Admission[] = []
+  for (let i = 0; i < 15; i++) admissions.push(await cluster.until(client.admit('api', null, 5)))
   t.equal(
-    asked.every(({ admitted }) => admitted),
+    admissions.every(({ admitted }) => admitted),
     true,
   )
-  t.ok(asked.some((one) => one.admitted && one.how === 'shadow'))
+  t.ok(admissions.some((one) => one.admitted && one.how === 'shadow'))
 })
 
 claim('admit is decided by the member, and a rejection includes retryAfterMs', async (t, cluster) => {
@@ -222,7 +225,11 @@ claim('admit is decided by the member, and a rejection includes retryAfterMs', a
   t.match(denied, { admitted: false, limit: 10 })
   t.ok(denied !== null && !denied.admitted && denied.retryAfterMs >= 1)
   t.match(await failure(cluster.until(client.admit('api', null, 11))), { code: 'INVALID_ARGUMENT' })
-  t.match(await failure(cluster.until(client.admit('api', 'key'))), { code: 'INVALID_ARGUMENT' }, 'the quota is not per-key')
+  t.match(
+    await failure(cluster.until(client.admit('api', 'key'))),
+    { code: 'INVALID_ARGUMENT' },
+    'the quota is not per-key',
+  )
   t.match(await failure(client.admit('api', null, 0)), { code: 'INVALID_ARGUMENT' })
   t.match(await failure(cluster.until(client.admit('nobody'))), { code: 'QUOTA_NOT_FOUND' })
 })
@@ -235,7 +242,11 @@ claim('takeAll takes from all quotas or from none', async (t, cluster) => {
   t.match(await cluster.until(client.takeAll(both)), { admitted: true })
   t.match(await cluster.until(client.takeAll(both)), { admitted: true })
   t.match(await cluster.until(client.takeAll(both)), { admitted: false })
-  t.match(await cluster.until(client.takeAll([{ quota: 'much', cost: 100 }])), { admitted: true }, 'the rejected call took nothing')
+  t.match(
+    await cluster.until(client.takeAll([{ quota: 'much', cost: 100 }])),
+    { admitted: true },
+    'the rejected call took nothing',
+  )
 })
 
 claim('takeAll is atomic across a shared quota and a per-key quota', async (t, cluster) => {
@@ -265,7 +276,11 @@ claim('takeAll is atomic across a shared quota and a per-key quota', async (t, c
   const { keys } = await cluster.until(client.topKeys('each'))
   t.same(keys.map(({ key }) => key).sort(), ['a', 'b'], 'both keys requested the same amount')
   t.equal((await cluster.until(client.topKeys('each', { limit: 1, timeout: '5s' }))).keys.length, 1)
-  t.equal((await cluster.until(client.topKeys('each', 1, { timeout: '5s' }))).keys.length, 1, 'the limit may be passed as a number')
+  t.equal(
+    (await cluster.until(client.topKeys('each', 1, { timeout: '5s' }))).keys.length,
+    1,
+    'the limit may be passed as a number',
+  )
 })
 
 claim('a per-key quota that is deleted and recreated starts full, even after a restart', async (t, cluster) => {
@@ -294,7 +309,7 @@ claim('a quota admits exactly its limit across restarts', async (t, cluster) => 
 
 claim('whenUnavailable decides the outcome while the cluster is unreachable', async (t, cluster) => {
   const client = cluster.client({ timeout: '1s' })
-  const deny = await quotaOf(cluster, client, SMALL)
+  const deny = await createQuota(cluster, client, SMALL)
   await cluster.until(client.setQuota('open', { ...SMALL, whenUnavailable: 'allow' }))
   const allow = client.quota('open')
   await cluster.until(Promise.all([deny.take(10), allow.take(10)]))
@@ -312,25 +327,22 @@ claim('whenUnavailable decides the outcome while the cluster is unreachable', as
   t.match(await cluster.until(allow.take(1)), { taken: 1 })
 })
 
-claim(
-  'clients waiting on a small bucket are served in turn and get most of the refill',
-  async (t, cluster) => {
-    const clients = Array.from({ length: 3 }, () => cluster.client())
-    await quotaOf(cluster, clients[0]!, { bandwidths: [{ tokens: 5, perMs: 1_000, burst: 1 }] })
-    // Use up the initial burst, which would go to the first caller before any client waits.
-    await cluster.until(clients[0]!.admit('api'))
-    const taken = clients.map(() => 0)
-    const ended = new AbortController()
-    const loops = clients.map(async (client, at) => {
-      while (!ended.signal.aborted) {
-        await client.quota('api').take(1, { signal: ended.signal })
-        taken[at]!++
-      }
-    })
-    await cluster.advance(10_000)
-    ended.abort()
-    await cluster.until(Promise.allSettled(loops))
-    t.ok(Math.max(...taken) - Math.min(...taken) <= 1, `${taken} each`)
-    t.ok(taken[0]! + taken[1]! + taken[2]! >= 36, `${taken} of 50`)
-  },
-)
+claim('clients waiting on a small bucket are served in turn and get most of the refill', async (t, cluster) => {
+  const clients = Array.from({ length: 3 }, () => cluster.client())
+  await createQuota(cluster, clients[0]!, { bandwidths: [{ tokens: 5, perMs: 1_000, burst: 1 }] })
+  // Use up the initial burst, which would go to the first caller before any client waits.
+  await cluster.until(clients[0]!.admit('api'))
+  const taken = clients.map(() => 0)
+  const ended = new AbortController()
+  const loops = clients.map(async (client, at) => {
+    while (!ended.signal.aborted) {
+      await client.quota('api').take(1, { signal: ended.signal })
+      taken[at]!++
+    }
+  })
+  await cluster.advance(10_000)
+  ended.abort()
+  await cluster.until(Promise.allSettled(loops))
+  t.ok(Math.max(...taken) - Math.min(...taken) <= 1, `${taken} each`)
+  t.ok(taken[0]! + taken[1]! + taken[2]! >= 36, `${taken} of 50`)
+})

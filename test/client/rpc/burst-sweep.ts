@@ -78,19 +78,19 @@ export async function burstDuringPause(layout: Layout, count: number, pauseMs: n
   await cluster.time.until(client.close({ release: false }))
   // Each new connection repeats at most one window; a pause sees about two connections a second.
   const attemptsMax = 2 * count + (4 + (3 * pauseMs) / 1_000) * Math.min(count, 4_096) + 20
-  const faults = [
+  const violations = [
     failures.length > 0 && `${failures.length} failed with ${[...new Set(failures)]}`,
     executed.length > count && 'a call was executed twice',
     attempts > attemptsMax && `${attempts} attempts`,
     layout.bad !== 'all' && tookMs > 3_000 && `one bad member cost ${tookMs} ms`,
   ].filter(Boolean)
-  return faults.length === 0 ? null : `${JSON.stringify({ ...layout, count, pauseMs })}: ${faults.join('; ')}`
+  return violations.length === 0 ? null : `${JSON.stringify({ ...layout, count, pauseMs })}: ${violations.join('; ')}`
 }
 
 export async function sweep(counts: readonly number[], pausesMs: readonly number[]): Promise<string[]> {
-  const faults: (string | null)[] = []
+  const violations: (string | null)[] = []
   for (const layout of LAYOUTS)
     for (const count of counts)
-      for (const pauseMs of pausesMs) faults.push(await burstDuringPause(layout, count, pauseMs))
-  return faults.filter((fault) => fault !== null)
+      for (const pauseMs of pausesMs) violations.push(await burstDuringPause(layout, count, pauseMs))
+  return violations.filter((violation) => violation !== null)
 }

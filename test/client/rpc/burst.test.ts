@@ -76,17 +76,17 @@ t.test('an overload that outlasts a timeout is shed instead of queued, until it 
   const client = cluster.client({ timeout: '500ms' })
   admitUpTo(cluster, cluster.members[0]!, 20)
   const tookMs: number[] = []
-  let patient: Promise<unknown> = Promise.resolve()
+  let longCall: Promise<unknown> = Promise.resolve()
   for (let tick = 0; tick < 250; tick++) {
     const startMs = cluster.time.nowMs
     const served = () => tick >= 150 && tookMs.push(cluster.time.nowMs - startMs)
     for (let i = 0; i < 40; i++) client.get('n').then(served, () => {})
-    if (tick === 0) patient = client.get('n', { timeout: '1m' })
+    if (tick === 0) longCall = client.get('n', { timeout: '1m' })
     await cluster.time.advance(10)
   }
   t.ok(tookMs.length >= 0.6 * 100 * 20, `${tookMs.length} served in the last second`)
   t.equal(Math.max(...tookMs), 10, 'none of them waited')
-  await t.resolves(cluster.time.until(patient))
+  await t.resolves(cluster.time.until(longCall))
   await cluster.time.advance(3_000)
   t.same(await failuresOf(cluster, 200, () => client.get('n')), [], 'the next burst is queued again')
   await cluster.time.until(client.close())
@@ -112,7 +112,7 @@ t.test('clients leave an overloaded member one by one, and spread over the other
     const clients = Array.from({ length: 30 }, () => cluster.client({ ...(endpoints && { endpoints }) }))
     await cluster.time.until(Promise.all(clients.map((client) => client.ready())))
     const [busy, ...idle] = cluster.members
-    const [there, ...before] = cluster.members.map(({ open }) => open.length)
+    const [initialCount, ...before] = cluster.members.map(({ open }) => open.length)
     busy!.refuse('OVERLOADED')
     const done = steadyLoad(cluster, clients, 12_000)
     let after: number[] = []
@@ -120,8 +120,8 @@ t.test('clients leave an overloaded member one by one, and spread over the other
       after = cluster.members.map(({ open }) => open.length)
     })
     const movesMs = (await done).flat()
-    t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${there} stayed`)
-    t.equal(movesMs.length, there! - after[0]!, 'no other client moves, and none moves twice')
+    t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${initialCount} stayed`)
+    t.equal(movesMs.length, initialCount! - after[0]!, 'no other client moves, and none moves twice')
     t.ok(new Set(movesMs).size >= 5, 'at different times')
     t.ok(idle.every((_, i) => after[i + 1]! > before[i]!))
   }

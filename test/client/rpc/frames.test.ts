@@ -22,27 +22,27 @@ t.test('after a lone request the next is sent immediately; concurrent requests a
   const world = new FakeWorld()
   const client = world.client()
   const { machine } = world
-  let atOnce = 0
+  let immediateFlushes = 0
   machine.next = (task) => {
-    atOnce++
+    immediateFlushes++
     machine.soon(task)
   }
   const lease = await client.acquire('n')
-  t.equal(atOnce, 0, 'the first request is not sent early')
+  t.equal(immediateFlushes, 0, 'the first request is not sent early')
   await lease.renew()
-  t.equal(atOnce, 1)
+  t.equal(immediateFlushes, 1)
   await Promise.all([lease.renew(), client.acquire('a'), client.acquire('b')])
-  t.equal(atOnce, 2, 'all three share one frame')
+  t.equal(immediateFlushes, 2, 'all three share one frame')
   t.equal(world.frames, 3)
   await lease.renew()
-  t.equal(atOnce, 2, 'the previous frame held several requests')
+  t.equal(immediateFlushes, 2, 'the previous frame held several requests')
   world.answer = () => null
   const first = t.rejects(lease.renew(), { code: 'CLOSED' })
   await world.time.settle()
-  t.equal(atOnce, 3)
+  t.equal(immediateFlushes, 3)
   const others = ['c', 'd'].map((name) => t.rejects(client.acquire(name), { code: 'CLOSED' }))
   await world.time.settle()
-  t.equal(atOnce, 3, 'another request is in flight')
+  t.equal(immediateFlushes, 3, 'another request is in flight')
   t.equal(world.frames, 6)
   await world.time.until(client.close())
   await Promise.all([first, ...others])

@@ -16,14 +16,14 @@ const outages: readonly [string, number, (world: FakeWorld) => void][] = [
   ],
   // Recovery takes longer here because the last attempt must time out first.
   [
-    'nobody answers',
+    'no member responds',
     4_000,
     (world) => {
       world.answer = (): Answer | null => null
     },
   ],
   [
-    'nobody is there',
+    'no member is listening',
     2_000,
     (world) => {
       world.listening = false

@@ -14,11 +14,11 @@ t.test('each request carries its criticality, and renewals and releases are neve
   await client.admit('q', null, 1, { criticality: 'critical' }).catch(() => {})
   await lease.renew()
   await lease.release({ criticality: 'sheddable' })
-  const said = (op: number) => world.got(op).map(({ criticality }) => criticality)
-  t.same(said(OP.acquire), [CRITICALITY.critical])
-  t.same(said(OP.get), [CRITICALITY.sheddable, CRITICALITY.default])
-  t.same(said(OP.take), [CRITICALITY.critical])
-  t.same([...said(OP.renew), ...said(OP.release)], [CRITICALITY.default, CRITICALITY.default])
+  const criticalities = (op: number) => world.got(op).map(({ criticality }) => criticality)
+  t.same(criticalities(OP.acquire), [CRITICALITY.critical])
+  t.same(criticalities(OP.get), [CRITICALITY.sheddable, CRITICALITY.default])
+  t.same(criticalities(OP.take), [CRITICALITY.critical])
+  t.same([...criticalities(OP.renew), ...criticalities(OP.release)], [CRITICALITY.default, CRITICALITY.default])
   t.match(await failure(client.get('n', { criticality: 'urgent' as 'critical' })), {
     code: 'INVALID_ARGUMENT',
     message: /default, critical, sheddable, not urgent/,
@@ -27,7 +27,7 @@ t.test('each request carries its criticality, and renewals and releases are neve
 })
 
 /** Sends sequential requests for `forMs`, and returns their count. */
-async function insist(world: FakeWorld, client: Client, forMs: number): Promise<number> {
+async function sendSequentially(world: FakeWorld, client: Client, forMs: number): Promise<number> {
   let asked = 0
   for (const untilMs = world.time.nowMs + forMs; world.time.nowMs < untilMs; asked++) {
     await world.time.until(client.get('n').catch(() => {}))
@@ -36,25 +36,22 @@ async function insist(world: FakeWorld, client: Client, forMs: number): Promise<
   return asked
 }
 
-t.test(
-  'during a minute of rejections, retries stay within the budget',
-  async (t) => {
-    for (const hintMs of [0, 100]) {
-      const world = new FakeWorld()
-      const client = world.client()
-      await client.ready()
-      world.answer = () => error('OVERLOADED', 'busy', hintMs)
-      const asked = await insist(world, client, 60_000)
-      t.ok(asked > 100, `${asked} calls were made`)
-      t.equal(world.got(OP.get).filter(({ attempt }) => attempt > 1).length, 10)
-      world.answer = (request) => world.obliging(request)
-      await world.time.until(client.close())
-    }
-  },
-)
+t.test('during a minute of rejections, retries stay within the budget', async (t) => {
+  for (const hintMs of [0, 100]) {
+    const world = new FakeWorld()
+    const client = world.client()
+    await client.ready()
+    world.answer = () => error('OVERLOADED', 'busy', hintMs)
+    const asked = await sendSequentially(world, client, 60_000)
+    t.ok(asked > 100, `${asked} calls were made`)
+    t.equal(world.got(OP.get).filter(({ attempt }) => attempt > 1).length, 10)
+    world.answer = (request) => world.obliging(request)
+    await world.time.until(client.close())
+  }
+})
 
 /** Returns the largest fraction of the timestamps that falls within any 100 ms window. */
-function densest(atMs: readonly number[]): number {
+function peakFraction(atMs: readonly number[]): number {
   const sorted = [...atMs].sort((a, b) => a - b)
   let most = 0
   for (let first = 0, last = 0; last < sorted.length; last++) {
@@ -70,13 +67,13 @@ t.test('1,000 clients rejected together with the same hint spread out their retr
     const clients = Array.from({ length: 1_000 }, () => world.client())
     await Promise.all(clients.map((client) => client.ready()))
     world.answer = (request) => (request.attempt === 1 ? error('OVERLOADED', 'busy', hintMs) : world.obliging(request))
-    const refusedMs = world.time.nowMs
+    const rejectedMs = world.time.nowMs
     await world.time.until(Promise.all(clients.map((client) => client.get('n'))))
     const again = world.got(OP.get).filter(({ attempt }) => attempt === 2)
-    const afterMs = again.map(({ atMs }) => atMs - refusedMs)
+    const afterMs = again.map(({ atMs }) => atMs - rejectedMs)
     t.equal(again.length, 1_000)
     t.ok(Math.min(...afterMs) >= hintMs, `none sooner than after ${hintMs} ms`)
-    t.ok(densest(afterMs) <= 0.2, `${Math.round(100 * densest(afterMs))}% within 100 ms`)
+    t.ok(peakFraction(afterMs) <= 0.2, `${Math.round(100 * peakFraction(afterMs))}% within 100 ms`)
     await world.time.until(Promise.all(clients.map((client) => client.close())))
   }
 })
@@ -111,7 +108,7 @@ t.test('a client throttles itself when most requests are rejected, and recovers 
   const client = world.client({ retries: false })
   const lease = await client.acquire('mine', { ttl: '10m' })
   /** Makes `count` concurrent reads. Returns how many were sent and how many failed with OVERLOADED. */
-  const ask = async (count: number) => {
+  const sendReads = async (count: number) => {
     const outcomes: string[] = []
     const sent = world.got(OP.get).length
     const all = Array.from({ length: count }, async () => {
@@ -128,7 +125,7 @@ t.test('a client throttles itself when most requests are rejected, and recovers 
   const second = async () => {
     let sent = 0
     for (let n = 0; n < 100; n++) {
-      sent += (await ask(1)).sent
+      sent += (await sendReads(1)).sent
       await world.time.advance(10)
     }
     return sent
@@ -180,15 +177,15 @@ t.test('an acquire with a long wait outlasts throttling unless it is aborted', a
   world.answer = () => error('OVERLOADED', 'busy', 100)
   await world.time.until(Promise.all(Array.from({ length: 1_000 }, () => failure(client.acquire('n')))))
   world.answer = (request) => world.obliging(request)
-  const giving = new AbortController()
-  const patient = client.acquire('patient', { wait: '1m' })
+  const controller = new AbortController()
+  const longWait = client.acquire('patient', { wait: '1m' })
   const brief = failure(client.acquire('brief', { wait: 100 }))
-  const given = failure(client.acquire('given', { wait: '1m', signal: giving.signal }))
+  const abortedWait = failure(client.acquire('given', { wait: '1m', signal: controller.signal }))
   t.match(await world.time.until(brief), { code: 'OVERLOADED' })
   t.equal(client.stats().heldBack, 3)
-  giving.abort()
-  t.match(await world.time.until(given), { code: 'ABORTED', executed: 'no' })
-  t.equal((await world.time.until(patient)).name, 'patient')
+  controller.abort()
+  t.match(await world.time.until(abortedWait), { code: 'ABORTED', executed: 'no' })
+  t.equal((await world.time.until(longWait)).name, 'patient')
   t.equal(world.got(OP.acquire).length, 1_001)
   await world.time.until(client.close())
 })
@@ -197,15 +194,15 @@ t.test('a throttled client sends little more than is served, in whole frames, wi
   const world = new FakeWorld()
   const client = world.client()
   await client.ready()
-  let room = 0
+  let capacity = 0
   world.answer = (request) => {
-    if (room === 0) return error('OVERLOADED', 'busy', 100)
-    room--
+    if (capacity === 0) return error('OVERLOADED', 'busy', 100)
+    capacity--
     return world.obliging(request)
   }
   // The client makes 800 calls a second, and the member has capacity for 200.
   for (let tick = 0; tick < 800; tick++) {
-    room += 2
+    capacity += 2
     for (let i = 0; i < 8; i++) client.get('n').catch(() => {})
     await world.time.advance(10)
   }
@@ -224,14 +221,14 @@ t.test('a throttled call fails in the next event-loop iteration, without a stack
   world.answer = () => error('OVERLOADED', 'busy', 100)
   const many = () => Array.from({ length: 200 }, () => failure(client.get('n')))
   await world.time.until(Promise.all(many()))
-  let turned = false
+  let loopAdvanced = false
   setImmediate(() => {
-    turned = true
+    loopAdvanced = true
   })
-  const refusal = await Promise.race(many())
+  const rejection = await Promise.race(many())
   t.ok(client.stats().heldBack > 100)
-  t.ok(turned, 'otherwise callers that retry immediately would starve I/O')
-  t.match(refusal, { code: 'OVERLOADED', stack: /^[^\n]*$/ })
+  t.ok(loopAdvanced, 'otherwise callers that retry immediately would starve I/O')
+  t.match(rejection, { code: 'OVERLOADED', stack: /^[^\n]*$/ })
   t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep their stack traces')
   await world.time.until(client.close())
 })

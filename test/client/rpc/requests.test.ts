@@ -28,29 +28,26 @@ t.test("requests in flight never exceed the member's limit", async (t) => {
   await world.time.until(client.close())
 })
 
-t.test(
-  'after a lost connection, an unanswered request is resent with the same ID as the next attempt',
-  async (t) => {
-    const world = new FakeWorld()
-    const client = world.client()
-    await client.ready()
-    world.answer = () => null
-    const acquired = client.acquire('n', { ttl: '10s' })
-    await world.time.settle()
-    world.answer = (request) => world.obliging(request)
-    world.network.cut()
-    const lease = await world.time.until(acquired)
-    const [first, second] = world.got(OP.acquire) as [Received, Received]
-    t.same([first.attempt, second.attempt], [1, 2])
-    t.equal(first.id, second.id)
-    t.equal(first.fields[0], second.fields[0], 'the same sequence number: the same request')
-    t.equal(first.fields[2], second.fields[2], 'the cluster time known at the first attempt')
-    t.equal(world.connections[0]!.hello!.sessionId, world.connections[1]!.hello!.sessionId)
-    t.equal(world.connections[1]!.hello!.lowestUnanswered, first.fields[0])
-    t.equal(lease.remainingMs(), 9_848)
-    await world.time.until(client.close())
-  },
-)
+t.test('after a lost connection, an unanswered request is resent with the same ID as the next attempt', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  await client.ready()
+  world.answer = () => null
+  const acquired = client.acquire('n', { ttl: '10s' })
+  await world.time.settle()
+  world.answer = (request) => world.obliging(request)
+  world.network.cut()
+  const lease = await world.time.until(acquired)
+  const [first, second] = world.got(OP.acquire) as [Received, Received]
+  t.same([first.attempt, second.attempt], [1, 2])
+  t.equal(first.id, second.id)
+  t.equal(first.fields[0], second.fields[0], 'the same sequence number: the same request')
+  t.equal(first.fields[2], second.fields[2], 'the cluster time known at the first attempt')
+  t.equal(world.connections[0]!.hello!.sessionId, world.connections[1]!.hello!.sessionId)
+  t.equal(world.connections[1]!.hello!.lowestUnanswered, first.fields[0])
+  t.equal(lease.remainingMs(), 9_848)
+  await world.time.until(client.close())
+})
 
 t.test(
   'an unanswered attempt is retried, and validity counts from the send time of the answered attempt',
@@ -88,11 +85,11 @@ t.test('a request timeout does not close the connection, but an unanswered ping 
   t.equal((await world.time.until(failure(client.get('n')))).code, 'UNREACHABLE')
   t.equal(world.connections.length, 1, 'the pings were answered')
   world.partition(true)
-  const asked = failure(client.get('n'))
+  const pending = failure(client.get('n'))
   await world.time.advance(6_000)
   t.ok(world.dials > 1, 'the client dials again')
   world.partition(false)
-  t.equal((await world.time.until(asked)).executed, 'unknown')
+  t.equal((await world.time.until(pending)).executed, 'unknown')
   await world.time.until(client.close())
 })
 
@@ -100,12 +97,12 @@ t.test('a permanent handshake rejection fails pending calls immediately', async 
   const world = new FakeWorld()
   world.greet = (connection) => connection.refuse('UNAUTHENTICATED')
   const client = world.client()
-  const refused = await world.time.until(failure(client.acquire('n')), 1_000)
-  t.equal(refused.code, 'UNAUTHENTICATED')
-  t.equal(refused.executed, 'no')
+  const rejected = await world.time.until(failure(client.acquire('n')), 1_000)
+  t.equal(rejected.code, 'UNAUTHENTICATED')
+  t.equal(rejected.executed, 'no')
   world.greet = (connection) => connection.refuse('LIMIT_REACHED')
-  const away = await world.time.until(failure(client.acquire('n')))
-  t.equal(away.code, 'UNREACHABLE', 'a full member is retried until the deadline')
+  const unreachable = await world.time.until(failure(client.acquire('n')))
+  t.equal(unreachable.code, 'UNREACHABLE', 'a full member is retried until the deadline')
   t.ok(world.connections.length > 3)
   const { dials } = world
   await world.time.advance(60_000)
@@ -130,15 +127,15 @@ t.test('a protocol violation closes the connection, and the client reconnects', 
   await world.time.until(client.close())
 })
 
-interface Fate {
+interface Scenario {
   readonly name: string
   readonly answers: readonly (Answer | null | 'cut')[]
   readonly code: string
   readonly executed: string
 }
 
-const refused = error('OVERLOADED', 'busy', 10)
-const FATES: readonly Fate[] = [
+const rejected = error('OVERLOADED', 'busy', 10)
+const SCENARIOS: readonly Scenario[] = [
   { name: 'invalid', answers: [error('INVALID_ARGUMENT')], code: 'INVALID_ARGUMENT', executed: 'no' },
   { name: 'held', answers: [error('LEASE_HELD', 'x', 5, null, false)], code: 'LEASE_HELD', executed: 'yes' },
   { name: 'stale', answers: [error('STALE')], code: 'STALE', executed: 'no' },
@@ -150,33 +147,33 @@ const FATES: readonly Fate[] = [
     executed: 'yes',
   },
   {
-    name: 'the outcome is not known there',
+    name: 'outcome unknown to the member',
     answers: [error('OUTCOME_UNKNOWN'), null],
     code: 'OUTCOME_UNKNOWN',
     executed: 'unknown',
   },
-  { name: 'refused for ever', answers: Array.from({ length: 60 }, () => refused), code: 'OVERLOADED', executed: 'no' },
+  { name: 'always rejected', answers: Array.from({ length: 60 }, () => rejected), code: 'OVERLOADED', executed: 'no' },
   {
-    name: 'lost, then refused',
-    answers: ['cut', ...Array.from({ length: 60 }, () => refused)],
+    name: 'lost, then rejected',
+    answers: ['cut', ...Array.from({ length: 60 }, () => rejected)],
     code: 'OVERLOADED',
     executed: 'unknown',
   },
   {
-    name: 'refused, then lost',
-    answers: [refused, null, null, null, null, null, null],
+    name: 'rejected, then lost',
+    answers: [rejected, null, null, null, null, null, null],
     code: 'OVERLOADED',
     executed: 'unknown',
   },
   { name: 'never answered', answers: [null, null, null, null, null, null], code: 'UNREACHABLE', executed: 'unknown' },
   {
-    name: 'no quorum, for ever',
+    name: 'never a quorum',
     answers: Array.from({ length: 60 }, () => error('NO_QUORUM')),
     code: 'NO_QUORUM',
     executed: 'no',
   },
   {
-    name: 'another request under this number',
+    name: 'sequence number reused',
     answers: [error('IDEMPOTENCY_MISMATCH')],
     code: 'IDEMPOTENCY_MISMATCH',
     executed: 'no',
@@ -184,20 +181,20 @@ const FATES: readonly Fate[] = [
 ]
 
 t.test("executed is 'no' only if every attempt was rejected", async (t) => {
-  for (const fate of FATES) {
+  for (const scenario of SCENARIOS) {
     const world = new FakeWorld()
     const client = world.client()
     await client.ready()
     let i = 0
     world.answer = (request) => {
       if (request.op !== OP.acquire) return world.obliging(request)
-      const answer = fate.answers[i++] ?? null
+      const answer = scenario.answers[i++] ?? null
       if (answer !== 'cut') return answer
       world.time.after(1, () => world.network.cut())
       return null
     }
     const thrown = await world.time.until(failure(client.acquire('n')))
-    t.same([thrown.code, thrown.executed], [fate.code, fate.executed], fate.name)
+    t.same([thrown.code, thrown.executed], [scenario.code, scenario.executed], scenario.name)
     t.ok(thrown instanceof LeaseholdError && thrown.message.length > 0)
     await world.time.until(client.close())
   }
@@ -207,9 +204,9 @@ t.test('a request that was never sent was not executed', async (t) => {
   const world = new FakeWorld()
   world.listening = false
   const client = world.client({ timeout: '1s' })
-  const away = await world.time.until(failure(client.acquire('n')))
-  t.same([away.code, away.executed, away.retryable], ['UNREACHABLE', 'no', true])
-  t.match(away.message, /connection refused/, 'the message includes the cause')
+  const unreachable = await world.time.until(failure(client.acquire('n')))
+  t.same([unreachable.code, unreachable.executed, unreachable.retryable], ['UNREACHABLE', 'no', true])
+  t.match(unreachable.message, /connection refused/, 'the message includes the cause')
   await world.time.until(client.close())
   const late = await failure(client.acquire('n'))
   t.same([late.code, late.executed], ['CLOSED', 'no'])
@@ -234,8 +231,8 @@ t.test("the server's retry hint is honored unless it exceeds the deadline", asyn
   t.ok(world.time.nowMs - startMs >= 3_000)
   world.answer = () => error('OVERLOADED', 'busy', 30_000)
   const beforeMs = world.time.nowMs
-  const refusal = await world.time.until(failure(client.acquire('n')))
-  t.same([refusal.code, refusal.retryAfterMs], ['OVERLOADED', 30_000])
+  const rejection = await world.time.until(failure(client.acquire('n')))
+  t.same([rejection.code, rejection.retryAfterMs], ['OVERLOADED', 30_000])
   t.equal(world.time.nowMs, beforeMs, 'the call fails immediately')
   await world.time.until(client.close())
 })
@@ -269,7 +266,10 @@ t.test('aborting a wait cancels it, and its sequence number stays unanswered unt
   await world.time.until(client.acquire('free/2'))
   await world.time.settle()
   await client.acquire('free/3')
-  t.ok((world.got(OP.acquire).at(-1)!.fields[1] as number) > (seq as number), 'lowestUnanswered advances once the cancel is answered')
+  t.ok(
+    (world.got(OP.acquire).at(-1)!.fields[1] as number) > (seq as number),
+    'lowestUnanswered advances once the cancel is answered',
+  )
   await world.time.until(client.close())
 })
 
@@ -289,8 +289,12 @@ t.test('cluster time is fetched again when the known value is older than half th
   t.equal(world.got(OP.acquire).at(-1)!.fields[2], 302_000)
   await world.time.advance(301_000)
   world.answer = () => error('OVERLOADED', 'busy', 60_000)
-  const refusal = await world.time.until(failure(client.acquire('e')))
-  t.same([refusal.code, refusal.executed], ['OVERLOADED', 'no'], 'a call waiting for the fetch fails with it, unsent')
+  const rejection = await world.time.until(failure(client.acquire('e')))
+  t.same(
+    [rejection.code, rejection.executed],
+    ['OVERLOADED', 'no'],
+    'a call waiting for the fetch fails with it, unsent',
+  )
   t.equal(world.got(OP.acquire).length, 4)
   await world.time.until(client.close())
 })

@@ -50,11 +50,11 @@ t.test('the budget starts at 10, is capped at 50, and gains 0.1 per success', as
   t.equal(spent, 10)
   for (let i = 0; i < 10_000; i++) budget.success()
   t.equal(budget.tokens, 50)
-  const poor = new RetryBudget()
-  while (poor.spend(0));
-  for (let i = 0; i < 11; i++) poor.success()
-  t.ok(poor.spend(0), 'ten successes pay for a retry')
-  t.equal(poor.waitMs(1_000), PROBE_EVERY_MS - 1_000)
+  const exhausted = new RetryBudget()
+  while (exhausted.spend(0));
+  for (let i = 0; i < 11; i++) exhausted.success()
+  t.ok(exhausted.spend(0), 'ten successes pay for a retry')
+  t.equal(exhausted.waitMs(1_000), PROBE_EVERY_MS - 1_000)
 })
 
 t.test('the same seed reproduces the same attempts at the same times', async (t) => {

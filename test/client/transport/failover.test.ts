@@ -52,15 +52,15 @@ claim(
 )
 
 claim('clients with the same name spread their first connections over all members', async (t) => {
-  const begun = new Set<string>()
+  const firstMembers = new Set<string>()
   for (let seed = 0; seed < 20; seed++) {
     const cluster = new FakeCluster(3, seed)
     const client = cluster.client()
     await cluster.time.until(client.ready())
-    begun.add(cluster.used.url)
+    firstMembers.add(cluster.used.url)
     await cluster.time.until(client.close())
   }
-  t.equal(begun.size, 3)
+  t.equal(firstMembers.size, 3)
 })
 
 claim('the client leaves an unresponsive member within half a second, with one new connection', async (t, cluster) => {
@@ -109,20 +109,20 @@ for (const code of ['NO_QUORUM', 'SHUTTING_DOWN'] as const) {
       await client.ready()
       const first = cluster.used
       first.answer = () => null
-      const underWay = client.acquire('under/way')
+      const inFlight = client.acquire('under/way')
       await cluster.time.settle()
       const request = first.got(OP.acquire)[0]!
       for (const other of cluster.unused) other.freeze()
       first.sendAway(code)
       await cluster.time.settle()
-      const asked = client.acquire('next')
+      const nextAcquire = client.acquire('next')
       await cluster.time.advance(10)
       t.equal(first.got(OP.acquire).length, 1, 'nothing new is sent to it')
       const answer = cluster.state.execute(request)
       request.connection.reply([request.id, request.attempt, answer[0], answer.slice(1)])
-      t.equal((await cluster.time.until(underWay)).token, 1, "the old member's last responses are accepted")
+      t.equal((await cluster.time.until(inFlight)).token, 1, "the old member's last responses are accepted")
       for (const other of cluster.unused) other.freeze(false)
-      await cluster.time.until(asked)
+      await cluster.time.until(nextAcquire)
       t.equal(first.open.length, 0)
       t.equal(cluster.state.executed.length, 2)
       await cluster.time.until(client.close())
@@ -192,8 +192,8 @@ claim('during a temporary loss of quorum, no call fails and the reconnect rate i
 claim('if all members are down, a call fails as UNREACHABLE and not executed', async (t, cluster) => {
   const client = cluster.client({ timeout: '2s' })
   for (const member of cluster.members) member.kill()
-  const away = await cluster.time.until(failure(client.acquire('n')))
-  t.same([away.code, away.executed], ['UNREACHABLE', 'no'])
+  const unreachable = await cluster.time.until(failure(client.acquire('n')))
+  t.same([unreachable.code, unreachable.executed], ['UNREACHABLE', 'no'])
   for (const member of cluster.members) t.ok(member.dials > 0, 'every endpoint was tried')
   t.ok(cluster.dials <= 15, `${cluster.dials} tries in 2 s`)
   await cluster.time.until(client.close())

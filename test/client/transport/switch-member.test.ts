@@ -97,26 +97,29 @@ claim('a watch resumes from its cursor on another member, without gaps or duplic
   await cluster.time.until(client.close())
 })
 
-claim('a client with only a watch leaves a member that is unresponsive or sends a go-away notice', async (t, cluster) => {
-  const client = cluster.client()
-  const watch = client.watch()
-  let next = watch.next()
-  await cluster.time.settle()
-  const first = cluster.used
-  first.freeze()
-  await cluster.time.advance(2_000)
-  cluster.state.event('a')
-  t.equal((await cluster.time.until(next)).value!.name, 'a')
-  const second = cluster.members.find((member) => member !== first && member.open.length > 0)!
-  next = watch.next()
-  second.sendAway('NO_QUORUM')
-  await cluster.time.advance(100)
-  t.equal(second.open.length, 0)
-  cluster.state.event('b')
-  t.equal((await cluster.time.until(next)).value!.name, 'b')
-  await cluster.time.until(client.close())
-  await watch.return()
-})
+claim(
+  'a client with only a watch leaves a member that is unresponsive or sends a go-away notice',
+  async (t, cluster) => {
+    const client = cluster.client()
+    const watch = client.watch()
+    let next = watch.next()
+    await cluster.time.settle()
+    const first = cluster.used
+    first.freeze()
+    await cluster.time.advance(2_000)
+    cluster.state.event('a')
+    t.equal((await cluster.time.until(next)).value!.name, 'a')
+    const second = cluster.members.find((member) => member !== first && member.open.length > 0)!
+    next = watch.next()
+    second.sendAway('NO_QUORUM')
+    await cluster.time.advance(100)
+    t.equal(second.open.length, 0)
+    cluster.state.event('b')
+    t.equal((await cluster.time.until(next)).value!.name, 'b')
+    await cluster.time.until(client.close())
+    await watch.return()
+  },
+)
 
 claim('a read is retried on another member', async (t, cluster) => {
   const client = cluster.client()
