@@ -74,5 +74,5 @@ export function awaitedInitializer({ keyFile, address, tls, insecure }: AuthOpti
 export function originRulesFor({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
   const checksHost = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]
-  return { allowed: allowedHosts, own, checksHost: checksHost, checksOrigin: checksHost || tls !== undefined }
+  return { allowed: allowedHosts, own, checksHost, checksOrigin: checksHost || tls !== undefined }
 }

@@ -1,3 +1,4 @@
+/** The TCP transport between members, and the protocol that bootstraps a new cluster. */
 export * from './address.js'
 export * from './backoff.js'
 export * from './bootstrap/bootstrap-cluster.js'

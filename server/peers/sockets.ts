@@ -10,7 +10,7 @@ export interface Sockets {
   /** Creates a server, not yet listening, that calls `accept` for each connection or `failed` if TLS fails. */
   server(accept: (socket: Socket) => void, failed: (from: string, reason: string) => void): Server
   /**
-   * Returns why the remote end cannot be `member`, or null if it is verified or there is no TLS to verify it with. A null
+   * Returns why the remote end cannot be `member`, or null if it is verified or there is no TLS to check. A null
    * `member` accepts any trusted certificate.
    */
   verifyPeer(socket: Socket, member: string | null): string | null

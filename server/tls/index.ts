@@ -1,3 +1,4 @@
+/** TLS for the client and peer ports: certificate files, and the identity of each connection. */
 export * from './credentials.js'
 export * from './error-debounce.js'
 export * from './peer-certificates.js'

@@ -61,7 +61,7 @@ export class TlsClientPort {
   createServer(options: ServerOptions, listener: RequestListener): Server {
     const requestCert = this.#peerCertificates !== null
     // Health checks need no certificate, so the requirement is enforced per request.
-    const tls = { requestCert: requestCert, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
+    const tls = { requestCert, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
     installQueue(server, new HandshakeQueue(this.#clock))
     const handshakes = new PendingHandshakes(server, HANDSHAKES_MAX)
