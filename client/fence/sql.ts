@@ -121,8 +121,8 @@ export function sqlFence(options: SqlFenceOptions): SqlFence {
 
   return {
     predicate(token, first = 1) {
-      const bind = numbered ? `$${first}` : '?'
-      return { text: writable(bind), values: [checkedToken(token)] }
+      const placeholder = numbered ? `$${first}` : '?'
+      return { text: writable(placeholder), values: [checkedToken(token)] }
     },
     update: (key, set, token) =>
       statement((bind) => {
