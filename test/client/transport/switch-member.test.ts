@@ -193,7 +193,7 @@ claim('a member of another cluster is skipped with a warning', async (t, cluster
   const first = cluster.used
   const [other, right] = cluster.unused as [FakeMember, FakeMember]
   other.clusterId = 'c2'
-  other.answer = () => t.fail('it was asked for something') as never
+  other.answer = () => t.fail('the other cluster received a request') as never
   for (let i = 0; i < 5; i++) {
     for (const member of [first, right]) {
       if (member.open.length === 0) continue
