@@ -44,6 +44,7 @@ export const OP = {
 
 /** Operations that only members append to the log. */
 export const INTERNAL_OP = {
+  /** A no-op, not a heartbeat. It advances cluster time, or takes the place of a command that the leader rejected. */
   beat: 64,
   sweep: 65,
   admitRun: 66,

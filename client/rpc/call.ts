@@ -83,7 +83,10 @@ export abstract class Call extends Deadline {
 
   /** The body of the attempt that is about to be sent. */
   abstract fields(): readonly unknown[]
-  /** Receives the result: OK, OFFERED, or the wire code of a definitive error. `mark` precedes the answered attempt. */
+  /**
+   * Receives the result: OK, OFFERED, or the wire code of a definitive error. `mark` is a clock reading taken before
+   * the answered attempt was sent.
+   */
   abstract answered(code: number, fields: readonly unknown[], mark: Mark): void
   /** Called if there will be no result. */
   abstract failed(error: LeaseholdError): void

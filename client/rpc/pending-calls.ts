@@ -1,6 +1,7 @@
 /**
  * The table of unanswered calls. It passes them to the outbox, matches replies to attempts, retries within the budget
- * and the deadline, and fails a call whose deadline passes. This is the only layer that retries a request.
+ * and the deadline, and fails a call whose deadline passes. Only this layer repeats the attempts of a call;
+ * `acquire` may start a new call.
  */
 
 import {

@@ -91,7 +91,7 @@ export class RequestDispatcher implements Recipient {
   /** Handles one request of a frame. An invalid or rejected request gets an error reply; it does not throw. */
   dispatch(request: WireRequest): void {
     const op = request.op as Op
-    if (!this.#admit(op, request)) return
+    if (!this.#acceptOrShed(op, request)) return
     try {
       const fields = request.fields()
       if (isChange(op)) this.#submit(parseCommand(op, fields, this.#sender), request)
@@ -121,7 +121,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   #admitAndRun(op: Op, header: Header, forward: () => void): void {
-    if (!this.#admit(op, header)) return
+    if (!this.#acceptOrShed(op, header)) return
     try {
       forward()
     } catch (error) {
@@ -180,7 +180,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   /** Checks a request by its header alone, and replies with the rejection if there is one. */
-  #admit(op: Op, header: Header): boolean {
+  #acceptOrShed(op: Op, header: Header): boolean {
     const rejection = this.#check(op, header)
     if (rejection === null) return true
     const code = rejection === 'SHUTTING_DOWN' ? rejection : 'OVERLOADED'

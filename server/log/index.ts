@@ -11,7 +11,7 @@ export {
   type RejectionReason,
 } from './forwards.js'
 export { LOG_LIMITS } from './limits.js'
-export type { Draft, LogListener, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
-export type { ReplicaEntry } from './log-entry.js'
+export type { LogListener, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
+export type { Draft, ReplicaEntry } from './log-entry.js'
 export { RaftLog } from './raft-log.js'
 export { isQuorum } from './status.js'

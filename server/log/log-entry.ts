@@ -9,11 +9,25 @@ import {
   INTERNAL_OP,
   type LogIndex,
   logIndex,
+  type Run,
   type Term,
+  type WallMs,
 } from '@leasehold/protocol'
 import type { Entry } from '../machine/index.js'
 import type { LogEntry } from '../raft/index.js'
-import type { Draft } from './log.js'
+
+/** An entry before the log has assigned its term and index. */
+export interface Draft {
+  readonly timeMs: ClusterMs
+  readonly wallMs: WallMs
+  /** The member that the batch came from. `run` is its incarnation and `batch` its sequence number, or both are 0. */
+  readonly member: string
+  readonly run: Run
+  readonly batch: number
+  readonly commands: readonly Command[]
+  /** The output of `encodeCommands`, if it is already available. */
+  readonly body?: Uint8Array | undefined
+}
 
 export interface ReplicaEntry extends Entry, LogEntry {
   /** Emptied once the entry is applied. `body` keeps the encoded commands. */

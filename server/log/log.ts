@@ -2,25 +2,12 @@
  * The interface between consensus and the modules above it. The leader appends drafts, each of which is one member's
  * batch with a timestamp. The listener receives committed entries in order, exactly once per process.
  */
-import type { ClusterMs, Command, Configuration, LogIndex, PeerId, Run, Term, WallMs } from '@leasehold/protocol'
+import type { ClusterMs, Configuration, LogIndex, PeerId, Term } from '@leasehold/protocol'
 import type { StoredTable } from '../machine/index.js'
 import type { Role } from '../raft/index.js'
 import type { Recovered } from '../storage/index.js'
 import type { Forward } from './forwards.js'
-import type { ReplicaEntry } from './log-entry.js'
-
-/** An entry before the log has assigned its term and index. */
-export interface Draft {
-  readonly timeMs: ClusterMs
-  readonly wallMs: WallMs
-  /** The member that the batch came from. `run` is its incarnation and `batch` its sequence number, or both are 0. */
-  readonly member: string
-  readonly run: Run
-  readonly batch: number
-  readonly commands: readonly Command[]
-  /** The output of `encodeCommands`, if it is already available. */
-  readonly body?: Uint8Array | undefined
-}
+import type { Draft, ReplicaEntry } from './log-entry.js'
 
 export interface LogListener {
   /** The applied configuration, or null before the first one. */

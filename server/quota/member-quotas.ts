@@ -1,9 +1,10 @@
 /**
  * A member's quota service. It admits takes from tokens that it has drawn, grants tokens to clients that spend them
- * locally, and draws for all of its quotas together, one draw at a time. Per-key takes go through KeyedLimiter.
+ * locally, and draws for all of its quotas together, one draw at a time. Per-key takes go through KeyedLimiter,
+ * and bypass the log.
  *
- * A token is spent or granted only after its draw is committed, and before its allotment expires on this member's
- * clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
+ * A token of a shared quota is spent or granted only after its draw is committed, and before its allotment expires on
+ * this member's clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
  */
 import {
   DRAW_STOCK,

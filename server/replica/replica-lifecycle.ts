@@ -66,7 +66,7 @@ export class ReplicaLifecycle implements Replica {
   readonly #watchdog: StallWatchdog
   readonly #slowLeader: SlowLeaderDetector
   readonly #lag: ApplyLag
-  readonly #limits: StateLimits
+  readonly #stateLimits: StateLimits
   /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
   readonly #ticks: Ticks
@@ -101,7 +101,7 @@ export class ReplicaLifecycle implements Replica {
       onFlushed: () => this.#watchdog.onFlushed(),
       fatal: (error) => this.#die(error),
     })
-    this.#limits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
+    this.#stateLimits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
     this.#machine.current.buildIndexes()
     this.#ticks = new Ticks(deps.clock, () => this.#tick())
   }
@@ -178,7 +178,7 @@ export class ReplicaLifecycle implements Replica {
     else if (this.#applier.format < formatOf(command)) this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#applier.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
       this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
-    else this.#limits.submit(command, to, id, attempt, deadlineMs)
+    else this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
   }
 
   /** The disk hangs but may recover. A failed disk is different: the process is exiting, and sends no replies. */
@@ -187,7 +187,7 @@ export class ReplicaLifecycle implements Replica {
   }
 
   detach(to: Recipient): void {
-    this.#limits.detach(to)
+    this.#stateLimits.detach(to)
     this.#applier.detach(to)
   }
 
@@ -265,7 +265,7 @@ export class ReplicaLifecycle implements Replica {
     const idle = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#checkMembership()
-    this.#limits.tick()
+    this.#stateLimits.tick()
     if (this.#slowLeader.tick(nowMs, this.#watchdog.flushingMs, this.#isAllCommitted) && this.#yieldLeadership())
       this.#telemetry.log('warn', 'disk too slow to lead')
     if (this.#log.leading && nowMs - this.#historyCheckedMs >= REPLICA_LIMITS.historyCheckMs) this.#trimHistory(nowMs)
@@ -289,7 +289,7 @@ export class ReplicaLifecycle implements Replica {
     void this.#checkDisk()
     this.#clockRate.sample(nowMs, this.state.hasTimers ? this.state.timeMs : null)
     this.#applier.reportHealth()
-    this.#limits.report()
+    this.#stateLimits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status

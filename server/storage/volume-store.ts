@@ -225,7 +225,7 @@ export class VolumeStore implements Store {
     history.seal(batch, this.#arena)
     history.updateSuperblock(superblock.history)
     this.#putSuperblock(batch, live, superblock)
-    const sync = this.#hardStateChanged
+    const syncSidecar = this.#hardStateChanged
     const sidecar = toSidecarRecord(superblock)
     const checkpoint = superblock.checkpoint.index
     const last = superblock.log.last
@@ -247,7 +247,7 @@ export class VolumeStore implements Store {
       if (history.blocks.length > 0 && this.#closing === null) this.#purgeHistory()
       done()
     }
-    this.#inFlight = this.#write(batch, sidecar, sync)
+    this.#inFlight = this.#write(batch, sidecar, syncSidecar)
     this.#inFlight.then(finish, (error: Error) => this.#fail(error))
   }
 
@@ -264,9 +264,9 @@ export class VolumeStore implements Store {
     batch.put(key, value)
   }
 
-  async #write(batch: VolumeBatch, sidecar: SidecarRecord, sync: boolean): Promise<void> {
+  async #write(batch: VolumeBatch, sidecar: SidecarRecord, syncSidecar: boolean): Promise<void> {
     await batch.commit()
-    await this.#deps.sidecar.write(sidecar, sync)
+    await this.#deps.sidecar.write(sidecar, syncSidecar)
   }
 
   #fail(error: Error): void {

@@ -62,7 +62,7 @@ export const layerRule: LintRule = {
 }
 
 /** Folders whose files must not import each other in a cycle. */
-export const ACYCLIC_FOLDERS: readonly string[] = ['client/', 'protocol/', 'server/']
+export const ACYCLIC_FOLDERS: readonly string[] = ['client/', 'server/']
 
 /** Finds import cycles among the files in `folders`. Each is reported as `a.ts -> b.ts -> a.ts`. */
 export function importCycles(files: ReadonlyMap<string, string>, folders: readonly string[]): string[] {

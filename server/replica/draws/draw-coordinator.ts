@@ -4,6 +4,8 @@
  *
  * The leader collects the draws of all members briefly, so that tokens are divided fairly among them, and proposes
  * them as one `allocate` command. That command commits in the leader's term or is lost, and then members resend.
+ *
+ * It also relays the quota service's messages between members, such as per-key requests, which bypass the log.
  */
 import {
   type Allocate,
