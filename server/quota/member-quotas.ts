@@ -38,14 +38,14 @@ import {
 import { Account, refillWaitMs } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
 import { collectClaims } from './shared/claims.js'
-import { Dispenser } from './shared/dispenser.js'
+import { Dispenser } from './dispenser.js'
 import {
   AWAITING,
   type Need,
   newTokenRequest,
   PendingTokenRequests,
   type TokenRequest,
-} from './shared/pending-requests.js'
+} from './pending-requests.js'
 import { QueueService } from './shared/queue-service.js'
 import { QuotaValidator } from './validation.js'
 

@@ -8,7 +8,7 @@ import { LIMITS, type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protoc
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { AWAITING, type PendingTokenRequests } from '../shared/pending-requests.js'
+import { AWAITING, type PendingTokenRequests } from '../pending-requests.js'
 import { KeyAccount } from './key-account.js'
 import type { KeyAccounts } from './key-accounts.js'
 import {

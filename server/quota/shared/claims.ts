@@ -2,7 +2,7 @@
 import { type Claim, IN_ADVANCE, LIMITS, type Want } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { Account } from './account.js'
-import { AWAITING, type TokenRequest } from './pending-requests.js'
+import { AWAITING, type TokenRequest } from '../pending-requests.js'
 
 /** The claims on one account. */
 interface AccountClaims {

@@ -6,8 +6,8 @@ import { LIMITS } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
-import { type Dispenser, shareEqually } from './dispenser.js'
-import type { TokenRequest } from './pending-requests.js'
+import { type Dispenser, shareEqually } from '../dispenser.js'
+import type { TokenRequest } from '../pending-requests.js'
 import type { Waiter } from './wait-queue.js'
 
 export class QueueService {

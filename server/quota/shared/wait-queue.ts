@@ -5,7 +5,7 @@
 
 import type { Bandwidth } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { TokenRequest } from './pending-requests.js'
+import type { TokenRequest } from '../pending-requests.js'
 
 /** The part of an Account that its queue uses. */
 interface QueueAccount {

@@ -1,6 +1,6 @@
 /** The requests that wait for tokens, in arrival order. A request is removed when it is answered or abandoned. */
-import type { ReplyTarget } from '../replies.js'
-import type { TokenBalance } from './token-balance.js'
+import type { ReplyTarget } from './replies.js'
+import type { TokenBalance } from './shared/token-balance.js'
 
 /** The tokens that a request needs from one account. */
 export interface Need {

@@ -3,13 +3,13 @@
  * token twice, or one whose allotment has expired.
  */
 import { OK, share } from '@leasehold/protocol'
-import { QUOTA_LIMITS as L } from '../limits.js'
-import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from '../replies.js'
-import type { QuotaValidator } from '../validation.js'
-import type { Account } from './account.js'
-import { ClientAllotments } from './client-allotments.js'
+import { QUOTA_LIMITS as L } from './limits.js'
+import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from './replies.js'
+import type { QuotaValidator } from './validation.js'
+import type { Account } from './shared/account.js'
+import { ClientAllotments } from './shared/client-allotments.js'
 import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
-import type { TokenBalance } from './token-balance.js'
+import type { TokenBalance } from './shared/token-balance.js'
 
 /** When a queued client should retry and poll; see DrawnFields. */
 interface QueueAdvice {
