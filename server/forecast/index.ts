@@ -13,5 +13,5 @@ export {
 } from './forecaster.js'
 export { expectedLoss, expectedOverlap } from './overlap.js'
 export { countMoved, ShardStats } from './shard-stats.js'
-export { madeUpTenants, syntheticWorkers } from './synthetic.js'
+export { syntheticTenants, syntheticWorkers } from './synthetic.js'
 export { poolWarnings } from './warnings.js'

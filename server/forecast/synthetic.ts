@@ -1,7 +1,7 @@
 /** Synthetic tenants and workers for simulations. The names are fixed, so results are reproducible. */
 import { type Card, WORKER, zonesOf } from '@leasehold/protocol'
 
-export function* madeUpTenants(count: number): Generator<string, void> {
+export function* syntheticTenants(count: number): Generator<string, void> {
   for (let i = 1; i <= count; i++) yield `tenant-${i}`
 }
 

@@ -59,7 +59,7 @@ export class Links implements TransportListener {
   }
 
   /** Sets the format that the cluster uses, which peers must support. Cheap if it is unchanged. */
-  speakFrom(format: number): void {
+  setFormat(format: number): void {
     if (format <= this.#format) return
     this.#format = format
     this.#telemetry.log('info', 'format in use', { format })

@@ -293,7 +293,7 @@ export class RaftLog implements ReplicatedLog {
       while (this.#pumpAgain && this.#state === 'live') {
         this.#pumpAgain = false
         this.#core.defersCommitUpdates = this.#commitNotifier?.deferred ?? false
-        this.#links.speakFrom(this.#listener.format)
+        this.#links.setFormat(this.#listener.format)
         this.#links.sendRaft(this.#core.takeMessages())
         this.#startFlush()
         this.#leadership.update(this.#core.status, this.#lastIndex === this.#core.status.lastIndex)

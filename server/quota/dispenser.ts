@@ -4,12 +4,12 @@
  */
 import { OK, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from './limits.js'
+import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
 import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from './replies.js'
-import type { QuotaValidator } from './validation.js'
 import type { Account } from './shared/account.js'
 import { ClientAllotments } from './shared/client-allotments.js'
-import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
 import type { TokenBalance } from './shared/token-balance.js'
+import type { QuotaValidator } from './validation.js'
 
 /** When a queued client should retry and poll; see DrawnFields. */
 interface QueueAdvice {

@@ -20,12 +20,14 @@ import {
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { DrawResult, Recipient, Replica } from '../replica/index.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
+import { Dispenser } from './dispenser.js'
 import type { AdjustmentOutcome } from './keyed/adjustment-forwarder.js'
 import { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
 import type { KeyResult } from './keyed/store/bucket-store.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { QUOTA_LIMITS as L } from './limits.js'
+import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenRequest } from './pending-requests.js'
 import type { QuotaService, Top } from './quota-service.js'
 import {
   DEADLINE_PASSED,
@@ -38,14 +40,6 @@ import {
 import { Account, refillWaitMs } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
 import { collectClaims } from './shared/claims.js'
-import { Dispenser } from './dispenser.js'
-import {
-  AWAITING,
-  type Need,
-  newTokenRequest,
-  PendingTokenRequests,
-  type TokenRequest,
-} from './pending-requests.js'
 import { QueueService } from './shared/queue-service.js'
 import { QuotaValidator } from './validation.js'
 

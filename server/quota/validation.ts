@@ -14,10 +14,10 @@ import {
 import type { Replica } from '../replica/index.js'
 import { KeyAccount } from './keyed/key-account.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
+import type { Need } from './pending-requests.js'
 import type { Rejection } from './replies.js'
 import { Account } from './shared/account.js'
 import { chainOf } from './shared/accounts.js'
-import type { Need } from './pending-requests.js'
 
 const UPGRADE_PENDING: Rejection = { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
 const invalid = (message: string): Rejection => ({ code: 'INVALID_ARGUMENT', message })

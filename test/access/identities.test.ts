@@ -11,7 +11,7 @@ import { CertificateAuthority, type CertificateOptions } from '#server/tls/certi
 import { inProcess } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { AccessFixture, eventually } from './fixture.js'
 
 const WHOAMI = 'GET /v1/access/whoami'
@@ -77,7 +77,7 @@ t.test("a JWT needs a valid issuer, audience, time and signature, and never maps
 
 t.test("the issuer's keys are reloaded, and the last valid ones stay in use while the file is invalid", async (t) => {
   const fixture = new AccessFixture(t)
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const read = (text: string) => Issuer.read({ ...ISSUER, keysPath: fixture.file('keys', text) }, realClock, telemetry)
   const invalidFiles = {
     '': /keys: is empty/,

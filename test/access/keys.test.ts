@@ -9,7 +9,7 @@ import { AuthFailureLog } from '#server/access/auth-failure-log.js'
 import { hashKey, newKey } from '#server/access/index.js'
 import { inProcess } from '../cli/support/process.js'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered, realClock } from '../support/real.js'
+import { RecordingTelemetry, realClock } from '../support/real.js'
 import { AccessFixture, eventually } from './fixture.js'
 
 const WHOAMI = 'GET /v1/access/whoami'
@@ -198,7 +198,7 @@ t.test('secrets appear in no log, error, metric, history or backup', async (t) =
 })
 
 t.test('a flood of wrong keys is counted in full, in few lines', async (t) => {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const wrong = new AuthFailureLog(realClock, telemetry)
   for (let i = 0; i < 5_000; i++) wrong.count(`address ${i % 500}`, 'wrong')
   wrong.flush()

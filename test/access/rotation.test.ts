@@ -6,7 +6,7 @@ import { loadCredentials } from '#server/member/certificates.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { leasehold } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { AccessFixture, eventually } from './fixture.js'
 
 t.test("UTF-16 files and byte buffers are accepted, and access init records the caller's certificate", async (t) => {
@@ -37,7 +37,7 @@ t.test('a shared certificate that peers would reject is not loaded for the clien
   const good = authority.issue('n1')
   const paths = files.write('own', good, [authority])
   const both = await loadCredentials(
-    { memberId: 'n1', tls: paths, peerTls: paths, telemetry: new Remembered() },
+    { memberId: 'n1', tls: paths, peerTls: paths, telemetry: new RecordingTelemetry() },
     (close) => t.teardown(close),
   )
   files.write('own', new CertificateAuthority('other').issue('n1'), [authority])

@@ -4,12 +4,12 @@ import { Readable } from 'node:stream'
 import { createHttp } from '@leasehold/server/http'
 import { StorageError } from '@leasehold/server/storage'
 import t from 'tap'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 t.test('corruption aborts a backup for its client, is logged, and does not block the next backup', async (t) => {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const chunks = async function* () {
     yield Buffer.from('LHBACKUP')
     throw new StorageError('DAMAGED', 'A segment of the audit fails its checksum.')
@@ -39,7 +39,7 @@ for (const reader of ['stops reading', 'disconnects before the response begins']
       replica: new FakeReplica(),
       clock: realClock,
       random: realRandom,
-      telemetry: new Remembered(),
+      telemetry: new RecordingTelemetry(),
       info: { version: '0' },
       limits: { backupStallMs: reader === 'stops reading' ? 50 : 600_000 },
       backup: async () => {

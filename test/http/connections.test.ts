@@ -3,12 +3,12 @@ import { connect, type Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import t, { type Test } from 'tap'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 async function startAtLimit(t: Test) {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const shared = { replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry }
   const limits = { connectionsMax: 2, connectionsOverMax: 3, drainMs: 100, graceMs: 50 }
   const app = await createHttp({ ...shared, info: { version: '0' }, limits })

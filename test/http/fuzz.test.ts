@@ -8,7 +8,7 @@ import fc from '../support/fast-check.js'
 import { memoryReplica, serve } from '../support/member.js'
 import { hello, Peer } from '../support/pair.js'
 import { exchange, request } from '../support/raw-http.js'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 
 const RUNS = { numRuns: 400 }
 const ERROR_EVENT = /defect|failed/
@@ -53,7 +53,7 @@ t.test('any HTTP request gets a well-formed response and no internal error', asy
 })
 
 async function startSessions() {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const replica = await memoryReplica({ telemetry })
   const quotas = createQuotas({ replica, clock: realClock, random: realRandom, telemetry })
   const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry, quotas })

@@ -2,7 +2,7 @@
 import { createHttp } from '@leasehold/server/http'
 import type { MemberStatus, Replica } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -27,7 +27,7 @@ class UnreadyReplica extends FakeReplica {
 
 async function start(t: Test) {
   const replica = new UnreadyReplica()
-  const deps = { clock: new VirtualClock(), random: realRandom, telemetry: new Remembered() }
+  const deps = { clock: new VirtualClock(), random: realRandom, telemetry: new RecordingTelemetry() }
   const app = await createHttp({ ...deps, replica, info: { version: '0' } })
   t.teardown(() => app.close())
   return { app, replica }

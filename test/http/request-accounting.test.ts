@@ -9,7 +9,7 @@ import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { DISK_LOW } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
@@ -18,7 +18,7 @@ const OVERLOADED = ERRORS.OVERLOADED.wire
 
 async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   const replica = new FakeReplica()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const shared = { replica, clock: realClock, random: realRandom, telemetry }
   const intake = createIntake({ ...shared, limits })
   const app = await createHttp({

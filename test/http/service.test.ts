@@ -7,20 +7,20 @@ import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 t.test("/healthz always succeeds, while /readyz reflects the replica's state and shutdown", async (t) => {
   const replica = new FakeReplica()
-  const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry: new Remembered() })
+  const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry: new RecordingTelemetry() })
   const app = await createHttp({
     replica,
     intake,
     clock: realClock,
     random: realRandom,
-    telemetry: new Remembered(),
+    telemetry: new RecordingTelemetry(),
     info: { version: '0' },
   })
   t.teardown(() => app.close())

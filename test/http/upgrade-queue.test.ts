@@ -8,7 +8,7 @@ import t, { type Test } from 'tap'
 import { UpgradeQueue } from '#server/http/connection/upgrade-queue.js'
 import { serve } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
@@ -26,7 +26,7 @@ class FakeSocket extends EventEmitter {
 /** Opening a session takes `openMs`. */
 function createQueue(limits: Partial<HttpLimits> = {}, openMs = 2) {
   const clock = new VirtualClock()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const queue = new UpgradeQueue(clock, telemetry, { ...HTTP_LIMITS, ...limits })
   const opened: number[] = []
   const sockets: FakeSocket[] = []

@@ -3,7 +3,7 @@ import { createHttp } from '@leasehold/server/http'
 import { createIntake } from '@leasehold/server/intake'
 import t, { type Test } from 'tap'
 import { memoryReplica, type Served, serve } from '../support/member.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
@@ -123,7 +123,7 @@ async function startScripted(t: Test, limits = {}) {
   const replica = new FakeReplica()
   replica.respond = () => null
   const clock = new VirtualClock()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry, limits })
   const app = await createHttp({ replica, clock, random: realRandom, telemetry, info: { version: '0' }, intake })
   t.teardown(() => app.close())

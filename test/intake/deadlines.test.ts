@@ -3,14 +3,14 @@ import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import t from 'tap'
 import { startFakeReplica, waitingFor } from '../replica/support/fakes.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 
 const OVERLOADED = ERRORS.OVERLOADED.wire
 
 /** A dispatcher in front of a replica. `entries` returns the number of log entries since its last call. */
 async function setup() {
   const { clock, store, replica, machine } = await startFakeReplica()
-  const intake = createIntake({ replica, clock, random: realRandom, telemetry: new Remembered() })
+  const intake = createIntake({ replica, clock, random: realRandom, telemetry: new RecordingTelemetry() })
   const answers: [id: number, code: number][] = []
   const sink = {
     answer: (id: number, _attempt: number, code: number) => void answers.push([id, code]),

@@ -22,7 +22,7 @@ import { type LifecycleSettings, MemberLifecycle } from '#server/member/member-l
 import { PeeringError, parsePeering } from '#server/member/peering.js'
 import { ProcessClock, seeded } from '../replica/support/cluster.js'
 import { acquire, tokenOf } from '../replica/support/commands.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { Inbox } from '../support/replica-fixture.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { MemoryNetwork } from './memory-network.js'
@@ -48,7 +48,7 @@ export class Host {
   disk = new MemoryDisk()
   flags: Flags = {}
   process: Process | null = null
-  readonly telemetry = new Remembered()
+  readonly telemetry = new RecordingTelemetry()
   /** Why the server is not serving: what it is waiting for, or why it exited. */
   status = ''
   readonly #cluster: OperatedCluster

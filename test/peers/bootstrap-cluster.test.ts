@@ -7,7 +7,7 @@ import {
   VERSIONS,
 } from '@leasehold/server/peers'
 import t, { type Test } from 'tap'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { Recorder } from './compliance.js'
 
@@ -16,7 +16,7 @@ const utf8 = (text: string) => new TextEncoder().encode(text)
 /** One member, whose directory and port survive its crashes. */
 class TestMember {
   readonly id: string
-  readonly telemetry = new Remembered()
+  readonly telemetry = new RecordingTelemetry()
   directoryId: string
   written: ClusterFacts | null = null
   /** Runs just before the directory becomes durable. */

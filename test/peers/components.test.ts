@@ -29,7 +29,7 @@ import t from 'tap'
 import { MESSAGE_LIMITS } from '#server/log/messages.js'
 import { assertProperty, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const name = fc.string({ minLength: 1, maxLength: 40, unit: 'grapheme' })
@@ -301,7 +301,7 @@ t.test('the backoff doubles up to a cap, is jittered, and can be reset', async (
 
 t.test('a warning is repeated after an interval, with the number of suppressed ones', async (t) => {
   const clock = new VirtualClock()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const warnings = new RateLimitedLog(clock, telemetry)
   for (let i = 0; i < 5; i++) warnings.warn('refused', 'n1', { code: 'X' })
   warnings.warn('refused', 'n2', { code: 'Y' })

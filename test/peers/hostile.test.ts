@@ -4,7 +4,7 @@ import { SeededRandom } from '@leasehold/client/testing'
 import { PEER_LIMITS, type PeerLimits, PeerListener, TcpTransport } from '@leasehold/server/peers'
 import { CHANNEL } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { type Member, Recorder } from './compliance.js'
 
@@ -15,11 +15,11 @@ const B = 'n2@d2'
 interface Served extends Member {
   readonly transport: TcpTransport
   readonly peerListener: PeerListener
-  readonly telemetry: Remembered
+  readonly telemetry: RecordingTelemetry
 }
 
 async function serve(t: Test, self = A, over: Partial<PeerLimits> = {}): Promise<Served> {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const peerListener = new PeerListener({
     listen: { host: '127.0.0.1', port: 0 },
     clock: realClock,

@@ -11,7 +11,7 @@ import {
 } from '@leasehold/server/peers'
 import { CHANNEL, type Clock } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
-import { Remembered, realClock, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { introduce, type Member, numbered, Recorder } from './compliance.js'
 
@@ -25,12 +25,12 @@ interface Setup {
   readonly versions?: Versions
   readonly sockets?: Sockets
   readonly clock?: Clock
-  readonly telemetry?: Remembered
+  readonly telemetry?: RecordingTelemetry
   readonly port?: number
 }
 
 async function member(t: Test, peer: string, setup: Setup = {}): Promise<Member & { transport: TcpTransport }> {
-  const { versions, sockets = plainSockets, clock = realClock, telemetry = new Remembered(), port = 0 } = setup
+  const { versions, sockets = plainSockets, clock = realClock, telemetry = new RecordingTelemetry(), port = 0 } = setup
   const peerListener = new PeerListener({ listen: { host: '127.0.0.1', port }, clock, telemetry, sockets })
   const options = { self: peer, clusterId: 'c', peerListener, random: realRandom }
   const transport = new TcpTransport(versions === undefined ? options : { ...options, versions })
@@ -48,7 +48,7 @@ t.test('adjacent versions negotiate a common format, and others are rejected wit
   t.same([old.transport.views[0]?.version, next.transport.views[0]?.version], [1, 1])
 
   const upgraded = await member(t, 'n3@d3', { versions: { min: 2, max: 3 } })
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const left = await member(t, 'n4@d4', { versions: { min: 1, max: 1 }, telemetry })
   introduce(next, upgraded)
   introduce(left, upgraded)
@@ -64,7 +64,7 @@ t.test('adjacent versions negotiate a common format, and others are rejected wit
 
 t.test('members that have all moved connect through their listed addresses, and log unreachable peers', async (t) => {
   const gone = '127.0.0.1:1'
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const listeners = [A, B].map(
     () => new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry }),
   )
@@ -85,7 +85,7 @@ t.test('members that have all moved connect through their listed addresses, and 
 })
 
 t.test('raising the minimum format closes links to older peers, and rejects them with a reason', async (t) => {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const old = await member(t, A, { versions: { min: 1, max: 1 }, telemetry })
   const next = await member(t, B, { versions: { min: 1, max: 2 } })
   const other = await member(t, 'n3@d3', { versions: { min: 1, max: 2 } })

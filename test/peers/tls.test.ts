@@ -5,7 +5,7 @@ import t, { type Test } from 'tap'
 import { checkMemberCertificate } from '#server/member/certificates.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
-import { Remembered, realClock } from '../support/real.js'
+import { RecordingTelemetry, realClock } from '../support/real.js'
 import { testTransportContract } from './compliance.js'
 import { TcpFixture } from './tcp-fixture.js'
 
@@ -25,7 +25,7 @@ async function credentialsOf(
   authorities = [authority],
 ) {
   const paths = files.write(name, issued, authorities)
-  const watching = { clock: realClock, telemetry: new Remembered(), reloadMs: NEVER_MS }
+  const watching = { clock: realClock, telemetry: new RecordingTelemetry(), reloadMs: NEVER_MS }
   return Credentials.read({ paths, uses: ['server', 'client'], ...watching })
 }
 
@@ -35,7 +35,7 @@ testTransportContract('tls', async () => new TcpFixture({ sockets: () => tlsSock
 
 /** Starts two members that dial each other with these socket factories. */
 async function startPair(t: Test, a: Sockets, b: Sockets) {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const fixture = new TcpFixture({ telemetry, limits, sockets: (member) => (member === 'n1' ? a : b) })
   t.teardown(() => fixture.close())
   const [one, two] = [await fixture.member(A), await fixture.member(B)]

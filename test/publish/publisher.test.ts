@@ -12,7 +12,7 @@ import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } 
 import t, { type Test } from 'tap'
 import { EmptyState } from '../support/empty-state.js'
 import { poolMap, worker, workers } from '../support/pool-maps.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 class Reader implements PoolReader {
@@ -48,7 +48,7 @@ class Reader implements PoolReader {
 
 function setup(t: Test, map: PoolMap | null = poolMap(), limits: Partial<PublishLimits> = {}) {
   const clock = new VirtualClock()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const pools = { map }
   const state = new EmptyState()
   state.poolMap = (name) => (pools.map?.name === name ? { ...pools.map, clusterMs: clock.monotonicMs() } : null)

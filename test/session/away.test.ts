@@ -5,13 +5,13 @@ import { createSessions } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 function setup(t: Test) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry })
   const info = { leaderUrl: 'http://leader' as string | null }
   const sessions = createSessions({ replica, intake, clock, telemetry, info })

@@ -8,7 +8,7 @@ import { SESSION_LIMITS } from '#server/session/limits.js'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
 import { poolMap } from '../support/pool-maps.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 interface Bound {
@@ -75,7 +75,7 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
   t.test(`${what} are bounded`, async (t) => {
     const clock = new VirtualClock()
     const replica = new FakeReplica()
-    const telemetry = new Remembered()
+    const telemetry = new RecordingTelemetry()
     const shared = { replica, clock, telemetry }
     replica.state.poolMap = () => poolMap()
     replica.state.pool = () => ({}) as never
@@ -108,7 +108,7 @@ t.test(
   'an overloaded member answers frames that were read together in one write, and pauses a heavy client',
   async (t) => {
     const clock = new VirtualClock()
-    const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
+    const shared = { replica: new FakeReplica(), clock, telemetry: new RecordingTelemetry() }
     const intake = createIntake({ ...shared, random: realRandom })
     const peer = new Peer(createSessions({ ...shared, intake, info: { leaderUrl: null } }))
     const writes = async () => {
@@ -139,7 +139,7 @@ t.test(
 
 t.test('a stalled member resumes flooding sessions round-robin, and does not pause the others', async (t) => {
   const clock = new VirtualClock()
-  const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
+  const shared = { replica: new FakeReplica(), clock, telemetry: new RecordingTelemetry() }
   const intake = createIntake({ ...shared, random: realRandom })
   const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
   const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))

@@ -6,7 +6,7 @@ import t, { type Test } from 'tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { Peer } from '../support/pair.js'
 import { poolMap } from '../support/pool-maps.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const turns = async () => {
@@ -16,7 +16,7 @@ const turns = async () => {
 function setup(t: Test) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const shared = { replica, clock, telemetry }
   const exists = { pool: true }
   replica.state.poolMap = () => (exists.pool ? poolMap() : null)

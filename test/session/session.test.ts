@@ -4,7 +4,7 @@ import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
-import { Remembered } from '../support/real.js'
+import { RecordingTelemetry } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
@@ -12,7 +12,7 @@ const turn = () => new Promise((resolve) => setImmediate(resolve))
 function setup(t: Test, limits: Partial<IntakeLimits> = {}, sessionLimits: Partial<SessionLimits> = {}) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const random = { next: () => 0.5, bytes: (count: number) => new Uint8Array(count) }
   const intake = createIntake({ replica, clock, random, telemetry, limits })
   const info = { leaderUrl: 'http://here' }

@@ -6,7 +6,7 @@ import { FakeReplica } from '../http/support/fake-replica.js'
 import { event } from '../support/event.js'
 import fc from '../support/fast-check.js'
 import { Peer } from '../support/pair.js'
-import { Remembered, realRandom } from '../support/real.js'
+import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const MIB = 1_048_576
@@ -18,7 +18,7 @@ async function turns(count = 20): Promise<void> {
 function setup(t: Test, limits: Partial<SessionLimits> = {}) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry })
   const sessions = createSessions({ replica, intake, clock, telemetry, info: { leaderUrl: null }, limits })
   t.teardown(() => {

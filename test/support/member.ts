@@ -5,7 +5,7 @@ import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/m
 import type { Clock, Telemetry } from '@leasehold/server/ports'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk, openStore } from '@leasehold/server/storage'
-import { Remembered, realClock, realRandom } from './real.js'
+import { RecordingTelemetry, realClock, realRandom } from './real.js'
 
 export interface ReplicaSetup {
   readonly clock?: Clock
@@ -18,7 +18,7 @@ export interface ReplicaSetup {
 
 /** Bootstraps a new disk unless one is given, and resolves once the replica is serving. */
 export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> {
-  const { clock = realClock, telemetry = new Remembered() } = setup
+  const { clock = realClock, telemetry = new RecordingTelemetry() } = setup
   const disk = setup.disk ?? new MemoryDisk()
   const memberId = 'm1'
   const fatal = (error: Error): void => {
@@ -38,7 +38,7 @@ export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> 
 export interface Served {
   readonly app: Awaited<ReturnType<typeof createHttp>>
   readonly replica: Replica
-  readonly telemetry: Remembered
+  readonly telemetry: RecordingTelemetry
   readonly url: string
   readonly port: number
   close(): Promise<void>
@@ -48,7 +48,7 @@ export interface Served {
 export async function serve(
   setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers'>> = {},
 ): Promise<Served> {
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
   const app = await createHttp({
     replica,

@@ -24,7 +24,7 @@ export const realRandom: Random = {
   bytes: (count) => randomBytes(count),
 }
 
-export class Remembered implements Telemetry {
+export class RecordingTelemetry implements Telemetry {
   readonly logs: { level: string; event: string; fields: Readonly<Record<string, unknown>> }[] = []
   readonly requests: [op: string, outcome: string, reason: string][] = []
   readonly rejections: [workClass: string, cause: string][] = []

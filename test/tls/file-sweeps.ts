@@ -11,7 +11,7 @@ import t from 'tap'
 import { tlsReader } from '#server/cli/api/tls.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
-import { Remembered, realClock } from '../support/real.js'
+import { RecordingTelemetry, realClock } from '../support/real.js'
 
 const HOUR_MS = 3_600_000
 const EXPIRED = { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS }
@@ -41,7 +41,7 @@ type Consumer = () => Promise<() => Promise<TlsOptions & ConnectionOptions>>
 
 const watching = { paths, uses: ['server', 'client'], clock: realClock, reloadMs: HOUR_MS } as const
 const server: Consumer = async () => {
-  const credentials = await Credentials.read({ ...watching, telemetry: new Remembered() })
+  const credentials = await Credentials.read({ ...watching, telemetry: new RecordingTelemetry() })
   credentials.close()
   return () => credentials.reload().then(() => credentials.context)
 }
@@ -231,7 +231,7 @@ export function sweepExpiry(): void {
     const load = async (leafHours: number, rest: string, ca: string) => {
       const { cert, key } = ours.issue('leaf', ends(leafHours))
       write({ cert: cert + rest, key, ca })
-      const credentials = await Credentials.read({ ...watching, clock, telemetry: new Remembered() })
+      const credentials = await Credentials.read({ ...watching, clock, telemetry: new RecordingTelemetry() })
       credentials.close()
       return { credentials, hours: () => (credentials.expiryMs - baseMs) / HOUR_MS }
     }

@@ -13,7 +13,7 @@ import {
   zonesOf,
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
-import { lossRows, madeUpTenants, overlapRows, ShardStats, toRows } from '../../forecast/index.js'
+import { lossRows, overlapRows, ShardStats, syntheticTenants, toRows } from '../../forecast/index.js'
 import type { App, Context } from '../context.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { NameParams, responses } from '../schemas/common.js'
@@ -100,7 +100,7 @@ type Shards = Generator<readonly [tenant: string, members: readonly number[]], v
 
 function* computedShards(map: PoolMap, sample: number): Shards {
   const deck = deckOf(map)
-  for (const tenant of madeUpTenants(sample)) yield [tenant, deck.shardOf(tenant).members]
+  for (const tenant of syntheticTenants(sample)) yield [tenant, deck.shardOf(tenant).members]
 }
 
 /** Reads `replica.state` for each page, because the state may be replaced while the caller yields. */

@@ -1,8 +1,8 @@
 /** Builds the claims of a draw: one per queued client, one per waiting request, and one per prefetch. */
 import { type Claim, IN_ADVANCE, LIMITS, type Want } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { Account } from './account.js'
 import { AWAITING, type TokenRequest } from '../pending-requests.js'
+import { Account } from './account.js'
 
 /** The claims on one account. */
 interface AccountClaims {

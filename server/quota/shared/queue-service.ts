@@ -3,11 +3,11 @@
  * soon as they are drawn. Otherwise the reply sets a time to poll again, and the client keeps its place until then.
  */
 import { LIMITS } from '@leasehold/protocol'
+import { type Dispenser, shareEqually } from '../dispenser.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { TokenRequest } from '../pending-requests.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
-import { type Dispenser, shareEqually } from '../dispenser.js'
-import type { TokenRequest } from '../pending-requests.js'
 import type { Waiter } from './wait-queue.js'
 
 export class QueueService {

@@ -17,7 +17,7 @@ import { createPublisher } from '@leasehold/server/publish'
 import t, { type Test } from 'tap'
 import { leave, POOL, PoolFixture } from '../../machine/pools/fixture.js'
 import { EmptyState } from '../../support/empty-state.js'
-import { Remembered } from '../../support/real.js'
+import { RecordingTelemetry } from '../../support/real.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 const R = POOL_DEFAULTS.replacementsMax
@@ -39,7 +39,7 @@ function watch(t: Test, w: PoolFixture, extended = true) {
   const clock = new VirtualClock()
   const state = new EmptyState()
   state.poolMap = () => w.map
-  const publisher = createPublisher({ replica: { state }, clock, telemetry: new Remembered() })
+  const publisher = createPublisher({ replica: { state }, clock, telemetry: new RecordingTelemetry() })
   t.teardown(() => publisher.close())
   const mapState = new PoolMapState()
   const sizes: number[] = []

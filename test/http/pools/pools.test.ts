@@ -4,7 +4,7 @@ import type { Clock } from '@leasehold/server/ports'
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import { serve } from '../../support/member.js'
-import { Remembered, realClock, realRandom } from '../../support/real.js'
+import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
 import { FakeReplica } from '../support/fake-replica.js'
 import { POOL, poolFixture, WORKER } from '../support/pool-fixture.js'
 import { createApiClient, fetchDocument } from '../support/request.js'
@@ -207,7 +207,7 @@ t.test('the blast radius computation yields the event loop', async (t) => {
       realClock.soon(task)
     },
   }
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   const app = await createHttp({ replica, clock, random: realRandom, telemetry, info: { version: '0' } })
   t.teardown(() => app.close())
   const { body } = await app.inject('/v1/pools/ingest/blast-radius?workers=w0,w0&sample=60')

@@ -5,7 +5,7 @@ import type { Test } from 'tap'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { type Served, serve } from '../../support/member.js'
-import { Remembered, realClock } from '../../support/real.js'
+import { RecordingTelemetry, realClock } from '../../support/real.js'
 
 /** Effectively disables periodic reloading: tests trigger it themselves. */
 const NEVER_MS = 3_600_000
@@ -18,7 +18,7 @@ export interface TextResponse {
 export class TlsFixture {
   /** The CA that issues the member's certificate. */
   readonly authority = new CertificateAuthority('members')
-  readonly telemetry = new Remembered()
+  readonly telemetry = new RecordingTelemetry()
   readonly #files: CertificateFiles
   #own = this.authority.issue('member')
   #clients: readonly CertificateAuthority[]

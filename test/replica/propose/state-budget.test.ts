@@ -6,7 +6,7 @@ import t from 'tap'
 import { oldGenerationBytes } from '#server/member/heap-limit.js'
 import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import { reloaded } from '../../machine/driver.js'
-import { Remembered } from '../../support/real.js'
+import { RecordingTelemetry } from '../../support/real.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
 import { GROWTH, idempotencyKey, poolSet, quotaSet, revoke, roleSet, workerJoin } from '../support/fill-state.js'
@@ -143,7 +143,7 @@ for (const [what, token, attempt] of retries) {
 t.test('the smallest budget applies on every member, until its member is removed', async (t) => {
   const cluster = await Cluster.of(3, 1, { stateBytesMax: 100 * BUDGET })
   const [small, other] = cluster.followers as [Member, Member]
-  const telemetry = new Remembered()
+  const telemetry = new RecordingTelemetry()
   other.telemetry = telemetry
   for (const [member, stateBytesMax] of [
     [small, BUDGET],

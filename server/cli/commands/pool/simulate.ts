@@ -82,8 +82,8 @@ export const simulate = command({
   async run({ settings, operands: [name = ''], io }) {
     const pool = name === '' ? await syntheticPool(settings) : await fetchPool(name, settings, io)
     const { json, sample, tenants: path } = settings
-    const { madeUpTenants } = await import('../../../forecast/index.js')
-    const tenants = path === undefined ? madeUpTenants(sample) : await readTenants(path)
+    const { syntheticTenants } = await import('../../../forecast/index.js')
+    const tenants = path === undefined ? syntheticTenants(sample) : await readTenants(path)
     const lost = selectLostWorkers(pool.cards, settings)
     const forecaster = await createForecaster(pool, lost, settings)
     await addTenants(forecaster, tenants, io.signal)
