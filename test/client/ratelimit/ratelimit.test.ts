@@ -1,7 +1,7 @@
 /** HTTP rate limiting: the Fastify hook, the node:http middleware, and the header and key helpers. */
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { type Admission, LeaseholdError, type QuotaWish } from '@leasehold/client'
+import { type Admission, LeaseholdError, type QuotaInput } from '@leasehold/client'
 import {
   addressKey,
   type Limiter,
@@ -30,7 +30,7 @@ function service(t: Test, hook: (request: FastifyRequest, reply: never, done: (e
   }
 }
 
-async function clientWithQuota(cluster: TestCluster, quota: QuotaWish = FIVE, name = 'api') {
+async function clientWithQuota(cluster: TestCluster, quota: QuotaInput = FIVE, name = 'api') {
   const client = cluster.client()
   await cluster.until(client.setQuota(name, quota))
   return client
