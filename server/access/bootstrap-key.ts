@@ -20,7 +20,7 @@ export interface BootstrapKey extends KeyFile {
   readonly hash: string | null
 }
 
-/** Throws TlsFileError. If `mayBeEnabled`, an unreadable or empty init file is tolerated: it may no longer be needed. */
+/** Throws TlsFileError. If `mayBeEnabled`, an unreadable or empty init file is tolerated: it may be obsolete. */
 export async function readBootstrapKey(file: KeyFile, mayBeEnabled: boolean): Promise<BootstrapKey> {
   let text = ''
   try {
