@@ -1,79 +1,68 @@
-/** Faults that would let somebody in, or let him do or see too much. */
+/** Mutants of authentication and authorization. */
 import type { Mutant } from './mutant.js'
 
-const fault = (what: string, test: string, claim: string, find: string, replace: string): Mutant => {
-  return { name: `access: ${what}`, claim, find, replace, tests: [`test/access/${test}.test.ts`] }
-}
-
-export const accessFaults: readonly Mutant[] = [
-  fault(
-    'a route without its check',
-    'everywhere',
-    'every right on other names opens no route',
-    "anyMedium: true, needs: 'cluster:operate'",
-    "anyMedium: true, needs: 'principal'",
-  ),
-  fault(
-    'a route for anybody',
-    'everywhere',
-    'no route answers anything but health without a principal',
-    "vital: true, needs: 'cluster:read'",
-    'vital: true, anybody: true',
-  ),
-  fault(
-    'an operation without its check',
-    'everywhere',
-    'each operation of a session needs its verb',
-    "[OP.draw]: ['quota:take']",
-    '[OP.draw]: null',
-  ),
-  fault(
-    'a stale role',
-    'everywhere',
-    'by the role as it is now',
-    'if (access.edition === this.#edition) return',
-    'if (this.#edition !== null) return',
-  ),
-  fault(
-    'a key compared by prefix',
-    'keys',
-    'nothing but the whole key is the key',
-    "Buffer.from(kept.hash, 'hex'), Buffer.from(hash, 'hex')",
-    "Buffer.from(kept.hash.slice(0, 32), 'hex'), Buffer.from(hash.slice(0, 32), 'hex')",
-  ),
-  fault(
-    'a wrong key in the log',
-    'keys',
-    'planted secrets stand in no log',
-    'this.#wrong.count(caller.address, error.message)',
-    'this.#wrong.count(caller.address, error.message + credential)',
-  ),
-  fault(
-    'a session outlives its key',
-    'cluster',
-    'its sessions end within a second',
-    'for (const session of this.#open) session.review()',
-    '',
-  ),
-  fault(
-    'a member that is behind forwards for anybody',
-    'cluster',
-    'what a member lets in that has not heard of the switch is not executed',
-    'sent?.guarded === false &&',
-    'sent?.guarded === false && from === member &&',
-  ),
-  fault(
-    'a token for another service',
-    'identities',
-    'a token is good where issuer, audience, time and signature are',
-    '{ issuer, audience, algorithms:',
-    "{ issuer, audience: [audience, 'another'], algorithms:",
-  ),
-  fault(
-    'a watch shows everything',
-    'names',
-    'a watch shows what may be read at that moment',
-    'if (this.reads(event)) return true',
-    'if (this.#fault === null) return true',
-  ),
+export const accessMutants: readonly Mutant[] = [
+  {
+    name: 'access: the backup route requires no permission',
+    claim: 'a route is closed to principals that lack its permission',
+    find: "ignoresAccept: true, needs: 'cluster:operate'",
+    replace: "ignoresAccept: true, needs: 'principal'",
+    tests: ['test/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: a session operation requires no permission',
+    claim: 'every session operation requires its verb',
+    find: "[OP.draw]: ['quota:take']",
+    replace: '[OP.draw]: null',
+    tests: ['test/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: permissions are cached after a role changes',
+    claim: 'a request is authorized against the current role',
+    find: 'if (access.version === this.#accessVersion) return',
+    replace: 'if (this.#accessVersion !== null) return',
+    tests: ['test/access/every-operation.test.ts'],
+  },
+  {
+    name: 'access: an API key hash is compared by prefix',
+    claim: 'only the whole API key authenticates',
+    find: "Buffer.from(stored.hash, 'hex'), Buffer.from(hash, 'hex')",
+    replace: "Buffer.from(stored.hash.slice(0, 32), 'hex'), Buffer.from(hash.slice(0, 32), 'hex')",
+    tests: ['test/access/keys.test.ts'],
+  },
+  {
+    name: 'access: a rejected credential is logged',
+    claim: 'secrets never appear in the log',
+    find: 'this.#failures.count(caller.address, error.message)',
+    replace: 'this.#failures.count(caller.address, error.message + credential)',
+    tests: ['test/access/keys.test.ts'],
+  },
+  {
+    name: 'access: a session outlives its revoked key',
+    claim: 'revoking a key closes its sessions within a second',
+    find: 'for (const session of this.#open) session.reauthorize()',
+    replace: '',
+    tests: ['test/access/cluster.test.ts'],
+  },
+  {
+    name: 'access: commands forwarded by a lagging member skip authentication',
+    claim: 'commands admitted by a member that has not seen authentication enabled are not executed',
+    find: 'sent?.authEnabled === false &&',
+    replace: 'sent?.authEnabled === false && from === member &&',
+    tests: ['test/access/cluster.test.ts'],
+  },
+  {
+    name: 'access: a JWT for another audience is accepted',
+    claim: 'a JWT needs the right issuer, audience, time and signature',
+    find: '{ issuer, audience, algorithms:',
+    replace: "{ issuer, audience: [audience, 'another'], algorithms:",
+    tests: ['test/access/identities.test.ts'],
+  },
+  {
+    name: 'access: a watch delivers every event',
+    claim: 'a watch delivers only what the principal may currently read',
+    find: 'if (this.mayReadEvent(event)) return true',
+    replace: 'if (this.#invalidReason === null) return true',
+    tests: ['test/access/names.test.ts'],
+  },
 ]

@@ -1,52 +1,23 @@
-/** All planted faults, room by room. */
-
-import { accessFaults } from './access.js'
-import { companyFaults } from './batching.js'
-import { chaosFaults } from './chaos.js'
-import { clientFaults } from './client.js'
-import { failoverFaults } from './failover.js'
-import { fleetFaults } from './fleets.js'
-import { restFaults } from './idle.js'
-import { doorFaults } from './intake.js'
-import { keyFaults } from './keys.js'
-import { linearizabilityFaults } from './linearizability.js'
-import { machineFaults } from './machine.js'
+/** All mutants. Each one breaks a safety property; performance and presentation have none. */
+import { accessMutants } from './access.js'
+import { checkerMutants } from './checkers.js'
+import { clientMutants } from './client.js'
+import { clusterMutants } from './cluster.js'
+import { machineMutants } from './machine.js'
 import type { Mutant } from './mutant.js'
-import { peersFaults } from './peers.js'
-import { poolSurfaceFaults } from './pool-api.js'
-import { poolFaults } from './pools.js'
-import { protocolFaults } from './protocol.js'
-import { takerFaults } from './quota-bound.js'
-import { quotaFaults } from './quotas.js'
-import { raftFaults } from './raft.js'
-import { replicaFaults } from './replica.js'
-import { resizingFaults } from './resizing.js'
-import { simulationFaults } from './simulation.js'
-import { storageFaults } from './storage.js'
-import { upgradeFaults } from './upgrade.js'
+import { quotaMutants } from './quota.js'
+import { raftMutants } from './raft.js'
+import { replicaMutants } from './replica.js'
+import { storageMutants } from './storage.js'
 
 export const mutants: readonly Mutant[] = [
-  ...accessFaults,
-  ...chaosFaults,
-  ...clientFaults,
-  ...companyFaults,
-  ...doorFaults,
-  ...quotaFaults,
-  ...keyFaults,
-  ...takerFaults,
-  ...failoverFaults,
-  ...fleetFaults,
-  ...linearizabilityFaults,
-  ...machineFaults,
-  ...peersFaults,
-  ...poolFaults,
-  ...poolSurfaceFaults,
-  ...protocolFaults,
-  ...raftFaults,
-  ...replicaFaults,
-  ...resizingFaults,
-  ...restFaults,
-  ...simulationFaults,
-  ...storageFaults,
-  ...upgradeFaults,
+  ...accessMutants,
+  ...checkerMutants,
+  ...clientMutants,
+  ...clusterMutants,
+  ...machineMutants,
+  ...quotaMutants,
+  ...raftMutants,
+  ...replicaMutants,
+  ...storageMutants,
 ]

@@ -1,0 +1,133 @@
+/** Mutants of the linearizability checker, and product mutants that the simulator must catch. */
+import type { Mutant } from './mutant.js'
+
+export const checkerMutants: readonly Mutant[] = [
+  {
+    name: 'linearizability: real-time order is ignored',
+    claim: 'a stale read is not linearizable',
+    find: 'endedAt: known ? end.number : Number.POSITIVE_INFINITY,',
+    replace: 'endedAt: known ? end.number + 2 : Number.POSITIVE_INFINITY,',
+    tests: ['test/linearizability/textbook.test.ts'],
+  },
+  {
+    name: 'linearizability: operations with an unknown outcome are dropped',
+    claim: 'the search agrees with brute force on a register',
+    find: 'if (group === undefined) groups.set(key, [one])',
+    replace: 'if (group === undefined) groups.set(key, [])',
+    tests: ['test/linearizability/search.test.ts'],
+  },
+  {
+    name: 'linearizability: an unknown operation takes effect before its call',
+    claim: 'the search agrees with brute force on a register',
+    find: 'return one !== undefined && one.calledAt < known[this.#endsFirst]!.endedAt ? one : null',
+    replace: 'return one ?? null',
+    tests: ['test/linearizability/search.test.ts'],
+  },
+  {
+    name: 'linearizability: a lease may expire early',
+    claim: 'a history with two holders is not linearizable',
+    find: 'fromMs + ms * CLOCK_RATE_MIN - ROUNDING_MS',
+    replace: 'fromMs + ms * CLOCK_RATE_MIN - 500 * ROUNDING_MS',
+    tests: ['test/linearizability/textbook.test.ts', 'test/linearizability/lease.test.ts'],
+  },
+  {
+    name: 'linearizability: fencing tokens may decrease',
+    claim: 'a history with a decreasing fencing token is not linearizable',
+    find: 'if (highest <= state.highest) return []',
+    replace: 'if (highest === state.highest) return []',
+    tests: ['test/linearizability/textbook.test.ts'],
+  },
+  {
+    name: 'simulation: a vote is sent before its sync',
+    claim: 'a leader has the durable votes of a quorum',
+    find: 'if (this.#store.staged) this.#flushes.start(write)',
+    replace:
+      'if (this.#store.staged) this.#links.sendRaft((write?.replies ?? []).filter(({ message }) => message.kind ' +
+      '=== 4))\nif (this.#store.staged) this.#flushes.start(write)',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: an entry of an old term is committed by counting',
+    claim: 'every applied entry is in the log of every electable member (Raft, figure 8)',
+    find: 'log.termAt(index) !== term) return',
+    replace: 'log.termAt(index)! > term) return',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: leases expire by the wall clock',
+    claim: 'no decision depends on a wall clock',
+    find: 'if (!held) meta.watermarkMs = entry.timeMs',
+    replace: 'if (!held) meta.watermarkMs = Math.max(entry.timeMs, entry.wallMs - 1_767_225_600_000)',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: a deposed leader serves reads',
+    claim: 'a read sees everything that was acknowledged before it',
+    find: 'this.#tracker.quorumValue(roundOf) < this.#round) return',
+    replace: 'this.#tracker.quorumValue(roundOf) < 0) return',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: a checkpoint is ahead of its rows',
+    claim: 'a restart recovers exactly the state at the applied index',
+    find: 'checkpoint.index = applied',
+    replace: 'checkpoint.index = log.last',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: a wiped directory votes under its old ID',
+    claim: 'a new data directory is a new peer',
+    find: 'this.#directories++',
+    replace: '',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+  {
+    name: 'simulation: a resent forwarded batch is executed again',
+    claim: 'a command is executed at most once each time it is submitted',
+    find: 'entry.batch <= member.batch',
+    replace: 'entry.batch < member.batch',
+    tests: [
+      'test/simulation/slice1.long.ts',
+      'test/simulation/slice2.long.ts',
+      'test/simulation/slice3.long.ts',
+      'test/simulation/slice4.long.ts',
+    ],
+    timeoutMs: 900_000,
+  },
+]

@@ -1,0 +1,133 @@
+/** Mutants of the quota bound, for shared and per-key quotas. */
+import type { Mutant } from './mutant.js'
+
+export const quotaMutants: readonly Mutant[] = [
+  {
+    name: 'quota: an expired allotment is refunded',
+    claim: 'the remainder of an expired allotment counts as spent',
+    find: 'this.#settle(tab, left, 0)',
+    replace: 'this.#settle(tab, left, left)',
+    tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
+  },
+  {
+    name: 'quota: the refill ignores outstanding quota tokens',
+    claim: 'no interval admits more than the burst plus the refill',
+    find: 'return Math.max(0, bandwidth.burst - outstanding) * MICRO',
+    replace: 'return Math.max(0, bandwidth.burst - 0 * outstanding) * MICRO',
+    tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
+  },
+  {
+    name: 'quota: a repeated draw is executed again',
+    claim: 'a draw is executed at most once, in order',
+    find: 'if (last.run === run && seq <= last.seq) return false',
+    replace: 'if (last.run === run && seq < 0 * last.seq) return false',
+    tests: ['test/machine/quotas/quotas.test.ts'],
+  },
+  {
+    name: 'quota: a previous incarnation may still draw',
+    claim: 'only the current incarnation of a member may draw',
+    find: 'if (this.#members.get(member)?.run !== run) return false',
+    replace: 'if (this.#members.get(member) === undefined) return false',
+    tests: ['test/machine/quotas/quotas.test.ts'],
+  },
+  {
+    name: 'quota: parent quotas are not debited',
+    claim: 'a take debits the quota and all its ancestors, or none of them',
+    find: 'for (let { parent } = quota.spec; parent !== null; ) {',
+    replace: 'for (let { parent } = quota.spec; parent !== null && quota.deleted; ) {',
+    tests: ['test/machine/quotas/quotas.test.ts'],
+  },
+  {
+    name: 'quota: shrinking the burst leaves the level unchanged',
+    claim: 'a change caps the level at the new burst and adds nothing',
+    find: 'return { ...fresh, micro: Math.min(micro, cap), rest: keeps ? rest : 0 }',
+    replace: 'return { ...fresh, micro: keeps ? micro : cap, rest: keeps ? rest : 0 }',
+    tests: ['test/machine/quotas/quotas.test.ts'],
+  },
+  {
+    name: 'quota: a bandwidth that is removed and added again starts full',
+    claim: 'removing a bandwidth and adding it again gains no quota tokens',
+    find: 'if (bucket !== undefined) micro = Math.min(micro, bucket.micro)',
+    replace: 'if (bucket !== undefined) micro = Math.max(micro, bucket.micro)',
+    tests: ['test/machine/quotas/quotas.test.ts'],
+  },
+  {
+    name: 'quota: a member spends from an expired allotment',
+    claim: 'a member never spends from an allotment after it expires',
+    find: 'if (this.endMs !== 0 && nowMs >= this.endMs) this.expire()',
+    replace: 'if (this.endMs !== 0 && nowMs >= this.endMs + 20_000) this.expire()',
+    tests: ['test/quota/quota-service.test.ts'],
+  },
+  {
+    name: 'quota: a client spends from an expired allotment',
+    claim: 'drawn quota tokens are lost when they expire, even across a suspend',
+    find: 'return timeline.leftMs(this.#mark, this.#validityMs) > 0',
+    replace: 'return timeline.leftMs(this.#mark, this.#validityMs) > -60_000',
+    tests: ['test/client/quota/quota.test.ts'],
+  },
+  {
+    name: 'quota: a member restart refills the buckets',
+    claim: 'no interval admits more than the burst plus the refill',
+    find: 'last.run = run',
+    replace:
+      'if (last.run !== run) for (const one of this.table.values()) for (const bucket of one.buckets) ' +
+      'bucket.micro = bucket.bandwidth.burst * MICRO\nlast.run = run',
+    tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
+  },
+  {
+    name: 'quota: a returned quota token is refunded twice',
+    claim: 'no interval admits more than the burst plus the refill',
+    find: 'Math.min(bucket.micro + refund * MICRO,',
+    replace: 'Math.min(bucket.micro + 2 * refund * MICRO,',
+    tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
+  },
+  {
+    name: 'quota: a per-key bucket forgets what it granted',
+    claim: 'the store behaves like one plain token bucket per key',
+    find: 'const fromMs = Math.max(nowMs, fullMs[base + at]!)',
+    replace: 'const fromMs = Math.max(nowMs, 0 * fullMs[base + at]!)',
+    tests: ['test/quota/keyed/bucket-store.test.ts'],
+  },
+  {
+    name: 'quota: replicated per-key usage is discarded',
+    claim: 'a new leader continues from the usage that the last one replicated',
+    find: 'this.#buckets.applyRows(message, view, 0, nowMs)',
+    replace: 'if (nowMs < 0) this.#buckets.applyRows(message, view, 0, nowMs)',
+    tests: ['test/quota/keyed/leader-change.test.ts'],
+  },
+  {
+    name: 'quota: persisted per-key usage is not loaded',
+    claim: 'persisted usage survives a restart',
+    find: 'if (seq < snapshotSeq) continue',
+    replace: 'if (seq >= snapshotSeq) continue',
+    tests: ['test/quota/keyed/bucket-store.test.ts'],
+  },
+  {
+    name: 'quota: unused per-key quota tokens are returned twice',
+    claim: 'unused quota tokens are returned once',
+    find: 'account.unused = 0\nthis.#accounts.returning.delete(account)',
+    replace: 'this.#accounts.returning.delete(account)',
+    tests: ['test/quota/keyed/keyed.test.ts'],
+  },
+  {
+    name: 'quota: a retried per-key request is executed again',
+    claim: 'a key is not charged twice when the leader is slow',
+    find: 'if (cached?.seq === seq) {',
+    replace: 'if (cached?.seq === -seq) {',
+    tests: ['test/quota/keyed/leader-change.test.ts'],
+  },
+  {
+    name: 'quota: changing a per-key limit refills the bucket',
+    claim: 'changing a limit adds nothing to what is left',
+    find: 'to[target + index] = nowMs + lackingMs',
+    replace: 'to[target + index] = nowMs + 0 * lackingMs',
+    tests: ['test/quota/keyed/bucket-store.test.ts'],
+  },
+  {
+    name: 'quota: a leader that missed updates uses its stale per-key usage',
+    claim: 'a new leader knows what was used and reset while it was away',
+    find: 'version > this.#buckets.copyVersion + 1',
+    replace: 'version < 0',
+    tests: ['test/quota/keyed/leader-catch-up.test.ts'],
+  },
+]
