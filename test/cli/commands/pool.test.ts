@@ -172,7 +172,7 @@ t.test('pool set is rejected while some member does not support pools', async (t
   t.teardown(() => served.close())
   const { code, err } = await inProcess(['pool', 'set', 'ingest', '--url', served.url])
   t.equal(code, 3)
-  t.match(err, /Finish the upgrade.*\(UPGRADE_PENDING\)/)
+  t.match(err, /finish the upgrade.*\(UPGRADE_PENDING\)/)
 })
 
 t.test('invalid pool arguments are reported as usage errors', async (t) => {

@@ -84,7 +84,7 @@ t.test('malformed frames are ignored, keeping the connection and the last map', 
   t.equal(pool.version, 9)
   t.equal(pool.shardOf('x').workers.length, 4)
   t.equal(connection!.gone, false)
-  t.match(cluster.warnings, [/ignoring a malformed pool frame: .*cannot be read/])
+  t.match(cluster.warnings, [/ignoring a malformed pool frame: cannot decode the pool map/])
 })
 
 t.test('if all members belong to another cluster, its map is accepted but lease calls fail', async (t) => {
