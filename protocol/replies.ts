@@ -76,7 +76,7 @@ export type TakenFields = readonly [
  * Why a take was admitted.
  *
  * - `exact`: the quota had enough tokens.
- * - `key`: the key's bucket had enough tokens, or the key's usage is too low to need a bucket.
+ * - `key`: the key's bucket had enough tokens.
  * - `shadow`: the take would have been denied, but the quota is in shadow mode.
  * - `unavailable`: the cluster could not decide, and `whenUnavailable` is `allow`.
  */
