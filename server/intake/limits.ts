@@ -56,7 +56,7 @@ export const LIMITER = {
   windowSamplesMin: 32,
   /** Factor by which the limit rises per window, and by which it backs off in the state `overloaded`. */
   growth: 1.1,
-  /** Factor by which the limit and a heavy client's cap rise per window that is idle or has almost no delay. */
+  /** Factor by which the limit rises per window with almost no queueing delay, or with nothing in flight. */
   fastGrowth: 1.5,
   /** With a standing queue, each window lowers the limit to at most this share of itself. */
   slowDecay: 0.93,
@@ -96,6 +96,8 @@ export const LIMITER = {
   heavyDelayMs: 10,
   /** Floor of a heavy client's in-flight cap. */
   heavyCapMin: 16,
+  /** Factor by which a heavy client's cap rises per window without delay. */
+  heavyCapGrowth: 1.25,
   /** Share of the limit up to which first attempts of default criticality are admitted. Retries get the whole limit. */
   defaultShare: 0.9,
   /** Share of the limit up to which critical requests are admitted. Releases and bursts overshoot 1, so it is more. */

@@ -22,6 +22,6 @@ export class HeavyClientCap {
     const delayed = queued || meanMs > 2 * this.#baselineMs + LIMITER.heavyDelayMs
     this.limit = delayed
       ? Math.max(Math.min(this.limit, peakInFlight) / 2, LIMITER.heavyCapMin)
-      : Math.min(this.limit * LIMITER.fastGrowth, LIMITER.inFlightMax)
+      : Math.min(this.limit * LIMITER.heavyCapGrowth, LIMITER.inFlightMax)
   }
 }
