@@ -7,7 +7,7 @@ import {
   type CredentialsOptions,
   dnsNamesOf,
   type Identity,
-  matchesMember,
+  memberMismatch,
   TlsFileError,
   type TlsPaths,
 } from '../tls/index.js'
@@ -16,10 +16,19 @@ import { realClock } from './clock.js'
 /** Registers a cleanup function to run at shutdown. */
 export type OnClose = (close: () => Promise<void>) => void
 
+export interface PeerTls extends TlsPaths {
+  /** The DNS name, in lowercase, of the certificate that all members share. If omitted, each has its own name. */
+  readonly wildcard?: string
+}
+
+/** Whether a peer's certificate proves which member it is. A shared one proves only that it is some member. */
+export const identifiesMembers = (peerTls: PeerTls | undefined): boolean =>
+  peerTls !== undefined && peerTls.wildcard === undefined
+
 interface TlsOptions {
   readonly memberId: string
   readonly tls?: TlsPaths
-  readonly peerTls?: TlsPaths
+  readonly peerTls?: PeerTls
   readonly telemetry: Telemetry
 }
 
@@ -41,12 +50,12 @@ export async function loadCredentials({ memberId, tls, peerTls, telemetry }: Tls
   }
   const members = await read(peerTls, {
     uses: PEER_USES,
-    check: (own, trusted) => checkMemberCertificate(memberId, own, trusted),
+    check: (own, trusted) => checkMemberCertificate(memberId, own, trusted, peerTls?.wildcard),
   })
   // A certificate file that both ports share gets the same checks, so that both accept a renewal or neither does.
   const sharedChecks = {
     uses: PEER_USES,
-    check: (own: Identity) => checkMemberCertificate(memberId, own, members!.authorities),
+    check: (own: Identity) => checkMemberCertificate(memberId, own, members!.authorities, peerTls?.wildcard),
   }
   return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] }) }
 }
@@ -56,15 +65,11 @@ export function checkMemberCertificate(
   memberId: string,
   { cert, chain }: Identity,
   authorities: Authorities | null,
+  wildcard?: string,
 ): void {
   const [own, ...others] = chain
-  const names = dnsNamesOf(own)
-  if (!matchesMember(names, memberId)) {
-    const hint = `it needs a DNS name (subject alternative name) that is ${memberId} or begins with "${memberId}."`
-    throw new TlsFileError(
-      `${cert.path}: was issued for ${names.join(', ') || 'no DNS name'}, not ${memberId}: ${hint}`,
-    )
-  }
+  const mismatch = memberMismatch(dnsNamesOf(own), memberId, wildcard)
+  if (mismatch !== null) throw new TlsFileError(`${cert.path}: ${mismatch}`)
   if (authorities === null) return
   const valid = authorities.certificates.filter((one) => isValidAt(one, realClock.wallMs()))
   if (!chainsTo(own, valid, others)) {

@@ -14,11 +14,11 @@ import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
-import { TlsClientPort, type TlsPaths } from '../tls/index.js'
+import { TlsClientPort } from '../tls/index.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
-import { loadCredentials, type OnClose } from './certificates.js'
+import { identifiesMembers, loadCredentials, type OnClose, type PeerTls } from './certificates.js'
 import { realClock } from './clock.js'
 import { connectionLimits, openFilesMax } from './connection-limit.js'
 import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
@@ -42,7 +42,7 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly memberId: string
   readonly dataPath: string
   /** TLS files for the peer port, including the CA. If omitted, peers are not authenticated. */
-  readonly peerTls?: TlsPaths
+  readonly peerTls?: PeerTls
   /** If omitted, the server is standalone. */
   readonly peering?: Peering
   /** If omitted, the engine is built-in Raft. It needs a peer port. */
@@ -102,7 +102,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<s
   const { clients, members } = await loadCredentials(config, onClose)
   if (config.etcd !== undefined) await checkEtcdCredentials(config.etcd, realClock.wallMs())
   const port = clients && new TlsClientPort(clients, realClock)
-  const sockets = members && tlsSockets(members, realClock)
+  const sockets = members && tlsSockets(members, realClock, config.peerTls?.wildcard)
   const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, telemetry, onClose)
   const responder = new StartupResponder(config.address, port)
   const openResponder = () => responder.open().catch(cannotListen(responder.address, '--listen'))
@@ -120,7 +120,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<s
     disk,
     peerListener,
     peering,
-    authenticated: config.peerTls !== undefined,
+    authenticated: identifiesMembers(config.peerTls),
     responder: { setStatus: (status) => responder.setStatus(status), open: openResponder },
   })
   onClose(async () => engine.release?.())

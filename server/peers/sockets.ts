@@ -11,7 +11,7 @@ export interface Sockets {
   server(accept: (socket: Socket) => void, failed: (from: string, reason: string) => void): Server
   /**
    * Returns why the remote end cannot be `member`, or null if it is verified or there is no TLS to check. A null
-   * `member` accepts any trusted certificate.
+   * `member` accepts any member.
    */
   verifyPeer(socket: Socket, member: string | null): string | null
   /** Turns a dial error into one with a helpful message. `ready` is whether the socket had become writable. */

@@ -1,12 +1,13 @@
 /**
- * Peer sockets with mutual TLS. Each side presents a certificate for its member name, and a side without one receives
- * nothing but a rejection. Members with and without TLS cannot connect to each other, and both log why.
+ * Peer sockets with mutual TLS. Each side presents a certificate for its member name or the shared wildcard, and a side
+ * without one receives nothing but a rejection. Members with and without TLS cannot connect to each other, and both log
+ * why.
  */
 import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
 import type { Clock } from '../ports/index.js'
-import { type Credentials, matchesMember, PeerCertificates, PendingHandshakes } from '../tls/index.js'
+import { type Credentials, memberMismatch, PeerCertificates, PendingHandshakes } from '../tls/index.js'
 import { encodeHandshake, HandshakeError, REFUSED } from './handshake.js'
-import { PEER_LIMITS, type PeerLimits } from './limits.js'
+import { PEER_LIMITS } from './limits.js'
 import type { Sockets } from './sockets.js'
 
 const MIXED_TLS =
@@ -17,8 +18,10 @@ const PLAINTEXT_ERRORS = new Set([
   'ERR_SSL_HTTP_REQUEST',
 ])
 
-export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerLimits = PEER_LIMITS): Sockets {
-  const certificates = new PeerCertificates(credentials, clock, limits.handshakeMsMax)
+/** `wildcard` is the value of `--peer-tls-wildcard`. */
+export function tlsSockets(credentials: Credentials, clock: Clock, wildcard?: string): Sockets {
+  const { handshakeMsMax, pendingConnectionsMax } = PEER_LIMITS
+  const certificates = new PeerCertificates(credentials, clock, handshakeMsMax)
   let secureContext = createSecureContext(credentials.context)
   credentials.onChange(() => {
     secureContext = createSecureContext(credentials.context)
@@ -33,11 +36,11 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
       return socket
     },
     server(accept, failed) {
-      const tls = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: limits.handshakeMsMax }
+      const tls = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: handshakeMsMax }
       const server = createServer({ noDelay: true, ...tls, ...credentials.context }, (socket) => {
         if (certificates.register(socket) !== null) accept(socket)
       })
-      const handshakes = new PendingHandshakes(server, limits.pendingConnectionsMax)
+      const handshakes = new PendingHandshakes(server, pendingConnectionsMax)
       server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
         const raw = handshakes.rawSocket(socket)
         const plain = error.code !== undefined && PLAINTEXT_ERRORS.has(error.code)
@@ -55,8 +58,9 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
     },
     verifyPeer(socket, member) {
       const { error, names, subject } = certificates.get(socket)
-      if (error !== null || member === null || matchesMember(names, member)) return error
-      return `the certificate of ${subject} was issued for ${names.join(', ') || 'no DNS name'}, not ${member}`
+      if (error !== null) return error
+      const mismatch = memberMismatch(names, member, wildcard)
+      return mismatch && `the certificate of ${subject} ${mismatch}`
     },
     explain(error, ready) {
       const reason = ready ? error.message : describeHandshakeError(error)

@@ -44,7 +44,7 @@ export class CertificateAuthority implements IssuedCertificate {
     return parent.#sign(this.#name, this.#keys.publicKey, extensions, times)
   }
 
-  /** Issues a leaf certificate with a new key. */
+  /** Issues a leaf certificate with a new key. An empty `name` leaves the subject empty, as cert-manager does. */
   issue(
     name: string,
     { names = [name], uris = [], uses = ['server', 'client'], ...times }: CertificateOptions = {},
@@ -56,7 +56,7 @@ export class CertificateAuthority implements IssuedCertificate {
       ...uris.map((one) => der(0x86, Buffer.from(one))),
       ...addresses.map((one) => der(0x87, one)),
     ]
-    const extensions = [extension('2.5.29.17', sequence(...all)), ...extendedKeyUsage(uses)]
+    const extensions = [extension('2.5.29.17', sequence(...all), name === ''), ...extendedKeyUsage(uses)]
     return { cert: this.#sign(name, publicKey, extensions, times), key: pemOfKey(privateKey) }
   }
 
@@ -114,7 +114,7 @@ function oid(text: string): Buffer {
 /** ecdsa-with-SHA256 */
 const ECDSA = sequence(oid('1.2.840.10045.4.3.2'))
 const distinguishedName = (name: string): Buffer =>
-  sequence(der(0x31, sequence(oid('2.5.4.3'), der(0x0c, Buffer.from(name)))))
+  name === '' ? sequence() : sequence(der(0x31, sequence(oid('2.5.4.3'), der(0x0c, Buffer.from(name)))))
 const time = (ms: number): Buffer =>
   der(0x17, Buffer.from(`${new Date(ms).toISOString().slice(2, 19).replaceAll(/[-:T]/g, '')}Z`))
 const extension = (id: string, value: Buffer, critical = false): Buffer =>

@@ -27,7 +27,24 @@ export function altNamesOf({ subjectAltName = '' }: X509Certificate, kind: 'DNS'
     .map((name) => (name.startsWith('"') ? (JSON.parse(name) as string) : name))
 }
 
-/** Whether one of the DNS names is the member's name, alone or followed by a domain. */
-export function matchesMember(names: readonly string[], member: string): boolean {
-  return names.some((name) => name === member || name.startsWith(`${member}.`))
+/**
+ * Returns why a trusted certificate with these DNS names does not belong to `member`, or null if it does. One name must
+ * be the member's, alone or followed by a domain; a null `member` accepts any.
+ *
+ * With `wildcard`, in lowercase, only that literal name counts, for every member. Member names do not count then: a
+ * shared CA may have issued `n1.other.svc` to another workload.
+ */
+export function memberMismatch(names: readonly string[], member: string | null, wildcard?: string): string | null {
+  const issued = `was issued for ${names.join(', ') || 'no DNS name'}`
+  if (wildcard !== undefined)
+    return names.some((name) => name.toLowerCase() === wildcard)
+      ? null
+      : `${issued}, not ${wildcard}, which --peer-tls-wildcard requires`
+  if (member === null || names.some((name) => name === member || name.startsWith(`${member}.`))) return null
+  const shared = names.find((name) => name.startsWith('*.'))
+  const hint =
+    shared === undefined
+      ? `it needs a DNS name (subject alternative name) that is ${member} or begins with "${member}."`
+      : `if all members share it, set --peer-tls-wildcard '${shared}' on each`
+  return `${issued}, not ${member}: ${hint}`
 }

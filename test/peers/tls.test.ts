@@ -1,8 +1,8 @@
 /** Links over TLS meet the transport contract, and exist only between members whose certificates prove their names. */
 import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/server/peers'
-import { Credentials } from '@leasehold/server/tls'
+import { Credentials, memberMismatch } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
-import { checkMemberCertificate } from '#server/member/certificates.js'
+import { checkMemberCertificate, identifiesMembers, loadCredentials } from '#server/member/certificates.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
@@ -55,7 +55,10 @@ t.test('a member with a wrong or untrusted certificate is rejected, whichever si
   const good = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)
   const cases: readonly [RegExp, IssuedCertificate][] = [
     [/the certificate of CN=n2 was issued for n3, n20, not n2/, authority.issue('n2', { names: ['n3', 'n20'] })],
-    [/was issued for \*.example, not n2/, authority.issue('n2', { names: ['*.example'] })],
+    [
+      /was issued for \*.example, not n2: .* --peer-tls-wildcard '\*.example'/,
+      authority.issue('n2', { names: ['*.example'] }),
+    ],
     [/was issued by an unknown CA/, new CertificateAuthority('unknown').issue('n2')],
   ]
   for (const [why, issued] of cases) {
@@ -71,6 +74,60 @@ t.test('a member with a wrong or untrusted certificate is rejected, whichever si
     t.notOk(linked())
     t.same(one.seen.events, [])
   }
+})
+
+const WILDCARD = '*.lh.prod.svc'
+const shared = (...names: string[]) => authority.issue('', { names: ['lh.prod.svc', WILDCARD, ...names] })
+
+t.test('with a wildcard, no other certificate from the same CA is a member, or may send a query', async (t) => {
+  const files = new CertificateFiles(t)
+  const good = tlsSockets(await credentialsOf(files, 'n1', shared()), realClock, WILDCARD)
+  for (const name of ['n2', 'n2.lh.prod.svc', '*.lh.test.svc', '*.prod.svc', `${WILDCARD}.cluster.local`]) {
+    const other = await credentialsOf(files, 'n2', authority.issue('', { names: [name] }))
+    const { fixture, logged, linked } = await startPair(t, good, tlsSockets(other, realClock, WILDCARD))
+    await fixture.until(() => logged('peer refused').length > 0)
+    const reason = `was issued for ${name}, not ${WILDCARD}, which --peer-tls-wildcard requires`
+    t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason })
+    t.notOk(linked())
+    t.equal(memberMismatch([name], null, WILDCARD), reason)
+  }
+  t.equal(memberMismatch([WILDCARD.toUpperCase()], 'n1', WILDCARD), null, 'DNS names ignore case')
+})
+
+t.test('members stay connected at each step between their own certificates and a wildcard', async (t) => {
+  const files = new CertificateFiles(t)
+  const stages = async (name: string) => [
+    tlsSockets(await credentialsOf(files, name, authority.issue(name)), realClock),
+    tlsSockets(await credentialsOf(files, name, shared(name)), realClock),
+    tlsSockets(await credentialsOf(files, name, shared(name)), realClock, WILDCARD),
+    tlsSockets(await credentialsOf(files, name, shared()), realClock, WILDCARD),
+  ]
+  const [a, b] = [await stages('n1'), await stages('n2')]
+  for (let step = 0; step <= 6; step++) {
+    const { fixture, linked, logged } = await startPair(t, a[Math.ceil(step / 2)]!, b[Math.floor(step / 2)]!)
+    await fixture.until(linked)
+    t.same(logged('peer refused'), [], `step ${step}`)
+  }
+})
+
+t.test('a wildcard certificate in a Secret volume reloads on both ports, unless it loses the name', async (t) => {
+  const files = new CertificateFiles(t)
+  const tls = files.mount(shared(), authority)
+  const options = { memberId: 'n1', tls, peerTls: { ...tls, wildcard: WILDCARD }, telemetry: new RecordingTelemetry() }
+  await t.rejects(
+    loadCredentials({ ...options, peerTls: tls }, () => undefined),
+    /tls.crt: was issued for .*, not n1: if all members share it, set --peer-tls-wildcard '\*.lh.prod.svc' on each/,
+  )
+  const { members, clients } = await loadCredentials(options, (close) => t.teardown(close))
+  const renewed = shared()
+  for (const issued of [renewed, authority.issue('n1')]) {
+    files.mount(issued, authority)
+    for (const port of [members!, clients!]) {
+      await port.reload()
+      t.equal(port.identity.cert.text, renewed.cert.trim())
+    }
+  }
+  t.same([undefined, tls, options.peerTls].map(identifiesMembers), [false, true, false], 'for --auto-replace')
 })
 
 t.test('with an intermediate CA as the anchor, a member from a sibling CA is rejected', async (t) => {

@@ -1,5 +1,5 @@
 /** Writes certificates to a temporary directory that is removed when the test ends. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readlinkSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
@@ -23,6 +23,20 @@ export class CertificateFiles {
     writeFileSync(paths.key, key)
     writeFileSync(paths.ca, authorities.map((one) => one.cert).join(''))
     return paths
+  }
+
+  /** Writes the files as the kubelet updates a Secret volume: to a new directory, then one atomic symlink swap. */
+  mount({ cert, key }: IssuedCertificate, authority: CertificateAuthority): { cert: string; key: string; ca: string } {
+    const version = mkdtempSync(this.path('..version-'))
+    const old = existsSync(this.path('..data')) ? readlinkSync(this.path('..data')) : null
+    for (const [name, text] of Object.entries({ 'tls.crt': cert, 'tls.key': key, 'ca.crt': authority.cert })) {
+      writeFileSync(join(version, name), text)
+      if (old === null) symlinkSync(join('..data', name), this.path(name))
+    }
+    symlinkSync(version, this.path('..data_tmp'))
+    renameSync(this.path('..data_tmp'), this.path('..data'))
+    if (old !== null) rmSync(old, { recursive: true })
+    return { cert: this.path('tls.crt'), key: this.path('tls.key'), ca: this.path('ca.crt') }
   }
 
   path(name: string): string {

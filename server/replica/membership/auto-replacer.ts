@@ -13,7 +13,7 @@ import { advanceReplacement, type ClusterChangeDeps, directoriesOf, type PeerPro
 export interface AutoReplacerOptions extends ClusterChangeDeps {
   readonly peers: PeerProbe
   readonly telemetry: Telemetry
-  /** Peer connections use TLS, so a peer that uses a member's name has that member's certificate. */
+  /** A peer that uses a member's name has that member's own certificate. False with a shared wildcard certificate. */
   readonly authenticated: boolean
   /** How long this member has had no link to the peer. */
   readonly silentMs: (peer: PeerId) => number
