@@ -41,7 +41,7 @@ export const FORWARDING_NOTE = 'Any member accepts the request and forwards it t
  * Asks the member to forward the request, because a redirect to the leader fails if all members share one address.
  * Older servers ignore the header and redirect.
  */
-const FORWARDED = { waitMs: CHANGE_TIMEOUT_MS, headers: { 'leasehold-forward': 'true' } } as const
+export const FORWARDED = { waitMs: CHANGE_TIMEOUT_MS, headers: { 'leasehold-forward': 'true' } } as const
 const PEER_NOTE = 'If the member has two directories, write NAME@DIRECTORY, with the ID from "cluster status".'
 const REPLACE_POLL_MS = 500
 
@@ -68,7 +68,7 @@ export function membersTable({ members, etcd }: ClusterBody, color: boolean): st
   )
 }
 
-function printMembers(response: ApiResponse<ClusterBody>, json: boolean, io: Io): void {
+export function printMembers(response: ApiResponse<ClusterBody>, json: boolean, io: Io): void {
   io.out(json ? jsonLine(response) : membersTable(response.body, io.color))
 }
 
@@ -107,7 +107,7 @@ const status = command({
   },
 })
 
-const memberPath = (name: string) => `/v1/cluster/members/${encodeURIComponent(name)}`
+export const memberPath = (name: string): string => `/v1/cluster/members/${encodeURIComponent(name)}`
 
 const replace = command({
   name: 'cluster replace',

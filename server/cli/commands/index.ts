@@ -11,6 +11,7 @@ import { leaseCommands } from './lease.js'
 import { poolCommands } from './pool/changes.js'
 import { quotaCommands } from './quota/changes.js'
 import { recover, recoverQuorum } from './recover.js'
+import { resize } from './resize/resize.js'
 import { run } from './run.js'
 import { serve } from './serve.js'
 import { status } from './status.js'
@@ -27,6 +28,7 @@ export const commands: readonly Command[] = [
   history,
   status,
   ...clusterCommands,
+  resize,
   ...accessCommands,
   backup,
   restore,

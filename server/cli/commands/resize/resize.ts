@@ -1,0 +1,157 @@
+/** `leasehold cluster resize`: adds, promotes and removes members, one at a time, until the voters match a list. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseCluster } from '../../../member/cluster-list.js'
+import { formatAddress } from '../../../peers/index.js'
+import type { ApiRequest, ApiResponse, HttpClient } from '../../api/http-client.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { CliError, command, EXIT, type Io } from '../../framework/command.js'
+import { parseDuration } from '../../framework/value-parsers.js'
+import { type ClusterBody, FORWARDED, FORWARDING_NOTE, memberPath, printMembers } from '../cluster.js'
+import { keptVoters, nextSteps, peerOf, type ResizeGoal, type ResizeStep } from './plan.js'
+
+const RETRY_MS = 500
+/** A member has not started or caught up yet, or the step was planned from an outdated member list. */
+const RETRYABLE: ReadonlySet<unknown> = new Set(['MEMBERSHIP_CONFLICT', 'MEMBER_NOT_FOUND'])
+
+const PROGRESS = {
+  add: 'adding',
+  replace: 'looking for',
+  promote: 'promoting',
+  transfer: 'transferring leadership to',
+  remove: 'removing',
+} as const
+
+export const resize = command({
+  name: 'cluster resize',
+  summary: 'add and remove members until the voters are exactly those listed',
+  operands: [{ name: 'NAME=HOST:PORT,...', format: 'cluster' }],
+  flags: {
+    'remove-only': { type: 'boolean', help: 'remove unlisted members, but add none' },
+    wait: {
+      type: 'string',
+      format: 'duration',
+      default: '1h',
+      help: 'how long to wait for the cluster, and for new members to start and catch up',
+    },
+    ...clientFlags,
+  },
+  notes: [
+    'Start new members with --bootstrap never and this list as --cluster. Stop removed members afterward.',
+    'It adds and promotes one member at a time, then removes the unlisted ones. Progress goes to standard error.',
+    'If the command is interrupted or --wait expires (exit code 3), run it again to continue.',
+    FORWARDING_NOTE,
+  ],
+  async run({ settings, operands: [list = ''], io }) {
+    const voters = new Map(parseCluster(list).map(({ member, address }) => [member, formatAddress(address)]))
+    const resizer = new Resizer(connect(settings, io), { voters, removeOnly: settings['remove-only'] }, io)
+    const response = await resizer.run(parseDuration(settings.wait))
+    for (const { id, peerUrl } of response.body.members) {
+      if (peerUrl !== voters.get(id))
+        io.err(`${id} is at ${peerUrl}, not ${voters.get(id)}: to move it, restart it with the new --cluster\n`)
+    }
+    printMembers(response, settings.json, io)
+  },
+})
+
+class Resizer {
+  readonly #http: HttpClient
+  readonly #goal: ResizeGoal
+  readonly #io: Io
+  /** What is being attempted. */
+  #activity = ''
+  /** Progress lines since the last completed step, so that retries print nothing new. */
+  readonly #shown = new Set<string>()
+  /** Listed members that were seen as voters. Adding one again would undo a later resize that removed it. */
+  readonly #voted = new Set<string>()
+
+  constructor(http: HttpClient, goal: ResizeGoal, io: Io) {
+    this.#http = http
+    this.#goal = goal
+    this.#io = io
+  }
+
+  /** Resolves with the final members. Throws CliError. */
+  async run(waitMs: number): Promise<ApiResponse<ClusterBody>> {
+    const { signal } = this.#io
+    const deadlineMs = performance.now() + waitMs
+    for (;;) {
+      try {
+        const response = await this.#readMembers()
+        for (const { id } of keptVoters(response.body.members, this.#goal)) this.#voted.add(id)
+        const steps = nextSteps(response.body.members, this.#goal)
+        if (steps.length === 0) return response
+        for (const step of steps) await this.#execute(step)
+        this.#shown.clear()
+      } catch (error) {
+        if (!isRetryable(error)) throw error
+        const status = `${this.#activity}: ${error.message}`
+        this.#show(status)
+        await sleep(RETRY_MS, undefined, { signal }).catch(() => {})
+        if (signal.aborted || performance.now() >= deadlineMs)
+          throw new CliError(
+            EXIT.unavailable,
+            `the resize is incomplete (${status}): run the command again to continue`,
+          )
+      }
+    }
+  }
+
+  /** The members, confirmed by the leader unless none of the listed ones votes yet. */
+  async #readMembers(): Promise<ApiResponse<ClusterBody>> {
+    this.#activity = 'waiting for the cluster'
+    // A removed or partitioned member reports an outdated list. This moves the client to a member that is ready.
+    await this.#http.request({ method: 'GET', path: '/readyz' })
+    const response = await this.#http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
+    const { members, etcd } = response.body
+    if (etcd !== undefined)
+      throw new CliError(
+        EXIT.rejected,
+        'a cluster on etcd needs no resize: start or stop members, which register themselves',
+      )
+    const [kept] = keptVoters(members, this.#goal)
+    if (kept === undefined && this.#goal.removeOnly)
+      throw new CliError(
+        EXIT.rejected,
+        'none of the listed members is a voter: correct the list, or omit --remove-only',
+      )
+    if (kept === undefined) return response
+    // Promoting a voter changes nothing, but only the leader answers it, and only between changes.
+    return this.#http.request({ ...FORWARDED, ...toRequest({ kind: 'promote', name: kept.id, peer: peerOf(kept) }) })
+  }
+
+  async #execute(step: ResizeStep): Promise<void> {
+    const { kind, name } = step
+    if (kind === 'add' && this.#voted.has(name)) {
+      const message = `${name} was removed during this resize, by another command`
+      throw new CliError(EXIT.rejected, `${message}: check "leasehold cluster status", then resize again`)
+    }
+    this.#activity = `${PROGRESS[kind]} ${name}`
+    this.#show(this.#activity)
+    await this.#http.request({ ...FORWARDED, ...toRequest(step) })
+  }
+
+  #show(line: string): void {
+    if (!this.#shown.has(line)) this.#io.err(`${line}\n`)
+    this.#shown.add(line)
+  }
+}
+
+function isRetryable(error: unknown): error is CliError {
+  if (!(error instanceof CliError)) return false
+  return error.exitCode === EXIT.unavailable || RETRYABLE.has((error.body as { code?: string } | undefined)?.code)
+}
+
+function toRequest(step: ResizeStep): ApiRequest {
+  switch (step.kind) {
+    case 'add':
+      return { method: 'POST', path: '/v1/cluster/members', body: { id: step.name, peerUrl: step.address } }
+    case 'replace':
+      return { method: 'POST', path: `${memberPath(step.name)}/replace`, body: { peerUrl: step.address } }
+    case 'promote':
+      return { method: 'POST', path: `${memberPath(step.peer)}/promote` }
+    case 'transfer':
+      return { method: 'POST', path: '/v1/cluster/transfer', body: { to: step.name } }
+    case 'remove':
+      return { method: 'DELETE', path: memberPath(step.peer) }
+  }
+}
