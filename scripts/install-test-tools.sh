@@ -1,7 +1,35 @@
 #!/usr/bin/env bash
-# Installs the optional programs that some tests and benchmarks use; without them they are skipped with a message.
-# For Debian and Ubuntu, as root. strace checks that replies follow an fsync and injects disk errors, iproute2 partitions
-# networks, and etcd, ZooKeeper and Redis are benchmarked for comparison. RUNLEVEL=1 keeps them from starting as services.
+# Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
+# message. Usage: install-test-tools.sh [--tests-only]; the option omits the services that only benchmarks compare with.
+# Helm and Kubernetes need micromamba, and go to ~/.cache/leasehold-tools/bin: add that to PATH.
 set -euo pipefail
-apt-get update
-RUNLEVEL=1 apt-get install -y --no-install-recommends strace iproute2 etcd-server etcd-client zookeeper default-jre-headless redis-server
+
+# Each entry is PROGRAM:PACKAGE.
+wanted=(
+  strace:strace ip:iproute2 etcd:etcd-server etcdctl:etcd-client
+  nginx:nginx haproxy:haproxy promtool:prometheus systemd-analyze:systemd
+)
+[ "${1:-}" = --tests-only ] || wanted+=(/usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server)
+
+packages=()
+for entry in "${wanted[@]}"; do
+  PATH=$PATH:/usr/sbin command -v "${entry%%:*}" >/dev/null || packages+=("${entry##*:}")
+done
+if [ ${#packages[@]} -gt 0 ]; then
+  as_root=$([ "$(id -u)" = 0 ] || echo sudo -n)
+  $as_root apt-get update -qq
+  # RUNLEVEL=1 keeps the packages from starting services.
+  $as_root env RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive \
+    apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
+fi
+
+tools=$HOME/.cache/leasehold-tools
+PATH=$tools/bin:$PATH
+if hash helm kubectl kube-apiserver kube-controller-manager 2>/dev/null; then
+  exit 0
+elif command -v micromamba >/dev/null; then
+  micromamba create --quiet --yes --prefix "$tools" --channel conda-forge \
+    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm
+else
+  echo 'micromamba is not installed: the tests of the Helm chart will be skipped' >&2
+fi

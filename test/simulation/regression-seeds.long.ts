@@ -2,8 +2,8 @@ import { join } from 'node:path'
 import t from 'tap'
 import { regressionSeeds, report, SIZES } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
+import { LONG } from './timeout.js'
 
-const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
 t.test('the regression seeds pass', LONG, async (t) => {

@@ -7,11 +7,10 @@ import { SEED } from '../support/seed.js'
 import type { EngineName } from './engines/engine.js'
 import { report, SIZES, Summary } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
+import { LONG } from './timeout.js'
 
 /** Must be at least EVERY_KIND_SEEDS, so that each slice checks fault coverage. */
 const SLICE_SEEDS: Readonly<Record<EngineName, number>> = { raft: 54, etcd: 40 }
-/** A slice takes a few minutes on an idle machine, and much longer on a busy one. */
-const LONG = { timeout: 900_000 }
 
 /** An engine's slice 1 holds its first seeds, and so on. */
 export function testSlice(engine: EngineName, slice: number): void {

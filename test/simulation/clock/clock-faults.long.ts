@@ -1,9 +1,11 @@
 /** Runs thousands of clock fault scenarios, and checks that they catch a set of mutants. */
+
 import { type ClusterMs, type GrantedFields, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import t from 'tap'
 import { SEED } from '../../support/seed.js'
+import { LONG } from '../timeout.js'
 import { type ClockMutant, runScenario } from './clock-faults.js'
 import { checkClockFaults } from './run-clock-faults.js'
 
@@ -11,7 +13,6 @@ const SEEDS = 2_000
 /** A mutant survives if this many seeds do not catch it. */
 const MUTANT_SEEDS = 400
 
-const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
 
 t.test('a lease expires locally before another client can acquire it', LONG, (t) => checkClockFaults(t, SEED, SEEDS))
