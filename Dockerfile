@@ -34,8 +34,9 @@ COPY --from=build /app/protocol/dist protocol/dist
 COPY --from=build /app/server/dist server/dist
 COPY --from=build /app/client/dist client/dist
 COPY LICENSE ./
-COPY --from=build --chown=node:node /app/data /data
-USER node
+COPY --from=build --chown=1000:1000 /app/data /data
+# The user `node`, by number: Kubernetes cannot verify runAsNonRoot for a name.
+USER 1000:1000
 VOLUME /data
 EXPOSE 7420 7421
 # The image has no certificates (see docs/operations/security.md), hence --insecure.

@@ -63,7 +63,7 @@ t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { 
     // Reuses the packages that `npm ci` has just cached.
     env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
   })
-  t.equal(image.user, 'node', 'the server does not run as root')
+  t.equal(image.user, '1000:1000', 'the server does not run as root, and Kubernetes can verify that')
   t.same(image.volumes, ['/data'])
   t.ok(existsSync(join(image.root, 'data')), 'the volume has an owner')
   t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')

@@ -1,0 +1,144 @@
+{{/* The parts of a member's pod that follow from the values: TLS, authentication, etcd, resources and placement. */}}
+
+{{/* Flags of `serve`, one per line. Names, addresses and membership are the StatefulSet's concern. */}}
+{{- define "leasehold.settingLines" -}}
+--log-level={{ .Values.logLevel }}
+{{- if not (and .Values.tls.enabled .Values.auth.enabled) }}
+--insecure
+{{- end }}
+{{- if .Values.tls.enabled }}
+--tls-cert=/etc/leasehold/tls/tls.crt
+--tls-key=/etc/leasehold/tls/tls.key
+{{- if .Values.tls.clientCertificates }}
+--tls-ca=/etc/leasehold/tls/ca.crt
+{{- end }}
+{{- if ne .Values.mode "single" }}
+--peer-tls-cert=/etc/leasehold/tls/tls.crt
+--peer-tls-key=/etc/leasehold/tls/tls.key
+--peer-tls-ca=/etc/leasehold/tls/ca.crt
+--peer-tls-wildcard=*.{{ include "leasehold.peerDomain" . }}
+{{- end }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+--access-init-file=/etc/leasehold/admin/key
+{{- end }}
+{{- if include "leasehold.acceptsTokens" . }}
+{{- with .Values.auth.serviceAccounts }}
+--jwt-issuer={{ .issuer | default (print "https://kubernetes.default.svc." $.Values.clusterDomain) }}
+--jwt-audience={{ .audience }}
+--jwt-keys={{ .keysUrl }}
+--jwt-ca=/etc/leasehold/kubernetes/ca.crt
+--jwt-fetch-token-file=/etc/leasehold/kubernetes/token
+{{- end }}
+{{- end }}
+{{- if eq .Values.mode "etcd" }}
+{{- include "leasehold.etcdLines" . }}
+{{- end }}
+{{- if and (eq .Values.mode "raft") .Values.autoReplace }}
+--auto-replace
+{{- end }}
+{{- with .Values.holdFormat }}
+--hold-format={{ int . }}
+{{- end }}
+{{- end }}
+
+{{- define "leasehold.etcdLines" -}}
+{{- with .Values.etcd }}
+--etcd={{ join "," .endpoints }}
+--etcd-prefix={{ .prefix | default (printf "/leasehold/%s/%s/" $.Release.Namespace (include "leasehold.name" $)) }}
+{{- if .caSecret }}
+--etcd-ca=/etc/leasehold/etcd-ca/ca.crt
+{{- end }}
+{{- if .certSecret }}
+--etcd-cert=/etc/leasehold/etcd-cert/tls.crt
+--etcd-key=/etc/leasehold/etcd-cert/tls.key
+{{- end }}
+{{- if .user }}
+--etcd-user={{ .user }}
+--etcd-password-file=/etc/leasehold/etcd-password/password
+{{- end }}
+{{- with .quotaBytes }}
+--etcd-quota-bytes={{ int64 . }}
+{{- end }}
+{{- if .compact }}
+--etcd-compact
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Those flags and extraArgs, as a YAML list. */}}
+{{- define "leasehold.settingArgs" -}}
+{{- concat (include "leasehold.settingLines" . | splitList "\n") .Values.extraArgs | toYaml -}}
+{{- end }}
+
+{{/* The volumes that those flags refer to. */}}
+{{- define "leasehold.settingVolumes" -}}
+{{- if .Values.tls.enabled }}
+{{ include "leasehold.secretVolume" (list "tls" (include "leasehold.tlsSecret" .) "tls.crt" "tls.key" "ca.crt") }}
+{{- end }}
+{{- if .Values.auth.enabled }}
+{{ include "leasehold.secretVolume" (list "admin" .Values.auth.adminKeySecret "key") }}
+{{- end }}
+{{- if include "leasehold.acceptsTokens" . }}
+- name: kubernetes
+  projected:
+    sources:
+      - serviceAccountToken: { path: token, expirationSeconds: 3600 }
+      - configMap:
+          name: kube-root-ca.crt
+          items:
+            - { key: ca.crt, path: ca.crt }
+{{- end }}
+{{- with .Values.etcd.caSecret }}
+{{ include "leasehold.secretVolume" (list "etcd-ca" . "ca.crt") }}
+{{- end }}
+{{- with .Values.etcd.certSecret }}
+{{ include "leasehold.secretVolume" (list "etcd-cert" . "tls.crt" "tls.key") }}
+{{- end }}
+{{- with .Values.etcd.passwordSecret }}
+{{ include "leasehold.secretVolume" (list "etcd-password" . "password") }}
+{{- end }}
+{{- end }}
+
+{{/*
+The heap is sized from the memory limit, because the state budget follows the heap: a full member must reject writes
+before the kernel kills it. The rest is for Node's young generation (192 MiB), LevelDB, buffers and per-key buckets.
+*/}}
+{{- define "leasehold.settingEnv" -}}
+- name: NODE_OPTIONS
+  value: --max-old-space-size={{ div (mul (sub (int .Values.resources.memoryMiB) 384) 4) 5 }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "leasehold.resources" -}}
+{{- with .Values.resources -}}
+requests:
+  cpu: {{ quote .cpu }}
+  memory: {{ int .memoryMiB }}Mi
+limits:
+  memory: {{ int .memoryMiB }}Mi
+  {{- with .cpuLimit }}
+  cpu: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Fields of the pod spec that place members. */}}
+{{- define "leasehold.placement" -}}
+topologySpreadConstraints:
+  {{- range $setting, $key := dict "zones" "topology.kubernetes.io/zone" "hosts" "kubernetes.io/hostname" }}
+  - topologyKey: {{ $key }}
+    maxSkew: 1
+    whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq (get $.Values.spread $setting) "required") }}
+    {{- /* A node that members cannot run on, such as a control-plane node, must not count as an empty place. */}}
+    nodeTaintsPolicy: Honor
+    labelSelector:
+      matchLabels:
+        {{- include "leasehold.selectorLabels" (list $ "member") | nindent 8 }}
+  {{- end }}
+{{- with .Values.affinity }}
+affinity: {{ toJson . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,17 @@
+{{- /* A sole member gets no budget, which could only block the drain of its node forever. */ -}}
+{{- if gt (include "leasehold.replicas" . | int) 1 }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "leasehold.metadata" (list . "member" "") | nindent 2 }}
+spec:
+  {{- /* One at every size: while three members grow to five, the loss of two could cost the quorum. */}}
+  maxUnavailable: 1
+  {{- if eq .Values.mode "etcd" }}
+  {{- /* An etcd outage makes every member unready, and must not block drains. An unready Raft member may still vote. */}}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
+  selector:
+    matchLabels:
+      {{- include "leasehold.selectorLabels" (list . "member") | nindent 6 }}
+{{- end }}

@@ -1,0 +1,6 @@
+{{- /* It needs no role: Kubernetes lets every service account read the token signing keys. */ -}}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "leasehold.metadata" (list . "member" "") | nindent 2 }}
+automountServiceAccountToken: false

@@ -1,0 +1,29 @@
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "leasehold.metadata" (list . "client" "") | nindent 2 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector:
+    {{- include "leasehold.selectorLabels" (list . "member") | nindent 4 }}
+  ports:
+    - { name: client, port: 7420, targetPort: client }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "leasehold.metadata" (list . "peers" "-peers") | nindent 2 }}
+spec:
+  clusterIP: None
+  {{- /* Members must find each other before any of them can be ready. */}}
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "leasehold.selectorLabels" (list . "member") | nindent 4 }}
+  ports:
+    - { name: client, port: 7420, targetPort: client }
+    {{- if ne .Values.mode "single" }}
+    - { name: peer, port: 7421, targetPort: peer }
+    {{- end }}

@@ -1,0 +1,109 @@
+{{- $name := include "leasehold.name" . -}}
+{{- $domain := printf "%s.%s" (include "leasehold.peerDomain" .) .Values.clusterDomain -}}
+{{- $scheme := include "leasehold.scheme" . -}}
+{{- $volumes := include "leasehold.settingVolumes" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "leasehold.metadata" (list . "member" "") | nindent 2 }}
+spec:
+  replicas: {{ include "leasehold.replicas" . }}
+  serviceName: {{ $name }}-peers
+  {{- /* No member is ready until the others run, so they cannot start one by one. */}}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "leasehold.selectorLabels" (list . "member") | nindent 6 }}
+  template:
+    metadata:
+      {{- /* No chart version here: a new chart that changes nothing else restarts no member. */}}
+      labels:
+        {{- merge (include "leasehold.selectorLabels" (list . "member") | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      serviceAccountName: {{ quote $name }}
+      {{- include "leasehold.pod" . | nindent 6 }}
+      {{- include "leasehold.placement" . | nindent 6 }}
+      terminationGracePeriodSeconds: 30
+      containers:
+        - name: leasehold
+          {{- include "leasehold.container" . | nindent 10 }}
+          args:
+            - serve
+            - --name=$(POD_NAME)
+            - --data=/data
+            - --listen=0.0.0.0:7420
+            - --advertise={{ $scheme }}://$(POD_NAME).{{ include "leasehold.peerDomain" . }}:7420
+            {{- if ne .Values.mode "single" }}
+            - --peer-listen=0.0.0.0:7421
+            {{- end }}
+            {{- if eq .Values.mode "etcd" }}
+            - --peer-advertise=$(POD_NAME).{{ $domain }}:7421
+            {{- end }}
+            {{- if eq .Values.mode "raft" }}
+            {{- $members := list }}
+            {{- range until (include "leasehold.replicas" . | int) }}
+            {{- $members = append $members (printf "%s-%d=%s-%d.%s:7421" $name . $name . $domain) }}
+            {{- end }}
+            - --cluster={{ join "," $members }}
+            {{- end }}
+            {{- include "leasehold.settingArgs" . | nindent 12 }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            {{- include "leasehold.settingEnv" . | nindent 12 }}
+          ports:
+            - { name: client, containerPort: 7420 }
+            {{- if ne .Values.mode "single" }}
+            - { name: peer, containerPort: 7421 }
+            {{- end }}
+          {{- /* A member does not listen until it has read its directory. /healthz does not depend on a quorum. */}}
+          startupProbe:
+            httpGet: { path: /healthz, port: client, scheme: {{ upper $scheme }} }
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: { path: /healthz, port: client, scheme: {{ upper $scheme }} }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: client, scheme: {{ upper $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 2
+          resources:
+            {{- include "leasehold.resources" . | nindent 12 }}
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            {{- include "leasehold.mounts" $volumes | indent 12 }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- $all := concat (fromYamlArray $volumes) .Values.extraVolumes }}
+      {{- if not .Values.persistence.enabled }}
+      {{- $all = append $all (dict "name" "data" "emptyDir" dict) }}
+      {{- end }}
+      {{- with $all }}
+      volumes:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+  {{- if .Values.persistence.enabled }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}
+  {{- end }}

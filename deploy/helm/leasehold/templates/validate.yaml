@@ -1,0 +1,82 @@
+{{- /* Rejects combinations of values that the schema cannot explain. Lists all problems at once, and renders nothing. */ -}}
+{{- define "leasehold.problems" -}}
+{{- $v := .Values }}
+{{- $replicas := include "leasehold.replicas" . | int }}
+{{- $issuer := $v.tls.certManager.issuerRef.name }}
+{{- if not $v.image.repository }}
+image.repository is not set: build the image from the Dockerfile, push it to your registry, and name it here
+{{- else if regexMatch "[:@][^/]*$" $v.image.repository }}
+image.repository is {{ $v.image.repository }}: move its tag or digest to image.tag or image.digest
+{{- end }}
+{{- if and (eq $v.mode "single") (ne $replicas 1) }}
+replicas is {{ $replicas }}, but mode single runs one server: use mode etcd or raft for more
+{{- end }}
+{{- if and (eq $v.mode "raft") (not (has $replicas (list 3 5 7))) }}
+replicas is {{ $replicas }}, but mode raft needs 3, 5 or 7: an even number tolerates no more failures than one less, and one server is mode single
+{{- end }}
+{{- if and (ne $v.mode "etcd") (not $v.persistence.enabled) }}
+persistence.enabled is false, but mode {{ $v.mode }} keeps all state on its volumes: enable it, or use mode etcd
+{{- end }}
+{{- if eq $v.mode "etcd" }}
+{{- if not $v.etcd.endpoints }}
+etcd.endpoints is empty, but mode is etcd: list etcd's client URLs
+{{- else if and (or $v.etcd.caSecret $v.etcd.certSecret) (contains "http://" (join "," $v.etcd.endpoints)) }}
+etcd.endpoints has an http:// URL, but etcd.caSecret or etcd.certSecret is set: use https://
+{{- end }}
+{{- if ne (empty $v.etcd.user) (empty $v.etcd.passwordSecret) }}
+only one of etcd.user and etcd.passwordSecret is set: set both or neither
+{{- end }}
+{{- else }}
+{{- range $key, $value := $v.etcd }}
+{{- if $value }}
+etcd.{{ $key }} is set, but mode is {{ $v.mode }}: set mode to etcd, or remove it
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if not $v.tls.enabled }}
+{{- if or $v.tls.secretName $issuer $v.tls.clientCertificates }}
+tls.enabled is false, but other tls values are set: enable it, or remove them
+{{- end }}
+{{- else if and $v.tls.secretName $issuer }}
+both tls.secretName and tls.certManager.issuerRef.name are set: choose one
+{{- else if not (or $v.tls.secretName $issuer) }}
+there is no certificate: set tls.secretName or tls.certManager.issuerRef.name, or tls.enabled=false for plaintext
+{{- end }}
+{{- if and $v.tls.certManager.extraDnsNames (not $issuer) }}
+tls.certManager.extraDnsNames is set without tls.certManager.issuerRef.name: add the names to your own certificate instead
+{{- end }}
+{{- $keys := compact (list $v.auth.adminKeySecret $v.backup.keySecret $v.metrics.serviceMonitor.keySecret) }}
+{{- if $v.auth.enabled }}
+{{- if not $v.auth.adminKeySecret }}
+auth.adminKeySecret is not set: name a Secret whose entry "key" is the admin API key, or set auth.enabled=false to give every caller full access
+{{- end }}
+{{- if ne (len $keys) (len (uniq $keys)) }}
+auth.adminKeySecret, backup.keySecret and metrics.serviceMonitor.keySecret must be different Secrets, because a key belongs to one principal
+{{- end }}
+{{- if and $v.backup.enabled (not $v.backup.keySecret) (not $v.auth.serviceAccounts.enabled) }}
+backups have no credential: set backup.keySecret, or enable auth.serviceAccounts
+{{- end }}
+{{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.serviceMonitor.keySecret) }}
+metrics.serviceMonitor.keySecret is not set: name a Secret whose entry "key" is a new API key for Prometheus
+{{- end }}
+{{- else if or $keys $v.config.roles $v.tls.clientCertificates }}
+auth.enabled is false, so key Secrets, config.roles and tls.clientCertificates would protect nothing: enable it, or remove them
+{{- end }}
+{{- range $role := list "chart-backup" "chart-metrics" }}
+{{- if hasKey ($v.config.roles | default dict) $role }}
+config.roles.{{ $role }} is a role that the chart defines: choose another name
+{{- end }}
+{{- end }}
+{{- if and $v.metrics.rules.enabled (not $v.metrics.serviceMonitor.enabled) }}
+metrics.rules.enabled needs metrics.serviceMonitor.enabled, because the rules select its job label
+{{- end }}
+{{- range $v.extraEnv }}
+{{- if eq (toString .name) "NODE_OPTIONS" }}
+extraEnv sets NODE_OPTIONS, which holds the heap size: set resources.memoryMiB instead
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- with include "leasehold.problems" . }}
+{{- fail (print "invalid values:" (replace "\n" "\n- " .)) }}
+{{- end }}

@@ -1,0 +1,148 @@
+# Settings of the Leasehold chart. docs/operations/kubernetes.md explains how to install it.
+
+# single: one server. etcd: members that keep their log in your etcd. raft: members that run built-in Raft.
+mode: raft
+# Number of members: 1 for single, 1 to 9 for etcd, and 3, 5 or 7 for raft. The default is 3, or 1 for single.
+replicas:
+
+image:
+  # Required. Build the image from the Dockerfile, and push it to your registry.
+  repository: ""
+  # The default is the chart's appVersion. A digest overrides the tag.
+  tag: ""
+  digest: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Name of the StatefulSet and the client Service. The default is derived from the release name.
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# All members share one certificate, for clients and peers. Set secretName or certManager.issuerRef.name.
+tls:
+  # false sends everything in plaintext, credentials included, and lets any pod act as a member.
+  enabled: true
+  # A Secret with tls.crt, tls.key and ca.crt. The certificate must cover NAME.NAMESPACE.svc and
+  # *.NAME-peers.NAMESPACE.svc, for both server and client use.
+  secretName: ""
+  certManager:
+    # The issuer must supply ca.crt, as the CA and Vault issuers do.
+    issuerRef:
+      name: ""
+      kind: Issuer
+      group: cert-manager.io
+    extraDnsNames: []
+  # Accept client certificates from the same CA as credentials.
+  clientCertificates: false
+
+auth:
+  # false gives every caller full access.
+  enabled: true
+  # Required. A Secret whose entry `key` is the admin API key: 32 or more random characters.
+  adminKeySecret: ""
+  # Accept service-account tokens, as the principals jwt:system:serviceaccount:NAMESPACE:NAME.
+  serviceAccounts:
+    enabled: true
+    # `issuer` in `kubectl get --raw /.well-known/openid-configuration`.
+    # The default is https://kubernetes.default.svc.CLUSTER_DOMAIN; managed clusters have their own.
+    issuer: ""
+    audience: leasehold
+    # Fetched with the cluster's CA and the members' own service-account token.
+    keysUrl: https://kubernetes.default.svc/openid/v1/jwks
+
+# Only for mode etcd.
+etcd:
+  # Required. Client URLs.
+  endpoints: []
+  # The default is /leasehold/NAMESPACE/NAME/, so that releases can share an etcd.
+  prefix: ""
+  # A Secret with ca.crt, which verifies etcd.
+  caSecret: ""
+  # A Secret with tls.crt and tls.key, the client certificate.
+  certSecret: ""
+  # An etcd user, and a Secret with its `password`.
+  user: ""
+  passwordSecret: ""
+  # etcd's --quota-backend-bytes, unless it is the default of 2 GiB.
+  quotaBytes:
+  # Compact etcd's history. Only for an etcd that no other program uses.
+  compact: false
+
+# With raft, replace a member that returns with an empty volume.
+autoReplace: true
+# Keep the data format at this version after an upgrade, so that a rollback stays possible.
+holdFormat:
+logLevel: info
+
+# Quotas, pools and roles, as in a file for `leasehold apply`. A Job applies them after each install and upgrade.
+config:
+  quotas: {}
+  pools: {}
+  roles: {}
+# Delete the quotas, pools and roles under this prefix that `config` does not list.
+prunePrefix: ""
+
+# Kubernetes cannot change these after the install. Only mode etcd can do without volumes.
+persistence:
+  enabled: true
+  size: 8Gi
+  storageClass: ""
+
+resources:
+  cpu: 500m
+  # A CPU limit can stall a member for long enough to cause an election.
+  cpuLimit:
+  # Both the request and the limit. Node's heap gets 80% of what exceeds 384 MiB.
+  memoryMiB: 1024
+
+# required leaves a member pending rather than placing it unevenly. preferred places it anyway.
+spread:
+  zones: preferred
+  hosts: required
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+backup:
+  enabled: false
+  schedule: "17 * * * *"
+  keep: 48
+  # A Secret whose entry `key` is an API key for backups. The default is a service-account token.
+  keySecret: ""
+  # An existing PersistentVolumeClaim. Otherwise the chart creates one, which an uninstall keeps.
+  existingClaim: ""
+  size: 20Gi
+  storageClass: ""
+
+# Resources of the Prometheus operator.
+metrics:
+  serviceMonitor:
+    enabled: false
+    # Required with auth. A Secret whose entry `key` is an API key, which the chart registers for reading metrics.
+    keySecret: ""
+    interval: 15s
+  rules:
+    enabled: false
+  # Labels by which your Prometheus selects both.
+  labels: {}
+
+# For every pod, Jobs included. Set the IDs to null if the platform assigns them.
+podSecurityContext:
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+
+# For members only.
+affinity: {}
+podLabels: {}
+podAnnotations: {}
+# More flags for `leasehold serve`, such as --audit-age=48h.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
