@@ -15,7 +15,8 @@ import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { TlsPeer } from '../tls/index.js'
 import { AuthFailureLog } from './auth-failure-log.js'
-import type { Issuer, VerifiedToken } from './issuer.js'
+import type { VerifiedToken } from './issuer.js'
+import type { Issuers } from './issuers.js'
 import { findKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 import { principalOfCertificate, unauthenticated } from './principals.js'
@@ -25,7 +26,7 @@ export interface AuthenticatorOptions {
   readonly clock: Clock
   readonly telemetry: Telemetry
   /** If omitted, JWTs are rejected. */
-  readonly issuer?: Issuer | undefined
+  readonly issuers?: Issuers | undefined
   /**
    * Locks the member until authentication is enabled, by an operator on this machine or by the member itself from a key
    * file. If omitted, the member serves without authentication.
@@ -92,14 +93,14 @@ export class Authenticator {
 
   /** Accepts a caller from local state and caches alone. Null means undecided, not rejected. */
   #identifyLocally({ tlsPeer }: Caller, credential: string | null, name: string): AuthContext | null {
-    const { replica, issuer, awaits } = this.#options
+    const { replica, issuers, awaits } = this.#options
     if (!replica.state.access.enabled)
       return awaits === undefined && !tlsPeer?.error ? new AuthContext(replica, name) : null
     let context: AuthContext | null | undefined
     if (credential === null) context = tlsPeer && this.#certificateContexts.get(tlsPeer)
     else if (!isToken(credential)) context = this.#byKey(credential)
     else {
-      const jwt = issuer?.cached(credential)
+      const jwt = issuers?.cached(credential)
       context = jwt && this.#byToken(jwt)
     }
     return context && !context.isInvalid() ? context : null
@@ -119,11 +120,11 @@ export class Authenticator {
   }
 
   async #byCredential(credential: string): Promise<AuthContext> {
-    const { replica, issuer } = this.#options
+    const { replica, issuers } = this.#options
     if (isToken(credential)) {
-      if (issuer === undefined)
+      if (issuers === undefined)
         throw unauthenticated('this member does not accept JWTs: it was started without --jwt-keys')
-      return this.#byToken(await issuer.verify(credential))
+      return this.#byToken(await issuers.verify(credential))
     }
     // The key may just have been created through another member.
     await replica.readBarrier()

@@ -1,7 +1,8 @@
-/** Authentication. `Issuer` is exported as a type only, so that `jose` is loaded only by members that accept JWTs. */
+/** Authentication. `Issuers` is exported as a type only, so that `jose` is loaded only by members that accept JWTs. */
 
 export { Authenticator, type AuthenticatorOptions, type Caller } from './authenticator.js'
 export { type BootstrapKey, installBootstrapKey, type KeyFile, readBootstrapKey } from './bootstrap-key.js'
-export type { Issuer, IssuerOptions } from './issuer.js'
+export type { IssuerOptions } from './issuer-options.js'
+export type { Issuers } from './issuers.js'
 export { hashKey, newKey } from './keys.js'
 export { principalOfCertificate } from './principals.js'

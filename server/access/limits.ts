@@ -6,7 +6,20 @@ export const ACCESS_LIMITS = {
   /** Size of the cache of verified JWTs. */
   cachedTokensMax: 10_000,
   issuerKeysMax: 64,
+  /** Interval between reads of a key file, and between fetches while they fail. */
   issuerReloadMs: 5_000,
+  /** Interval between successful fetches. It bounds how long a key stays trusted after the issuer removes it. */
+  issuerRefetchMs: 60_000,
+  /** Least time from one fetch to the next that a JWT with an unknown key causes. */
+  issuerCooldownMs: 1_000,
+  /** JWTs waiting for one issuer's keys. Far below `pendingChecksMax`, so that they cannot crowd out API keys. */
+  issuerWaitersMax: 256,
+  /** Deadline of one fetch, including discovery and redirects. */
+  issuerFetchTimeoutMs: 5_000,
+  issuerResponseBytesMax: 1_048_576,
+  issuerRedirectsMax: 3,
+  /** Entries in the issuers file. */
+  issuersMax: 16,
   /** How far the issuer's clock may be ahead. It does not extend a JWT's expiry. */
   issuerClockSkewS: 60,
 

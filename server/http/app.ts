@@ -67,7 +67,7 @@ export interface HttpOptions {
   readonly publisher?: SessionsOptions['publisher']
   /** The TLS listener. Default: plain HTTP. */
   readonly port?: TlsClientPort
-  readonly auth?: Pick<AuthenticatorOptions, 'issuer' | 'awaits'>
+  readonly auth?: Pick<AuthenticatorOptions, 'issuers' | 'awaits'>
   /** Default: the rules for a member that listens on loopback. */
   readonly originRules?: OriginRules
   /** Admission control. Default: a new instance. */

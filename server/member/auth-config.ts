@@ -1,4 +1,4 @@
-/** Derives a member's authentication settings from its flags: JWT issuer, admin key file, Origin and Host checks. */
+/** Derives a member's authentication settings from its flags: JWT issuers, admin key file, Origin and Host checks. */
 import { readdir } from 'node:fs/promises'
 import {
   type AuthenticatorOptions,
@@ -24,12 +24,13 @@ export interface AuthOptions {
   /** Serve other machines even while authentication is disabled. */
   readonly insecure?: boolean
   readonly allowedHosts?: readonly string[]
-  readonly issuer?: IssuerOptions
+  /** If omitted, JWTs are rejected. */
+  readonly issuers?: readonly IssuerOptions[]
   readonly keyFile?: KeyFile
 }
 
 export interface AuthConfig {
-  readonly auth: Pick<AuthenticatorOptions, 'issuer' | 'awaits'>
+  readonly auth: Pick<AuthenticatorOptions, 'issuers' | 'awaits'>
   readonly originRules: OriginRules
   readonly bootstrapKey: BootstrapKey | null
 }
@@ -52,10 +53,11 @@ export async function loadAuthConfig(
 ): Promise<AuthConfig> {
   const bootstrapKey =
     options.keyFile === undefined ? null : await readBootstrapKey(options.keyFile, await mayHaveState(options))
-  const issuer =
-    options.issuer && (await (await import('../access/issuer.js')).Issuer.read(options.issuer, realClock, telemetry))
-  onClose(async () => issuer?.close())
-  return { auth: { issuer, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
+  const issuers =
+    options.issuers &&
+    (await (await import('../access/issuers.js')).Issuers.start(options.issuers, realClock, telemetry))
+  onClose(async () => issuers?.close())
+  return { auth: { issuers, awaits: awaitedInitializer(options) }, originRules: originRulesFor(options), bootstrapKey }
 }
 
 /**

@@ -209,7 +209,7 @@ function warnAboutSecurityGaps(config: ServerConfig, authEnabled: boolean, hasPe
     telemetry.log('warn', 'no requests are served until authentication is enabled', {
       help: 'run "leasehold access init" on this machine',
     })
-  if (!authEnabled && awaits === undefined && config.issuer !== undefined)
+  if (!authEnabled && awaits === undefined && config.issuers !== undefined)
     telemetry.log('warn', 'JWTs are ignored until authentication is enabled', { help: 'run "leasehold access init"' })
   if ((authEnabled || awaits !== undefined) && hasPeerPort && config.peerTls === undefined)
     telemetry.log('warn', 'the peer port has no TLS and bypasses authentication', { help: '--peer-tls-cert' })

@@ -31,6 +31,7 @@ export type GaugeName =
   | 'disk_free_bytes'
   | 'disk_low'
   | 'certificate_end_seconds'
+  | 'jwt_issuers_failing'
   | 'etcd_up'
   | 'etcd_file_bytes'
   | 'etcd_used_bytes'

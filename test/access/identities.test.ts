@@ -3,8 +3,8 @@ import { generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { type JWTPayload, SignJWT, UnsecuredJWT } from 'jose'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
-import { Issuer } from '#server/access/issuer.js'
 import { parseIssuerKeys } from '#server/access/issuer-keys.js'
+import { Issuers } from '#server/access/issuers.js'
 import { toPrincipal } from '#server/access/principals.js'
 import { realClock } from '#server/member/clock.js'
 import { CertificateAuthority, type CertificateOptions } from '#server/tls/certificate-authority.js'
@@ -34,7 +34,7 @@ const token = (more: object = {}, key: KeyObject | Uint8Array = ec.privateKey, a
 
 t.test("a JWT needs a valid issuer, audience, time and signature, and never maps to a key's principal", async (t) => {
   const fixture = new AccessFixture(t)
-  await fixture.start({ issuer: { ...ISSUER, keysPath: fixture.file('keys', set(rsa.publicKey, ec.publicKey)) } })
+  await fixture.start({ issuers: [{ ...ISSUER, keys: fixture.file('keys', set(rsa.publicKey, ec.publicKey)) }] })
   await fixture.init()
   await fixture.allow('jwt:system:serviceaccount:billing:*', 'lease:hold')
   for (const good of [
@@ -78,7 +78,7 @@ t.test("a JWT needs a valid issuer, audience, time and signature, and never maps
 t.test("the issuer's keys are reloaded, and the last valid ones stay in use while the file is invalid", async (t) => {
   const fixture = new AccessFixture(t)
   const telemetry = new RecordingTelemetry()
-  const read = (text: string) => Issuer.read({ ...ISSUER, keysPath: fixture.file('keys', text) }, realClock, telemetry)
+  const read = (text: string) => Issuers.start([{ ...ISSUER, keys: fixture.file('keys', text) }], realClock, telemetry)
   const invalidFiles = {
     '': /keys: is empty/,
     '{"keys":[': /truncated/,
@@ -88,11 +88,11 @@ t.test("the issuer's keys are reloaded, and the last valid ones stay in use whil
   }
   for (const [text, message] of Object.entries(invalidFiles)) await t.rejects(read(text), message)
   const issuer = await read(`\ufeff${set(ec.publicKey)}`)
-  issuer.close()
+  t.teardown(() => issuer.close())
   const first = await issuer.verify(await token())
   const change = async (text: string) => {
     fixture.file('keys', text)
-    for (let i = 0; i < 3; i++) await issuer.reload()
+    for (let i = 0; i < 3; i++) await issuer.refresh()
     return first.invalidReason()
   }
   t.equal(await change('{"keys":['), null)

@@ -62,7 +62,7 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'server/access': policy(
     ['server/intake', 'server/tls'],
     ['server/machine', 'server/replica', 'server/ports'],
-    ['node:crypto', 'jose', 'lru-cache'],
+    ['node:crypto', 'node:http', 'node:https', 'jose', 'lru-cache'],
   ),
   'server/session': policy(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
   'server/http': policy(

@@ -1,4 +1,5 @@
 /** The authentication flags of `serve`, other than those for TLS. */
+import { type IssuerOptions, issuerProblems } from '../../access/issuer-options.js'
 import type { AuthOptions } from '../../member/auth-config.js'
 import { fileFlag } from './tls.js'
 
@@ -13,10 +14,26 @@ export const accessFlags = {
     'LEASEHOLD_ACCESS_RESCUE_FILE',
     'file with an API key to give admin, with full permissions, at this start; use it if all other keys are lost',
   ),
-  'jwt-keys': fileFlag('LEASEHOLD_JWT_KEYS', 'public keys of the JWT issuer to trust (JWK set or PEM)'),
+  'jwt-keys': {
+    ...fileFlag(
+      'LEASEHOLD_JWT_KEYS',
+      'public keys of the JWT issuer (JWK set or PEM): a file, an https URL, or "discover" for OIDC discovery',
+    ),
+    value: 'SOURCE',
+  },
   'jwt-issuer': stringFlag('TEXT', 'LEASEHOLD_JWT_ISSUER', 'required iss claim of JWTs'),
   'jwt-audience': stringFlag('TEXT', 'LEASEHOLD_JWT_AUDIENCE', 'required aud claim of JWTs'),
   'jwt-claim': stringFlag('NAME', 'LEASEHOLD_JWT_CLAIM', 'JWT claim that names the principal (default: sub)'),
+  'jwt-groups-claim': stringFlag(
+    'NAME',
+    'LEASEHOLD_JWT_GROUPS_CLAIM',
+    'JWT claim that lists groups, which roles name as group:NAME; dots select a nested claim',
+  ),
+  'jwt-ca': fileFlag('LEASEHOLD_JWT_CA', 'CA certificates that verify the URL of the JWT keys'),
+  'jwt-fetch-token-file': fileFlag(
+    'LEASEHOLD_JWT_FETCH_TOKEN_FILE',
+    'file with a bearer token for fetching the JWT keys; reread on each fetch',
+  ),
   'allowed-hosts': stringFlag(
     'NAME,...',
     'LEASEHOLD_ALLOWED_HOSTS',
@@ -28,30 +45,48 @@ type AccessSettings = { readonly [Name in keyof typeof accessFlags]: string | un
 
 const JWT = ['jwt-keys', 'jwt-issuer', 'jwt-audience'] as const
 
+const ISSUER_FLAGS = {
+  keys: 'jwt-keys',
+  issuer: 'jwt-issuer',
+  audience: 'jwt-audience',
+  claim: 'jwt-claim',
+  groupsClaim: 'jwt-groups-claim',
+  ca: 'jwt-ca',
+  fetchTokenFile: 'jwt-fetch-token-file',
+} as const
+
+/** The issuer that the flags configure, or null if a required flag is missing. */
+function issuerOfFlags(settings: AccessSettings): IssuerOptions | null {
+  const [keys, issuer, audience] = JWT.map((name) => settings[name])
+  if (!keys || !issuer || !audience) return null
+  const { 'jwt-claim': claim = 'sub', 'jwt-groups-claim': groupsClaim, 'jwt-ca': ca } = settings
+  return { keys, issuer, audience, claim, groupsClaim, ca, fetchTokenFile: settings['jwt-fetch-token-file'] }
+}
+
 const allowedHosts = (settings: AccessSettings): string[] =>
   settings['allowed-hosts']?.split(',').map((host) => host.trim().toLowerCase()) ?? []
 
 /** The settings must have passed `validateAccessSettings`. */
-export function toAuthOptions(settings: AccessSettings): Pick<AuthOptions, 'allowedHosts' | 'issuer' | 'keyFile'> {
-  const [keysPath, issuer, audience] = JWT.map((name) => settings[name])
+export function toAuthOptions(settings: AccessSettings): Pick<AuthOptions, 'allowedHosts' | 'issuers' | 'keyFile'> {
+  const issuer = issuerOfFlags(settings)
   const kind = settings['access-rescue-file'] === undefined ? 'init' : 'rescue'
   const path = settings[`access-${kind}-file`]
   return {
     allowedHosts: allowedHosts(settings),
     ...(path !== undefined && { keyFile: { kind, path } }),
-    ...(keysPath &&
-      issuer &&
-      audience && { issuer: { keysPath, issuer, audience, claim: settings['jwt-claim'] ?? 'sub' } }),
+    ...(issuer !== null && { issuers: [issuer] }),
   }
 }
 
 /** Returns one message per problem. */
 export function validateAccessSettings(settings: AccessSettings): string[] {
-  const usesJwt = [...JWT, 'jwt-claim' as const].some((name) => settings[name] !== undefined)
+  const issuer = issuerOfFlags(settings)
+  const usesJwt = Object.values(ISSUER_FLAGS).some((name) => settings[name] !== undefined)
   const why =
     'JWT authentication needs --jwt-keys, --jwt-issuer and --jwt-audience, or a JWT meant for another service would work here'
   return [
     ...JWT.filter((name) => usesJwt && !settings[name]).map((name) => `--${name} is missing: ${why}`),
+    ...(issuer === null ? [] : issuerProblems(issuer)).map(([field, problem]) => `--${ISSUER_FLAGS[field]} ${problem}`),
     ...allowedHosts(settings)
       .filter((host) => !/^[a-z0-9_.-]+$/.test(host))
       .map((host) => `--allowed-hosts: expects names without scheme, port or *, not "${host}"`),

@@ -75,6 +75,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   intake_queue_age_seconds: 'Queueing delay of writes: the minimum over recent writes',
   connections: 'Open client connections, including WebSocket sessions',
   certificate_end_seconds: 'Earliest expiry of any certificate in use, including CAs, in Unix time; 0 without TLS',
+  jwt_issuers_failing: 'JWT issuers whose latest key refresh failed; their last valid keys, if any, stay in use',
   disk_free_bytes: 'Free space on the disk that holds the data directory',
   disk_low: '1 if free disk space is below --disk-low-bytes, otherwise 0',
 }

@@ -1,0 +1,70 @@
+/** The JWT issuers that a member trusts. Routes each JWT to the one issuer that may verify it, and caches the result. */
+import { decodeJwt, decodeProtectedHeader } from 'jose'
+import { LRUCache } from 'lru-cache'
+import type { Clock, Telemetry } from '../ports/index.js'
+import { Issuer, type VerifiedToken } from './issuer.js'
+import type { IssuerOptions } from './issuer-options.js'
+import { KeySet } from './key-set.js'
+import { hashKey } from './keys.js'
+import { ACCESS_LIMITS } from './limits.js'
+import { unauthenticated } from './principals.js'
+
+export class Issuers {
+  readonly #issuers: readonly Issuer[]
+  /** Keyed by the hash of the JWT. */
+  readonly #verified = new LRUCache<string, VerifiedToken>({ max: ACCESS_LIMITS.cachedTokensMax })
+
+  /** Throws TlsFileError. */
+  static async start(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry): Promise<Issuers> {
+    const issuers = new Issuers(all, clock, telemetry)
+    try {
+      for (const { keySet } of issuers.#issuers) await keySet.start()
+    } catch (error) {
+      issuers.close()
+      throw error
+    }
+    return issuers
+  }
+
+  private constructor(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry) {
+    const report = () =>
+      telemetry.gauge('jwt_issuers_failing', this.#issuers.filter(({ keySet }) => keySet.failing).length)
+    this.#issuers = all.map((options) => new Issuer(options, new KeySet(options, clock, telemetry, report), clock))
+  }
+
+  close(): void {
+    for (const { keySet } of this.#issuers) keySet.close()
+  }
+
+  /** Refreshes every issuer's keys now. Never rejects. */
+  async refresh(): Promise<void> {
+    await Promise.all(this.#issuers.map(({ keySet }) => keySet.refresh()))
+  }
+
+  /** The result of an earlier `verify`, if it is still cached. */
+  cached(token: string): VerifiedToken | null {
+    return this.#verified.get(hashKey(token)) ?? null
+  }
+
+  /** Rejects with ProtocolError UNAUTHENTICATED, or NO_QUORUM if the JWT's key cannot be fetched. */
+  async verify(token: string): Promise<VerifiedToken> {
+    const { iss, aud, kid } = decodeUnverified(token)
+    // Issuers may share an `iss`, as Kubernetes clusters do by default. Their audiences then differ.
+    const named = this.#issuers.filter(({ options }) => options.issuer === iss)
+    const issuer = named.find(({ options }) => [aud].flat().includes(options.audience)) ?? named[0]
+    if (issuer === undefined)
+      throw unauthenticated('the token was not issued by a trusted issuer: its iss claim must match one exactly')
+    const verified = await issuer.verify(token, kid)
+    this.#verified.set(hashKey(token), verified)
+    return verified
+  }
+}
+
+function decodeUnverified(token: string): { iss: unknown; aud: unknown; kid: unknown } {
+  try {
+    const { iss, aud } = decodeJwt(token)
+    return { iss, aud, kid: decodeProtectedHeader(token).kid }
+  } catch {
+    throw unauthenticated('the token is malformed')
+  }
+}
