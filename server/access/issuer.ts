@@ -41,10 +41,10 @@ export class Issuer {
     let verified = await this.#verifyWith(tried, token, kid)
     // A known key id also causes a fetch, because some issuers reuse one when they rotate.
     if (verified === null && keySet.isFetched) {
-      const current = await keySet.refreshOnDemand()
+      const current = await keySet.refreshOnDemand((key) => mayHaveSigned(key, kid))
       if (keySet.keys !== tried) verified = await this.#verifyWith(keySet.keys, token, kid)
       // Released clients fail over on NO_QUORUM. On UNAUTHENTICATED they would give up, and lose their leases.
-      if (verified === null && !current && !keySet.keys.some((key) => mayHaveSigned(key, kid)))
+      if (verified === null && !current)
         throw new ProtocolError('NO_QUORUM', "this member cannot fetch the keys of the token's issuer: see its log")
     }
     if (verified !== null) return verified
@@ -73,7 +73,7 @@ export class Issuer {
   }
 
   #toVerifiedToken(payload: JWTPayload, fingerprint: string): VerifiedToken {
-    const { claim } = this.options
+    const { claim, name } = this.options
     // Many issuers let users enter any address.
     if (claim === 'email' && String(payload.email_verified) === 'false')
       throw unauthenticated("the token's email is not verified")
@@ -84,7 +84,7 @@ export class Issuer {
         ? null
         : 'the key that signed the token was removed'
     }
-    return { principal: toPrincipal('token', payload[claim]), invalidReason }
+    return { principal: toPrincipal('token', payload[claim], name), invalidReason }
   }
 }
 

@@ -65,20 +65,21 @@ export class KeySet {
   }
 
   /**
-   * For a JWT that no key verifies. Resolves to true once the keys have changed, or were confirmed by a fetch that
+   * For a JWT that no key verifies. Resolves to true once a new key `isWanted`, or after a successful fetch that
    * began after this call: an earlier one may predate the JWT's key. Callers wait out the cooldown instead of being
    * rejected, so that forged JWTs cannot use up the fetch that a genuine one needs. They do not wait for a failing
    * issuer, since another member may have the key.
    */
-  async refreshOnDemand(): Promise<boolean> {
+  async refreshOnDemand(isWanted: (key: IssuerKey) => boolean): Promise<boolean> {
     if (this.failing || this.#waiting >= ACCESS_LIMITS.issuerWaitersMax) {
       void this.#request()
       return false
     }
-    const before = this.keys
+    const before = new Set(this.keys.map(({ fingerprint }) => fingerprint))
     this.#waiting++
     await this.#inFlight
-    if (this.keys === before && !this.failing) await this.#request()
+    const arrived = this.keys.some((key) => isWanted(key) && !before.has(key.fingerprint))
+    if (!arrived && !this.failing) await this.#request()
     this.#waiting--
     return !this.failing
   }

@@ -5,11 +5,22 @@ import { altNamesOf } from '../tls/index.js'
 
 export const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
-/** Percent-encodes `%`, `,`, `*` and everything outside visible ASCII. Throws ProtocolError UNAUTHENTICATED. */
-export function toPrincipal(realm: keyof typeof REALM, name: unknown): string {
-  if (typeof name !== 'string' || name === '' || /\p{Surrogate}/u.test(name))
-    throw unauthenticated(`the ${realm} contains no usable name`)
-  const principal = REALM[realm] + name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
+/**
+ * Percent-encodes `%`, `,`, `*` and everything outside visible ASCII, and adds the prefix. A named issuer turns `jwt:`
+ * into `jwt~ISSUER:`, which no other issuer's prefix matches, and which no key's owner can contain.
+ */
+function qualify(prefix: string, name: string, issuer: string | undefined): string {
+  const encoded = name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
+  return (issuer === undefined ? prefix : prefix.replace(':', `~${issuer}:`)) + encoded
+}
+
+const isUsable = (name: unknown): name is string =>
+  typeof name === 'string' && name !== '' && !/\p{Surrogate}/u.test(name)
+
+/** Throws ProtocolError UNAUTHENTICATED. */
+export function toPrincipal(realm: keyof typeof REALM, name: unknown, issuer?: string): string {
+  if (!isUsable(name)) throw unauthenticated(`the ${realm} contains no usable name`)
+  const principal = qualify(REALM[realm], name, issuer)
   if (principal.length <= LIMITS.nameBytesMax) return principal
   throw unauthenticated(`the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
 }

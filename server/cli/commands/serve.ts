@@ -177,7 +177,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       peering: parsePeering(settings),
       ...toEtcdSettings(settings),
       ...toTlsOptions(settings),
-      ...toAuthOptions(settings),
+      ...(await toAuthOptions(settings)),
       insecure: settings.insecure,
       mayBootstrap: settings.bootstrap !== 'never',
       autoReplace: settings['auto-replace'],

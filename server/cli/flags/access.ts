@@ -34,6 +34,7 @@ export const accessFlags = {
     'LEASEHOLD_JWT_FETCH_TOKEN_FILE',
     'file with a bearer token for fetching the JWT keys; reread on each fetch',
   ),
+  'jwt-issuers': fileFlag('LEASEHOLD_JWT_ISSUERS', 'YAML or JSON list of further JWT issuers to trust'),
   'allowed-hosts': stringFlag(
     'NAME,...',
     'LEASEHOLD_ALLOWED_HOSTS',
@@ -66,15 +67,20 @@ function issuerOfFlags(settings: AccessSettings): IssuerOptions | null {
 const allowedHosts = (settings: AccessSettings): string[] =>
   settings['allowed-hosts']?.split(',').map((host) => host.trim().toLowerCase()) ?? []
 
-/** The settings must have passed `validateAccessSettings`. */
-export function toAuthOptions(settings: AccessSettings): Pick<AuthOptions, 'allowedHosts' | 'issuers' | 'keyFile'> {
+/** The settings must have passed `validateAccessSettings`. Rejects with TlsFileError. */
+export async function toAuthOptions(
+  settings: AccessSettings,
+): Promise<Pick<AuthOptions, 'allowedHosts' | 'issuers' | 'keyFile'>> {
   const issuer = issuerOfFlags(settings)
+  const file = settings['jwt-issuers']
+  let issuers: readonly IssuerOptions[] = issuer === null ? [] : [issuer]
+  if (file !== undefined) issuers = (await import('./issuers-file.js')).addIssuersOfFile(file, issuers)
   const kind = settings['access-rescue-file'] === undefined ? 'init' : 'rescue'
   const path = settings[`access-${kind}-file`]
   return {
     allowedHosts: allowedHosts(settings),
     ...(path !== undefined && { keyFile: { kind, path } }),
-    ...(issuer !== null && { issuers: [issuer] }),
+    ...(issuers.length > 0 && { issuers }),
   }
 }
 
