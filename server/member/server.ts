@@ -66,6 +66,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
 export interface RunningServer {
   /** The URL of the client port. */
   readonly url: string
+  /** Why `/readyz` would return 503, or null. */
+  unreadyReason(): string | null
   /** Stops accepting work, then finishes and persists what was accepted. Idempotent. */
   close(): Promise<void>
 }
@@ -82,21 +84,21 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
     for (let close = open.pop(); close !== undefined; close = open.pop()) await close()
   }
   try {
-    const url = await openComponents(config, (close) => void open.push(close))
+    const opened = await openComponents(config, (close) => void open.push(close))
     let closing: Promise<void> | null = null
     const close = () => {
       closing ??= closeAll()
       return closing
     }
-    return { url, close }
+    return { ...opened, close }
   } catch (error) {
     await closeAll().catch(() => undefined)
     throw error
   }
 }
 
-/** Opens each component and registers its cleanup. Resolves with the URL of the client port. */
-async function openComponents(config: ServerConfig, onClose: OnClose): Promise<string> {
+/** Opens each component and registers its cleanup. */
+async function openComponents(config: ServerConfig, onClose: OnClose): Promise<Omit<RunningServer, 'close'>> {
   const { memberId, telemetry, fatal, auditAgeMs, auditBytes } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { clients, members } = await loadCredentials(config, onClose)
@@ -184,7 +186,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<s
   await responder.close()
   await http.listen({ ...responder.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   const bound = http.server.address() as AddressInfo
-  return urlOf(config, { host: bound.address, port: bound.port })
+  return { url: urlOf(config, { host: bound.address, port: bound.port }), unreadyReason: http.unreadyReason }
 }
 
 async function createEngine(etcd: EtcdSettings | undefined, options: EngineOptions): Promise<Engine> {

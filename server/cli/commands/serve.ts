@@ -13,6 +13,7 @@ import { CliError, command, EXIT, type Io, type Settings } from '../framework/co
 import { parseDuration } from '../framework/value-parsers.js'
 import { deprioritizeCompaction } from '../process/compaction-priority.js'
 import { tuneHeapGrowth } from '../process/heap-growth.js'
+import { notifyWhenReady } from '../process/systemd.js'
 import { version } from '../version.js'
 
 /** Deadline for a clean shutdown, after which the process exits anyway. */
@@ -145,7 +146,10 @@ export const serve = command({
     const exitNow = () => process.exit(EXIT.ok)
     for (const signal of STOP_SIGNALS) process.on(signal, exitNow)
     await deprioritizeCompaction()
+    let unreadyReason = (): string | null => 'reading the data directory, or waiting for the other members'
+    void notifyWhenReady(() => unreadyReason(), telemetry)
     const server = await start(settings, telemetry, die)
+    unreadyReason = server.unreadyReason
     stopOnSignal(server, telemetry)
     for (const signal of STOP_SIGNALS) process.off(signal, exitNow)
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.

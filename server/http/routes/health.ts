@@ -9,6 +9,13 @@ import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { Healthy, NoQuery, Ready, responses } from '../schemas/common.js'
 
+declare module 'fastify' {
+  interface FastifyInstance {
+    /** Why `/readyz` would return 503, or null. It names no member. */
+    unreadyReason(): string | null
+  }
+}
+
 const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = {
   starting: 'this member is starting',
   stopping: 'this member is shutting down',
@@ -59,6 +66,7 @@ function quorumHint({ peers, refusal = null }: MemberStatus): string {
 }
 
 export function healthRoutes(app: App, context: Context): void {
+  app.decorate('unreadyReason', () => checkReadiness(context)?.detail ?? null)
   app.get(
     '/healthz',
     {

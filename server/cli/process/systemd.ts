@@ -1,0 +1,50 @@
+/**
+ * Reports readiness to systemd (`Type=notify`). Node has no Unix datagram sockets, so this runs `systemd-notify`.
+ *
+ * Invariant: READY=1 is sent only after `/readyz` would have returned 200, however long that takes. A rolling restart
+ * proceeds to the next member on that message, so an early one could cost the majority.
+ */
+import { execFile } from 'node:child_process'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import type { Telemetry } from '../../ports/index.js'
+
+const POLL_MS = 100
+const RETRY_MS = 1_000
+/** `systemd-notify` itself waits up to 5 s for systemd to process the message. */
+const NOTIFY_TIMEOUT_MS = 10_000
+const FAILURES_MAX = 5
+
+/**
+ * Shows `unreadyReason` in `systemctl status` until it returns null, then reports readiness. Does nothing without
+ * NOTIFY_SOCKET. Never rejects, and does not keep the process alive while it waits.
+ */
+export async function notifyWhenReady(unreadyReason: () => string | null, telemetry: Telemetry): Promise<void> {
+  if (!process.env.NOTIFY_SOCKET) return
+  let reported: string | undefined
+  let failures = 0
+  while (failures < FAILURES_MAX) {
+    const reason = unreadyReason()
+    try {
+      if (reason === null) return await notify('READY=1', 'STATUS=')
+      if (reason !== reported) await notify(`STATUS=not ready: ${reason}`)
+      reported = reason
+      await sleep(POLL_MS, undefined, { ref: false })
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException
+      const isMissing = code === 'ENOENT'
+      telemetry.log('warn', 'cannot notify systemd', {
+        reason: isMissing ? 'systemd-notify is not on PATH; install it, or use Type=exec' : message.trim(),
+      })
+      if (isMissing) return
+      // A status is optional, so its failure must not use up the attempts to report readiness.
+      if (reason === null) failures++
+      else reported = reason
+      await sleep(RETRY_MS, undefined, { ref: false })
+    }
+  }
+}
+
+async function notify(...assignments: string[]): Promise<void> {
+  await promisify(execFile)('systemd-notify', assignments, { timeout: NOTIFY_TIMEOUT_MS })
+}
