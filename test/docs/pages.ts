@@ -1,6 +1,7 @@
 /**
  * The reference pages that are generated from the code. Only the text between `<!-- generated: NAME -->` and
- * `<!-- end generated -->` is rewritten. The rest of each page is written by hand.
+ * `<!-- end generated -->` is rewritten. The rest of each page is written by hand. The chart's alert rules are
+ * generated here too.
  */
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -51,6 +52,14 @@ async function metricRegions(): Promise<Regions> {
   return Object.fromEntries(Object.entries(items).map(([type, list]) => [type, list.sort().join('\n')]))
 }
 
+/** A chart can read only its own files, so it has a copy of the alert rules. */
+function chartAlerts(): Page {
+  const path = referencePath('../../deploy/helm/leasehold/files/alerts.yaml')
+  const rules = readFileSync(referencePath('../monitoring/alerts.yaml'), 'utf8').replace(/^(?:#.*\n)+/, '')
+  const generated = `# Generated from docs/monitoring/alerts.yaml by \`npm run docs\`.\n${rules}`
+  return { path, current: readFileSync(path, 'utf8'), generated }
+}
+
 export async function generatePages(): Promise<Page[]> {
   const pages: Record<string, Regions> = {
     'cli.md': commandRegions(),
@@ -59,9 +68,10 @@ export async function generatePages(): Promise<Page[]> {
     'maximums.md': maximumRegions(),
     'metrics.md': await metricRegions(),
   }
-  return Object.entries(pages).map(([file, regions]) => {
+  const reference = Object.entries(pages).map(([file, regions]) => {
     const path = referencePath(file)
     const current = readFileSync(path, 'utf8')
     return { path, current, generated: fillRegions(file, current, regions) }
   })
+  return [...reference, chartAlerts()]
 }

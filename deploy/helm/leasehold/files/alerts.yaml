@@ -1,0 +1,190 @@
+# Generated from docs/monitoring/alerts.yaml by `npm run docs`.
+groups:
+  - name: leasehold
+    rules:
+      # Page: needs immediate action.
+      - alert: LeaseholdNoLeader
+        expr: sum by (job) (leasehold_leading) < 1
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }} has no leader and cannot accept writes"
+          runbook: docs/operations/runbook.md#no-leader
+      - alert: LeaseholdMemberDown
+        expr: up{job="leasehold"} == 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} is down or cannot be scraped"
+          runbook: docs/operations/runbook.md#member-down
+      - alert: LeaseholdMemberNotReady
+        expr: leasehold_ready == 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} is running but not ready"
+          runbook: docs/operations/runbook.md#member-not-ready
+      - alert: LeaseholdEtcdDown
+        expr: leasehold_etcd_up == 0
+        for: 30s
+        labels: { severity: page }
+        annotations:
+          summary: "Requests from {{ $labels.instance }} to etcd are failing"
+          runbook: docs/operations/runbook.md#etcd-down
+      - alert: LeaseholdEtcdNearlyFull
+        expr: max by (job) (leasehold_etcd_used_bytes / leasehold_etcd_quota_bytes) > 0.6
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: etcd uses {{ $value | humanizePercentage }} of its quota; at 70%, acquires are rejected"
+          runbook: docs/operations/runbook.md#etcd-nearly-full
+      - alert: LeaseholdOverloaded
+        expr: >-
+          sum by (job, instance) (rate(leasehold_refusals_total{cause=~"busy|deadline"}[1m]))
+          > 0.01 * sum by (job, instance) (rate(leasehold_requests_received_total[1m]))
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded and sheds {{ $value | humanize }} requests per second"
+          runbook: docs/operations/runbook.md#overloaded
+      - alert: LeaseholdRequestsFailing
+        expr: >-
+          sum by (job, instance) (rate(leasehold_requests_total{outcome="failed",reason!~"OVERLOADED|SHUTTING_DOWN"}[1m]))
+          > 0.01 * sum by (job, instance) (rate(leasehold_requests_received_total[1m]))
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "More than 1% of requests to {{ $labels.instance }} are failing"
+          runbook: docs/operations/runbook.md#requests-failing
+      - alert: LeaseholdDiskNearlyFull
+        expr: leasehold_disk_low == 1
+        for: 10s
+        labels: { severity: page }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          runbook: docs/operations/runbook.md#disk-nearly-full
+      - alert: LeaseholdCertificateExpiresToday
+        expr: (leasehold_certificate_end_seconds > 0) - time() < 24 * 3600
+        labels: { severity: page }
+        annotations:
+          summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#certificate-expiring
+      - alert: LeaseholdHeapNearlyFull
+        expr: nodejs_heap_size_used_bytes / leasehold_heap_limit_bytes > 0.8
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its heap limit"
+          runbook: docs/operations/runbook.md#high-cpu-or-memory
+      - alert: LeaseholdPoolFrozen
+        expr: max by (job, pool) (leasehold_pool_frozen) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: pool {{ $labels.pool }} is frozen, so its missing workers are not replaced"
+          runbook: docs/operations/runbook.md#pool-workers-down
+      - alert: LeaseholdStateBudgetExhausted
+        expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.95
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget; at 100%, acquires are rejected"
+          runbook: docs/operations/runbook.md#state-budget
+
+      # Ticket: can wait for working hours.
+      - alert: LeaseholdClientOverShare
+        expr: sum by (job, instance) (rate(leasehold_refusals_total{cause="share"}[1m])) > 1
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is throttling a client that exceeds its fair share"
+          runbook: docs/operations/runbook.md#client-over-its-share
+      - alert: LeaseholdSlowDisk
+        expr: rate(leasehold_flush_seconds_sum[2m]) / rate(leasehold_flush_seconds_count[2m]) > 0.05
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }}: synced writes take {{ $value | humanizeDuration }} on average"
+          runbook: docs/operations/runbook.md#slow-disk
+      - alert: LeaseholdDiskFillingUp
+        expr: predict_linear(leasehold_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is predicted to fill within 24 hours"
+          runbook: docs/operations/runbook.md#disk-nearly-full
+      - alert: LeaseholdMemberLagging
+        expr: max by (job) (leasehold_applied_index) - on (job) group_right () leasehold_applied_index > 100000
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is {{ $value | humanize }} log entries behind"
+          runbook: docs/operations/runbook.md#member-lagging
+      - alert: LeaseholdConnectionsRefused
+        expr: sum by (job, instance, reason) (increase(leasehold_connections_refused_total[5m])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is refusing connections (reason: {{ $labels.reason }})"
+          runbook: docs/operations/runbook.md#connections-refused
+      - alert: LeaseholdCertificateExpiresSoon
+        expr: (leasehold_certificate_end_seconds > 0) - time() < 7 * 24 * 3600
+        labels: { severity: ticket }
+        annotations:
+          summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#certificate-expiring
+      - alert: LeaseholdEventLoopStalled
+        expr: leasehold_loop_stall_seconds > 0.5
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The event loop of {{ $labels.instance }} stalled for {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#event-loop-stalls
+      - alert: LeaseholdClockRunsFast
+        expr: leasehold_cluster_pace > 1.01
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Cluster time runs more than 1% faster than the clock of {{ $labels.instance }}"
+          runbook: docs/operations/runbook.md#clock-running-fast
+      - alert: LeaseholdVoterUnreachable
+        expr: leasehold_voters - leasehold_voters_live > 0 and leasehold_leading == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the leader cannot reach {{ $value }} of the voters"
+          runbook: docs/operations/runbook.md#member-down
+      - alert: LeaseholdFrequentLeaderChanges
+        expr: max by (job) (increase(leasehold_leader_changes_total[15m])) > 5
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the leader changed {{ $value | humanize }} times in 15 minutes"
+          runbook: docs/operations/runbook.md#leader-changes-or-restarts
+      - alert: LeaseholdMemberRestarts
+        expr: changes(process_start_time_seconds[30m]) > 2 and leasehold_ready
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          runbook: docs/operations/runbook.md#leader-changes-or-restarts
+      - alert: LeaseholdHighCpu
+        expr: rate(process_cpu_seconds_total[5m]) > 0.9 and leasehold_ready
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanize }} CPU cores; its event loop can use only one"
+          runbook: docs/operations/runbook.md#high-cpu-or-memory
+      - alert: LeaseholdPoolWorkersDown
+        expr: >-
+          max by (job, pool) (leasehold_pool_workers{state="down"})
+          > 0.1 * max by (job, pool) (leasehold_pool_workers{state="up"})
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} are down"
+          runbook: docs/operations/runbook.md#pool-workers-down
+      - alert: LeaseholdStateBudgetNearlyUsed
+        expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget"
+          runbook: docs/operations/runbook.md#state-budget
