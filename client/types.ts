@@ -56,11 +56,11 @@ export interface ClientOptions {
    * @defaultValue `true`
    */
   readonly cache?: boolean | undefined
-  /** The CA and the client certificate for `https://` endpoints. */
+  /** The CA, client certificate and server name for `https://` endpoints. */
   readonly tls?: TlsOptions | undefined
 }
 
-/** Each value is a path, or PEM content as a string or bytes. Files are read again when the client connects. */
+/** `ca`, `cert` and `key` are each a path, or PEM content. Files are read again when the client connects. */
 export interface TlsOptions {
   /**
    * The CA certificates to trust.
@@ -71,6 +71,12 @@ export interface TlsOptions {
   readonly cert?: string | Uint8Array | undefined
   /** The private key of `cert`. */
   readonly key?: string | Uint8Array | undefined
+  /**
+   * The DNS name that every member's certificate must cover, also sent as SNI. Set it to connect by IP address or
+   * through a tunnel.
+   * @defaultValue the host of each endpoint
+   */
+  readonly servername?: string | undefined
 }
 
 /** A retry budget keeps retries from overwhelming a struggling cluster. Each retry costs 1; successes refill it. */

@@ -5,6 +5,7 @@ import {
   type Criticality,
   checkCredential,
   checkName,
+  checkServerName,
   type Duration,
   durationMs,
   LIMITS,
@@ -61,7 +62,7 @@ const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
   tls: true,
   credentialFile: true,
 }
-const TLS_OPTIONS: KnownOptions<TlsOptions> = { ca: true, cert: true, key: true }
+const TLS_OPTIONS: KnownOptions<TlsOptions> = { ca: true, cert: true, key: true, servername: true }
 const RETRY_OPTIONS: KnownOptions<RetryOptions> = {
   start: true,
   max: true,
@@ -127,7 +128,9 @@ function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
 function checkTls(tls: TlsOptions): TlsOptions {
   if (typeof tls !== 'object' || tls === null) throw invalidArgument("tls must be an object such as { ca: 'ca.crt' }")
   rejectUnknownOptions('tls', tls, TLS_OPTIONS)
-  for (const [name, value] of Object.entries(tls)) {
+  const { servername, ...files } = tls
+  if (servername !== undefined) checkServerName(servername, 'tls.servername')
+  for (const [name, value] of Object.entries(files)) {
     if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
       throw invalidArgument(`tls.${name} must be a path, or PEM content as a string or bytes`)
   }

@@ -93,6 +93,7 @@ function socketOptions(url: URL, addresses: RotatingLookup, events: SocketEvents
     autoSelectFamily: true,
     ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
     ...(tls !== undefined && isSecure && { secureContext: tls.context as SecureContext }),
+    ...(tls?.servername !== undefined && { servername: tls.servername }),
     headers: { [LINE_HEADER]: '1', [REVISION_HEADER]: String(REVISION) },
     finishRequest: (request: ClientRequest) => {
       request.once('socket', (socket) =>

@@ -30,6 +30,8 @@ const reader = new CertificateReader({ X509Certificate, createPrivateKey, create
 /** A stand-in for Node's `SecureContext`, so that programs compile without Node's types. */
 export type SecureContext = object
 
+type FileOption = 'ca' | 'cert' | 'key'
+
 interface Loaded {
   readonly authorities: Authorities<X509Certificate> | undefined
   readonly identity: Identity<X509Certificate> | undefined
@@ -59,6 +61,11 @@ export class TlsContext {
     this.#reloadedMs = nowMs()
   }
 
+  /** Replaces the endpoint's host in SNI and in the verification of the certificate. */
+  get servername(): string | undefined {
+    return this.#options.servername
+  }
+
   /** The context for a new connection. Reloads the files if they were not read recently. */
   get context(): SecureContext {
     if (this.#nowMs() - this.#reloadedMs < RELOAD_MS) return this.#context
@@ -79,7 +86,7 @@ export class TlsContext {
         return previous
       }
     }
-    const file = (name: keyof TlsOptions) => read(this.#options, name)!
+    const file = (name: FileOption) => read(this.#options, name)!
     const nowMs = Date.now()
     const authorities = reread(this.#loaded.authorities, (previous) => reader.authorities(file('ca'), nowMs, previous))
     const identity = reread(this.#loaded.identity, (previous) =>
@@ -115,7 +122,7 @@ function contextOf({ authorities, identity }: Loaded): SecureContext {
 }
 
 /** Throws TlsFileError. */
-function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined {
+function read(options: TlsOptions, name: FileOption): PemFile | undefined {
   const value = options[name]
   if (value === undefined) return undefined
   const option = `tls.${name}`
@@ -143,6 +150,8 @@ export function explainTlsError(error: Error): string | null {
   const { code, message } = error as NodeJS.ErrnoException
   if (UNKNOWN_CA_CODES.has(code))
     return `the member's certificate is signed by an unknown authority: add its CA to tls.ca (${message})`
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return `the member's certificate is for other names: put one of them in tls.servername (${message})`
   return code === 'EPROTO' && /wrong version|too long/.test(message)
     ? 'the member does not use TLS: use an http:// endpoint'
     : null

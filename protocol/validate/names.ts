@@ -4,7 +4,7 @@
  */
 
 import { LIMITS } from '../limits.js'
-import { invalidArgument, type ProtocolError } from '../protocol-error.js'
+import { invalidArgument, invalidValue, type ProtocolError } from '../protocol-error.js'
 import { checkText } from './checks.js'
 import { utf8Bytes } from './text.js'
 
@@ -51,4 +51,12 @@ function invalidName(name: string, field: string): ProtocolError {
   return invalidArgument(
     `${field} may only have ${ALLOWED}, not ${JSON.stringify(bad[0])} (U+${point}) at ${bad.index}`,
   )
+}
+
+/** Validates a TLS server name. SNI allows only a DNS name, without a port or a trailing dot. */
+export function checkServerName(value: unknown, field: string): string {
+  const name = checkText(value, field)
+  // No DNS name ends in a numeric label, so this also rejects IPv4 addresses.
+  if (name.length <= 253 && /^([\w-]{1,63}\.)*(?!\d+$)[\w-]{1,63}$/.test(name)) return name
+  throw invalidValue(field, 'a DNS name such as leasehold.prod.svc, without a scheme, port or wildcard', value)
 }

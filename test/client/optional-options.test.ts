@@ -36,7 +36,7 @@ const history: Unset<Main.HistoryOptions> = { ...page, name: _, pools: _ }
 const watch: Unset<Main.WatchOptions> = { prefix: _, after: _, pools: _, signal: _ }
 const close: Unset<Main.CloseOptions> = { release: _ }
 const retries: Unset<Main.RetryOptions> = { start: _, max: _, perSuccess: _, pause: _, pauseMax: _ }
-const tls: Unset<Main.TlsOptions> = { ca: _, cert: _, key: _ }
+const tls: Unset<Main.TlsOptions> = { ca: _, cert: _, key: _, servername: _ }
 const clientOptions: Unset<Main.ClientOptions> = {
   name: _,
   holder: _,

@@ -60,6 +60,29 @@ t.test('the client rejects an untrusted server and explains why', async (t) => {
   })
 })
 
+t.test('a server name replaces the host in verification, and nothing else', async (t) => {
+  const fixture = await TlsFixture.open(t)
+  fixture.write(fixture.authority.issue('', { names: ['lh.prod.svc', '*.lh.prod.svc'] }))
+  await fixture.credentials.reload()
+  const tunnel = fixture.url.replace('127.0.0.1', 'localhost')
+  for (const servername of ['lh.prod.svc', 'N1.lh.prod.svc'])
+    t.equal(await connectClient(t, fixture, { servername }, tunnel).get('a'), null)
+  const failure = (tls: TlsOptions) =>
+    connectClient(t, fixture, tls)
+      .get('a', { timeout: 1_000 })
+      .catch((error) => error.message)
+  t.match(
+    await Promise.all([
+      // The certificate covers the endpoint's IP address, which must no longer count.
+      failure({ servername: 'lh.test.svc' }),
+      failure({ servername: 'lh.prod.svc', ca: new CertificateAuthority('other').cert }),
+    ]),
+    [/put one of them in tls.servername .*lh.test.svc. is not in .*lh.prod.svc/, /unknown authority/],
+  )
+  for (const servername of ['', '127.0.0.1', '::1', 'a:7420', 'https://a', '*.a', 'a.', 'a'.repeat(64), 1 as never])
+    t.throws(() => connectClient(t, fixture, { servername }), { code: 'INVALID_ARGUMENT', message: /^tls.servername/ })
+})
+
 t.test('if client certificates are required, only health probes work without a valid one', async (t) => {
   const clients = new CertificateAuthority('clients')
   const fixture = await TlsFixture.open(t, [clients])

@@ -17,7 +17,7 @@ import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration } from '../io/output.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
 import { responseError } from './problem.js'
-import { describeTlsFailure, type TlsFiles, type TlsPem, tlsReader } from './tls.js'
+import { type ClientTls, describeTlsFailure, type TlsPem, tlsReader } from './tls.js'
 
 /** Large enough for a page of events, each under 4 KiB. */
 const RESPONSE_BYTES_MAX = 16 * 1024 * 1024
@@ -71,7 +71,7 @@ export interface HttpClientOptions {
   readonly clientName: string
   readonly timeoutMs: number
   readonly signal: AbortSignal
-  readonly tls?: TlsFiles
+  readonly tls?: ClientTls
   /** Called for each request. */
   readonly credential?: (() => string) | undefined
   /** Resolves a host name to its addresses. Default: the system's resolver. */
@@ -287,6 +287,7 @@ export class HttpClient {
 
   async #send({ url, address, signal, agent }: Route, query: ApiRequest): Promise<IncomingMessage> {
     const target = new URL(url)
+    const servername = this.#options.tls?.servername
     const body = query.body === undefined ? null : JSON.stringify(query.body)
     return new Promise((resolve, reject) => {
       const send = target.protocol === 'https:' ? requestHttps : requestHttp
@@ -300,6 +301,7 @@ export class HttpClient {
           agent,
           ...(address !== null && { lookup: lookupAs(address) }),
           ...this.#tls,
+          ...(servername !== undefined && { servername }),
           signal,
           headers: {
             accept: 'application/json',

@@ -6,8 +6,9 @@ import { trustStoreOf } from '@leasehold/protocol'
 import type { Authorities, Identity } from '../../tls/index.js'
 import { CliError, EXIT } from '../framework/command.js'
 
-/** File paths. */
-export interface TlsFiles {
+/** File paths, and the name to verify instead of each URL's host. */
+export interface ClientTls {
+  readonly servername?: string | undefined
   readonly ca?: string | undefined
   readonly cert?: string | undefined
   readonly key?: string | undefined
@@ -23,7 +24,7 @@ export interface TlsPem {
  * Returns a function that rereads the files for each request, so that a long command such as `watch` picks up renewed
  * certificates. The function throws CliError for a bad file only if it has no good version of that file yet.
  */
-export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsPem> {
+export function tlsReader({ ca, cert, key }: ClientTls): () => Promise<TlsPem> {
   let authorities: Authorities | undefined
   let identity: Identity | undefined
   return async () => {
@@ -56,23 +57,25 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsPem> {
 }
 
 /** Throws CliError if only one of the certificate and its key is given. */
-export function checkKeyPair({ cert, key }: TlsFiles): void {
+export function checkKeyPair({ cert, key }: ClientTls): void {
   if ((cert === undefined) !== (key === undefined))
     throw new CliError(EXIT.usage, '--cert and --cert-key must be given together')
 }
 
-/** Environment variables that pass the files to a child process. Paths are absolute, in case it changes directory. */
-export function tlsEnvironment({ ca, cert, key }: TlsFiles): Readonly<Record<string, string>> {
+/** Environment variables that pass the settings to a child process. Paths are absolute, in case it changes directory. */
+export function tlsEnvironment({ ca, cert, key, servername }: ClientTls): Readonly<Record<string, string>> {
   return {
     ...(ca !== undefined && { LEASEHOLD_CA: resolve(ca) }),
     ...(cert !== undefined && { LEASEHOLD_CERT: resolve(cert) }),
     ...(key !== undefined && { LEASEHOLD_CERT_KEY: resolve(key) }),
+    ...(servername !== undefined && { LEASEHOLD_TLS_SERVER_NAME: servername }),
   }
 }
 
 /** Describes a TLS failure. Returns null if the error is not about TLS. */
 export function describeTlsFailure(url: string, { code, message }: NodeJS.ErrnoException): string | null {
-  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return `${url} presented a certificate for other names: ${message}`
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return `${url} presented a certificate for other names: pass one of them with --tls-server-name (${message})`
   if (code === 'CERT_HAS_EXPIRED') return `the certificate of ${url} has expired`
   if (code === 'CERT_NOT_YET_VALID') return `the certificate of ${url} is not valid yet`
   if (code !== undefined && UNKNOWN_CA_CODES.has(code))

@@ -26,6 +26,7 @@ export const run = command({
     ca: clientFlags.ca,
     cert: clientFlags.cert,
     'cert-key': clientFlags['cert-key'],
+    'tls-server-name': clientFlags['tls-server-name'],
   },
   notes: [
     'The command gets LEASEHOLD_TOKEN, LEASEHOLD_SLOT, LEASEHOLD_SLOTS, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL.',
@@ -49,7 +50,7 @@ export const run = command({
       url: settings.url,
       client: settings.client ?? defaultName(),
       credentialFile: settings['credential-file'],
-      tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
+      tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'], servername: settings['tls-server-name'] },
       command: rest,
       io,
     })

@@ -32,6 +32,13 @@ export const clientFlags = {
   ca: fileFlag('LEASEHOLD_CA', "CA certificates that verify an https:// server (default: Node's built-in CAs)"),
   cert: fileFlag('LEASEHOLD_CERT', 'client certificate, for a server that requests one'),
   'cert-key': fileFlag('LEASEHOLD_CERT_KEY', 'private key for --cert'),
+  'tls-server-name': {
+    type: 'string',
+    format: 'serverName',
+    value: 'NAME',
+    env: 'LEASEHOLD_TLS_SERVER_NAME',
+    help: "DNS name that the server's certificate must cover (default: the host of the URL)",
+  },
   timeout: {
     type: 'string',
     format: 'duration',
@@ -80,7 +87,7 @@ export function connect(settings: Settings<typeof clientFlags>, io: Io): HttpCli
     timeoutMs: parseDuration(settings.timeout, 'timeout'),
     signal: io.signal,
     credential: credentialReader(settings['credential-file'], io.env),
-    tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
+    tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'], servername: settings['tls-server-name'] },
   })
 }
 

@@ -120,7 +120,8 @@ async function fetchNames(
     const credential = credentialReader(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
     const options = { clientName: 'completion', credential, timeoutMs: TIMEOUT_MS, signal: io.signal }
     const { LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key } = io.env
-    const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: parseUrls(url) })
+    const tls = { ca, cert, key, servername: io.env.LEASEHOLD_TLS_SERVER_NAME || undefined }
+    const http = new HttpClient({ ...options, tls, urls: parseUrls(url) })
     const query = path === `/v1/${field}` ? `?limit=${NAMES_MAX}` : ''
     const { body } = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
     const rows = body[field] as readonly Partial<Record<string, string>>[]

@@ -14,7 +14,7 @@ import {
   LeaseLostError,
 } from '@leasehold/client'
 import { readCredential } from '../api/credential.js'
-import { checkKeyPair, type TlsFiles, tlsEnvironment } from '../api/tls.js'
+import { type ClientTls, checkKeyPair, tlsEnvironment } from '../api/tls.js'
 import { CliError, EXIT, type Io } from '../framework/command.js'
 import { parseUrls } from '../framework/value-parsers.js'
 import { CommandMonitor, RELINQUISHED_REASONS } from './command-monitor.js'
@@ -57,7 +57,7 @@ export interface RunOptions {
   /** The client name. */
   readonly client: string
   readonly credentialFile: string | undefined
-  readonly tls: TlsFiles
+  readonly tls: ClientTls
   readonly command: readonly string[]
   readonly io: Io
 }
@@ -75,7 +75,7 @@ interface RunContext {
 function openClient({ url, client: name, tls, credentialFile, io }: RunOptions): Client {
   const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
   checkKeyPair(tls)
-  const usesTls = (tls.ca ?? tls.cert) !== undefined
+  const usesTls = (tls.ca ?? tls.cert ?? tls.servername) !== undefined
   try {
     return createClient({ endpoints: parseUrls(url), name, credential, credentialFile, tls: usesTls ? tls : undefined })
   } catch (error) {
@@ -86,7 +86,10 @@ function openClient({ url, client: name, tls, credentialFile, io }: RunOptions):
 
 /** Replaces the client library's option names in a message with the flags that set them. */
 function withFlagNames(message: string): string {
-  return message.replace(/\b(in|to) tls\.ca\b/, 'with --ca').replace(/\bcredentialFile\b/, '--credential-file')
+  return message
+    .replace(/\b(in|to) tls\.ca\b/, 'with --ca')
+    .replace('tls.servername', '--tls-server-name')
+    .replace(/\bcredentialFile\b/, '--credential-file')
 }
 
 /** Returns the exit code, unless the command died of a signal: then this process dies of the same signal. */
