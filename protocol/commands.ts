@@ -137,6 +137,13 @@ export interface KeyBlock extends WithPrincipal {
   readonly request: RequestToken | null
 }
 
+/** Records that a client has stored and verified a backup. Idempotent. */
+export interface BackupRecord extends WithPrincipal {
+  readonly op: typeof OP.backupRecord
+  /** When the backup was taken, in Unix time. A restore passes 0 to clear the record of the old cluster. */
+  readonly takenAtMs: number
+}
+
 export type ClientCommand =
   | Acquire
   | Renew
@@ -151,6 +158,7 @@ export type ClientCommand =
   | KeyBlock
   | PoolCommand
   | AccessCommand
+  | BackupRecord
 
 /** A time entry: a no-op that advances cluster time. It is not a Raft heartbeat. */
 export interface Beat {

@@ -97,7 +97,7 @@ export const ERRORS = {
     503,
     true,
     'Upgrade pending',
-    'Nothing was executed. A member runs a version without this feature: finish the upgrade.',
+    'Nothing was executed. A member runs a version without this feature, or has --hold-format: finish the upgrade.',
   ),
   VERSION_CHANGED: row(
     38,

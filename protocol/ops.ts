@@ -44,6 +44,8 @@ export const OP = {
   keyBlock: 36,
   workerCordon: 38,
   shardSizeSet: 39,
+  /** Available only over HTTP. */
+  backupRecord: 40,
 } as const
 
 /** Operations that only members append to the log. */
@@ -70,6 +72,7 @@ export const isChange = (op: number): boolean =>
   op === OP.quotaPause ||
   op === OP.keyBlock ||
   op === OP.accessChange ||
+  op === OP.backupRecord ||
   op === OP.workerCordon ||
   op === OP.shardSizeSet
 
@@ -117,6 +120,7 @@ export function classOf(op: Op, attempt: number): WorkClass {
     case OP.keyChange:
     case OP.keyPlanSet:
     case OP.keyBlock:
+    case OP.backupRecord:
       return attempt > 1 ? CLASS.retried : CLASS.acquire
     case OP.get:
     case OP.time:

@@ -13,6 +13,7 @@
  *   34         API keys and roles: see access/records.ts
  *   quotaPause [35, principal, name, durationMs, scope, key, lowest, knownMs]
  *   keyBlock   [36, principal, name, key, durationMs, scope, key, lowest, knownMs]
+ *   backupRecord [40, principal, takenAtMs]
  *   beat       [64]              sweep [65]        admitRun [66, member, nonce, url, peerUrl, formatMax]
  *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
  *   configure  [70, ...(peer, address, roles)], see peers.ts
@@ -79,6 +80,8 @@ function commandFields(c: Command): readonly unknown[] {
       return [c.op, c.principal, c.name, c.key, c.durationMs, ...encodeRequestToken(c.request)]
     case OP.accessChange:
       return accessFields(c)
+    case OP.backupRecord:
+      return [c.op, c.principal, c.takenAtMs]
     case OP.cancelWait:
       return [c.op, c.principal, c.scope, c.key]
     case OP.poolSet:
@@ -194,6 +197,9 @@ function commandOfFields(f: readonly unknown[]): Command {
     }
     case OP.accessChange:
       return accessOfFields(f)
+    case OP.backupRecord:
+      checkCount(f, 3, 'backupRecord')
+      return { op, principal: checkText(f[1], 'principal'), takenAtMs: checkNatural(f[2], 'takenAtMs') }
     case OP.cancelWait:
       checkCount(f, 4, 'cancelWait')
       return {

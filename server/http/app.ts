@@ -60,7 +60,7 @@ export interface HttpOptions {
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
   /** Starts a backup of this member's state. Without it, the route is not registered. */
-  readonly backup?: () => Promise<NodeJS.ReadableStream>
+  readonly backup?: (takenAtMs: number) => Promise<NodeJS.ReadableStream>
   /** The quota service. Used only if `intake` is not given. */
   readonly quotas?: IntakeOptions['quotas']
   /** Publishes pool maps. Without it, pools cannot be watched on this member. */

@@ -48,7 +48,7 @@ export interface Context {
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
   /** Starts a backup of this member's state. Without it, the route is not registered. */
-  readonly backup?: () => Promise<NodeJS.ReadableStream>
+  readonly backup?: (takenAtMs: number) => Promise<NodeJS.ReadableStream>
   /** The URL at which clients reach this member. Null if none is advertised and the server is not listening yet. */
   readonly url: () => string | null
 }

@@ -58,6 +58,7 @@ const REQUIRED_VERBS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
   [OP.poolWatch]: ['pool:read'],
   [OP.shardGet]: ['pool:read'],
   [OP.accessChange]: ['access:manage'],
+  [OP.backupRecord]: ['cluster:operate'],
   // For the HTTP route, which names the lease. On a session a cancel has no name and needs no permission.
   [OP.cancelWait]: ['lease:hold'],
   [OP.unwatch]: null,
@@ -73,7 +74,7 @@ export function authorizeOp(auth: AuthContext, op: Op, name: string): void {
 
 export function authorizeCommand(auth: AuthContext, command: ClientCommand, state: Replica['state']): void {
   if (command.op === OP.cancelWait) return
-  authorizeOp(auth, command.op, command.op === OP.accessChange ? '' : command.name)
+  authorizeOp(auth, command.op, command.op === OP.accessChange || command.op === OP.backupRecord ? '' : command.name)
   if (command.op === OP.workerLeave && command.token === 0) auth.authorize('pool:set', command.name)
   if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return
   // During a rolling upgrade the state machine does not check this yet.

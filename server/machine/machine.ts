@@ -33,6 +33,7 @@ import type { MemberView } from './cluster/members.js'
 import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
+import { type BackupView, recordBackup } from './commands/backup.js'
 import { cancelWait } from './commands/cancel.js'
 import {
   configure,
@@ -131,6 +132,7 @@ export class Machine {
     const state = this.#state
     state.time.advance(entry)
     state.member = entry.member
+    state.wallMs = entry.wallMs
     state.settled = []
     state.revoked = []
     state.drawn = []
@@ -166,6 +168,12 @@ export class Machine {
   /** The active format. Nothing that needs a newer one may be written. */
   get format(): number {
     return this.#state.meta.row.format
+  }
+
+  /** Null while the active format cannot record backups. */
+  get backup(): BackupView | null {
+    const { backupSinceMs, backupTakenMs } = this.#state.meta.row
+    return backupSinceMs === 0 ? null : { sinceMs: backupSinceMs, takenAtMs: backupTakenMs || null }
   }
 
   /** The last applied entry and the last fencing token issued. Used to resume from a recovered state. */
@@ -398,6 +406,8 @@ function execute(state: State, command: Command): Reply {
       return shardFree(state, command)
     case OP.accessChange:
       return accessChange(state, command)
+    case OP.backupRecord:
+      return recordBackup(state, command)
     case INTERNAL_OP.beat:
     case INTERNAL_OP.sweep:
       return DONE // Applying the entry has already advanced time and swept.

@@ -35,6 +35,8 @@ export class State {
   readonly pools: Pools
   readonly access = new Access()
   readonly configuration = new ConfigurationTable()
+  /** The leader's wall clock in the current entry. */
+  wallMs = 0
   /** The member that the current entry came from. The arrays below collect that entry's output. */
   member = ''
   settled: WaiterReply[] = []

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream'
 import { backupBytes, type OutgoingSnapshot } from '../storage/index.js'
 
 /** Closes the snapshot with the stream, even if nothing was read: an open snapshot blocks log trimming. */
-export function backupStream(snapshot: OutgoingSnapshot): Readable {
-  const stream = Readable.from(backupBytes(snapshot), { objectMode: false })
+export function backupStream(snapshot: OutgoingSnapshot, takenAtMs: number): Readable {
+  const stream = Readable.from(backupBytes(snapshot, takenAtMs), { objectMode: false })
   return stream.once('close', () => snapshot.close().catch(() => {}))
 }

@@ -57,6 +57,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly diskLowBytes?: number
   /** This member's memory budget for the replicated state. Default: a share of its heap. */
   readonly stateBytesMax?: number
+  /** Keeps the cluster's active format from rising above this one. */
+  readonly holdFormat?: number
   /** Maximum number of buckets across all per-key quotas. */
   readonly quotaKeysMax?: number
   /** Called on errors such as a failed write or hung disk. Earlier replies remain valid, but the process must exit. */
@@ -99,7 +101,7 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 
 /** Opens each component and registers its cleanup. */
 async function openComponents(config: ServerConfig, onClose: OnClose): Promise<Omit<RunningServer, 'close'>> {
-  const { memberId, telemetry, fatal, auditAgeMs, auditBytes } = config
+  const { memberId, telemetry, fatal, auditAgeMs, auditBytes, holdFormat } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { clients, members } = await loadCredentials(config, onClose)
   if (config.etcd !== undefined) await checkEtcdCredentials(config.etcd, realClock.wallMs())
@@ -150,6 +152,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     peerUrl: peerListener === null ? '' : peering.advertised,
     ...(auditAgeMs !== undefined && { auditAgeMs }),
     ...(auditBytes !== undefined && { auditBytes }),
+    ...(holdFormat !== undefined && { holdFormat }),
     stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
     ...shared,
   })
@@ -170,7 +173,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     metrics: telemetry,
     ...(port !== null && { port }),
     limits: connectionLimits(openFilesMax()),
-    backup: async () => backupStream(await log.currentSnapshot()),
+    backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),
     ...(peers !== null && { peers }),
     ...shared,
   })

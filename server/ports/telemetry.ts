@@ -6,6 +6,7 @@ export type GaugeName =
   | 'leading'
   | 'voters'
   | 'voters_live'
+  | 'backup_age_seconds'
   | 'leases'
   | 'waiters'
   | 'heap_limit_bytes'

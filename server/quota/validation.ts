@@ -1,7 +1,6 @@
 /** Checks quota requests against this member's applied state: whether they are valid, and how much may be granted. */
 import {
   burstOf,
-  ERRORS,
   KEY_FORMAT,
   type KeyChange,
   planOf,
@@ -11,7 +10,7 @@ import {
   type TakeItem,
   type TakeRequest,
 } from '@leasehold/protocol'
-import type { Replica } from '../replica/index.js'
+import { type Replica, upgradePendingDetail } from '../replica/index.js'
 import { KeyAccount } from './keyed/key-account.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
 import type { Need } from './pending-requests.js'
@@ -19,7 +18,6 @@ import type { Rejection } from './replies.js'
 import { Account } from './shared/account.js'
 import { chainOf } from './shared/accounts.js'
 
-const UPGRADE_PENDING: Rejection = { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
 const invalid = (message: string): Rejection => ({ code: 'INVALID_ARGUMENT', message })
 
 export class QuotaValidator {
@@ -27,6 +25,10 @@ export class QuotaValidator {
 
   constructor(replica: Replica) {
     this.#replica = replica
+  }
+
+  #upgradePending(needed: number): Rejection {
+    return { code: 'UPGRADE_PENDING', message: upgradePendingDetail(this.#replica.state, needed) }
   }
 
   /** Validates a client's draw. Per-key quotas cannot be drawn from. */
@@ -37,7 +39,7 @@ export class QuotaValidator {
 
   /** Validates a settle or reset. The key must have a bucket of its own in this quota. */
   validateAdjustment({ quota, key }: KeyChange): Rejection | null {
-    if (this.#replica.state.format < KEY_FORMAT) return UPGRADE_PENDING
+    if (this.#replica.state.format < KEY_FORMAT) return this.#upgradePending(KEY_FORMAT)
     const item = { quota, cost: 1, key }
     const rejection = this.validate([item])
     if (rejection !== null || resolveKeyOverride(this.#replica, item).quota === quota) return rejection
@@ -52,7 +54,7 @@ export class QuotaValidator {
 
   /** Returns why the items are invalid, or null if they are valid. */
   validate(items: readonly TakeItem[]): Rejection | null {
-    if (this.#replica.state.format < QUOTA_FORMAT) return UPGRADE_PENDING
+    if (this.#replica.state.format < QUOTA_FORMAT) return this.#upgradePending(QUOTA_FORMAT)
     for (const item of items) {
       const { quota, cost, key, plan } = item
       const view = this.#replica.state.quota(quota)

@@ -3,6 +3,7 @@ export type { DrawOutcome, DrawResult, Revocation } from '../machine/index.js'
 export type { RetentionOptions } from './apply/history-retention.js'
 export { DISK_LOW, ETCD_LOW } from './disk/space-guard.js'
 export { ETCD_UNUSABLE } from './etcd-rejection.js'
+export { holdsFormat, upgradePendingDetail } from './format-hold.js'
 export { REPLICA_LIMITS } from './limits.js'
 export { AutoReplacer } from './membership/auto-replacer.js'
 export {

@@ -23,6 +23,8 @@ export interface ReplicaOptions extends BatchQueueOptions, CheckpointOptions, Re
   readonly dedupRecordsMax?: number
   /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest possible budget. */
   readonly stateBytesMax?: number
+  /** Keeps the active format from rising above this one (format-hold.ts). */
+  readonly holdFormat?: number
   /** Creates the machine that a snapshot is loaded into. Default: a new `Machine`. */
   readonly freshMachine?: () => FreshMachine
   /** The URL that this member advertises to clients. Empty or omitted: none. */

@@ -5,6 +5,7 @@
 
 import {
   ACCESS_FORMAT,
+  BACKUP_RECORD_FORMAT,
   type ClientCommand,
   CONDITION_FORMAT,
   FIRST_FORMAT,
@@ -38,6 +39,7 @@ import { HistoryRetention } from './apply/history-retention.js'
 import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
 import { StallWatchdog } from './disk/stall-watchdog.js'
 import { etcdRejection } from './etcd-rejection.js'
+import { upgradePendingDetail } from './format-hold.js'
 import { REPLICA_LIMITS } from './limits.js'
 import { type MembershipChange, selfRegistering } from './membership/plan-change.js'
 import type { ReplicaDeps, ReplicaOptions } from './options.js'
@@ -84,6 +86,7 @@ export class ReplicaLifecycle implements Replica {
   #historyCheckedMs: number
   #onRegistered: () => void = () => {}
   #closed: Promise<void> | null = null
+  #warnedOfLateHold = false
 
   constructor(given: ReplicaOptions) {
     const headroom = given.headroom ?? { low: false, check: async () => false }
@@ -186,7 +189,8 @@ export class ReplicaLifecycle implements Replica {
       this.#applier.reject(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
     } else if (this.#membership === 'removed') this.#applier.reject(to, id, attempt, 'NO_QUORUM', REMOVED)
     else if (this.#stuck) this.#applier.reject(to, id, attempt, 'NO_QUORUM', STUCK)
-    else if (this.#applier.format < formatOf(command)) this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING')
+    else if (this.#applier.format < formatOf(command))
+      this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING', upgradePendingDetail(this.state, formatOf(command)))
     else if (this.#applier.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
       this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
@@ -285,6 +289,7 @@ export class ReplicaLifecycle implements Replica {
     const idle = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#checkMembership()
+    this.#checkHold()
     this.#stateLimits.tick()
     if (this.#slowLeader.tick(nowMs, this.#watchdog.flushingMs, this.#isAllCommitted) && this.#yieldLeadership())
       this.#telemetry.log('warn', 'disk too slow to lead')
@@ -362,6 +367,15 @@ export class ReplicaLifecycle implements Replica {
     }
   }
 
+  /** A hold below the active format is not fatal: a leftover flag must not take a member down. */
+  #checkHold(): void {
+    const { holdFormat } = this.#deps
+    const { format } = this.#applier
+    if (holdFormat === undefined || holdFormat >= format || this.#warnedOfLateHold) return
+    this.#warnedOfLateHold = true
+    this.#telemetry.log('warn', 'format is above --hold-format', { format, holdFormat })
+  }
+
   /** Stops everything before the process exits, so that no reply is sent for a write that is not durable. */
   #die(error: Error): void {
     if (this.#state === 'dead') return
@@ -411,6 +425,7 @@ function formatOf(command: ClientCommand): number {
     const rules = command.change.kind === 'roleSet' ? command.change.rules : null
     return rules?.some(({ verbs }) => verbs.includes('quota:control')) ? QUOTA_CONTROL_FORMAT : ACCESS_FORMAT
   }
+  if (command.op === OP.backupRecord) return BACKUP_RECORD_FORMAT
   if (command.op === OP.keyPlanSet) return KEY_FORMAT
   if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return FIRST_FORMAT
   if (command.op === OP.quotaSet && Object.keys(command.spec.plans).length > 0) return KEY_FORMAT

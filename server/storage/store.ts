@@ -109,8 +109,9 @@ export interface OutgoingSnapshot {
   /**
    * Yields the snapshot lazily, in checksummed chunks of at most CHUNK_BYTES_MAX. The last chunk proves completeness.
    * Call it only once. Rejects if a local row is corrupt. The view is released when iteration ends or is abandoned.
+   * A backup passes `takenAtMs`, the Unix time before which every acknowledged write is included.
    */
-  chunks(): AsyncIterable<Uint8Array>
+  chunks(takenAtMs?: number): AsyncIterable<Uint8Array>
   /** Allows the log entries after the snapshot to be trimmed again. Idempotent. */
   close(): Promise<void>
 }

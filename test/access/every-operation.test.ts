@@ -163,6 +163,7 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   poolUnwatch: [[[1]]],
   time: [[[]]],
   accessChange: [],
+  backupRecord: [],
 }
 
 t.test('each session operation requires its verb on its name, according to the current role', async (t) => {

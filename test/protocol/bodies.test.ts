@@ -195,6 +195,7 @@ t.test('every operation has a work class, and a retried write outranks a new one
     [OP.workerCheckIn, CLASS.renew],
     [OP.workerLeave, CLASS.release],
     [OP.accessChange, CLASS.release],
+    [OP.backupRecord, CLASS.acquire],
     [OP.shardAssign, CLASS.acquire],
     [OP.shardFree, CLASS.acquire],
     [OP.workerCordon, CLASS.acquire],

@@ -10,7 +10,7 @@ import { acquire } from './support/commands.js'
 
 /** The state of a cluster that is restored from this member's backup. */
 async function restored(cluster: Cluster, member: Member): Promise<Machine> {
-  const stream = backupStream(await cluster.until(member.log.currentSnapshot()))
+  const stream = backupStream(await cluster.until(member.log.currentSnapshot()), 1)
   const [disk, machine] = [new MemoryDisk(), new Machine()]
   const identity = { clusterId: 'new', memberId: 'n9', directoryId: 'd9' }
   await restoreBackup(disk.mount(), stream, { identity, wallMs: 1, machine: () => new Machine(), peerAddress: 'n9:1' })
@@ -55,7 +55,7 @@ t.test('a backup that is abandoned before its first byte releases its snapshot',
   const cluster = await Cluster.of(1)
   const snapshot = await cluster.until(cluster.leader.log.currentSnapshot())
   const close = t.capture(snapshot, 'close', snapshot.close)
-  backupStream(snapshot).destroy()
+  backupStream(snapshot, 1).destroy()
   await until(() => close.calls.length > 0)
   t.pass('closed')
 })

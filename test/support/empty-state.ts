@@ -17,6 +17,7 @@ export class EmptyState implements AppliedState {
   tombstonesSize = { rows: 0, bytes: 0 }
   idempotencyState: AppliedState['idempotencyState'] = () => 'nothing'
   readonly format: number = 1
+  backup: AppliedState['backup'] = null
   lease: AppliedState['lease'] = () => null
   leaseByToken: AppliedState['leaseByToken'] = () => null
   list: AppliedState['list'] = () => ({ leases: [], next: null })

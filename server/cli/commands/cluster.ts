@@ -19,6 +19,8 @@ export interface ClusterBody {
   /** Absent in responses from older versions, which have only Raft. */
   readonly engine?: string
   readonly etcd?: EtcdStatus
+  /** Null before format 4, and absent in responses from older versions. */
+  readonly backup?: { readonly takenAtMs: number | null; readonly ageMs: number } | null
   readonly members: readonly {
     readonly id: string
     readonly role: string
@@ -30,6 +32,7 @@ export interface ClusterBody {
     readonly reached: boolean | null
     /** Absent in responses from older versions. */
     readonly format?: number | null
+    readonly holdsFormat?: boolean
   }[]
 }
 
@@ -59,7 +62,7 @@ export function membersTable({ members, etcd }: ClusterBody, color: boolean): st
     member.peerUrl ?? '-',
     member.appliedIndex === null ? '-' : String(member.appliedIndex),
     member.directoryId,
-    String(member.format ?? '-'),
+    `${member.format ?? '-'}${member.holdsFormat ? ' (held)' : ''}`,
   ])
   return table(
     ['MEMBER', 'ROLE', 'STATE', ...unlessEtcd('VOTES'), 'URL', 'PEERS', 'APPLIED', 'DIRECTORY', 'FORMAT'],

@@ -2,7 +2,8 @@
 
 import type { Command } from '../framework/command.js'
 import { accessCommands } from './access/roles.js'
-import { backup, restore } from './backup.js'
+import { backup } from './backup/backup.js'
+import { restore } from './backup/restore.js'
 import { clusterCommands } from './cluster.js'
 import { completion } from './completion.js'
 import { dev } from './dev/dev.js'

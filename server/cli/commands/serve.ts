@@ -1,4 +1,5 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
+import { FIRST_FORMAT, FORMATS } from '@leasehold/protocol'
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
 import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
@@ -99,6 +100,14 @@ const flags = {
     env: 'LEASEHOLD_QUOTA_KEYS',
     help: 'maximum number of keys that per-key quotas track at once, at about 40 bytes each (default: 1,000,000)',
   },
+  'hold-format': {
+    type: 'integer',
+    // No release used the first format.
+    min: FIRST_FORMAT + 1,
+    max: FORMATS.max,
+    env: 'LEASEHOLD_HOLD_FORMAT',
+    help: 'keep the cluster from switching to a data format above this one, so that an upgrade can be rolled back',
+  },
   'log-level': { ...logLevelFlag, env: 'LEASEHOLD_LOG_LEVEL', help: 'minimum level to log' },
   'log-format': {
     type: 'string',
@@ -193,6 +202,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
       ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
       ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
+      ...(settings['hold-format'] !== undefined && { holdFormat: settings['hold-format'] }),
       ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
     })
   } catch (error) {

@@ -1,9 +1,10 @@
 /** `leasehold status`: shows a server's readiness and its view of the cluster. */
 
+import { BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
 import type { EtcdStatus } from '../../log/index.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { command, EXIT } from '../framework/command.js'
-import { formatDuration, formatPairs, jsonLine } from '../io/output.js'
+import { formatDuration, formatPairs, formatTimeAndAge, jsonLine } from '../io/output.js'
 import { type ClusterBody, membersTable } from './cluster.js'
 
 export const status = command({
@@ -25,7 +26,8 @@ export const status = command({
       ['commit index', String(body.commitIndex)],
       ['cluster time', formatDuration(body.clusterMs)],
       ['version', body.version],
-      ['format', String(body.format)],
+      ['format', formatSummary(body)],
+      ['last backup', backupSummary(body)],
       ['engine', body.engine ?? 'raft'],
       ...(body.etcd === undefined ? [] : etcdSummary(body.etcd)),
     ] as const
@@ -33,6 +35,22 @@ export const status = command({
     return ready.status === 200 ? EXIT.ok : EXIT.unavailable
   },
 })
+
+function formatSummary({ format, members }: ClusterBody): string {
+  const holders = members.filter((member) => member.holdsFormat && member.format! <= format)
+  if (holders.length === 0) return String(format)
+  const late = holders.filter((member) => member.format! < format)
+  const names = (late.length > 0 ? late : holders).map(({ id }) => id).join(', ')
+  return late.length > 0
+    ? `${format} (already above the --hold-format of ${names}; no rollback is possible)`
+    : `${format} (held by --hold-format on ${names})`
+}
+
+function backupSummary({ backup }: ClusterBody): string {
+  if (!backup) return `not recorded before format ${BACKUP_RECORD_FORMAT}`
+  const { takenAtMs, ageMs } = backup
+  return takenAtMs === null ? `none in ${formatDuration(ageMs)}` : formatTimeAndAge(takenAtMs, ageMs)
+}
 
 const mib = (bytes: number): string => `${Math.round(bytes / 1_048_576)} MiB`
 

@@ -152,6 +152,7 @@ function resultBody(command: ClientCommand, code: number, fields: readonly unkno
     case OP.cancelWait:
       return { canceled: true }
     case OP.accessChange:
+    case OP.backupRecord:
       return {}
     default:
       return poolResultBody(command, fields)

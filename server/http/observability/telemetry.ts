@@ -76,12 +76,14 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   connections: 'Open client connections, including WebSocket sessions',
   certificate_end_seconds: 'Earliest expiry of any certificate in use, including CAs, in Unix time; 0 without TLS',
   jwt_issuers_failing: 'JWT issuers whose latest key refresh failed; their last valid keys, if any, stay in use',
+  backup_age_seconds: 'Age of the last recorded backup, or time spent without one; absent before format 4',
   disk_free_bytes: 'Free space on the disk that holds the data directory',
   disk_low: '1 if free disk space is below --disk-low-bytes, otherwise 0',
 }
 
-/** Gauges of one engine. They have no series until they are set, because a 0 would trigger alerts on the other one. */
-const ENGINE_GAUGES: readonly GaugeName[] = [
+/** Gauges of one engine or format. They have no series until they are set, because a 0 would mislead alerts. */
+const OPTIONAL_GAUGES: readonly GaugeName[] = [
+  'backup_age_seconds',
   'etcd_up',
   'etcd_file_bytes',
   'etcd_used_bytes',
@@ -160,7 +162,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     this.#setCluster = registerClusterMetrics(this.#registry)
     for (const [name, help] of Object.entries(GAUGES))
       this.#gauges.set(name, new Gauge({ name: `leasehold_${name}`, help, registers }))
-    for (const name of ENGINE_GAUGES) this.#gauges.get(name)!.remove()
+    for (const name of OPTIONAL_GAUGES) this.#gauges.get(name)!.remove()
     registerProcessMetrics(this.#registry)
     this.#startAtZero()
   }

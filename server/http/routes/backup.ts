@@ -1,14 +1,24 @@
 /**
- * Streams a backup: the state and history as of a checkpoint that includes every write acknowledged before the request.
- * Only one runs at a time, since an open one keeps the log from being trimmed.
+ * Routes for backups. A download is the state and history as of a checkpoint that includes every write acknowledged
+ * before the request. Only one runs at a time, since an open one keeps the log from being trimmed. The server cannot
+ * know whether a download was stored, so the client records that with a second request.
  */
-import { ProtocolError } from '@leasehold/protocol'
+import { OP, ProtocolError } from '@leasehold/protocol'
 import type { App, Context } from '../context.js'
-import { Backup, NoQuery, responses } from '../schemas/common.js'
+import { submitCommand } from '../dispatch/mutation.js'
+import { Backup, BackupRecordBody, BackupRecorded, BODY_ERRORS, NoQuery, responses } from '../schemas/common.js'
+
+/** The last backup and its age on this member's clock, or null while the active format cannot record backups. */
+export function lastBackup({ replica, clock }: Context): { takenAtMs: number | null; ageMs: number } | null {
+  if (replica.state.backup === null) return null
+  const { takenAtMs, sinceMs } = replica.state.backup
+  return { takenAtMs, ageMs: Math.max(0, Math.floor(clock.wallMs() - (takenAtMs ?? sinceMs))) }
+}
 
 export function backupRoute(app: App, context: Context): void {
   const { backup } = context
   if (backup === undefined) return
+  recordRoute(app, context)
   let streaming = false
   app.get(
     '/v1/cluster/backup',
@@ -26,7 +36,7 @@ export function backupRoute(app: App, context: Context): void {
       streaming = true
       const { principal } = request.span
       context.telemetry.log('info', 'backup requested', { request: request.id, principal })
-      const stream = await backup().catch((error) => {
+      const stream = await backup(Math.floor(context.clock.wallMs())).catch((error) => {
         streaming = false
         throw error
       })
@@ -43,6 +53,34 @@ export function backupRoute(app: App, context: Context): void {
         streaming = false
       })
       return reply.type('application/octet-stream').send(stream)
+    },
+  )
+}
+
+function recordRoute(app: App, context: Context): void {
+  app.put(
+    '/v1/cluster/backup/last',
+    {
+      config: { op: OP.backupRecord, needs: 'cluster:operate' },
+      schema: {
+        summary: 'Record that a backup was stored and verified',
+        querystring: NoQuery,
+        body: BackupRecordBody,
+        response: responses({ 200: BackupRecorded }, [
+          ...BODY_ERRORS,
+          'NO_QUORUM',
+          'UPGRADE_PENDING',
+          'OUTCOME_UNKNOWN',
+        ]),
+      },
+    },
+    (request, reply) => {
+      const { clusterId, takenAtMs } = request.body
+      const own = context.replica.status.clusterId
+      if (clusterId !== own)
+        throw new ProtocolError('INVALID_ARGUMENT', `the backup is of cluster ${clusterId}, but this is cluster ${own}`)
+      const { principal } = request.span
+      return submitCommand(context, request, reply, { op: OP.backupRecord, principal, takenAtMs })
     },
   )
 }

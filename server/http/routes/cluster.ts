@@ -4,7 +4,13 @@
  */
 import { checkMemberId, type ErrorCode, FORWARDED_CHANGE_FORMAT, memberOf, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { type ChangeOutcome, type ClusterChange, executeChange, type PeerPort } from '../../replica/index.js'
+import {
+  type ChangeOutcome,
+  type ClusterChange,
+  executeChange,
+  holdsFormat,
+  type PeerPort,
+} from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { authorizeRoute } from '../request/authenticate.js'
@@ -20,6 +26,7 @@ import {
   responses,
   TransferLeadershipBody,
 } from '../schemas/common.js'
+import { lastBackup } from './backup.js'
 
 const CHANGE_ERRORS = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
 /** The responses of a membership change, including a follower's redirect. */
@@ -181,7 +188,8 @@ function clusterBody(context: Context): object {
   const { version } = context
   const members = membersBody(context)
   const engine = etcd === undefined ? { engine: 'raft' } : { engine: 'etcd', etcd }
-  return { clusterId, leader, term, commitIndex, clusterMs, members, leases, waiters, version, format, ...engine }
+  const data = { format, backup: lastBackup(context), ...engine }
+  return { clusterId, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
 }
 
 function membersBody(context: Context): object[] {
@@ -192,6 +200,7 @@ function membersBody(context: Context): object[] {
   return peerIds.map((peer) => {
     const id = memberOf(peer)
     const voter = configuration === null || configuration.voters.includes(peer) || configuration.outgoing.includes(peer)
+    const registered = members.find((member) => member.id === id)
     return {
       id,
       role: leader === id && voter ? 'leader' : voter ? 'follower' : 'learner',
@@ -201,7 +210,8 @@ function membersBody(context: Context): object[] {
       appliedIndex: peer === self ? appliedIndex : (peerApplied.get(peer) ?? known.get(peer)?.match ?? null),
       directoryId: peer.slice(id.length + 1),
       reached: peer === self ? true : (known.get(peer)?.active ?? connectedPeers?.has(peer) ?? null),
-      format: members.find((member) => member.id === id)?.formatMax ?? null,
+      format: registered?.formatMax ?? null,
+      holdsFormat: registered !== undefined && holdsFormat(registered),
     }
   })
 }

@@ -5,6 +5,7 @@ import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { App, Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
+import { lastBackup } from './backup.js'
 import { checkReadiness } from './health.js'
 
 /** Registers the route only if the context has a metrics source. */
@@ -35,6 +36,8 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
         telemetry.gauge('voters', voters.length)
         telemetry.gauge('voters_live', live.length)
       }
+      const backup = lastBackup(context)
+      if (backup !== null) telemetry.gauge('backup_age_seconds', backup.ageMs / 1_000)
       telemetry.gauge('connections', connections.count)
       telemetry.gauge('intake_in_flight', limiter.inFlight)
       telemetry.gauge('intake_limit', Math.floor(limiter.limit))

@@ -176,7 +176,8 @@ const Member = Type.Object({
   appliedIndex: Nullable(Count('Last log entry applied; other members report it about once a second')),
   directoryId: Type.String({ description: 'ID of the data directory; it changes if the directory is wiped' }),
   reached: Nullable(Type.Boolean({ description: 'Whether the responding member has had recent contact with it' })),
-  format: Nullable(Format('Newest data format that the member supports')),
+  format: Nullable(Format('Newest data format that the member supports, or the one that it holds')),
+  holdsFormat: Type.Boolean({ description: 'Whether the member was started with --hold-format' }),
 })
 export const IdParams = Type.Object({ id: Type.String({ description: 'A member ID, or MEMBER@DIRECTORY' }) })
 export const AddBody = Exact({
@@ -199,6 +200,18 @@ const Etcd = Type.Object(
   },
   { description: "The responding member's view of etcd; present only if the engine is etcd" },
 )
+const LastBackup = Type.Object(
+  {
+    takenAtMs: Nullable(Ms('When the newest recorded backup was taken, in Unix time; null if there is none')),
+    ageMs: Ms('Age of that backup; if there is none, how long the cluster has been without one'),
+  },
+  { description: 'The last backup; null before format 4' },
+)
+export const BackupRecordBody = Exact({
+  clusterId: Type.String({ maxLength: 255, description: 'The cluster that the backup was taken from' }),
+  takenAtMs: Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description: 'Unix time of the backup' }),
+})
+export const BackupRecorded = Type.Object({})
 export const Cluster = Type.Object({
   clusterId: Type.String({ description: 'Unique ID of the cluster' }),
   leader: Nullable(Type.String({ description: 'Member ID of the leader; null if none is known' })),
@@ -210,6 +223,7 @@ export const Cluster = Type.Object({
   waiters: Count('Acquire requests waiting for a lease'),
   version: Type.String({ description: 'Leasehold version of the responding member' }),
   format: Format('Data format in use; it advances once every member supports a newer one'),
+  backup: Nullable(LastBackup),
   engine: Enum(['raft', 'etcd'], 'Where the replicated log is kept: in built-in Raft, or in etcd'),
   etcd: Type.Optional(Etcd),
 })

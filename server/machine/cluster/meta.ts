@@ -26,6 +26,10 @@ interface Meta extends Row {
   holdStartMs: number
   /** The active format. Never decreases. */
   format: number
+  /** Unix time since which backups are recorded, or 0 before BACKUP_RECORD_FORMAT. */
+  backupSinceMs: number
+  /** Unix time at which the newest recorded backup was taken, or 0 if there is none. */
+  backupTakenMs: number
 }
 
 const KEY = 'meta'
@@ -46,6 +50,7 @@ const codec: Codec<Meta> = {
     m.watermarkMs,
     m.holdStartMs,
     ...formatField(m.format),
+    ...(m.backupSinceMs > 0 ? [m.backupSinceMs, m.backupTakenMs] : []),
   ],
   decode: (_key, fields) => ({
     saved: 0,
@@ -62,6 +67,8 @@ const codec: Codec<Meta> = {
     watermarkMs: fields.int(),
     holdStartMs: fields.int(),
     format: fields.format(),
+    backupSinceMs: fields.more ? fields.int() : 0,
+    backupTakenMs: fields.more ? fields.int() : 0,
   }),
 }
 
@@ -82,6 +89,8 @@ export class MetaTable extends Table<Meta> {
     watermarkMs: 0,
     holdStartMs: -1,
     format: FIRST_FORMAT,
+    backupSinceMs: 0,
+    backupTakenMs: 0,
   }
 
   /** The newest format that this version supports. */

@@ -1,6 +1,6 @@
 /** Handles the internal commands, which members propose and clients cannot. */
 import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
-import { checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
+import { BACKUP_RECORD_FORMAT, checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
 import type { Waiter } from '../leases/waiter.js'
 import { DONE, rejected } from '../replies.js'
 import type { State } from '../state.js'
@@ -95,4 +95,5 @@ function raiseFormat(state: State): void {
   if (supported <= meta.format) return
   state.meta.checkSupported(supported)
   meta.format = supported
+  if (supported >= BACKUP_RECORD_FORMAT) meta.backupSinceMs ||= state.wallMs
 }

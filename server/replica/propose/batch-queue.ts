@@ -26,6 +26,8 @@ function estimateBytes(command: ClientCommand): number {
       return bytes + 256 + command.name.length + 3 * command.key.length
     case OP.accessChange:
       return bytes + JSON.stringify(command.change).length
+    case OP.backupRecord:
+      return bytes
     default:
       return bytes + command.name.length
   }

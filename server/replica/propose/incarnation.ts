@@ -3,8 +3,9 @@
  * process lifetime of a member. The registration is repeated until it is seen applied. A nonce identifies the process,
  * so a repeat does not create a second incarnation. No client command may be proposed before registration.
  */
-import { type AdmitRun, encodeCommands, FORMATS, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
+import { type AdmitRun, encodeCommands, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
 import type { Entry, MemberView } from '../../machine/index.js'
+import { withHold } from '../format-hold.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { ReplicaDeps } from '../options.js'
 
@@ -17,9 +18,9 @@ export class Incarnation {
   run: Run | null = null
   #sentMs = Number.NEGATIVE_INFINITY
 
-  constructor({ memberId: member, url = '', peerUrl = '', random }: ReplicaDeps) {
+  constructor({ memberId: member, url = '', peerUrl = '', random, holdFormat }: ReplicaDeps) {
     const nonce = Array.from(random.bytes(NONCE_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join('')
-    this.command = { op: INTERNAL_OP.admitRun, member, nonce, url, peerUrl, formatMax: FORMATS.max }
+    this.command = { op: INTERNAL_OP.admitRun, member, url, peerUrl, ...withHold(nonce, holdFormat) }
     this.body = encodeCommands([this.command])
   }
 

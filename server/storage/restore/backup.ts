@@ -3,19 +3,23 @@
  * altered backup is rejected with the position of the fault.
  */
 
+import type { Key, Value, VolumeBatch } from '../../ports/index.js'
 import { CorruptionError, StorageError } from '../errors.js'
 import { getU32, putU32 } from '../format/bytes.js'
-import { CHUNK, CHUNK_BYTES_MAX, ChunkReader } from '../snapshot/chunks.js'
+import { FIRST_LIVE } from '../format/key-layout.js'
+import { CHUNK_BYTES_MAX } from '../snapshot/chunks.js'
+import type { SnapshotHead } from '../snapshot/header.js'
+import { type BackupTime, StagingArea } from '../snapshot/staging-area.js'
 import type { OutgoingSnapshot } from '../store.js'
 
 const MAGIC = Buffer.from('LHBACKUP')
 const LENGTH_BYTES = 4
 
 /** Encodes a snapshot as a backup. Closes the snapshot when iteration ends or is abandoned. */
-export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<Uint8Array> {
+export async function* backupBytes(snapshot: OutgoingSnapshot, takenAtMs?: number): AsyncGenerator<Uint8Array> {
   try {
     yield MAGIC
-    for await (const chunk of snapshot.chunks()) {
+    for await (const chunk of snapshot.chunks(takenAtMs)) {
       yield lengthPrefix(chunk)
       yield chunk
     }
@@ -30,23 +34,41 @@ function lengthPrefix(chunk: Uint8Array): Uint8Array {
   return bytes
 }
 
-/** Passes a backup through, verifying each chunk first. Throws a StorageError unless it is one complete backup. */
-export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const reader = new ChunkReader()
-  let magic: Uint8Array = MAGIC
-  let complete = false
-  try {
-    for await (const chunk of backupChunks(pieces)) {
-      if (complete) throw new CorruptionError('The backup continues after its end.')
-      const opened = reader.open(chunk)
-      complete = opened.kind === CHUNK.end
-      if (complete) reader.end(opened)
-      yield Buffer.concat([magic, lengthPrefix(chunk), chunk])
-      magic = new Uint8Array(0)
+/** What a complete backup states about itself. */
+export interface BackupSummary extends BackupTime {
+  readonly head: SnapshotHead
+  readonly bytes: number
+}
+
+/** Verifies a backup as it passes through, in constant memory: every checksum, the state digest and the hash chain. */
+export class BackupVerifier {
+  readonly #staging: StagingArea
+  #bytes = 0
+
+  /** `onRow` receives each verified row. */
+  constructor(onRow: (key: Key, value: Value) => void = () => {}) {
+    const batch: VolumeBatch = { put: onRow, del: () => {}, commit: async () => {} }
+    this.#staging = new StagingArea({ batch: () => batch }, FIRST_LIVE)
+  }
+
+  /** Valid once `pass` has ended without an error. */
+  get summary(): BackupSummary {
+    return { head: this.#staging.head!, bytes: this.#bytes, ...this.#staging.time }
+  }
+
+  /** Yields the backup, verifying each chunk first. Throws a StorageError unless it is one complete backup. */
+  async *pass(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const chunk of backupChunks(pieces)) {
+        await this.#staging.add(chunk)
+        const bytes = Buffer.concat([...(this.#bytes === 0 ? [MAGIC] : []), lengthPrefix(chunk), chunk])
+        this.#bytes += bytes.length
+        yield bytes
+      }
+      if (!this.#staging.complete) throw new CorruptionError('The backup is cut off: its end is missing.')
+    } catch (error) {
+      throw error instanceof CorruptionError ? new StorageError('BAD_COPY', error.message, { cause: error }) : error
     }
-    if (!complete) throw new CorruptionError('The backup is cut off: its end is missing.')
-  } catch (error) {
-    throw error instanceof CorruptionError ? new StorageError('BAD_COPY', error.message, { cause: error }) : error
   }
 }
 

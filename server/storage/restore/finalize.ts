@@ -6,6 +6,7 @@
 import {
   type AuditEvent,
   type AuditSeq,
+  BACKUP_RECORD_FORMAT,
   type ClusterMs,
   type Command,
   type Configuration,
@@ -16,6 +17,7 @@ import {
   LIMITS,
   type LogIndex,
   logIndex,
+  OP,
   peerIdOf,
   run,
   type Term,
@@ -143,9 +145,7 @@ async function startNewCluster(
     await flush()
     end = chunk.at(-1) ?? end
   }
-  const tokenFloor = nextTokenFloor(Math.max(machine.position.token, floors.token), options.wallMs)
-  if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The range of fencing tokens is exhausted.')
-  const entry = firstEntry(end, tokenFloor, machine, options, floors)
+  const { entry, tokenFloor } = firstEntry(end, machine, options, floors)
   store.stageHardState({ term: term(Math.max(entry.term, hardState.term)), votedFor: null })
   store.stageEntries([entry])
   store.stageEvents(machine.apply(entry).events)
@@ -162,15 +162,17 @@ async function replay(store: Store, machine: RecoveryMachine): Promise<void> {
   }
 }
 
-function firstEntry(
+/** Builds the first entry of the new cluster, to follow `end`. Throws a StorageError if no fencing tokens are left. */
+export function firstEntry(
   end: Pick<Entry, 'index' | 'term' | 'timeMs'>,
-  tokenFloor: number,
-  { timeMs, format }: RecoveryMachine,
+  { timeMs, format, position }: RecoveryMachine,
   options: NewClusterOptions,
-  floors: Floors,
-): Entry {
+  floors: Floors = NO_FLOORS,
+): { readonly entry: Entry; readonly tokenFloor: number } {
+  const tokenFloor = nextTokenFloor(Math.max(position.token, floors.token), options.wallMs)
+  if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The range of fencing tokens is exhausted.')
   const { memberId } = options.identity
-  return {
+  const entry: Entry = {
     term: term(Math.max(end.term, floors.term) + 1),
     index: logIndex(end.index + 1),
     timeMs: clusterMs(Math.max(end.timeMs, timeMs, floors.timeMs)),
@@ -184,8 +186,12 @@ function firstEntry(
       // and as the only member it would activate that format. The server reports its real maximum when it starts.
       { op: INTERNAL_OP.admitRun, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
       configureSingleVoter(options),
+      ...(format >= BACKUP_RECORD_FORMAT
+        ? [{ op: OP.backupRecord, principal: `member:${memberId}`, takenAtMs: 0 }]
+        : []),
     ],
   }
+  return { entry, tokenFloor }
 }
 
 function configureSingleVoter({ identity, peerAddress }: NewClusterOptions): Command {

@@ -12,7 +12,7 @@ import { FIRST_LIVE } from '../format/key-layout.js'
 import { openEmptyVolume } from '../open/bootstrap.js'
 import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
-import { StagingArea } from '../snapshot/staging-area.js'
+import { type BackupTime, StagingArea } from '../snapshot/staging-area.js'
 import { backupChunks } from './backup.js'
 import {
   type EntryChunks,
@@ -23,7 +23,7 @@ import {
   unfinishedIdentity,
 } from './finalize.js'
 
-export interface RestoreReport extends FinalizeResult {
+export interface RestoreReport extends FinalizeResult, BackupTime {
   /** The header of the snapshot that was restored. */
   readonly head: SnapshotHead
 }
@@ -109,7 +109,7 @@ async function restoreSnapshot(
       for await (const chunk of chunks) await staging.add(chunk)
       if (!staging.complete) throw new CorruptionError('The backup is cut off: its end is missing.')
       const result = await finalizeRestore(disk, volume, staging.superblock, entries, options, floors)
-      return { ...result, head: staging.head! }
+      return { ...result, ...staging.time, head: staging.head! }
     } finally {
       await volume.close()
     }

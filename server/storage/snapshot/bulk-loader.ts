@@ -5,12 +5,12 @@ const BATCH_ROWS = 2_000
 const BATCH_BYTES = 1_048_576
 
 export class BulkLoader {
-  readonly #volume: Volume
+  readonly #volume: Pick<Volume, 'batch'>
   #batch: VolumeBatch
   #rows = 0
   #bytes = 0
 
-  constructor(volume: Volume) {
+  constructor(volume: Pick<Volume, 'batch'>) {
     this.#volume = volume
     this.#batch = volume.batch()
   }

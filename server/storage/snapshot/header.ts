@@ -16,12 +16,16 @@ import {
   type Term,
   term,
 } from '@leasehold/protocol'
+import { CorruptionError } from '../errors.js'
 import { Reader, Writer } from '../format/bytes.js'
 import type { Identity } from '../format/identity.js'
 import { endRecord, readVersion, writeVersion } from '../format/record-version.js'
 import { emptySuperblock, type Superblock } from '../format/superblock.js'
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
 import { SNAPSHOT_VERSION } from './chunks.js'
+
+/** The end of the year 9999. */
+export const DATE_MS_MAX = 253_402_300_799_999
 
 export interface SnapshotHead {
   readonly clusterId: string
@@ -114,4 +118,18 @@ export function decodeHead(payload: Uint8Array): SnapshotHead {
   }
   endRecord(reader, version, SNAPSHOT_VERSION)
   return head
+}
+
+/** Encodes a backup's time. It has its own optional chunk, because older versions reject a longer header. */
+export function encodeTakenAt(takenAtMs: number): Uint8Array {
+  const writer = new Writer(8)
+  writer.u64(takenAtMs)
+  return writer.view(0)
+}
+
+/** Throws a CorruptionError. */
+export function decodeTakenAt(payload: Uint8Array): number {
+  const takenAtMs = new Reader(payload).u64()
+  if (takenAtMs > DATE_MS_MAX) throw new CorruptionError('The backup has an invalid time.')
+  return takenAtMs
 }

@@ -15,7 +15,7 @@ import { readLivePrefix, readSuperblockRow } from '../open/verify-rows.js'
 import { Digest, toDigestTag } from '../state/digest.js'
 import type { OutgoingSnapshot } from '../store.js'
 import { CHUNK, ChunkWriter, PAYLOAD_BYTES_MAX } from './chunks.js'
-import { encodeHead, type SnapshotHead, snapshotHead } from './header.js'
+import { encodeHead, encodeTakenAt, type SnapshotHead, snapshotHead } from './header.js'
 
 const STATE_ROWS = 256
 const SEGMENT_ROWS = 4
@@ -54,11 +54,12 @@ export class SnapshotReader implements OutgoingSnapshot {
   }
 
   /** Yields all chunks. Call it only once. Throws a StorageError if a row is corrupt. */
-  async *chunks(): AsyncGenerator<Uint8Array> {
+  async *chunks(takenAtMs?: number): AsyncGenerator<Uint8Array> {
     const writer = new ChunkWriter()
     const totals = { rows: 0, bytes: 0 }
     try {
       yield writer.seal(CHUNK.head, encodeHead(this.head))
+      if (takenAtMs !== undefined) yield writer.seal(CHUNK.taken, encodeTakenAt(takenAtMs))
       for await (const rows of toPayloads(this.#rows(totals), totals)) yield writer.seal(CHUNK.rows, rows)
       yield writer.end(totals)
     } catch (error) {

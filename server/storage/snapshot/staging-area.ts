@@ -15,7 +15,7 @@ import { encodeBlock, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.j
 import { Digest, toDigestTag } from '../state/digest.js'
 import { BulkLoader } from './bulk-loader.js'
 import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
-import { decodeHead, type SnapshotHead, superblockFromHead } from './header.js'
+import { DATE_MS_MAX, decodeHead, decodeTakenAt, type SnapshotHead, superblockFromHead } from './header.js'
 
 const ROW_HEAD = 6
 const KEY_BYTES_MAX = 4_096
@@ -32,12 +32,22 @@ function rowBytes(bytes: Uint8Array, at: number): number {
   return ROW_HEAD + keyBytes + valueBytes
 }
 
+/** When a backup was taken, in Unix time. */
+export interface BackupTime {
+  /** Null if it comes from a version before 0.3.0. */
+  readonly takenAtMs: number | null
+  /** The time of its last history event, which precedes the backup. Null if it has no history. */
+  readonly lastEventAtMs: number | null
+}
+
 export class StagingArea {
   readonly #live: number
   readonly #loader: BulkLoader
   readonly #reader = new ChunkReader()
   #head: SnapshotHead | null = null
   #complete = false
+  #takenAtMs: number | null = null
+  #lastEventAtMs: number | null = null
   /** A row that spans chunks: first its header, then a buffer of its full size, so that each byte is copied once. */
   #partial: Uint8Array = Buffer.alloc(ROW_HEAD)
   #partialBytes = 0
@@ -50,13 +60,16 @@ export class StagingArea {
   #next: { readonly seq: number; readonly hash: string } | null = null
 
   /** The prefix must be empty. */
-  constructor(volume: Volume, live: number) {
+  constructor(volume: Pick<Volume, 'batch'>, live: number) {
     this.#live = live
     this.#loader = new BulkLoader(volume)
   }
 
   get head(): SnapshotHead | null {
     return this.#head
+  }
+  get time(): BackupTime {
+    return { takenAtMs: this.#takenAtMs, lastEventAtMs: this.#lastEventAtMs }
   }
   /** True when the whole snapshot has been received, verified and made durable. */
   get complete(): boolean {
@@ -78,6 +91,7 @@ export class StagingArea {
     else if (this.#head === null) throw new CorruptionError('The snapshot does not start with a header.')
     else if (kind === CHUNK.rows) await this.#addRows(payload)
     else if (kind === CHUNK.end) await this.#finish(opened)
+    else if (kind === CHUNK.taken) this.#takenAtMs = decodeTakenAt(payload)
     else if (kind < CHUNK.optional) throw new CorruptionError(`The snapshot has a chunk of unknown kind ${kind}.`)
   }
 
@@ -141,6 +155,8 @@ export class StagingArea {
       throw new CorruptionError(`The history's hash chain is broken at event ${head.first}.`)
     }
     this.#next = { seq: head.last + 1, hash: head.hash }
+    const wallMs = segment.events.at(-1)?.wallMs ?? 0
+    this.#lastEventAtMs = wallMs > 0 && wallMs <= DATE_MS_MAX ? wallMs : null
     this.#open.addSegment(segment)
     if (!this.#open.full) return
     const block = this.#open.close()

@@ -50,7 +50,7 @@ t.test('backup can be piped into restore', async (t) => {
   })
   t.equal(status, 0, stderr)
   t.match(stdout, /The server can be started\.\n$/)
-  t.match(stderr, /^\d+ bytes\n$/, 'the report goes to stderr')
+  t.match(stderr, /^\d+ bytes\ncluster \w+, taken \S+ \(.+ ago\)\n$/, 'the report goes to stderr')
 })
 
 t.test('restore rejects an incomplete backup and a non-empty directory', async (t) => {

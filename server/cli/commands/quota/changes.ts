@@ -96,7 +96,8 @@ async function supportedConditionHeaders(
   })
   // A cluster that has roles also supports conditions.
   if (status !== 403 && (body.format ?? FIRST_FORMAT) < CONDITION_FORMAT) {
-    const why = 'some member runs a version that does not support it: finish the upgrade. Nothing was changed'
+    const why =
+      'some member runs a version that does not support it, or has --hold-format: finish the upgrade. Nothing was changed'
     throw new CliError(EXIT.unavailable, `--if-version: ${why}`)
   }
   return conditionHeaders(version)

@@ -1,0 +1,29 @@
+/**
+ * `serve --hold-format`: a member registers as if it supported only the held format, so the active format cannot rise
+ * above it. It marks the nonce of its registration, which older versions store without interpreting it. Every member can
+ * therefore name the holders, even those that are down, and nothing is written that the older version cannot read.
+ */
+import { ERRORS, FORMATS } from '@leasehold/protocol'
+import type { MemberView } from '../machine/index.js'
+import type { AppliedState } from './state-machine.js'
+
+const HOLD_MARK = '.hold'
+
+/** The fields of a registration that depend on the hold. */
+export function withHold(nonce: string, holdFormat: number | undefined): Pick<MemberView, 'nonce' | 'formatMax'> {
+  if (holdFormat === undefined) return { nonce, formatMax: FORMATS.max }
+  return { nonce: nonce + HOLD_MARK, formatMax: Math.min(holdFormat, FORMATS.max) }
+}
+
+/** Whether the member's `formatMax` comes from `--hold-format`. */
+export const holdsFormat = ({ nonce }: MemberView): boolean => nonce.endsWith(HOLD_MARK)
+
+/** The detail of UPGRADE_PENDING for a request that needs the format `needed`. */
+export function upgradePendingDetail({ format, members }: AppliedState, needed: number): string {
+  const holders = members.filter((member) => holdsFormat(member) && member.formatMax < needed).map(({ id }) => id)
+  if (holders.length === 0) return `${ERRORS.UPGRADE_PENDING.title}. ${ERRORS.UPGRADE_PENDING.help}`
+  return (
+    `this request needs format ${needed}, but --hold-format on ${holders.join(', ')} holds the cluster at format ` +
+    `${format}; nothing was executed. Restart without that flag to finish the upgrade, which rules out a rollback`
+  )
+}
