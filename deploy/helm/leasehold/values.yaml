@@ -69,6 +69,9 @@ etcd:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false
 
+# Whether empty volumes may start a new cluster: auto or never. The default is auto for an install and never for an
+# upgrade. Every `helm template` is an install, also in Argo CD: set never once the cluster runs.
+bootstrap: ""
 # With raft, replace a member that returns with an empty volume.
 autoReplace: true
 # Keep the data format at this version after an upgrade, so that a rollback stays possible.

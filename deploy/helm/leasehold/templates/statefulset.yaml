@@ -1,5 +1,4 @@
 {{- $name := include "leasehold.name" . -}}
-{{- $domain := printf "%s.%s" (include "leasehold.peerDomain" .) .Values.clusterDomain -}}
 {{- $scheme := include "leasehold.scheme" . -}}
 {{- $volumes := include "leasehold.settingVolumes" . -}}
 apiVersion: apps/v1
@@ -40,16 +39,11 @@ spec:
             - --peer-listen=0.0.0.0:7421
             {{- end }}
             {{- if eq .Values.mode "etcd" }}
-            - --peer-advertise=$(POD_NAME).{{ $domain }}:7421
-            {{- end }}
-            {{- if eq .Values.mode "raft" }}
-            {{- $members := list }}
-            {{- range until (include "leasehold.replicas" . | int) }}
-            {{- $members = append $members (printf "%s-%d=%s-%d.%s:7421" $name . $name . $domain) }}
-            {{- end }}
-            - --cluster={{ join "," $members }}
+            - --peer-advertise=$(POD_NAME).{{ include "leasehold.peerDomain" . }}.{{ .Values.clusterDomain }}:7421
             {{- end }}
             {{- include "leasehold.settingArgs" . | nindent 12 }}
+          envFrom:
+            - configMapRef: { name: {{ $name }}-membership }
           env:
             - name: POD_NAME
               valueFrom:
@@ -76,6 +70,12 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
+          {{- if ne .Values.mode "single" }}
+          {{- /* Keeps serving until every node has stopped sending new connections here. */}}
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "3"] }
+          {{- end }}
           resources:
             {{- include "leasehold.resources" . | nindent 12 }}
           volumeMounts:
