@@ -16,9 +16,9 @@ export function lastBackup({ replica, clock }: Context): { takenAtMs: number | n
 }
 
 export function backupRoute(app: App, context: Context): void {
+  recordRoute(app, context)
   const { backup } = context
   if (backup === undefined) return
-  recordRoute(app, context)
   let streaming = false
   app.get(
     '/v1/cluster/backup',

@@ -3,7 +3,6 @@
  * content: the same verification, loading the state into a machine, and applying the new cluster's first entry. The
  * history is verified and discarded, so only the state has to fit in memory.
  */
-import { isUtf8 } from 'node:buffer'
 import { CorruptionError, StorageError } from '../errors.js'
 import { FIRST_LIVE, KIND } from '../format/key-layout.js'
 import { verifyRow } from '../format/rows.js'
@@ -26,7 +25,9 @@ export async function verifyBackup(
   const state = new StateTables(machine.tables, FIRST_LIVE)
   const verifier = new BackupVerifier((key, value) => {
     if (key[1] !== KIND.state) return
-    if (!isUtf8(key)) throw new CorruptionError('The backup has a state row with an invalid key.')
+    // A restore reads keys back through UTF-8, which alters an invalid one.
+    if (!Buffer.from(Buffer.from(key).toString()).equals(key))
+      throw new CorruptionError('The backup has a state row with an invalid key.')
     state.loadOne(key, value, toDigestTag(verifyRow(key, value, 'A state row')))
   })
   for await (const _bytes of verifier.pass(backup));

@@ -31,7 +31,7 @@ export function expiredBackups(names: readonly string[], written: string, keep: 
       const [, , cluster, index] = BACKUP_NAME.exec(name) ?? []
       return cluster === ownCluster ? [{ name, index: Number(index) }] : []
     })
-    .sort((a, b) => a.index - b.index || (a.name < b.name ? -1 : 1))
+    .sort((a, b) => a.index - b.index || (a.name > b.name ? 1 : -1))
     .map(({ name }) => name)
   return ordered.slice(0, Math.max(0, Math.min(ordered.length - keep, ordered.indexOf(written))))
 }
