@@ -4,10 +4,10 @@
  * an ES module.
  */
 import { spawnSync } from 'node:child_process'
-import { cpSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join, relative } from 'node:path'
-import { entriesOf, gather, pathTo, ROOT, typesOf, write } from './gather.mjs'
+import { entriesOf, gather, indentWithTabs, pathTo, ROOT, typesOf, write } from './gather.mjs'
 
 const CLIENT = { client: '.', protocol: 'protocol', server: 'server' }
 const SERVER = { server: '.', client: 'client', protocol: 'protocol' }
@@ -65,6 +65,8 @@ function toCommonJs(from, into) {
     .replace('package.json', 'bin/tsc')
   const { status } = spawnSync(process.execPath, [tsc, '-p', from], { stdio: 'inherit' })
   if (status !== 0) throw new Error(`tsc exited with status ${status}`)
+  for (const path of readdirSync(into, { recursive: true }).filter((path) => path.endsWith('.js')))
+    writeFileSync(join(into, path), indentWithTabs(readFileSync(join(into, path), 'utf8')))
 }
 
 /** Assembles the `dist` folder of a workspace's tarball. */

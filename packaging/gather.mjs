@@ -5,11 +5,10 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
+import { isComment, reachable, SPECIFIER } from './reachable.mjs'
 
 export const ROOT = join(import.meta.dirname, '..')
 const SIBLING = /^@leasehold\/(\w+)(\/\w+)?$/
-/** Matches module specifiers: `from '…'`, `import '…'`, `import('…')`, and `new URL('…')` for child processes. */
-const SPECIFIER = /(\bfrom |\bimport |\bimport\(|\bnew URL\()(['"])([^'"\n]+)\2/g
 
 /** Matches comments on their own lines. */
 const COMMENTS = /^[ \t]*(?:\/\*\*[\s\S]*?\*\/[ \t]*|\/\/ .*)\n/gm
@@ -24,7 +23,7 @@ export function entriesOf(name) {
 }
 
 /**
- * Copies `files` (modules or declarations) and everything they import into `into`. `places` maps each workspace to its
+ * Copies `files` (modules or declarations) and everything they use into `into`. `places` maps each workspace to its
  * subfolder there, such as `{ client: '.', protocol: 'protocol' }`.
  */
 export function gather(into, files, places) {
@@ -32,23 +31,32 @@ export function gather(into, files, places) {
     const [name, , ...rest] = relative(ROOT, file).split(sep)
     return join(into, places[name], ...rest)
   }
-  // Iterating over a Set also visits the items added during the iteration.
-  const reached = new Set(files)
-  for (const file of reached) {
-    const source = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
+  const resolve = (name, from) => {
+    const module = moduleOf(name, from)
+    return module !== null && from.endsWith('.d.ts') ? typesOf(module) : module
+  }
+  const isOwn = (file) => places[workspaceOf(file)] === '.'
+  for (const [file, compiled] of reachable(files, resolve, isOwn)) {
+    const source = compiled.replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
     // Declarations keep their comments for editors, except those of a server that is only embedded for `testing`.
-    const isEmbeddedServer = places.server !== '.' && file.startsWith(join(ROOT, 'server', sep))
+    const isEmbeddedServer = workspaceOf(file) === 'server' && !isOwn(file)
     const text = file.endsWith('.d.ts') && !isEmbeddedServer ? source : source.replace(COMMENTS, '')
     const rewritten = text.replace(SPECIFIER, (found, before, quote, name, at) => {
       // Examples in comments keep the package names that users write.
-      const module = isComment(text, at) ? null : moduleOf(name, file)
-      if (module === null) return found
-      reached.add(file.endsWith('.d.ts') ? typesOf(module) : module)
-      return `${before}${quote}${pathTo(placeOf(module), placeOf(file))}${quote}`
+      const module = isComment(text.slice(text.lastIndexOf('\n', at) + 1, at)) ? null : moduleOf(name, file)
+      return module === null ? found : `${before}${quote}${pathTo(placeOf(module), placeOf(file))}${quote}`
     })
-    write(placeOf(file), rewritten)
+    write(placeOf(file), indentWithTabs(rewritten))
   }
 }
+
+/** Replaces the compiler's four-space indents, which compress worse, unless a template literal may span lines. */
+export function indentWithTabs(code) {
+  if (code.split('\n').some((line) => !isComment(line) && line.split('`').length % 2 === 0)) return code
+  return code.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4))
+}
+
+const workspaceOf = (file) => relative(ROOT, file).split(sep)[0]
 
 /** Resolves the specifier `name` in the file `from` to a compiled module. Returns null for a third-party package. */
 function moduleOf(name, from) {
@@ -58,8 +66,6 @@ function moduleOf(name, from) {
   const target = readJson(sibling, 'package.json').exports[`.${entry}`]
   return join(ROOT, sibling, target.default ?? target)
 }
-
-const isComment = (text, at) => /^\s*(?:\*|\/)/.test(text.slice(text.lastIndexOf('\n', at) + 1, at))
 
 /** The relative specifier with which `from` imports `module`. */
 export function pathTo(module, from) {

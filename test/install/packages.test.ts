@@ -108,7 +108,7 @@ t.test('tarballs contain only compiled code, manifests, the README and the licen
     const paths = files.map(({ path }) => path)
     return { size, others: paths.filter((path) => !/^dist\/[\w/.-]+\.(c?js|d\.ts)$/.test(path)).sort() }
   })
-  t.ok(small!.size < 700_000, `${small!.size} bytes`)
+  t.ok(small!.size < 600_000, `${small!.size} bytes`)
   t.same(small!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])
   t.same(large!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])
 })
