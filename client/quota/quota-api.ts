@@ -25,7 +25,8 @@ import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS } from './internals.js'
 import { adjustKey, newAdjustmentId, sendTake } from './key-requests.js'
-import { Quota, type QuotaDeps } from './quota.js'
+import { Quota } from './quota.js'
+import type { QuotaDeps } from './quota-state.js'
 import type {
   Admission,
   AdmitOptions,
