@@ -19,7 +19,7 @@ import type { AdjustmentResult } from './keyed/messages.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import type { Suspension } from './suspensions.js'
 
-/** Where the reply to a request goes. */
+/** The recipient of a reply, and the request attempt that it answers. */
 export interface ReplyTarget {
   readonly to: Recipient
   readonly id: number

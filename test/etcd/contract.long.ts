@@ -23,7 +23,7 @@ import { etcdEngine, FREQUENT_SNAPSHOTS } from './support/engines.js'
 const skip = etcdMissing()
 const TRANSACTIONS = 400
 
-/** Virtual time stands still while a transaction is in flight, so a slow machine causes no timeouts. */
+/** Virtual time is paused while a transaction is in flight, so a slow machine causes no timeouts. */
 class RealEtcdCluster extends Cluster {
   readonly cutOff: Set<Member>
 

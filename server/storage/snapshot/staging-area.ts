@@ -56,7 +56,7 @@ export class StagingArea {
   #lastKey: Uint8Array = new Uint8Array(0)
   readonly #digest = new Digest()
   readonly #open = new OpenBlock()
-  /** Where the next history segment must continue. Null before the first. */
+  /** The sequence number and previous hash that the next history segment must have. Null before the first. */
   #next: { readonly seq: number; readonly hash: string } | null = null
 
   /** The prefix must be empty. */
