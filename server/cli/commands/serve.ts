@@ -14,6 +14,7 @@ import { CliError, command, EXIT, type Io, type Settings } from '../framework/co
 import { parseDuration } from '../framework/value-parsers.js'
 import { deprioritizeCompaction } from '../process/compaction-priority.js'
 import { tuneHeapGrowth } from '../process/heap-growth.js'
+import { reportToParent } from '../process/parent-channel.js'
 import { notifyWhenReady } from '../process/systemd.js'
 import { version } from '../version.js'
 
@@ -164,7 +165,7 @@ export const serve = command({
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
     tuneHeapGrowth()
     telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid })
-    process.send?.({ serving: server.url })
+    void reportToParent(server)
     return new Promise<never>(() => undefined)
   },
 })

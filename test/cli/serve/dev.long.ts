@@ -26,6 +26,7 @@ t.test('dev runs a cluster of three, does not restart a dead member, and stops a
   await dev.waitForOutput('all members serve')
   t.match(dev.out(), /^n1 \| .* info {2}serving {2}url=http/m, 'each log line begins with its member')
   t.match(dev.out(), /^n3 \| /m)
+  t.notMatch(dev.out(), /NO_QUORUM/, 'dev does not probe members during the first election')
   const [, pid] = /n2 serves, as process (\d+)/.exec(dev.err())!
   process.kill(Number(pid), 'SIGKILL')
   const [, again] = await dev.waitForOutput(/n2 ended by SIGKILL\n.*start it again with: leasehold (serve .*)\n/)

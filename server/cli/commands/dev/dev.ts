@@ -30,6 +30,8 @@ const PORT_MAX = 65_535
 const STOP_MS_MAX = 6_000
 /** Timeout and interval of the readiness poll. */
 const READY_MS = { timeout: 1_000, interval: 50 } as const
+/** How long members may take to become ready before the poll starts anyway. */
+const ELECTION_GRACE_MS = 10_000
 const COLORS = ['cyan', 'yellow', 'magenta', 'green', 'blue'] as const
 
 export const dev = command({
@@ -172,8 +174,13 @@ class DevCluster {
     if (this.#serving.size === this.#plan.length) void this.#announceWhenReady()
   }
 
-  /** Members listen before a leader is elected, and reject requests until then. */
+  /**
+   * Members listen before a leader is elected, and log a warning for each probe that fails until then. So the poll starts
+   * once they report that they are ready, or after a grace period, when those warnings show a real problem.
+   */
   async #announceWhenReady(): Promise<void> {
+    const reported = Promise.all(this.#members.map(({ ready }) => ready))
+    await Promise.race([reported, sleep(ELECTION_GRACE_MS, undefined, { ref: false })])
     const { signal } = this.#shutdown
     const tls = { ca: this.#secrets?.ca }
     for (const { url } of this.#plan) {

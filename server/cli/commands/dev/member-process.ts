@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
+import type { MemberMessage } from '../../process/parent-channel.js'
 import { prettyLogLine } from '../../process/pretty-log.js'
 import type { PlannedMember } from './plan.js'
 
@@ -18,6 +19,8 @@ export class MemberProcess {
   readonly #child: ChildProcess
   /** Resolves once the process has exited and all of its output has been forwarded. */
   readonly done: Promise<void>
+  /** Resolves once the member has first been ready to serve clients. */
+  readonly ready: Promise<void>
 
   /** `program` is the executable and the arguments that precede the `leasehold` command. */
   constructor(plan: PlannedMember, program: readonly [string, ...string[]], listener: MemberListener) {
@@ -30,7 +33,11 @@ export class MemberProcess {
       env: environment(),
     })
     // The log has a `serving` event too, but not at every log level.
-    this.#child.once('message', () => listener.onServing(plan, this.#child.pid!))
+    this.ready = new Promise((resolve) =>
+      this.#child.on('message', (message: MemberMessage) =>
+        'serving' in message ? listener.onServing(plan, this.#child.pid!) : resolve(),
+      ),
+    )
     this.done = this.#watch()
   }
 
