@@ -85,6 +85,28 @@ export function holdersOf(view: LeaseView): { readonly holders: readonly HolderV
   return { holders: [[holder, token, slot, slots, ttlMs, remainingMs, state, meta], ...others], holderCount }
 }
 
+/** A view with named fields, as the library and the HTTP API both return it. */
+export function leaseInfoOf(view: LeaseView) {
+  const [name, holder, token, ttlMs, remainingMs, state, waiters, meta] = view
+  const { holders, holderCount } = holdersOf(view)
+  return {
+    name,
+    holder,
+    token,
+    ttlMs,
+    remainingMs,
+    state,
+    waiters,
+    meta,
+    holders: holders.map(holderInfoOf),
+    holderCount,
+  }
+}
+
+function holderInfoOf([holder, token, slot, slots, ttlMs, remainingMs, state, meta]: HolderView) {
+  return { holder, token, slot, slots, ttlMs, remainingMs, state, meta }
+}
+
 /** get, code OK. */
 export type GetFields = readonly [lease: LeaseView]
 /** list, code OK. `next` is the last name on the page, or null on the last page. */

@@ -10,11 +10,9 @@ import {
   checkToken,
   durationMs,
   type GetFields,
-  type HolderView,
-  holdersOf,
-  type LeaseView,
   LIMITS,
   type ListFields,
+  leaseInfoOf,
   OP,
 } from '@leasehold/protocol/core'
 import { abortedError, checked, LeaseholdError } from '../errors.js'
@@ -25,7 +23,7 @@ import { expectOk, okOrNull, type RequestOptions, sendRequest } from '../rpc/req
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
-import type { GetOptions, HolderInfo, LeaseInfo, LeasePage, ListOptions } from '../types.js'
+import type { GetOptions, LeaseInfo, LeasePage, ListOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 
 const GET_OPTIONS: KnownOptions<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, maxStale: true, token: true }
@@ -49,27 +47,6 @@ interface Entry {
   readonly lease: LeaseInfo | null
   /** Taken before the read was sent. */
   readonly mark: Mark
-}
-
-function leaseInfo(view: LeaseView): LeaseInfo {
-  const [name, holder, token, ttlMs, remainingMs, state, waiters, meta] = view
-  const { holders, holderCount } = holdersOf(view)
-  return {
-    name,
-    holder,
-    token,
-    ttlMs,
-    remainingMs,
-    state,
-    waiters,
-    meta,
-    holders: holders.map(holderInfo),
-    holderCount,
-  }
-}
-
-function holderInfo([holder, token, slot, slots, ttlMs, remainingMs, state, meta]: HolderView): HolderInfo {
-  return { holder, token, slot, slots, ttlMs, remainingMs, state, meta }
 }
 
 export class LeaseReader {
@@ -123,7 +100,7 @@ export class LeaseReader {
       const after = options.after === undefined ? null : checkName(options.after, 'after')
       return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]
     })
-    const read = expectOk(([leases, next]: ListFields) => ({ leases: leases.map(leaseInfo), next }))
+    const read = expectOk(([leases, next]: ListFields) => ({ leases: leases.map(leaseInfoOf), next }))
     return sendRequest(this.#deps, { op: OP.list, body: () => query, read }, callOptions)
   }
 
@@ -135,7 +112,7 @@ export class LeaseReader {
 
   async #read(fields: readonly unknown[], options: RequestOptions): Promise<Entry> {
     const mark = this.#deps.timeline.mark()
-    const read = okOrNull('LEASE_NOT_FOUND', ([view]: GetFields) => leaseInfo(view))
+    const read = okOrNull('LEASE_NOT_FOUND', ([view]: GetFields) => leaseInfoOf(view))
     const lease = await sendRequest(this.#deps, { op: OP.get, body: () => fields, read }, options)
     return { lease, mark }
   }

@@ -3,6 +3,7 @@ import {
   classOf,
   fencingToken,
   holdersOf,
+  leaseInfoOf,
   OP,
   type Op,
   parseCommand,
@@ -126,6 +127,9 @@ t.test('holdersOf reads a view without slots as one exclusive holder', async (t)
     holders: [['h', 7, 2, 5, 100, 50, 'held', null], next],
     holderCount: 4,
   })
+  const holder = { holder: 'h', token: 7, ttlMs: 100, remainingMs: 50, state: 'held', meta: null }
+  const holders = [{ ...holder, slot: 0, slots: 1 }]
+  t.strictSame(leaseInfoOf(view), { name: 'n', ...holder, waiters: 0, holders, holderCount: 1 })
 })
 
 t.test('meta over 1 KiB is too large', async (t) => {

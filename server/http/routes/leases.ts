@@ -1,16 +1,6 @@
 /** Lease routes: acquire, cancel, renew, release, transfer, revoke, get and list. */
 
-import {
-  checkMeta,
-  checkName,
-  fencingToken,
-  type HolderView,
-  holdersOf,
-  type LeaseView,
-  LIMITS,
-  OP,
-  ProtocolError,
-} from '@leasehold/protocol'
+import { checkMeta, checkName, fencingToken, LIMITS, leaseInfoOf, OP, ProtocolError } from '@leasehold/protocol'
 import { listLeases, notHeldDetail, readLease } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
@@ -219,29 +209,8 @@ function readRoutes(app: App, context: Context): void {
       const { token } = request.query
       const lease = await readState(context, request, () => readLease(context.replica.state, name, token))
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', notHeldDetail(name, token))
-      return sendOk(request, reply, leaseBody(lease))
+      return sendOk(request, reply, leaseInfoOf(lease))
     },
   )
-  listRoute(app, context, { name: 'leases', op: OP.list, rowSchema: Lease, list: listLeases, toBody: leaseBody })
-}
-
-function leaseBody(view: LeaseView): object {
-  const [name, holder, token, ttlMs, remainingMs, state, waiters, meta] = view
-  const { holders, holderCount } = holdersOf(view)
-  return {
-    name,
-    holder,
-    token,
-    ttlMs,
-    remainingMs,
-    state,
-    waiters,
-    meta,
-    holders: holders.map(holderBody),
-    holderCount,
-  }
-}
-
-function holderBody([holder, token, slot, slots, ttlMs, remainingMs, state, meta]: HolderView): object {
-  return { holder, token, slot, slots, ttlMs, remainingMs, state, meta }
+  listRoute(app, context, { name: 'leases', op: OP.list, rowSchema: Lease, list: listLeases, toBody: leaseInfoOf })
 }

@@ -203,19 +203,7 @@ function writeRoutes(app: App, context: Context): void {
         ]),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const tenant = checkTenant(request.params.tenant)
-      const { principal } = request.span
-      const command = {
-        op: OP.shardAssign,
-        principal,
-        name,
-        tenant,
-        request: parseRequestToken(context, request),
-      } as const
-      return submitCommand(context, request, reply, command)
-    },
+    (request, reply) => submitCommand(context, request, reply, shardCommand(context, request, OP.shardAssign)),
   )
   app.delete(
     '/v1/pools/:name/shards/:tenant',
@@ -229,18 +217,16 @@ function writeRoutes(app: App, context: Context): void {
         response: responses({ 200: ShardFreed }, ['POOL_NOT_FOUND', ...POOL_WRITE_ERRORS]),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const tenant = checkTenant(request.params.tenant)
-      const { principal } = request.span
-      const command = {
-        op: OP.shardFree,
-        principal,
-        name,
-        tenant,
-        request: parseRequestToken(context, request),
-      } as const
-      return submitCommand(context, request, reply, command)
-    },
+    (request, reply) => submitCommand(context, request, reply, shardCommand(context, request, OP.shardFree)),
   )
+}
+
+function shardCommand<Op extends typeof OP.shardAssign | typeof OP.shardFree>(
+  context: Context,
+  request: FastifyRequest<{ Params: { name: string; tenant: string } }>,
+  op: Op,
+) {
+  const name = checkName(request.params.name, 'name')
+  const tenant = checkTenant(request.params.tenant)
+  return { op, principal: request.span.principal, name, tenant, request: parseRequestToken(context, request) }
 }

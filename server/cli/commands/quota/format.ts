@@ -1,5 +1,5 @@
 /** Response types of the quota routes, and their text formatting. */
-import type { Bandwidth } from '@leasehold/protocol'
+import type { Bandwidth, QuotaSpec } from '@leasehold/protocol'
 import { formatDuration, keyText } from '../../io/output.js'
 
 export function quotaPath(name: string, action = ''): string {
@@ -7,19 +7,9 @@ export function quotaPath(name: string, action = ''): string {
 }
 
 /** `available` and `outstanding` are absent from the response to a change. */
-export interface QuotaBody {
+export interface QuotaBody extends Omit<QuotaSpec, 'plans'> {
   readonly name: string
   readonly version: number
-  readonly bandwidths: readonly Bandwidth[]
-  readonly parent: string | null
-  readonly weight: number
-  readonly guaranteedPercent: number
-  readonly borrow: boolean
-  readonly initial: number | null
-  readonly perKey: boolean
-  readonly shadow: boolean
-  readonly whenUnavailable: string
-  readonly keys: readonly (readonly [key: string, quota: string])[]
   /** Absent in responses from older versions. */
   readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly Bandwidth[] }>>
   readonly available?: number
