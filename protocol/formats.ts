@@ -61,5 +61,8 @@ export const QUOTA_CONTROL_FORMAT = 4
 /** Records when the last backup was taken. */
 export const BACKUP_RECORD_FORMAT = 4
 
+/** Adds API keys that expire. */
+export const KEY_EXPIRY_FORMAT = 4
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

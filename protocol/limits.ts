@@ -106,6 +106,11 @@ export const LIMITS = {
   rolePrincipalsMax: 200,
   /** Roles that can be assigned while creating a key. */
   keyRolesMax: 16,
+  /** The lifetime of an API key that expires. */
+  keyTtlMsMin: 1_000,
+  keyTtlMsMax: 3_650 * 86_400_000,
+  /** How long an expired API key stays listed, and is reported as expired instead of unknown. */
+  expiredKeyRetentionMs: 7 * 86_400_000,
 
   // time
   /** Expirations per entry. Small enough that a mass expiry delays a renewal by only a few milliseconds. */

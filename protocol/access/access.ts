@@ -5,7 +5,7 @@
 
 import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
-import { checkText } from '../validate/checks.js'
+import { checkInteger, checkText } from '../validate/checks.js'
 import { checkName, checkPrefix } from '../validate/names.js'
 import { isOwnKey } from './credentials.js'
 
@@ -53,9 +53,20 @@ export interface AccessKey {
   readonly hash: string
   readonly principal: string
   readonly createdBy: string
-  /** The leader's wall clock at creation. Informational only. */
+  /** The leader's wall clock at creation. */
   readonly createdMs: number
+  /** In Unix time, because cluster time stops during an outage and is rewound by a restore. Absent: never. */
+  readonly expiresMs?: number
+  /** An applied entry's wall clock has reached `expiresMs`. Never cleared, even if a clock is set back. */
+  readonly expired?: true
 }
+
+/** Whether the key has expired, either in the replicated state or by the given wall clock. */
+export const hasKeyExpired = ({ expired, expiresMs = Number.POSITIVE_INFINITY }: AccessKey, wallMs: number): boolean =>
+  expired === true || wallMs >= expiresMs
+
+export const checkKeyTtlMs = (value: unknown, field: string): number =>
+  checkInteger(value, field, LIMITS.keyTtlMsMin, LIMITS.keyTtlMsMax)
 
 /** Name of the role with every permission, and of the first key's principal. */
 export const ADMIN = 'admin'

@@ -1,7 +1,7 @@
 /**
  * Commands that change API keys and roles, and their log encoding. All are idempotent, so none has a request token.
  *
- *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, ...roles]
+ *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, ttlMs?, ...roles]
  *   [34, principal, 'keyRevoke', id]                 [34, principal, 'roleDelete', name]
  *   [34, principal, 'roleSet', name, space-separated principals or null, ...(prefix, verb bits) or null]
  */
@@ -10,13 +10,20 @@ import { OP } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkCount, checkInteger, checkText } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
-import { type Rule, VERBS } from './access.js'
+import { checkKeyTtlMs, type Rule, VERBS } from './access.js'
 
 export type AccessChange =
   /** Gives `admin` this key and all permissions: `init` only while authentication is disabled, `rescue` at any time. */
   | { readonly kind: 'init' | 'rescue'; readonly hash: string }
   /** `roles` are added to the owner's existing roles. */
-  | { readonly kind: 'keyCreate'; readonly hash: string; readonly owner: string; readonly roles: readonly string[] }
+  | {
+      readonly kind: 'keyCreate'
+      readonly hash: string
+      readonly owner: string
+      readonly roles: readonly string[]
+      /** Format 4. If omitted, the key never expires. */
+      readonly ttlMs?: number
+    }
   | { readonly kind: 'keyRevoke'; readonly id: string }
   | {
       readonly kind: 'roleSet'
@@ -41,7 +48,13 @@ export function accessFields({ op, principal, change }: AccessCommand): readonly
     case 'rescue':
       return [...head, change.hash]
     case 'keyCreate':
-      return [...head, change.hash, change.owner, ...change.roles]
+      return [
+        ...head,
+        change.hash,
+        change.owner,
+        ...(change.ttlMs === undefined ? [] : [change.ttlMs]),
+        ...change.roles,
+      ]
     case 'keyRevoke':
       return [...head, change.id]
     case 'roleSet':
@@ -65,8 +78,10 @@ function decodeChange(f: readonly unknown[]): AccessChange {
   const kind = f[2]
   const target = checkText(f[3], 'key or role')
   if (kind === 'keyCreate') {
-    const roles = f.slice(5).map((role) => checkText(role, 'role'))
-    return { kind, hash: target, owner: checkText(f[4], 'owner'), roles }
+    const expires = typeof f[5] === 'number'
+    const roles = f.slice(expires ? 6 : 5).map((role) => checkText(role, 'role'))
+    const owner = checkText(f[4], 'owner')
+    return { kind, hash: target, owner, roles, ...(expires && { ttlMs: checkKeyTtlMs(f[5], 'ttlMs') }) }
   }
   if (kind === 'roleSet') {
     const principals = f[4] === null ? null : principalsOf(checkText(f[4], 'principals'))

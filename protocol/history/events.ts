@@ -77,7 +77,7 @@ export interface AuditEvent {
   readonly holder: string
   /** The fencing token of the lease or worker. For a quota or pool, the version of its spec. */
   readonly token: FencingToken
-  /** If a grant ended, the reason reported to its holder. Otherwise null. */
+  /** If a grant ended, the reason reported to its holder; `expired` if an API key expired. Otherwise null. */
   readonly reason: LossReason | null
   readonly cause: AuditCause
   /** The principal that requested the change. For an automatic change such as expiry, the owner of the grant. */

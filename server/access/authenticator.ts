@@ -17,7 +17,7 @@ import type { TlsPeer } from '../tls/index.js'
 import { AuthFailureLog } from './auth-failure-log.js'
 import type { VerifiedToken } from './issuer.js'
 import type { Issuers } from './issuers.js'
-import { findKey } from './keys.js'
+import { findKey, keyExpiryReason } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 import { principalOfCertificate, unauthenticated } from './principals.js'
 
@@ -129,14 +129,16 @@ export class Authenticator {
     // The key may just have been created through another member.
     await replica.readBarrier()
     const context = this.#byKey(credential)
-    if (context === null) throw unauthenticated('unknown key: it is wrong or was revoked')
+    if (context === null) throw unauthenticated('unknown key: it is wrong, was revoked, or expired long ago')
     return context
   }
 
   #byKey(credential: string): AuthContext | null {
-    const { replica } = this.#options
+    const { replica, clock } = this.#options
     const key = findKey(replica.state.access, credential)
-    return key === null ? null : new AuthContext(replica, key.principal, { by: 'key', key: key.id })
+    if (key === null) return null
+    const invalidReason = () => keyExpiryReason(replica.state.access.key(key.id), clock.wallMs())
+    return new AuthContext(replica, key.principal, { by: 'key', key: key.id, invalidReason })
   }
 
   #byToken({ principal, invalidReason }: VerifiedToken): AuthContext {

@@ -10,7 +10,7 @@ export interface Authentication {
   readonly by: 'key' | 'certificate' | 'token'
   /** The id of the API key, if one was used. */
   readonly key?: string
-  /** For a certificate or JWT: returns why it is no longer valid, or null while it is. */
+  /** Returns why the credential is no longer valid, such as its expiry, or null while it is. */
   readonly invalidReason?: () => string | null
 }
 

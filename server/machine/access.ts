@@ -6,6 +6,7 @@
 import {
   type AccessKey,
   hasRole,
+  LIMITS,
   principalsOf,
   Rights,
   type Role,
@@ -27,10 +28,24 @@ const toRow = <T>(value: T): ValueRow<T> => ({ saved: 0, change: -1, value })
 const keyCodec: Codec<ValueRow<AccessKey>> = {
   name: 'accesskeys',
   keyOf: ({ value }) => value.id,
-  bytesOf: ({ value }) => ROW_BYTES.accessKey + textBytes(value.principal) + textBytes(value.createdBy),
-  encode: ({ value }) => [value.hash, value.principal, value.createdBy, value.createdMs],
-  decode: (id, f) => toRow({ id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }),
+  bytesOf: ({ value: { principal, createdBy, expiresMs } }) =>
+    ROW_BYTES.accessKey +
+    (expiresMs === undefined ? 0 : ROW_BYTES.keyExpiry) +
+    textBytes(principal) +
+    textBytes(createdBy),
+  encode: ({ value: { hash, principal, createdBy, createdMs, expiresMs, expired } }) => [
+    ...[hash, principal, createdBy, createdMs],
+    ...(expiresMs === undefined ? [] : [expiresMs, expired ? 1 : 0]),
+  ],
+  decode(id, f) {
+    const key = { id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }
+    return toRow(f.more ? { ...key, expiresMs: f.int(), ...(f.int() !== 0 && { expired: true }) } : key)
+  },
 }
+
+/** The Unix time at which the sweep marks the key as expired or, if it is marked, deletes it. */
+export const keyDueMs = ({ expiresMs = Number.POSITIVE_INFINITY, expired }: AccessKey): number =>
+  expiresMs + (expired ? LIMITS.expiredKeyRetentionMs : 0)
 
 const roleCodec: Codec<ValueRow<Role>> = {
   name: 'roles',
@@ -42,7 +57,10 @@ const roleCodec: Codec<ValueRow<Role>> = {
 }
 
 /** The read-only part of `Access`. */
-export type AccessView = Pick<Access, 'enabled' | 'version' | 'key' | 'keys' | 'role' | 'roles' | 'rightsOf'>
+export type AccessView = Pick<
+  Access,
+  'enabled' | 'version' | 'key' | 'keys' | 'nextKeyDueMs' | 'role' | 'roles' | 'rightsOf'
+>
 
 export class Access {
   readonly keyTable = new Table(keyCodec)
@@ -53,6 +71,8 @@ export class Access {
    */
   version = Symbol()
   readonly #rights = new Map<string, Rights>()
+  /** Null if it must be recomputed. */
+  #nextKeyDueMs: number | null = null
 
   get enabled(): boolean {
     return this.keyTable.size + this.roleTable.size > 0
@@ -65,6 +85,16 @@ export class Access {
   /** Sorted by id. */
   keys(): readonly AccessKey[] {
     return sortedValues(this.keyTable)
+  }
+
+  /** The earliest `keyDueMs` of any key, or Infinity. */
+  get nextKeyDueMs(): number {
+    if (this.#nextKeyDueMs === null) {
+      this.#nextKeyDueMs = Number.POSITIVE_INFINITY
+      for (const [, { value }] of this.keyTable.rows())
+        this.#nextKeyDueMs = Math.min(this.#nextKeyDueMs, keyDueMs(value))
+    }
+    return this.#nextKeyDueMs
   }
 
   role(name: string): Role | null {
@@ -89,6 +119,7 @@ export class Access {
   /** Stores the key, or deletes it if `key` is null. */
   putKey(id: string, key: AccessKey | null): void {
     this.#put(this.keyTable, id, key)
+    this.#nextKeyDueMs = null
   }
 
   /** Stores the role, or deletes it if `role` is null. */

@@ -66,15 +66,19 @@ export class EventRecorder {
   }
 
   /** Emits an event for an API key or a role. Its `token` is the log index of the change. */
-  emitAccess(type: AccessEvent, name: string, holder: string, principal: string): AuditEvent {
-    return this.#emitOther({ type, name, holder, cause: 'access', principal }, this.#entry!.index)
+  emitAccess(type: AccessEvent, name: string, holder: string, principal: string, reason?: LossReason): AuditEvent {
+    return this.#emitOther({ type, name, holder, cause: 'access', principal }, this.#entry!.index, reason)
   }
 
-  #emitOther(what: Pick<AuditEvent, 'type' | 'name' | 'holder' | 'cause' | 'principal'>, token: number): AuditEvent {
+  #emitOther(
+    what: Pick<AuditEvent, 'type' | 'name' | 'holder' | 'cause' | 'principal'>,
+    token: number,
+    reason: LossReason | null = null,
+  ): AuditEvent {
     const { type, name, holder, cause, principal } = what
     const { wallMs, timeMs: clusterMs, member, term } = this.#entry!
     const seq = auditSeq(++this.#meta.row.auditLast)
-    const which = { seq, type, name, holder, token: fencingToken(token), reason: null, cause, principal }
+    const which = { seq, type, name, holder, token: fencingToken(token), reason, cause, principal }
     const event = { ...which, wallMs, clusterMs, member, term, renewals: 0, vacant: false }
     this.#events.push(event)
     return event

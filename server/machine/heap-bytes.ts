@@ -27,6 +27,8 @@ export const ROW_BYTES = {
   /** One entry of the index that keeps isolated shards apart. */
   placeSet: 80,
   accessKey: 512,
+  /** Added to an API key that expires. */
+  keyExpiry: 96,
   /** Rows of the remaining tables, such as pools and renewals. */
   other: 1_792,
 } as const

@@ -138,7 +138,7 @@ export class Machine {
     state.drawn = []
     state.events.begin(entry)
     state.backlog.stepsLeft = state.limits.backlogPerEntryMax
-    sweep(state)
+    sweep(state, entry.wallMs)
     drainBacklog(state)
     const executed = state.members.acceptBatch(entry)
     const replies: Reply[] = []
@@ -154,7 +154,7 @@ export class Machine {
       revoked: state.revoked,
       drawn: state.drawn,
       events: state.events.end(),
-      moreDue: sweepDue(state),
+      moreDue: sweepDue(state, entry.wallMs),
     }
   }
 

@@ -1,14 +1,18 @@
 /**
- * The expiry sweep, which does a bounded number of steps per entry. The order is leases, waiters, idempotency records,
- * ack marks, tombstones, quotas, suspensions, pools. It must depend only on the state, or members would diverge.
+ * The expiry sweep, which does a bounded number of steps per entry. The order is API keys, leases, waiters, idempotency
+ * records, ack marks, tombstones, quotas, suspensions, pools. It must depend only on the state and the entry, or members
+ * would diverge.
  */
 
+import { sweepKeys } from './commands/access.js'
 import { nextWork } from './leases/backlog-steps.js'
 import { expire, timeOut } from './leases/succession.js'
 import { reconcile } from './pools/reconcile.js'
 import type { State } from './state.js'
 
-export function sweep(state: State): void {
+export function sweep(state: State, wallMs: number): void {
+  // First, so that a lease that expires in this entry is not offered to a waiter whose key does too.
+  if (state.access.nextKeyDueMs <= wallMs) sweepKeys(state, wallMs)
   const { watermarkMs, nowMs } = state.time
   for (let steps = state.limits.sweepPerEntryMax; steps > 0; steps--) {
     const lease = state.leases.due(watermarkMs)
@@ -31,9 +35,10 @@ export function sweep(state: State): void {
   }
 }
 
-export function sweepDue(state: State): boolean {
+export function sweepDue(state: State, wallMs: number): boolean {
   const { watermarkMs, nowMs } = state.time
   return (
+    state.access.nextKeyDueMs <= wallMs ||
     state.leases.due(watermarkMs) !== null ||
     state.waiters.due(nowMs) !== null ||
     nextWork(state) !== null ||

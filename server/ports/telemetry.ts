@@ -32,6 +32,7 @@ export type GaugeName =
   | 'disk_free_bytes'
   | 'disk_low'
   | 'certificate_end_seconds'
+  | 'api_key_expiry_seconds'
   | 'jwt_issuers_failing'
   | 'etcd_up'
   | 'etcd_file_bytes'

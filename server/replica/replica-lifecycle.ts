@@ -12,6 +12,7 @@ import {
   hasPoolExtension,
   INTERNAL_OP,
   isPoolCommand,
+  KEY_EXPIRY_FORMAT,
   KEY_FORMAT,
   memberOf,
   needsRoutingFormat,
@@ -422,6 +423,7 @@ function formatOf(command: ClientCommand): number {
   if (isPoolCommand(command.op)) return needsRoutingFormat(command as PoolCommand) ? POOL_ROUTING_FORMAT : POOL_FORMAT
   if (command.op === OP.quotaPause || command.op === OP.keyBlock) return QUOTA_CONTROL_FORMAT
   if (command.op === OP.accessChange) {
+    if (command.change.kind === 'keyCreate' && command.change.ttlMs !== undefined) return KEY_EXPIRY_FORMAT
     const rules = command.change.kind === 'roleSet' ? command.change.rules : null
     return rules?.some(({ verbs }) => verbs.includes('quota:control')) ? QUOTA_CONTROL_FORMAT : ACCESS_FORMAT
   }

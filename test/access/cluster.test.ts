@@ -102,3 +102,40 @@ t.test('a standby survives a late key rotation, but fails if its key stays inval
   await change({ kind: 'keyRevoke', id: keyIdOf(hashKey(third)) })
   await t.rejects(trio.until(leading, 120_000), { code: 'UNAUTHENTICATED', retryable: false })
 })
+
+t.test('a key expires on time on an isolated member, and no clock that is set back revives it', async (t) => {
+  const { trio, change } = await startTrio(t)
+  for (const one of [INIT, { ...CREATE, ttlMs: 10_000 }]) await change(one)
+  const clients = trio.members.map((member) => trio.client({ credential: SECOND }, [member]))
+  await trio.until(Promise.all(clients.map((client) => client.ready())))
+  const [isolated, slow] = trio.followers as [TrioMember, TrioMember]
+  const { expiresMs } = trio.leader.replica.state.access.key(keyIdOf(CREATE.hash))!
+  const appended = trio.leader.replica.status.lastIndex
+  slow.running!.machine.shiftWall(-3_600_000)
+  await trio.advance(expiresMs! - trio.leader.running!.machine.wallMs() - 1)
+  isolated.isolate()
+  const sessions = () => trio.members.map(({ running }) => running!.sessions.count)
+  t.same(sessions(), [1, 1, 1])
+  t.equal(trio.leader.replica.status.lastIndex, appended, 'an idle cluster writes nothing until the key is due')
+  await trio.advance(999)
+  t.same(sessions(), [0, 0, 0])
+  trio.links.heal()
+  for (const { running } of trio.members) running!.machine.shiftWall(-3_600_000)
+  await trio.advance(2_000)
+  await trio.leader.kill()
+  await t.rejects(trio.until(trio.client({ credential: SECOND }).get('a')), {
+    code: 'UNAUTHENTICATED',
+    message: /the key expired at/,
+  })
+})
+
+t.test('a key expires while the whole cluster is down, although cluster time stops', async (t) => {
+  const { trio, change } = await startTrio(t)
+  for (const one of [INIT, { ...CREATE, ttlMs: 60_000 }]) await change(one)
+  await trio.advance(2_000)
+  for (const member of trio.members) await member.kill()
+  await trio.advance(60_000)
+  await trio.until(Promise.all(trio.members.map((member) => member.start())))
+  await t.rejects(trio.until(trio.client({ credential: SECOND }).get('a')), { message: /the key expired at/ })
+  t.ok(trio.leader.replica.state.timeMs < 60_000)
+})

@@ -4,6 +4,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
+import { LIMITS } from '@leasehold/protocol'
 import t from 'tap'
 import { AuthFailureLog } from '#server/access/auth-failure-log.js'
 import { hashKey, newKey } from '#server/access/index.js'
@@ -36,7 +37,7 @@ t.test('the CLI enables authentication and manages keys and roles', async (t) =>
     ['access check one lease:hold a/b', 0, /^yes, by the role r/, key],
     ['access check one lease:hold ab', 1, /^no/],
     ['access check one hold a', 2, /expects one of lease:read/],
-    ['access key list one', 0, new RegExp(`BY\n${id} +one .* admin\n$`)],
+    ['access key list one', 0, new RegExp(`BY +EXPIRES\n${id} +one .* admin +never\n$`)],
     ['access role set r --for jwt:*', 0, /a\/\nfor +jwt:\*\n/],
     ['access role set r --allow lease:read', 0, /lease:read\nfor +jwt:\*\n/],
     ['access role list', 0, /\nr +jwt:\* +lease:read\n/],
@@ -62,6 +63,41 @@ t.test('the CLI enables authentication and manages keys and roles', async (t) =>
     const outcome = await fixture.cli(line, credential)
     t.match({ code: outcome.code, output: outcome.out + outcome.err }, { code, output }, line)
   }
+})
+
+t.test('an expiring key is shown with its expiry, and ends its watches and waiters when it expires', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const gauge = async () =>
+    Number(
+      /^leasehold_api_key_expiry_seconds (.*)/m.exec((await fixture.request(fixture.admin, 'GET /metrics')).text)![1],
+    )
+  t.equal(await gauge(), 0)
+  for (const duration of ['0', '999ms', '3651d', 'never'])
+    t.match(await fixture.cli(`access key create one --expires ${duration}`), { code: 2, err: /--expires/ }, duration)
+  for (const ttlMs of [0, 999, 1_000.5, LIMITS.keyTtlMsMax + 1, null, '1d'])
+    t.match(await fixture.request(fixture.admin, 'POST /v1/access/keys', { principal: 'one', ttlMs }), { status: 400 })
+  const long = JSON.parse((await fixture.cli('access key create two --expires 3650d --json')).out)
+  t.equal(Date.parse(long.expiresAt) - Date.parse(long.createdAt), LIMITS.keyTtlMsMax)
+  t.match((await fixture.cli('access whoami', long.key)).out, `expires    ${long.expiresAt}\n`)
+
+  await fixture.allow('one', 'lease:read,hold')
+  const hold = { holder: 'h', ttlMs: 600_000 }
+  await fixture.asAdmin('PUT /v1/leases/a', hold)
+  const { key, id, expiresAt } = await fixture.asAdmin('POST /v1/access/keys', { principal: 'one', ttlMs: 1_000 })
+  const expired = { code: 'UNAUTHENTICATED', detail: `the key expired at ${expiresAt}` }
+  const [waited] = await Promise.all([
+    fixture.request(key, 'PUT /v1/leases/a', { ...hold, waitMs: 600_000 }),
+    fixture.request(key, 'GET /v1/watch', undefined, { headers: { accept: 'text/event-stream' } }),
+    t.rejects(fixture.client({ credential: key }).acquire('a', { wait: '10m' }), { code: 'UNAUTHENTICATED' }),
+  ])
+  t.match(waited, { status: 401, body: expired })
+  await eventually(async () => (await gauge()) === Date.parse(long.expiresAt) / 1_000)
+  await fixture.start()
+  t.match(await fixture.request(key, 'GET /v1/access/whoami'), { status: 401, body: expired })
+  t.match(await fixture.asAdmin('GET /v1/leases/a'), { waiters: 0 })
+  t.match((await fixture.cli('access key list one')).out, `${expiresAt} (expired)\n`)
+  t.match((await fixture.cli('history')).out, new RegExp(`keyRevoked +one +${id} .* expired`))
+  t.equal((await fixture.cli('history --verify')).code, 0)
 })
 
 t.test('access init prints the admin key even if the response is lost', async (t) => {

@@ -37,7 +37,7 @@ const CAPACITY = [
   ['quotas; pools', count(L.quotasMax, L.poolsMax)],
   ['keys with assigned plans; isolated shards', count(L.keyPlansMax, L.assignmentsMax)],
   [`blocked keys (a block or pause lasts up to ${time(L.suspensionMsMax)})`, count(L.keyBlocksMax)],
-  ['API keys; roles', count(L.accessKeysMax, L.rolesMax)],
+  [`API keys (a TTL lasts up to ${time(L.keyTtlMsMax)}); roles`, count(L.accessKeysMax, L.rolesMax)],
   ['waiters per lease; session; member', count(L.waitersPerNameMax, INTAKE.waitingPerSessionMax, INTAKE.waitingMax)],
   [
     `idempotency records (kept ${time(L.retentionMs)}) per client; cluster`,

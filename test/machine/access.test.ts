@@ -5,10 +5,13 @@ import {
   decodeCommands,
   encodeCommands,
   errorOfWire,
+  KEY_EXPIRY_FORMAT,
+  LIMITS,
   OK,
   OP,
   RIGHTS_FORMAT,
   type Rule,
+  wallMs,
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
@@ -17,6 +20,7 @@ import { authorizeCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
 import { FakeDisk } from './disk.js'
 import { acquire, request, stored } from './driver.js'
+import { KeyModel } from './model/access-keys.js'
 import { must } from './model/invariants.js'
 import { per, QuotaFixture, remove, set, specOf } from './quotas/fixture.js'
 
@@ -105,6 +109,66 @@ t.test('after any changes some key can manage access, and a reloaded machine com
     }
   })
   t.doesNotThrow(() => fc.assert(property, { numRuns: 60 }))
+})
+
+const expiring = (change: AccessChange, ttlMs: number) => ({ ...change, ttlMs })
+
+t.test('keys match the reference model while the wall clock moves both ways, also after a reload', async (t) => {
+  const { expiredKeyRetentionMs: retentionMs, keyTtlMsMin, keyTtlMsMax } = LIMITS
+  const digits = fc.constantFrom('a', 'b', 'c', 'd', 'e')
+  const created = fc.tuple(digits, fc.constantFrom('admin', 'one')).map(([digit, owner]) => create(digit, owner))
+  const ttls = fc.constantFrom(keyTtlMsMin, 2_000, keyTtlMsMax)
+  const changes = fc.oneof(
+    { weight: 4, arbitrary: fc.tuple(created, ttls).map((both) => expiring(...both)) },
+    created,
+    digits.map(revoke),
+    digits.map((digit): AccessChange => ({ kind: 'rescue', hash: hash(digit) })),
+  )
+  const jumps = fc.constantFrom(0, 1, 999, 1_000, -1_000, retentionMs - 1_000, -retentionMs)
+  const property = fc.property(fc.array(fc.tuple(jumps, changes), { maxLength: 30, size: 'max' }), (steps) => {
+    const [f, disk, model] = [new QuotaFixture({ accessKeysMax: 3 }), new FakeDisk(), new KeyModel(3)]
+    let nowMs = 1_700_000_000_000
+    for (const [jumpMs, change] of [[0, INIT] as const, ...steps]) {
+      nowMs += jumpMs
+      const entry = f.entry(f.nowMs, decodeCommands(encodeCommands([accessCommand(change)])))
+      const { replies, moreDue } = f.machine.apply({ ...entry, wallMs: wallMs(nowMs) })
+      const { code } = replies[0]!
+      must((code === OK ? 'OK' : errorOfWire(code)) === model.apply(change, nowMs), 'the outcome matches')
+      must(moreDue === model.isDue(nowMs), 'another sweep is requested only if a key is due')
+      disk.checkpoint(f.machine)
+      for (const { access } of [f.machine, disk.load({})]) {
+        const keys = access.keys().map(({ id, principal, expiresMs, expired }) => [id, principal, expiresMs, !!expired])
+        must(JSON.stringify(keys) === JSON.stringify(model.rows()), 'the keys match')
+      }
+    }
+  })
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 60 }))
+})
+
+t.test('a key that expires does not count as the one that can manage access', async (t) => {
+  const f = new QuotaFixture()
+  for (const setup of [INIT, role('r', MANAGE), expiring(create('b', 'one', 'r'), LIMITS.keyTtlMsMax)])
+    f.do(accessCommand(setup))
+  for (const change of [revoke('a'), drop('admin'), role('admin', HOLD)])
+    t.match(f.do(accessCommand(change)).fields[0], /no key could manage access: .* never expires/)
+})
+
+t.test("a principal's waiters are evicted when its last key expires, before they can get an offer", async (t) => {
+  const f = new QuotaFixture({ sweepPerEntryMax: 2 }, ['n1'], KEY_EXPIRY_FORMAT)
+  const keys = [create('b', 'one'), create('c', 'two'), create('d', 'three')].map((one) => expiring(one, 5_000))
+  for (const setup of [INIT, ...keys, expiring(create('e', 'two'), 6_000)]) f.do(accessCommand(setup))
+  f.do(acquire('a', 'admin', { ttlMs: 5_000 }))
+  for (const holder of ['one', 'two', 'two']) f.do(acquire('a', holder, { ttlMs: 60_000, waitMs: 60_000 }))
+  const startMs = f.nowMs
+  const after = (ms: number) => {
+    const { events, moreDue } = f.at(startMs + ms)
+    const summary = events.map(({ type, name, holder, cause }) => `${type} ${cause === 'access' ? name : holder}`)
+    return [summary.join(', '), f.machine.waiterCount, moreDue]
+  }
+  t.same(after(4_999), ['', 3, false])
+  t.same(after(5_000), ['keyRevoked one, keyRevoked two, expired admin, offered two', 1, true])
+  t.same(after(5_000), ['keyRevoked three', 1, false])
+  t.same(after(6_000), ['keyRevoked two', 0, false])
 })
 
 t.test('the rights cache is bounded', async (t) => {

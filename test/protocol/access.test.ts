@@ -64,6 +64,7 @@ t.test('access changes round-trip through the log, and unknown ones are rejected
     { kind: 'init', hash: 'h' },
     { kind: 'rescue', hash: 'h' },
     { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['r', 's'] },
+    { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['1000', 's'], ttlMs: 1_000 },
     { kind: 'keyRevoke', id: 'i' },
     { kind: 'roleSet', name: 'r', rules: [{ prefix: '', verbs: VERBS }], principals: ['a', 'b*'] },
     { kind: 'roleSet', name: 'r', rules: null, principals: [] },

@@ -90,6 +90,17 @@ t.test('pauses, blocks and their verb are rejected until every member supports t
   t.same(r.codes, [...Array(3).fill(ERRORS.UPGRADE_PENDING.wire), OK])
 })
 
+t.test('a key that expires is rejected until every member supports it', async (t) => {
+  const { clock, replica, machine } = await startFakeReplica()
+  Object.assign(machine, { format: 3 })
+  const r = new Recorder()
+  const create = { kind: 'keyCreate', hash: 'a'.repeat(64), owner: 'o', roles: [] } as const
+  for (const [id, change] of [{ ...create, ttlMs: 1_000 }, create].entries())
+    replica.submit({ op: OP.accessChange, principal: 'p', change }, r, id, 1, NEVER)
+  await clock.settle()
+  t.same(r.codes, [ERRORS.UPGRADE_PENDING.wire, OK])
+})
+
 t.test('inconsistent limits throw', async (t) => {
   t.throws(() => assertReplicaLimits({ ...REPLICA_LIMITS, stallMsMax: 301 }), /counts in full/)
 })

@@ -52,7 +52,14 @@ const VERSIONED: ReadonlySet<AuditType> = new Set([
 export function eventCells(event: EventBody): string[] {
   if (event.cause === 'quota' || event.cause === 'pool' || event.cause === 'access') {
     const token = `${VERSIONED.has(event.type) ? 'v' : ''}${event.token}`
-    return [event.at, event.type, event.name, keyText(event.holder || '-'), token, `by ${event.principal}`]
+    return [
+      event.at,
+      event.type,
+      event.name,
+      keyText(event.holder || '-'),
+      token,
+      event.reason ?? `by ${event.principal}`,
+    ]
   }
   const why = event.type === 'revoked' ? `by ${event.principal}` : (event.reason ?? event.cause)
   return [event.at, event.type, event.name, event.holder, String(event.token), why]

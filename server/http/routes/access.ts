@@ -100,7 +100,9 @@ function apiKeyRoutes(app: App, context: Context): void {
       const owner = checkOwner(request.body.principal)
       const roles = (request.body.roles ?? []).map((role) => checkName(role, 'role'))
       const { hash, shown: toBody } = prepareKey(request.body)
-      return submitChange(context, request, reply, { kind: 'keyCreate', hash, owner, roles }, toBody)
+      const { ttlMs } = request.body
+      const change = { kind: 'keyCreate', hash, owner, roles, ...(ttlMs !== undefined && { ttlMs }) } as const
+      return submitChange(context, request, reply, change, toBody)
     },
   )
   app.get(
@@ -218,7 +220,8 @@ function introspectionRoutes(app: App, context: Context): void {
       const { principal, authentication: proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
-      const credential = { by: proof?.by ?? null, keyId: proof?.key ?? null }
+      const key = proof?.key === undefined ? null : context.replica.state.access.key(proof.key)
+      const credential = { by: proof?.by ?? null, keyId: proof?.key ?? null, ...expiryBody(key) }
       return sendOk(request, reply, { access: on ? 'on' : 'off', principal, ...credential, roles, rules })
     },
   )
@@ -256,8 +259,13 @@ function prepareKey({ hash }: { readonly hash?: string }) {
   return { hash: hashKey(key), shown: (stored: AccessKey) => ({ ...keyBody(stored), key }) }
 }
 
-function keyBody({ id, principal, createdBy, createdMs }: AccessKey): object {
-  return { id, principal, createdBy, createdAt: new Date(createdMs).toISOString() }
+function keyBody(key: AccessKey): object {
+  const { id, principal, createdBy, createdMs, expired = false } = key
+  return { id, principal, createdBy, createdAt: new Date(createdMs).toISOString(), ...expiryBody(key), expired }
+}
+
+function expiryBody(key: AccessKey | null): { readonly expiresAt: string | null } {
+  return { expiresAt: key?.expiresMs === undefined ? null : new Date(key.expiresMs).toISOString() }
 }
 
 async function submitChange<Entity>(

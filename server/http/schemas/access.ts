@@ -14,11 +14,20 @@ const hash = Type.Optional(
   }),
 )
 
+const expiresAt = Nullable(Type.String({ description: 'When the API key expires, in ISO 8601; otherwise null' }))
+
 export const InitBody = Exact({ hash })
 export const KeyBody = Exact({
   principal: Name,
   roles: Type.Optional(
     Type.Array(Name, { maxItems: LIMITS.keyRolesMax, description: 'Roles to add the principal to' }),
+  ),
+  ttlMs: Type.Optional(
+    Type.Integer({
+      minimum: LIMITS.keyTtlMsMin,
+      maximum: LIMITS.keyTtlMsMax,
+      description: 'Time until the key expires; if omitted, it never does',
+    }),
   ),
   hash,
 })
@@ -29,6 +38,8 @@ export const Key = Type.Object({
   principal: Name,
   createdBy: Type.String({ description: 'The principal that created the key' }),
   createdAt: Type.String({ description: "Creation time by the leader's wall clock, in ISO 8601" }),
+  expiresAt,
+  expired: Type.Boolean({ description: 'Whether the key has expired' }),
 })
 export const NewKey = Type.Object({
   ...Key.properties,
@@ -66,6 +77,7 @@ export const WhoAmI = Type.Object({
   principal: Principal,
   by: Nullable(Type.String({ description: 'key, certificate or token (a JWT); null if authentication is disabled' })),
   keyId: Nullable(Type.String({ description: 'ID of the API key used; null for other credentials' })),
+  expiresAt,
   roles: Type.Array(Name),
   rules: Rules,
 })

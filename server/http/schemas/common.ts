@@ -147,7 +147,9 @@ const Event = Type.Object({
     maximum: LIMITS.tokenMax,
     description: 'The fencing token of a lease or worker, or the version of a quota, pool or shard',
   }),
-  reason: Nullable(Type.String({ description: 'Why the grant ended, as in LEASE_LOST; otherwise null' })),
+  reason: Nullable(
+    Type.String({ description: 'Why the grant ended, as in LEASE_LOST, or expired for an API key; otherwise null' }),
+  ),
   cause: Type.String({ description: 'What triggered the change, such as acquire, release or ttl' }),
   principal: Type.String({ description: 'The principal that requested the change, or whose grant expired' }),
   at: Type.String({ description: "Time by the leader's wall clock, in ISO 8601; for display only" }),

@@ -1,6 +1,7 @@
 /**
  * Handles changes to API keys and roles. Admission control has already authorized the caller. No change may leave the
- * cluster without a key that can manage access. A successful reply has one field: the affected key or role.
+ * cluster without a key that can manage access and never expires. A successful reply has one field: the affected key or
+ * role.
  */
 import {
   type AccessChange,
@@ -17,6 +18,7 @@ import {
   ruleFields,
   VERBS,
 } from '@leasehold/protocol'
+import { keyDueMs } from '../access.js'
 import { evict } from '../leases/succession.js'
 import type { Waiter } from '../leases/waiter.js'
 import { atClusterLimit, rejected } from '../replies.js'
@@ -30,7 +32,7 @@ const roleNotFound = (name: string) => rejected('ROLE_NOT_FOUND', `there is no r
 const KEY_ID_IN_USE = rejected('ACCESS_CONFLICT', 'this key id is already in use: generate a new key')
 const LOCKED_OUT = rejected(
   'ACCESS_CONFLICT',
-  'after this change no key could manage access: first create another key that can',
+  'after this change no key could manage access: first create another key that can, and that never expires',
 )
 
 export function accessChange(state: State, { change, principal }: AccessCommand): Reply {
@@ -66,11 +68,12 @@ function init(state: State, { kind, hash }: ChangeOf<'init' | 'rescue'>, caller:
   return done(putKey(state, hash, ADMIN, caller))
 }
 
-function keyCreate(state: State, { hash, owner, roles }: ChangeOf<'keyCreate'>, caller: string): Reply {
+function keyCreate(state: State, { hash, owner, roles, ttlMs }: ChangeOf<'keyCreate'>, caller: string): Reply {
   const { access, limits } = state
-  if (isTaken(state, hash, owner)) return KEY_ID_IN_USE
-  if (access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax)
-    return atClusterLimit('key', limits.accessKeysMax)
+  if (isTaken(state, hash, owner, ttlMs)) return KEY_ID_IN_USE
+  const isFull = access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax
+  const [replaced] = isFull ? expiredKeys(state) : []
+  if (isFull && replaced === undefined) return atClusterLimit('key', limits.accessKeysMax)
   const extended: RoleSpec[] = []
   for (const name of roles) {
     const role = access.role(name)
@@ -81,7 +84,33 @@ function keyCreate(state: State, { hash, owner, roles }: ChangeOf<'keyCreate'>, 
     extended.push({ ...role, principals: [...role.principals, owner] })
   }
   for (const role of extended) putRole(state, role, caller)
-  return done(putKey(state, hash, owner, caller))
+  if (replaced !== undefined) access.putKey(replaced.id, null)
+  return done(putKey(state, hash, owner, caller, ttlMs))
+}
+
+/** Longest expired first. */
+function expiredKeys({ access }: State): AccessKey[] {
+  return access
+    .keys()
+    .filter(({ expired }) => expired)
+    .sort((a, b) => a.expiresMs! - b.expiresMs!)
+}
+
+/**
+ * Marks the keys that have expired by `wallMs`, with the effects of a revocation, and deletes those whose retention has
+ * ended. The event is `keyRevoked`, because released clients reject unknown types.
+ */
+export function sweepKeys(state: State, wallMs: number): void {
+  const { access, events, limits } = state
+  const due = access.keys().filter((key) => keyDueMs(key) <= wallMs)
+  const owners = new Set<string>()
+  for (const key of due.slice(0, limits.sweepPerEntryMax)) {
+    access.putKey(key.id, key.expired ? null : { ...key, expired: true })
+    if (key.expired) continue
+    events.emitAccess('keyRevoked', key.principal, key.id, '', 'expired')
+    owners.add(key.principal)
+  }
+  evictKeyless(state, owners)
 }
 
 function keyRevoke(state: State, id: string, caller: string): Reply {
@@ -92,10 +121,17 @@ function keyRevoke(state: State, id: string, caller: string): Reply {
   if (!canManage(others, access.roles())) return LOCKED_OUT
   access.putKey(id, null)
   events.emitAccess('keyRevoked', key.principal, id, caller)
-  // A principal that has another key may be rotating keys. Its waiters get the usual grace period for a disconnect.
-  if (!others.some(({ principal }) => principal === key.principal))
-    evictWaiters(state, ({ principal }) => principal === key.principal)
+  evictKeyless(state, new Set([key.principal]))
   return done(key)
+}
+
+/**
+ * Evicts the waiters of those `owners` that have no valid key left. A principal that has one may be rotating keys, so
+ * its waiters get the usual grace period for a disconnect.
+ */
+function evictKeyless(state: State, owners: Set<string>): void {
+  for (const { principal, expired } of state.access.keys()) if (!expired) owners.delete(principal)
+  if (owners.size > 0) evictWaiters(state, ({ principal }) => owners.has(principal))
 }
 
 function roleSet(state: State, { name, rules, principals }: ChangeOf<'roleSet'>, caller: string): Reply {
@@ -135,22 +171,41 @@ function evictWaiters(state: State, lostAccess: (waiter: Waiter) => boolean): vo
   for (const waiter of evicted) evict(state, waiter, 'the request was removed from the queue because it lost access')
 }
 
-/** Considers only API keys. Whether a member accepts certificates or JWTs is not part of the replicated state. */
+/**
+ * Considers only API keys that never expire, so that time alone cannot lock everyone out. Whether a member accepts
+ * certificates or JWTs is not part of the replicated state.
+ */
 function canManage(keys: readonly AccessKey[], roles: readonly RoleSpec[]): boolean {
   const managing = roles.filter(({ rules }) => rules.some(({ verbs }) => verbs.includes('access:manage')))
-  return keys.some(({ principal }) => managing.some((role) => hasRole(principal, role)))
+  return keys.some(
+    ({ principal, expiresMs }) => expiresMs === undefined && managing.some((role) => hasRole(principal, role)),
+  )
 }
 
-function isTaken({ access }: State, hash: string, owner: string): boolean {
+/** False for a new key, and for a retry of the request that created a key that is still valid. */
+function isTaken({ access }: State, hash: string, owner: string, ttlMs?: number): boolean {
   const existing = access.key(keyIdOf(hash))
-  return existing !== null && (existing.hash !== hash || existing.principal !== owner)
+  if (existing === null) return false
+  const { principal, expired = false, createdMs, expiresMs } = existing
+  return existing.hash !== hash || principal !== owner || expired || expiresMs !== expiryOf(createdMs, ttlMs)
 }
 
-function putKey({ access, events }: State, hash: string, principal: string, caller: string): AccessKey {
+const expiryOf = (createdMs: number, ttlMs: number | undefined): number | undefined =>
+  ttlMs === undefined ? undefined : createdMs + ttlMs
+
+function putKey({ access, events }: State, hash: string, principal: string, caller: string, ttlMs?: number): AccessKey {
   const id = keyIdOf(hash)
   if (access.key(id) === null) {
     const { wallMs } = events.emitAccess('keyCreated', principal, id, caller)
-    access.putKey(id, { id, hash, principal, createdBy: caller, createdMs: wallMs })
+    const expiresMs = expiryOf(wallMs, ttlMs)
+    access.putKey(id, {
+      id,
+      hash,
+      principal,
+      createdBy: caller,
+      createdMs: wallMs,
+      ...(expiresMs !== undefined && { expiresMs }),
+    })
   }
   return access.key(id)!
 }

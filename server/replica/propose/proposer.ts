@@ -139,7 +139,13 @@ export class Proposer {
   /** Whether nothing is queued or in flight, and a tick at `tickMs` would need no time entry. */
   isIdleAt(tickMs: number): boolean {
     if (!this.#idle || this.inFlight > 0 || this.busy) return false
-    return !this.#leading || !this.#internal.needsTimeEntry(tickMs, this.#machine.current.hasTimers)
+    return !this.#leading || !this.#internal.needsTimeEntry(tickMs, this.#hasTimers)
+  }
+
+  /** An API key counts only once it is due, so that an idle cluster writes nothing until then. */
+  get #hasTimers(): boolean {
+    const { hasTimers, access } = this.#machine.current
+    return hasTimers || access.nextKeyDueMs <= this.#clock.wallMs()
   }
 
   // Submitting commands
@@ -220,7 +226,7 @@ export class Proposer {
   tick(nowMs: number): void {
     this.#clusterClock.advance()
     this.#backingOff = false
-    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#machine.current.hasTimers)
+    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#hasTimers)
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0

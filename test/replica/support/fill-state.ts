@@ -148,6 +148,14 @@ export const GROWTH: Readonly<Record<string, Growth>> = {
       change: { kind: 'keyCreate', hash: hashOf(n), owner: padded(n, 100), roles: [] },
     }),
   },
+  'access keys that expire': {
+    setup: [INIT],
+    command: (n) => ({
+      op: OP.accessChange,
+      principal: 'admin',
+      change: { kind: 'keyCreate', hash: hashOf(n), owner: padded(n, 100), roles: [], ttlMs: 86_400_000 },
+    }),
+  },
   roles: {
     setup: [INIT],
     command: (n) =>

@@ -9,6 +9,7 @@ import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
+import { parseDuration } from '../../framework/value-parsers.js'
 import { jsonLine, table } from '../../io/output.js'
 
 interface KeyBody {
@@ -16,7 +17,12 @@ interface KeyBody {
   readonly principal: string
   readonly createdBy: string
   readonly createdAt: string
+  /** Absent from the responses of 0.2.0. */
+  readonly expiresAt?: string | null
+  readonly expired?: boolean
 }
+
+const expiryText = ({ expiresAt, expired }: KeyBody): string => `${expiresAt ?? 'never'}${expired ? ' (expired)' : ''}`
 
 const out = {
   type: 'string',
@@ -58,6 +64,12 @@ const create = command({
       value: 'ROLE',
       help: 'also grant this role to the principal; may be repeated',
     },
+    expires: {
+      type: 'string',
+      format: 'keyTtl',
+      value: 'DURATION',
+      help: 'expire the key after this long, such as 90d (default: never)',
+    },
     out,
     from: {
       type: 'string',
@@ -70,11 +82,13 @@ const create = command({
   notes: ['The key is shown only once. A principal may have several keys, all with the same permissions.'],
   run({ settings, operands: [principal], io }) {
     const http = connect(settings, io)
+    // 0.2.0 rejects the unknown field, so it cannot create a key that never expires instead.
+    const ttlMs = settings.expires === undefined ? undefined : parseDuration(settings.expires, 'expires')
     return registerKey(settings, io, '', (hash) =>
       http.request<KeyBody>({
         method: 'POST',
         path: '/v1/access/keys',
-        body: { principal, roles: settings.role, hash },
+        body: { principal, roles: settings.role, ttlMs, hash },
       }),
     )
   },
@@ -88,8 +102,10 @@ const list = command({
   async run({ settings, operands: [principal = ''], io }) {
     const path = `/v1/access/keys${principal === '' ? '' : `?${new URLSearchParams({ principal })}`}`
     const response = await connect(settings, io).request<{ keys: KeyBody[] }>({ method: 'GET', path })
-    const rows = response.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy])
-    await io.out(settings.json ? jsonLine(response) : table(['ID', 'PRINCIPAL', 'CREATED', 'BY'], rows, io.color))
+    const rows = response.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy, expiryText(key)])
+    await io.out(
+      settings.json ? jsonLine(response) : table(['ID', 'PRINCIPAL', 'CREATED', 'BY', 'EXPIRES'], rows, io.color),
+    )
   },
 })
 
@@ -130,7 +146,8 @@ async function registerKey(
   try {
     const { body } = await register(hash)
     show(body)
-    if (!json) io.err(`${successPrefix}the key of ${body.principal} ${location}\n`)
+    const expiry = body.expiresAt ? `, and expires at ${body.expiresAt}` : ''
+    if (!json) io.err(`${successPrefix}the key of ${body.principal} ${location}${expiry}\n`)
   } catch (error) {
     if (error instanceof CliError && !isInDoubt(error)) {
       if (out !== undefined) rmSync(out)

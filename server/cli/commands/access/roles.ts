@@ -117,10 +117,22 @@ const whoami = command({
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
-    type Body = AuthStatus & { principal: string; by: string; keyId: string | null; rules: Rule[] }
+    type Body = AuthStatus & {
+      principal: string
+      by: string
+      keyId: string | null
+      expiresAt?: string | null
+      rules: Rule[]
+    }
     const response = await connect(settings, io).request<Body>({ method: 'GET', path: '/v1/access/whoami' })
-    const { access, principal, by, keyId, roles, rules } = response.body
-    const rights = [['by', `${by} ${keyId ?? ''}`], ['roles', roles.join(' ') || 'none'], ...ruleLines(rules)] as const
+    const { access, principal, by, keyId, expiresAt, roles, rules } = response.body
+    const expiry = expiresAt ? [['expires', expiresAt] as const] : []
+    const rights = [
+      ['by', `${by} ${keyId ?? ''}`],
+      ...expiry,
+      ['roles', roles.join(' ') || 'none'],
+      ...ruleLines(rules),
+    ] as const
     const lines = [
       ['principal', principal],
       ...(access === 'on' ? rights : [['roles', AUTH_DISABLED] as const]),
