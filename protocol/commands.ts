@@ -3,6 +3,7 @@
  * On the wire (wire/bodies.ts) and in the log (log/records.ts) they are MessagePack arrays.
  */
 
+import type { Groups } from './access/groups.js'
 import type { AccessCommand } from './access/records.js'
 import type { AuditSeq, ClusterMs, FencingToken, Run, WaiterId } from './brands.js'
 import type { INTERNAL_OP, OP } from './ops.js'
@@ -35,7 +36,13 @@ interface WithPrincipal {
   readonly principal: string
 }
 
-export interface Acquire extends WithPrincipal {
+/** A command whose permissions the state machine evaluates. */
+export interface WithGroups extends WithPrincipal {
+  /** Absent if the caller has none. Requires GROUP_FORMAT. */
+  readonly groups?: Groups
+}
+
+export interface Acquire extends WithGroups {
   readonly op: typeof OP.acquire
   readonly name: string
   readonly holder: string
@@ -94,14 +101,14 @@ interface Conditional {
 }
 
 /** Creates a quota or replaces its spec. An update never adds tokens. */
-export interface QuotaSet extends WithPrincipal, Conditional {
+export interface QuotaSet extends WithGroups, Conditional {
   readonly op: typeof OP.quotaSet
   readonly name: string
   readonly spec: QuotaSpec
   readonly request: RequestToken | null
 }
 
-export interface QuotaDelete extends WithPrincipal, Conditional {
+export interface QuotaDelete extends WithGroups, Conditional {
   readonly op: typeof OP.quotaDelete
   readonly name: string
   readonly request: RequestToken | null

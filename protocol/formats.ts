@@ -64,5 +64,8 @@ export const BACKUP_RECORD_FORMAT = 4
 /** Adds API keys that expire. */
 export const KEY_EXPIRY_FORMAT = 4
 
+/** Lets roles name JWT groups, which acquires, waiters and quota changes then carry. */
+export const GROUP_FORMAT = 4
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

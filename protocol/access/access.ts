@@ -42,7 +42,7 @@ export interface Role {
   /** Log index of the role's last change. */
   readonly version: number
   readonly rules: readonly Rule[]
-  /** Principals that have this role. A trailing `*` matches any suffix. */
+  /** Principals and groups that have this role. A trailing `*` matches any suffix. */
   readonly principals: readonly string[]
 }
 

@@ -2,11 +2,12 @@
 
 import type { QuotaSpec } from '../quota/spec.js'
 import type { Role, Verb } from './access.js'
+import { matchesPattern } from './groups.js'
 
 const NONE: readonly string[] = []
 
 export const hasRole = (principal: string, { principals }: Pick<Role, 'principals'>): boolean =>
-  principals.some((one) => (one.endsWith('*') ? principal.startsWith(one.slice(0, -1)) : one === principal))
+  principals.some((one) => matchesPattern(principal, one))
 
 export class Rights {
   readonly roles: readonly Role[]

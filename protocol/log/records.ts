@@ -22,13 +22,14 @@
  *
  * A command without a request token ends before `scope`. A conditional quotaSet or quotaDelete appends `ifVersion`.
  * An acquire appends `slots` if it is above 1, and a revoke its `token` if it has one.
+ * An acquire, quotaSet or quotaDelete ends with the caller's `groups`, if any: the only optional last field that is text.
  * admitRun omits `formatMax` if the process supports only the first format.
  */
 
 import { accessFields, accessOfFields } from '../access/records.js'
 import { auditSeq, fencingToken, waiterId } from '../brands.js'
 import { pack, unpack } from '../codec/pack.js'
-import type { Acquire, Command, QuotaDelete, QuotaSet, Revoke } from '../commands.js'
+import type { Acquire, Command, QuotaDelete, QuotaSet, Revoke, WithGroups } from '../commands.js'
 import { INTERNAL_OP, OP } from '../ops.js'
 import { configurationFields, configurationOfFields, memberFields, memberOfFields } from '../peers.js'
 import { isPoolCommand, poolCommandFields, poolCommandOfFields } from '../pool/bodies.js'
@@ -60,7 +61,7 @@ export function decodeCommands(bytes: Uint8Array): Command[] {
 function commandFields(c: Command): readonly unknown[] {
   switch (c.op) {
     case OP.acquire:
-      return (c.slots ?? 1) === 1 ? acquireFields(c) : [...acquireFields(c), c.slots]
+      return withGroups(c, (c.slots ?? 1) === 1 ? acquireFields(c) : [...acquireFields(c), c.slots])
     case OP.renew:
     case OP.release:
       return [c.op, c.principal, c.name, c.token]
@@ -69,9 +70,9 @@ function commandFields(c: Command): readonly unknown[] {
     case OP.revoke:
       return c.token === undefined ? namedFields(c) : [...namedFields(c), c.token]
     case OP.quotaDelete:
-      return [...namedFields(c), ...conditionFields(c)]
+      return withGroups(c, [...namedFields(c), ...conditionFields(c)])
     case OP.quotaSet:
-      return quotaSetFields(c)
+      return withGroups(c, quotaSetFields(c))
     case OP.keyPlanSet:
       return [c.op, c.principal, c.name, c.key, c.plan, ...encodeRequestToken(c.request)]
     case OP.quotaPause:
@@ -114,6 +115,9 @@ function commandFields(c: Command): readonly unknown[] {
   }
 }
 
+const withGroups = ({ groups }: WithGroups, fields: readonly unknown[]): readonly unknown[] =>
+  groups === undefined ? fields : [...fields, groups]
+
 function acquireFields(c: Acquire): readonly unknown[] {
   const r = c.request
   if (r === null) return [c.op, c.principal, c.name, c.holder, c.ttlMs, c.waitMs, c.priority, c.lockDelayMs, c.meta]
@@ -150,6 +154,7 @@ function commandOfFields(f: readonly unknown[]): Command {
   const op = f[0]
   switch (op) {
     case OP.acquire:
+      if (endsWithGroups(f, 9)) return decodeWithGroups(f)
       return hasTrailer(f, 9)
         ? { ...acquireOfFields(f.slice(0, -1)), slots: checkInteger(f.at(-1), 'slots', 2, Number.MAX_SAFE_INTEGER) }
         : acquireOfFields(f)
@@ -169,11 +174,13 @@ function commandOfFields(f: readonly unknown[]): Command {
     case OP.revoke:
       return hasTrailer(f, 3) ? { ...revokeOfFields(f.slice(0, -1)), token: decodeToken(f.at(-1)) } : revokeOfFields(f)
     case OP.quotaDelete: {
+      if (endsWithGroups(f, 3)) return decodeWithGroups(f)
       const { condition, rest } = splitCondition(f, 3)
       return { op, ...decodeTarget(f), request: decodeRequestToken(rest, 3, 'revoke or quotaDelete'), ...condition }
     }
     case OP.quotaSet: {
       const { spec, end } = quotaOfFields(f, 3)
+      if (endsWithGroups(f, end)) return decodeWithGroups(f)
       const { condition, rest } = splitCondition(f, end)
       return { op, ...decodeTarget(f), spec, request: decodeRequestToken(rest, end, 'quotaSet'), ...condition }
     }
@@ -266,6 +273,15 @@ function internalOfFields(f: readonly unknown[]): Command {
 const decodeTarget = (f: readonly unknown[]) => ({
   principal: checkText(f[1], 'principal'),
   name: checkText(f[2], 'name'),
+})
+
+/** Whether groups follow the optional fields that start at `at`. Those end in a number. */
+const endsWithGroups = (f: readonly unknown[], at: number): boolean =>
+  f.length > at && typeof f.at(-1) === 'string' && (f.length === at + 1 || typeof f.at(-2) === 'number')
+
+const decodeWithGroups = (f: readonly unknown[]): Command => ({
+  ...(commandOfFields(f.slice(0, -1)) as Acquire | QuotaSet | QuotaDelete),
+  groups: f.at(-1) as string,
 })
 
 /** Whether one more field follows the optional request token at `at`. */

@@ -141,8 +141,8 @@ export class Authenticator {
     return new AuthContext(replica, key.principal, { by: 'key', key: key.id, invalidReason })
   }
 
-  #byToken({ principal, invalidReason }: VerifiedToken): AuthContext {
-    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason })
+  #byToken({ principal, groups, invalidReason }: VerifiedToken): AuthContext {
+    return new AuthContext(this.#options.replica, principal, { by: 'token', groups, invalidReason })
   }
 
   #byCertificate(tlsPeer: TlsPeer | null): AuthContext {

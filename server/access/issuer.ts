@@ -2,17 +2,18 @@
  * Verifies JWTs from one issuer, with that issuer's keys alone. It never accepts a JWT meant for another audience, and
  * never quotes a JWT in an error.
  */
-import { ProtocolError } from '@leasehold/protocol'
+import { type Groups, ProtocolError } from '@leasehold/protocol'
 import { errors, type JWTPayload, jwtVerify } from 'jose'
 import type { Clock } from '../ports/index.js'
 import type { IssuerKey } from './issuer-keys.js'
 import type { IssuerOptions } from './issuer-options.js'
 import type { KeySet } from './key-set.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { toPrincipal, unauthenticated } from './principals.js'
+import { toGroups, toPrincipal, unauthenticated } from './principals.js'
 
 export interface VerifiedToken {
   readonly principal: string
+  readonly groups: Groups
   /** Why the JWT is no longer valid, or null while it is. */
   readonly invalidReason: () => string | null
 }
@@ -73,7 +74,7 @@ export class Issuer {
   }
 
   #toVerifiedToken(payload: JWTPayload, fingerprint: string): VerifiedToken {
-    const { claim, name } = this.options
+    const { claim, groupsClaim, name } = this.options
     // Many issuers let users enter any address.
     if (claim === 'email' && String(payload.email_verified) === 'false')
       throw unauthenticated("the token's email is not verified")
@@ -84,8 +85,19 @@ export class Issuer {
         ? null
         : 'the key that signed the token was removed'
     }
-    return { principal: toPrincipal('token', payload[claim], name), invalidReason }
+    const groups = groupsClaim === undefined ? '' : toGroups(claimAt(payload, groupsClaim), name)
+    return { principal: toPrincipal('token', payload[claim], name), groups, invalidReason }
   }
+}
+
+/** Follows a dotted path. Names may contain dots themselves, as URLs do, so an exact name is tried first. */
+function claimAt(claims: unknown, path: string): unknown {
+  if (typeof claims !== 'object' || claims === null) return undefined
+  if (Object.hasOwn(claims, path)) return (claims as JWTPayload)[path]
+  return Object.entries(claims)
+    .filter(([name]) => path.startsWith(`${name}.`))
+    .map(([name, nested]) => claimAt(nested, path.slice(name.length + 1)))
+    .find((value) => value !== undefined)
 }
 
 const mayHaveSigned = (key: IssuerKey, kid: unknown): boolean =>

@@ -12,7 +12,11 @@ import { unauthenticated } from './principals.js'
 export class Issuers {
   readonly #issuers: readonly Issuer[]
   /** Keyed by the hash of the JWT. */
-  readonly #verified = new LRUCache<string, VerifiedToken>({ max: ACCESS_LIMITS.cachedTokensMax })
+  readonly #verified = new LRUCache<string, VerifiedToken>({
+    max: ACCESS_LIMITS.cachedTokensMax,
+    maxSize: ACCESS_LIMITS.cachedGroupsBytesMax,
+    sizeCalculation: ({ groups }) => groups.length + 1,
+  })
 
   /** Throws TlsFileError. */
   static async start(all: readonly IssuerOptions[], clock: Clock, telemetry: Telemetry): Promise<Issuers> {

@@ -22,6 +22,7 @@ export class KeySet {
   readonly #errors = new ErrorDebounce()
   #text: string | null = null
   #startedMs = Number.NEGATIVE_INFINITY
+  #reportedMs = 0
   #inFlight: Promise<void> | null = null
   /** The on-demand refresh that has not started yet. */
   #requested: Promise<void> | null = null
@@ -81,7 +82,7 @@ export class KeySet {
     const arrived = this.keys.some((key) => isWanted(key) && !before.has(key.fingerprint))
     if (!arrived && !this.failing) await this.#request()
     this.#waiting--
-    return !this.failing
+    return !this.failing && !this.#closed
   }
 
   #request(): Promise<void> {
@@ -109,10 +110,19 @@ export class KeySet {
       reason = (error as Error).message
     }
     if (this.#closed) return
-    this.failing = reason !== ''
-    if (this.#errors.shouldReport(reason))
+    if (this.#shouldReport(reason))
       this.#telemetry.log('warn', 'issuer keys refused', { issuer, reason, keys: this.keys.length, goesOn: true })
+    this.failing = reason !== ''
     this.#onRefresh()
+  }
+
+  /** A network error may read differently each time, so it is reported at once, and then at intervals. */
+  #shouldReport(reason: string): boolean {
+    if (!this.isFetched) return this.#errors.shouldReport(reason)
+    if (reason === '' || (this.failing && this.#startedMs - this.#reportedMs < ACCESS_LIMITS.issuerRefetchMs))
+      return false
+    this.#reportedMs = this.#startedMs
+    return true
   }
 
   #read(): Promise<PemFile> {

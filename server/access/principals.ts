@@ -1,7 +1,8 @@
-/** Derives principals from certificates and JWTs. Two different names never map to the same principal. */
+/** Derives principals and groups from certificates and JWTs. Two different names never map to the same principal. */
 import type { X509Certificate } from 'node:crypto'
-import { LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
+import { GROUP_PREFIX, type Groups, LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
 import { altNamesOf } from '../tls/index.js'
+import { ACCESS_LIMITS } from './limits.js'
 
 export const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
@@ -23,6 +24,19 @@ export function toPrincipal(realm: keyof typeof REALM, name: unknown, issuer?: s
   const principal = qualify(REALM[realm], name, issuer)
   if (principal.length <= LIMITS.nameBytesMax) return principal
   throw unauthenticated(`the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
+}
+
+/** `claim` is a name or a list. Ignores entries that no role could name in full. Throws UNAUTHENTICATED. */
+export function toGroups(claim: unknown, issuer?: string): Groups {
+  const all = [claim]
+    .flat()
+    .filter(isUsable)
+    .map((name) => qualify(GROUP_PREFIX, name, issuer))
+  const groups = [...new Set(all)].filter((group) => group.length <= LIMITS.nameBytesMax).join(' ')
+  if (groups.length <= ACCESS_LIMITS.groupsBytesMax) return groups
+  throw unauthenticated(
+    `the token's groups are over ${ACCESS_LIMITS.groupsBytesMax} bytes long: have the issuer filter them`,
+  )
 }
 
 /** Uses the first URI (such as a SPIFFE id), else the first DNS name, else the common name. Throws UNAUTHENTICATED. */

@@ -2,7 +2,16 @@
  * The principal behind a session or HTTP request, and its permissions. Every check uses the keys and roles applied at
  * that moment, so a role that has changed never grants anything. A denial never depends on whether a name exists.
  */
-import { type AuditEvent, isOfPool, ProtocolError, Rights, VERBS, type Verb } from '@leasehold/protocol'
+import {
+  type AuditEvent,
+  GROUP_FORMAT,
+  type Groups,
+  isOfPool,
+  ProtocolError,
+  Rights,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 
 /** How a principal was authenticated. */
@@ -10,6 +19,8 @@ export interface Authentication {
   readonly by: 'key' | 'certificate' | 'token'
   /** The id of the API key, if one was used. */
   readonly key?: string
+  /** The groups in the JWT, if one was used. */
+  readonly groups?: Groups
   /** Returns why the credential is no longer valid, such as its expiry, or null while it is. */
   readonly invalidReason?: () => string | null
 }
@@ -27,6 +38,8 @@ export class AuthContext {
   readonly #replica: Pick<Replica, 'state'>
   #accessVersion: symbol | null = null
   #rights = NO_RIGHTS
+  /** The groups that `#rights` was computed with. */
+  #rightsGroups: Groups = ''
   /** Why this context is invalid. Once set, it is never cleared. */
   #invalidReason: string | null = null
 
@@ -36,16 +49,24 @@ export class AuthContext {
     this.authentication = authentication
   }
 
+  /** The groups in effect. There are none until the state machine of every member can evaluate them. */
+  get groups(): Groups {
+    const groups = this.authentication?.groups ?? ''
+    return groups !== '' && this.#replica.state.format >= GROUP_FORMAT ? groups : ''
+  }
+
   get rights(): Rights {
     const { access } = this.#replica.state
-    if (access.version === this.#accessVersion) return this.#rights
+    const { groups } = this
+    if (access.version === this.#accessVersion && groups === this.#rightsGroups) return this.#rights
+    this.#rightsGroups = groups
     this.#accessVersion = access.version
     const { authentication } = this
     if (authentication === null && access.enabled) this.#invalidReason ??= NO_CREDENTIAL
     if (authentication?.key !== undefined && access.key(authentication.key)?.principal !== this.principal)
       this.#invalidReason ??= 'the key was revoked'
     if (this.#invalidReason !== null) this.#rights = NO_RIGHTS
-    else this.#rights = authentication === null ? ALL_RIGHTS : access.rightsOf(this.principal)
+    else this.#rights = authentication === null ? ALL_RIGHTS : access.rightsOf(this.principal, groups)
     return this.#rights
   }
 

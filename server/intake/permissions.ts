@@ -84,6 +84,13 @@ export function authorizeCommand(auth: AuthContext, command: ClientCommand, stat
   if (missing !== null) throw new ProtocolError('FORBIDDEN', `${auth.principal} ${missing}`)
 }
 
+/** Adds the caller's groups to a command whose permissions the state machine evaluates. */
+export function withCallerGroups({ groups }: AuthContext, command: ClientCommand): ClientCommand {
+  if (groups === '') return command
+  const evaluated = command.op === OP.acquire || command.op === OP.quotaSet || command.op === OP.quotaDelete
+  return evaluated ? { ...command, groups } : command
+}
+
 export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): void {
   const readOnly = mode === TAKE.peek || mode === TAKE.check
   for (const { quota } of items) auth.authorize('quota:take', quota, readOnly ? 'quota:read' : undefined)

@@ -34,7 +34,14 @@ import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 import type { LimiterRejection } from './limiter/concurrency-limiter.js'
 import { LIMITER } from './limits.js'
-import { authorizeCommand, authorizeKeyChange, authorizeOp, authorizeTake, redactDenial } from './permissions.js'
+import {
+  authorizeCommand,
+  authorizeKeyChange,
+  authorizeOp,
+  authorizeTake,
+  redactDenial,
+  withCallerGroups,
+} from './permissions.js'
 import { parseQuery, type Query, type Read, serveReads } from './reads.js'
 import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
 import { type Header, isPaged, isVital, type Slot, Slots, ticketOf } from './slots.js'
@@ -228,7 +235,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     slot.key = key
     // A long-delayed write is useless whatever its deadline, unless it renews or releases a lease.
     if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + LIMITER.queuedMsMax)
-    this.#intake.replica.submit(command, this, ticketOf(slot), header.attempt, slot.dueMs)
+    this.#intake.replica.submit(withCallerGroups(this.#auth, command), this, ticketOf(slot), header.attempt, slot.dueMs)
   }
 
   #submitDraw(request: DrawRequest, header: Header): void {

@@ -5,7 +5,10 @@
 
 import {
   type AccessKey,
+  type Groups,
+  groupMatcher,
   hasRole,
+  isGroup,
   LIMITS,
   principalsOf,
   Rights,
@@ -17,7 +20,7 @@ import { ROW_BYTES, roleBytes, textBytes } from './heap-bytes.js'
 import type { Row } from './tables/dirty-rows.js'
 import { type Codec, Table } from './tables/table.js'
 
-/** Bounds the rights cache: certificates and JWTs can introduce any number of principals. */
+/** Bounds the rights cache: certificates and JWTs can introduce any number of principals. Long entries count more. */
 const RIGHTS_CACHE_MAX = 20_000
 
 interface ValueRow<T> extends Row {
@@ -59,7 +62,7 @@ const roleCodec: Codec<ValueRow<Role>> = {
 /** The read-only part of `Access`. */
 export type AccessView = Pick<
   Access,
-  'enabled' | 'version' | 'key' | 'keys' | 'nextKeyDueMs' | 'role' | 'roles' | 'rightsOf'
+  'enabled' | 'version' | 'key' | 'keys' | 'nextKeyDueMs' | 'role' | 'roles' | 'rightsOf' | 'groupLikeOwners'
 >
 
 export class Access {
@@ -73,6 +76,8 @@ export class Access {
   readonly #rights = new Map<string, Rights>()
   /** Null if it must be recomputed. */
   #nextKeyDueMs: number | null = null
+  #rightsWeight = 0
+  #groupLikeOwners: readonly string[] | null = null
 
   get enabled(): boolean {
     return this.keyTable.size + this.roleTable.size > 0
@@ -106,18 +111,38 @@ export class Access {
     return sortedValues(this.roleTable)
   }
 
-  rightsOf(principal: string): Rights {
-    let rights = this.#rights.get(principal)
+  rightsOf(principal: string, groups: Groups = ''): Rights {
+    const key = groups === '' ? principal : `${principal} ${groups}`
+    let rights = this.#rights.get(key)
     if (rights === undefined) {
-      if (this.#rights.size >= RIGHTS_CACHE_MAX) this.#rights.clear()
-      rights = new Rights(sortedValues(this.roleTable, (role) => hasRole(principal, role)))
-      this.#rights.set(principal, rights)
+      if (this.#rightsWeight >= RIGHTS_CACHE_MAX) this.#clearRights()
+      const namesGroup = groupMatcher(groups, this.groupLikeOwners)
+      rights = new Rights(sortedValues(this.roleTable, (role) => hasRole(principal, role) || namesGroup(role)))
+      this.#rights.set(key, rights)
+      this.#rightsWeight += Math.ceil((key.length + 1) / 256)
     }
     return rights
   }
 
+  /** The owners of keys whose names look like groups. No new one can appear from GROUP_FORMAT on. */
+  get groupLikeOwners(): readonly string[] {
+    this.#groupLikeOwners ??= sortedValues(this.keyTable, ({ principal }) => isGroup(principal)).map(
+      ({ principal }) => principal,
+    )
+    return this.#groupLikeOwners
+  }
+
+  #clearRights(): void {
+    this.#rights.clear()
+    this.#rightsWeight = 0
+  }
+
   /** Stores the key, or deletes it if `key` is null. */
   putKey(id: string, key: AccessKey | null): void {
+    if (isGroup((key ?? this.key(id)!).principal)) {
+      this.#groupLikeOwners = null
+      this.#clearRights()
+    }
     this.#put(this.keyTable, id, key)
     this.#nextKeyDueMs = null
   }
@@ -125,7 +150,7 @@ export class Access {
   /** Stores the role, or deletes it if `role` is null. */
   putRole(name: string, role: Role | null): void {
     this.#put(this.roleTable, name, role)
-    this.#rights.clear()
+    this.#clearRights()
   }
 
   #put<T>(table: Table<ValueRow<T>>, key: string, value: T | null): void {

@@ -9,6 +9,7 @@ import {
   type ClientCommand,
   CONDITION_FORMAT,
   FIRST_FORMAT,
+  GROUP_FORMAT,
   hasPoolExtension,
   INTERNAL_OP,
   isPoolCommand,
@@ -418,6 +419,7 @@ const EXTENSION_PENDING =
 
 /** The first format that has this command. */
 function formatOf(command: ClientCommand): number {
+  if ('groups' in command) return GROUP_FORMAT
   if (command.op === OP.acquire) return (command.slots ?? 1) === 1 ? FIRST_FORMAT : SLOTS_FORMAT
   if (command.op === OP.revoke) return command.token === undefined ? FIRST_FORMAT : SLOTS_FORMAT
   if (isPoolCommand(command.op)) return needsRoutingFormat(command as PoolCommand) ? POOL_ROUTING_FORMAT : POOL_FORMAT

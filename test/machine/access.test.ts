@@ -5,6 +5,7 @@ import {
   decodeCommands,
   encodeCommands,
   errorOfWire,
+  GROUP_FORMAT,
   KEY_EXPIRY_FORMAT,
   LIMITS,
   OK,
@@ -19,7 +20,7 @@ import { AuthContext } from '#server/intake/auth-context.js'
 import { authorizeCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
 import { FakeDisk } from './disk.js'
-import { acquire, request, stored } from './driver.js'
+import { acquire, admitRun, request, stored } from './driver.js'
 import { KeyModel } from './model/access-keys.js'
 import { must } from './model/invariants.js'
 import { per, QuotaFixture, remove, set, specOf } from './quotas/fixture.js'
@@ -207,6 +208,51 @@ t.test('waiters that lose access are evicted from format 4 on, and no others', a
       f.do(accessCommand(change))
       t.equal(f.machine.lease('a/x')![6], format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
     }
+})
+
+t.test('a waiter keeps its place while the groups of its latest attempt allow it', async (t) => {
+  const f = new QuotaFixture({}, ['n1'], GROUP_FORMAT)
+  for (const setup of [INIT, role('r', HOLD, ['group:a', 'group~x:*'])]) f.do(accessCommand(setup))
+  const wait = (groups: string, more = {}) => ({ ...acquire('a/x', 'jwt:one', { waitMs: 60_000, ...more }), groups })
+  const retried = { request: request(1, f.nowMs) }
+  f.do(acquire('a/x', 'admin'))
+  for (const command of [wait('group:a group:b', { slots: 2 }), wait('group~x:a'), wait('group:a', retried)])
+    f.do(command)
+  const disk = new FakeDisk()
+  disk.checkpoint(f.machine)
+  f.do(wait('group:c group:longer', retried))
+  disk.checkpoint(f.machine)
+  t.same([stored(disk.load({})), disk.load({}).stateBytes], [stored(f.machine), f.machine.stateBytes])
+  const remaining = [['group:b', 'group:c'], ['group:c'], []].map((groups) => {
+    f.do(accessCommand(role('r', null, groups)))
+    return f.machine.lease('a/x')![6]
+  })
+  t.same(remaining, [2, 1, 0])
+})
+
+t.test("a key from before groups keeps its roles, never shares them with a group, and gets no group's", async (t) => {
+  const f = new QuotaFixture({}, ['n1'], GROUP_FORMAT - 1)
+  const setup = [INIT, role('r', HOLD), create('b', 'group:a', 'r'), role('s', HOLD, ['group:*', 'group:b', 'g*'])]
+  for (const change of setup) t.equal(f.do(accessCommand(change)).code, OK)
+  const { access } = f.machine
+  const member = new AuthContext({ state: f.machine }, 'jwt:one', { by: 'token', groups: 'group:b' })
+  t.equal(member.may('lease:hold', 'a/x'), false, 'groups grant nothing before the upgrade has finished')
+  f.do(admitRun('n1', undefined, GROUP_FORMAT))
+  t.equal(member.may('lease:hold', 'a/x'), true)
+  const rolesOf = (principal: string, groups = '') => access.rightsOf(principal, groups).roles.map(({ name }) => name)
+  const accepts = (change: AccessChange) => f.do(accessCommand(change)).code === OK
+  t.same([rolesOf('group:a'), rolesOf('jwt:one', 'group:a')], [['r', 's'], []])
+  t.same([role('t', HOLD, ['group:a']), role('r', null, ['group:a*']), create('c', 'group:b')].map(accepts), [
+    false,
+    false,
+    false,
+  ])
+  t.same([role('r', HOLD), create('c', 'group:a'), revoke('b')].map(accepts), [true, true, true])
+  t.same(rolesOf('group:a'), ['r', 's'])
+  t.ok(accepts(revoke('c')))
+  t.same([rolesOf('jwt:one', 'group:a'), access.role('s')!.principals], [[], ['g*', 'group:b']])
+  t.ok(accepts(role('r', null, ['group:a'])))
+  t.same(rolesOf('jwt:one', 'group:a'), ['r'])
 })
 
 t.test('a reader enters when the writer ahead of it loses access', async (t) => {

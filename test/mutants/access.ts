@@ -59,6 +59,20 @@ export const accessMutants: readonly Mutant[] = [
     tests: ['test/access/identities.test.ts'],
   },
   {
+    name: 'access: the fetch token follows a redirect to another origin',
+    claim: 'the fetch token goes only to the configured origin',
+    find: 'url.origin === fetch.configured.origin ?',
+    replace: 'url.hostname === fetch.configured.hostname ?',
+    tests: ['test/access/issuers.test.ts'],
+  },
+  {
+    name: 'access: rights are cached by principal alone',
+    claim: 'two JWTs of one subject have the roles of their own groups',
+    find: 'let rights = this.#rights.get(key)',
+    replace: 'let rights = this.#rights.get(principal)',
+    tests: ['test/access/issuers.test.ts'],
+  },
+  {
     name: 'access: a watch delivers every event',
     claim: 'a watch delivers only what the principal may currently read',
     find: 'if (this.mayReadEvent(event)) return true',

@@ -64,6 +64,20 @@ t.test('ifVersion of a quota change round-trips, with and without a request toke
   t.same(decodeCommands(encodeCommands(batch)), batch)
 })
 
+t.test("a caller's groups round-trip after every combination of optional fields", async (t) => {
+  const spec = checkQuotaSpec({ bandwidths: [{ tokens: 1, perMs: 1_000, burst: 1 }] })
+  const terms = { holder: 'h', ttlMs: 100, waitMs: 0, priority: 0, lockDelayMs: 0, meta: 'm' }
+  for (const request of [null, { scope: 's', key: 'k', lowest: 0, knownMs: clusterMs(7) }]) {
+    const target = { principal: 'p', name: 'n', request, groups: 'group:a group:b' }
+    const batch = [false, true].flatMap((more): Command[] => [
+      { op: OP.acquire, ...target, ...terms, ...(more && { slots: 2 }) },
+      { op: OP.quotaSet, ...target, spec, ...(more && { ifVersion: 0 }) },
+      { op: OP.quotaDelete, ...target, ...(more && { ifVersion: 0 }) },
+    ])
+    t.same(decodeCommands(encodeCommands(batch)), batch)
+  }
+})
+
 t.test("an acquire's slots and a revoke's token round-trip, and slots of 1 is not logged", async (t) => {
   for (const request of [null, { scope: 's', key: 9, lowest: 8, knownMs: clusterMs(7) }]) {
     const target = { principal: 'p', name: 'n', request }

@@ -10,6 +10,8 @@ import {
   checkRule,
   checkVerb,
   errorOfWire,
+  groupList,
+  isGroup,
   OK,
   OP,
   ProtocolError,
@@ -219,10 +221,11 @@ function introspectionRoutes(app: App, context: Context): void {
       const { enabled: on } = context.replica.state.access
       const { principal, authentication: proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
+      const groups = groupList(request.span.auth.groups)
       const rules = rights.roles.flatMap((role) => role.rules)
       const key = proof?.key === undefined ? null : context.replica.state.access.key(proof.key)
       const credential = { by: proof?.by ?? null, keyId: proof?.key ?? null, ...expiryBody(key) }
-      return sendOk(request, reply, { access: on ? 'on' : 'off', principal, ...credential, roles, rules })
+      return sendOk(request, reply, { access: on ? 'on' : 'off', principal, ...credential, groups, roles, rules })
     },
   )
   app.get(
@@ -231,7 +234,7 @@ function introspectionRoutes(app: App, context: Context): void {
       config: SELF_CONFIG,
       schema: {
         summary: 'Check whether a principal has a permission',
-        description: 'Checking a principal other than the caller requires access:manage.',
+        description: 'Checking a principal other than the caller requires access:manage, and ignores its groups.',
         querystring: CheckQuery,
         response: responses({ 200: CheckResult }, ['NO_QUORUM']),
       },
@@ -241,7 +244,11 @@ function introspectionRoutes(app: App, context: Context): void {
         const { query, span } = request
         if (query.principal !== span.principal) span.auth.authorize('access:manage', '')
         const [verb, name] = [checkVerb(query.verb), checkPrefix(query.name ?? '', 'name')]
-        const { roles } = access.rightsOf(checkPrincipal(query.principal))
+        const subject = checkPrincipal(query.principal)
+        const { roles } =
+          isGroup(subject) && !access.groupLikeOwners.includes(subject)
+            ? access.rightsOf('', subject)
+            : access.rightsOf(subject, subject === span.principal ? span.auth.groups : '')
         const allowing = roles.filter((role) => new Rights([role]).may(verb, name)).map((role) => role.name)
         return {
           access: access.enabled ? 'on' : 'off',

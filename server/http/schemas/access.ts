@@ -4,7 +4,9 @@ import { Type } from './builder.js'
 import { Exact, Name, Nullable } from './common.js'
 
 const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })
-const Principal = Type.String({ description: 'The owner of an API key, cert:NAME or jwt:SUBJECT' })
+const Principal = Type.String({
+  description: 'The owner of an API key, cert:NAME or jwt:SUBJECT; in a role or a check, also group:NAME',
+})
 const Prefix = Type.String({ description: 'Matches every name that starts with it; the empty string matches all' })
 const Rules = Type.Array(Type.Object({ prefix: Prefix, verbs: Type.Array(Verb) }))
 const hash = Type.Optional(
@@ -78,6 +80,7 @@ export const WhoAmI = Type.Object({
   by: Nullable(Type.String({ description: 'key, certificate or token (a JWT); null if authentication is disabled' })),
   keyId: Nullable(Type.String({ description: 'ID of the API key used; null for other credentials' })),
   expiresAt,
+  groups: Type.Array(Type.String(), { description: 'The groups in the JWT, as roles name them' }),
   roles: Type.Array(Name),
   rules: Rules,
 })

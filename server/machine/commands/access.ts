@@ -8,8 +8,12 @@ import {
   type AccessCommand,
   type AccessKey,
   ADMIN,
+  GROUP_FORMAT,
+  groupMatcher,
   hasRole,
+  isGroup,
   keyIdOf,
+  matchesPattern,
   OK,
   QUOTA_CONTROL_FORMAT,
   type Reply,
@@ -71,6 +75,8 @@ function init(state: State, { kind, hash }: ChangeOf<'init' | 'rescue'>, caller:
 function keyCreate(state: State, { hash, owner, roles, ttlMs }: ChangeOf<'keyCreate'>, caller: string): Reply {
   const { access, limits } = state
   if (isTaken(state, hash, owner, ttlMs)) return KEY_ID_IN_USE
+  if (hasGroups(state) && isGroup(owner) && !access.groupLikeOwners.includes(owner))
+    return rejected('ACCESS_CONFLICT', `${owner} names a JWT group, which cannot have API keys: choose another name`)
   const isFull = access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax
   const [replaced] = isFull ? expiredKeys(state) : []
   if (isFull && replaced === undefined) return atClusterLimit('key', limits.accessKeysMax)
@@ -84,8 +90,9 @@ function keyCreate(state: State, { hash, owner, roles, ttlMs }: ChangeOf<'keyCre
     extended.push({ ...role, principals: [...role.principals, owner] })
   }
   for (const role of extended) putRole(state, role, caller)
-  if (replaced !== undefined) access.putKey(replaced.id, null)
-  return done(putKey(state, hash, owner, caller, ttlMs))
+  const key = putKey(state, hash, owner, caller, ttlMs)
+  if (replaced !== undefined) deleteKey(state, replaced, caller)
+  return done(key)
 }
 
 /** Longest expired first. */
@@ -105,8 +112,11 @@ export function sweepKeys(state: State, wallMs: number): void {
   const due = access.keys().filter((key) => keyDueMs(key) <= wallMs)
   const owners = new Set<string>()
   for (const key of due.slice(0, limits.sweepPerEntryMax)) {
-    access.putKey(key.id, key.expired ? null : { ...key, expired: true })
-    if (key.expired) continue
+    if (key.expired) {
+      deleteKey(state, key, '')
+      continue
+    }
+    access.putKey(key.id, { ...key, expired: true })
     events.emitAccess('keyRevoked', key.principal, key.id, '', 'expired')
     owners.add(key.principal)
   }
@@ -119,8 +129,8 @@ function keyRevoke(state: State, id: string, caller: string): Reply {
   if (key === null) return rejected('KEY_NOT_FOUND', `there is no key ${id}`)
   const others = access.keys().filter((one) => one !== key)
   if (!canManage(others, access.roles())) return LOCKED_OUT
-  access.putKey(id, null)
   events.emitAccess('keyRevoked', key.principal, id, caller)
+  deleteKey(state, key, caller)
   evictKeyless(state, new Set([key.principal]))
   return done(key)
 }
@@ -141,6 +151,12 @@ function roleSet(state: State, { name, rules, principals }: ChangeOf<'roleSet'>,
   if (before === null && access.roleTable.size >= limits.rolesMax) return atClusterLimit('role', limits.rolesMax)
   const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
   if (!canManage(access.keys(), [...access.roles().filter((one) => one !== before), role])) return LOCKED_OUT
+  const ambiguous = role.principals.find((one) => namesOwner(state, one) && !before?.principals.includes(one))
+  if (hasGroups(state) && ambiguous !== undefined)
+    return rejected(
+      'ACCESS_CONFLICT',
+      `${ambiguous} names a JWT group, but also matches the owner of an API key: first replace that key with one for another name`,
+    )
   const stored = putRole(state, role, caller)
   if (before !== null) evictFormerHolders(state, before)
   return done(stored)
@@ -158,10 +174,27 @@ function roleDelete(state: State, name: string, caller: string): Reply {
   return done(role)
 }
 
+const hasGroups = (state: State): boolean => state.meta.row.format >= GROUP_FORMAT
+
+/** Whether the pattern looks like one for groups, but means the owner of a key from before GROUP_FORMAT. */
+const namesOwner = ({ access }: State, pattern: string): boolean =>
+  isGroup(pattern) && access.groupLikeOwners.some((owner) => matchesPattern(owner, pattern))
+
+function deleteKey(state: State, { id, principal: owner }: AccessKey, caller: string): void {
+  state.access.putKey(id, null)
+  if (!hasGroups(state) || !isGroup(owner)) return
+  // Once the owner's last key is gone, the patterns that meant it would give its roles to a group.
+  const isStale = (pattern: string) => isGroup(pattern) && matchesPattern(owner, pattern) && !namesOwner(state, pattern)
+  for (const role of state.access.roles())
+    putRole(state, { ...role, principals: role.principals.filter((one) => !isStale(one)) }, caller)
+}
+
 /** Evicts the waiters that had `role` before it changed, and may no longer hold the lease they wait for. */
 function evictFormerHolders(state: State, role: Role): void {
-  const mayHold = ({ principal, name }: Waiter) => state.access.rightsOf(principal).may('lease:hold', name)
-  evictWaiters(state, (waiter) => !mayHold(waiter) && hasRole(waiter.principal, role))
+  const mayHold = ({ principal, groups, name }: Waiter) =>
+    state.access.rightsOf(principal, groups).may('lease:hold', name)
+  const hadRole = ({ principal, groups = '' }: Waiter) => hasRole(principal, role) || groupMatcher(groups, [])(role)
+  evictWaiters(state, (waiter) => !mayHold(waiter) && hadRole(waiter))
 }
 
 /** Evicts in order of arrival, not Map order, which differs on a member restored from a snapshot. */

@@ -1,5 +1,5 @@
 /** Handles Acquire: grants a lease that has room, and otherwise queues the request or replies with a holder. */
-import { type Acquire, OP, type Reply } from '@leasehold/protocol'
+import { type Acquire, OP, QUEUED, type Reply } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
@@ -16,7 +16,10 @@ export function acquire(state: State, c: Acquire): Reply {
   const parameters = [OP.acquire, c.name, c.holder, c.ttlMs, c.priority, c.lockDelayMs, c.meta]
   // Omitting the default keeps the digests that earlier releases stored valid.
   if (slotsWanted(c) > 1) parameters.push(slotsWanted(c))
-  return once(state, c, digestOf(parameters), replay, execute)
+  const reply = once(state, c, digestOf(parameters), replay, execute)
+  // A retry that resumes its place may have a renewed JWT, with other groups.
+  if (reply.code === QUEUED) state.waiters.setGroups(state.waiters.get(reply.fields[0] as number)!, c.groups)
+  return reply
 }
 
 /** Whether the request may join the current holders: the lease has room, and it would be the head of the queue. */
@@ -69,6 +72,7 @@ function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlin
     endMs: deadlineMs,
   }
   if (slotsWanted(c) > 1) waiter.slots = slotsWanted(c)
+  if (c.groups !== undefined) waiter.groups = c.groups
   state.waiters.add(waiter)
   if (record !== null) state.records.queue(record, id)
   return queued(id)

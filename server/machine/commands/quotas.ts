@@ -40,10 +40,14 @@ const conditionOf = ({ ifVersion }: QuotaSet | QuotaDelete): readonly number[] =
   ifVersion === undefined ? [] : [ifVersion]
 
 /** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
-function checkRights(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
+function checkRights(
+  state: State,
+  { name, principal, groups }: QuotaSet | QuotaDelete,
+  after: QuotaSpec | null,
+): Reply | null {
   const { access, quotas, meta } = state
   if (!access.enabled || meta.row.format < RIGHTS_FORMAT) return null
-  const missing = missingQuotaRight(access.rightsOf(principal), (one) => quotas.get(one)?.spec, name, after)
+  const missing = missingQuotaRight(access.rightsOf(principal, groups), (one) => quotas.get(one)?.spec, name, after)
   return missing === null ? null : rejected('FORBIDDEN', `${principal} ${missing}`)
 }
 
@@ -59,7 +63,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     return succeeded(state, 'quota', before.version, record)
   const row = quotas.table.get(name)
   if (row === undefined && quotas.table.size >= limits.quotasMax) return atClusterLimit('quota', limits.quotasMax)
-  const conflict = findConflict(state, name, spec, command.principal)
+  const conflict = findConflict(state, name, spec, command)
   if (conflict !== null) return rejected('QUOTA_CONFLICT', conflict)
   const quota = row ?? newQuota(name, spec, exact, state.time.nowMs)
   if (row !== undefined) {
@@ -101,7 +105,7 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   }
   const rejection = checkRights(state, command, null) ?? versionConflict('quota', quota.version, command)
   if (rejection !== null) return rejection
-  const use = findDependent(state, name, command.principal)
+  const use = findDependent(state, name, command)
   if (use !== null) return rejected('QUOTA_CONFLICT', use)
   quotas.refill(quota)
   quotas.remove(quota)

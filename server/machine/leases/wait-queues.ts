@@ -99,6 +99,14 @@ export class WaitQueues {
     this.recheck(waiter.name)
   }
 
+  setGroups(waiter: Waiter, groups: Waiter['groups']): void {
+    if (waiter.groups === groups) return
+    const bytesBefore = this.table.bytesOf(waiter)
+    waiter.groups = groups
+    this.table.resized(waiter, bytesBefore)
+    this.table.touch(waiter)
+  }
+
   /** Returns the first timed-out waiter in (end, arrival) order, without removing it. */
   due(nowMs: number): Waiter | null {
     return this.#timers.peek(nowMs)

@@ -1,5 +1,6 @@
 /** The row of a queued acquire. */
 
+import type { Groups } from '@leasehold/protocol'
 import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { RequestRecord } from '../idempotency/record.js'
@@ -27,6 +28,8 @@ export interface Waiter extends Row, Timer {
   record: RequestRecord | null
   /** Absent if it is 1. */
   slots?: number
+  /** The groups of the caller's latest attempt, if any. They decide whether it loses access when a role changes. */
+  groups?: Groups | undefined
 }
 
 /** The `slots` of an acquire or a waiter. */
@@ -36,7 +39,12 @@ export const waiterCodec: Codec<Waiter> = {
   name: 'waiters',
   keyOf: (waiter) => String(waiter.id),
   bytesOf: (w) =>
-    ROW_BYTES.waiter + nameBytes(w.name) + nameBytes(w.holder) + nameBytes(w.principal) + textBytes(w.meta),
+    ROW_BYTES.waiter +
+    nameBytes(w.name) +
+    nameBytes(w.holder) +
+    nameBytes(w.principal) +
+    textBytes(w.meta) +
+    textBytes(w.groups ?? null),
   encode: (w) => [
     w.name,
     w.holder,
@@ -50,6 +58,7 @@ export const waiterCodec: Codec<Waiter> = {
     w.lostMs,
     w.endMs,
     ...(w.slots === undefined ? [] : [w.slots]),
+    ...(w.groups === undefined ? [] : [w.groups]),
   ],
   decode: (key, fields) => ({
     saved: 0,
@@ -69,6 +78,7 @@ export const waiterCodec: Codec<Waiter> = {
     member: fields.text(),
     lostMs: fields.int(),
     endMs: fields.int(),
-    ...(fields.more && { slots: fields.slots() }),
+    ...(fields.more && !fields.atText && { slots: fields.slots() }),
+    ...(fields.more && { groups: fields.text() }),
   }),
 }

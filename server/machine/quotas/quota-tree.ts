@@ -1,22 +1,22 @@
 /** Validates a quota's spec against the other quotas: its parent, its children, guarantees and key mappings. */
-import type { QuotaSpec } from '@leasehold/protocol'
+import type { QuotaSpec, WithGroups } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import type { Quota } from './quota.js'
 
 /** Describes the first conflict, or returns null if there is none. */
-export function findConflict(state: State, name: string, spec: QuotaSpec, principal: string): string | null {
+export function findConflict(state: State, name: string, spec: QuotaSpec, caller: WithGroups): string | null {
   return (
     keysConflict(state, name, spec) ??
     outstandingConflict(state, name, spec) ??
-    (spec.perKey ? findDependent(state, name, principal) : treeConflict(state, name, spec))
+    (spec.perKey ? findDependent(state, name, caller) : treeConflict(state, name, spec))
   )
 }
 
-/** Describes a quota that depends on this one, or returns null. Names it only if the principal may read it. */
-export function findDependent({ quotas, access }: State, name: string, principal: string): string | null {
+/** Describes a quota that depends on this one, or returns null. Names it only if the caller may read it. */
+export function findDependent({ quotas, access }: State, name: string, caller: WithGroups): string | null {
   for (const one of quotas.live()) {
     if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
-    const hidden = access.enabled && !access.rightsOf(principal).may('quota:read', one.name)
+    const hidden = access.enabled && !access.rightsOf(caller.principal, caller.groups).may('quota:read', one.name)
     return `${hidden ? 'another quota' : one.name} uses ${name}`
   }
   return null

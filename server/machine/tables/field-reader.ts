@@ -42,7 +42,7 @@ export class FieldReader {
   }
 
   intOrText(): number | string {
-    return typeof this.#fields[this.#at] === 'string' ? this.text() : this.int()
+    return this.atText ? this.text() : this.int()
   }
 
   /** Reads the optional field written by `formatField`. */
@@ -66,6 +66,11 @@ export class FieldReader {
     const rest = this.#fields.slice(this.#at)
     this.#at = this.#fields.length
     return rest
+  }
+
+  /** Whether the next field is a string. */
+  get atText(): boolean {
+    return typeof this.#fields[this.#at] === 'string'
   }
 
   get more(): boolean {

@@ -3,7 +3,7 @@
  * batch is sealed next, and new commands join the last. Renewals join the first batch with room, so that other
  * clients' load cannot make a lease expire. The queue is bounded in commands and bytes, and rejects when it is full.
  */
-import { type ClientCommand, OP } from '@leasehold/protocol'
+import { type ClientCommand, OP, type WithGroups } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Recipient } from '../replica.js'
 import type { MachineRef } from '../state-machine.js'
@@ -11,7 +11,7 @@ import { Batch, type Reject } from './batch.js'
 
 /** Estimates a command's size in the log. Only used to bound batches. */
 function estimateBytes(command: ClientCommand): number {
-  const bytes = 48 + command.principal.length
+  const bytes = 48 + command.principal.length + ((command as WithGroups).groups?.length ?? 0)
   switch (command.op) {
     case OP.acquire:
       return bytes + 64 + command.name.length + command.holder.length + (command.meta?.length ?? 0) * 3

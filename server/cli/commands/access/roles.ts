@@ -34,7 +34,7 @@ const set = command({
       many: true,
       format: 'principals',
       value: 'PRINCIPAL,...',
-      help: 'principals that have the role; a trailing * matches any suffix; may be repeated',
+      help: 'principals, or JWT groups as group:NAME, that have the role; a trailing * matches any suffix; may be repeated',
     },
     'for-nobody': { type: 'boolean', help: 'remove the role from all principals' },
     ...clientFlags,
@@ -122,6 +122,7 @@ const whoami = command({
       by: string
       keyId: string | null
       expiresAt?: string | null
+      groups?: string[]
       rules: Rule[]
     }
     const response = await connect(settings, io).request<Body>({ method: 'GET', path: '/v1/access/whoami' })
@@ -135,6 +136,7 @@ const whoami = command({
     ] as const
     const lines = [
       ['principal', principal],
+      ...(response.body.groups ?? []).map((group) => ['group', group] as const),
       ...(access === 'on' ? rights : [['roles', AUTH_DISABLED] as const]),
     ] as const
     io.out(settings.json ? jsonLine(response) : formatPairs(lines, io.color))
@@ -152,6 +154,7 @@ const check = command({
   flags: clientFlags,
   notes: [
     'VERB is a permission such as lease:hold. Without NAME, checks whether it is granted on all names.',
+    'PRINCIPAL may be a group. Only a check on yourself includes the roles of the groups in your JWT.',
     'Exits 0 if it is allowed, and 1 if not.',
   ],
   async run({ settings, operands: [principal = '', verb = '', name = ''], io }) {
