@@ -19,8 +19,8 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'access: permissions are cached after a role changes',
     claim: 'a request is authorized against the current role',
-    find: 'if (access.version === this.#accessVersion) return',
-    replace: 'if (this.#accessVersion !== null) return',
+    find: 'if (access.version === this.#accessVersion &&',
+    replace: 'if (this.#accessVersion !== null &&',
     tests: ['test/access/every-operation.test.ts'],
   },
   {
