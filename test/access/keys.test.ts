@@ -85,16 +85,20 @@ t.test('an expiring key is shown with its expiry, and ends its watches and waite
   await fixture.asAdmin('PUT /v1/leases/a', hold)
   const { key, id, expiresAt } = await fixture.asAdmin('POST /v1/access/keys', { principal: 'one', ttlMs: 1_000 })
   const expired = { code: 'UNAUTHENTICATED', detail: `the key expired at ${expiresAt}` }
+  const [backup, dataPath] = [join(fixture.folder, 'backup'), join(fixture.folder, 'restored')]
   const [waited] = await Promise.all([
     fixture.request(key, 'PUT /v1/leases/a', { ...hold, waitMs: 600_000 }),
     fixture.request(key, 'GET /v1/watch', undefined, { headers: { accept: 'text/event-stream' } }),
     t.rejects(fixture.client({ credential: key }).acquire('a', { wait: '10m' }), { code: 'UNAUTHENTICATED' }),
+    fixture.cli(`backup ${backup}`),
   ])
   t.match(waited, { status: 401, body: expired })
   await eventually(async () => (await gauge()) === Date.parse(long.expiresAt) / 1_000)
-  await fixture.start()
-  t.match(await fixture.request(key, 'GET /v1/access/whoami'), { status: 401, body: expired })
   t.match(await fixture.asAdmin('GET /v1/leases/a'), { waiters: 0 })
+
+  t.match(await fixture.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
+  await fixture.start({ dataPath })
+  t.match(await fixture.request(key, 'GET /v1/access/whoami'), { status: 401, body: expired }, 'after a restore')
   t.match((await fixture.cli('access key list one')).out, `${expiresAt} (expired)\n`)
   t.match((await fixture.cli('history')).out, new RegExp(`keyRevoked +one +${id} .* expired`))
   t.equal((await fixture.cli('history --verify')).code, 0)

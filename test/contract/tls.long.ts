@@ -1,15 +1,21 @@
-/** End-to-end test of three server processes with mutual TLS, both between members and with clients. */
+/** End-to-end tests of TLS between server processes and with clients: own and shared certificates, and server names. */
+import { once } from 'node:events'
+import type { RequestListener } from 'node:http'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { TLSSocket } from 'node:tls'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
+import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { TestCluster } from '../cli/support/cluster.js'
-import { inProcess } from '../cli/support/process.js'
+import { inProcess, leasehold } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
-t.setTimeout(180_000)
+t.setTimeout(300_000)
 
 t.test('three members with mutual TLS serve clients and survive the loss of the leader', async (t) => {
   const files = new CertificateFiles(t)
@@ -35,4 +41,63 @@ t.test('three members with mutual TLS serve clients and survive the loss of the 
   await lease.renew()
   while ([null, leader].includes((await status()).leader)) await sleep(50)
   t.match(await inProcess(['lease', 'get', 'a'], env), { code: 0, out: /token +1/ })
+})
+
+const SERVICE = 'lh.prod.svc'
+const WILDCARD = `*.${SERVICE}`
+
+for (const engine of ['raft', 'etcd']) {
+  const skip = engine === 'etcd' && etcdMissing()
+  t.test(`on ${engine}, members share a wildcard certificate, and clients verify its name`, { skip }, async (t) => {
+    const authority = new CertificateAuthority('shared')
+    const { cert, key, ca } = new CertificateFiles(t).mount(
+      authority.issue('', { names: [WILDCARD, SERVICE] }),
+      authority,
+    )
+    const peers = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca, '--peer-tls-wildcard', WILDCARD]
+    const flags = ['--tls-cert', cert, '--tls-key', key, ...peers]
+    const cluster = new TestCluster(t, flags)
+    const etcd = engine === 'etcd' ? await EtcdCluster.start() : null
+    t.teardown(() => etcd?.close())
+    await cluster.plan(...NAMES)
+    const start = (name: string) =>
+      etcd === null ? cluster.start(name) : cluster.startAlone(name, ...flags, '--etcd', etcd.endpoints.join())
+    await Promise.all(NAMES.map((name) => start(name).waitForOutput('"event":"serving"')))
+    const urls = NAMES.map((name) => cluster.url(name).replace('http://127.0.0.1', 'https://localhost'))
+    for (const url of urls) {
+      const client = createClient({ endpoints: [url], tls: { ca, servername: SERVICE }, timeout: '30s' })
+      t.teardown(() => client.close())
+      await t.resolves(client.acquire(`through/${new URL(url).port}`))
+    }
+    const env = { LEASEHOLD_URL: urls.join(), LEASEHOLD_CA: ca }
+    t.match(await inProcess(['status'], env), { code: 3, err: /other names: .*--tls-server-name.*lh.prod.svc/ })
+    const print = ['--', process.execPath, '-p', 'process.env.LEASEHOLD_TLS_SERVER_NAME']
+    t.match(await leasehold(['run', 'job', '--tls-server-name', SERVICE, ...print], env), { code: 0, out: SERVICE })
+  })
+}
+
+t.test('the CLI sends and verifies the server name on every connection, also after a redirect', async (t) => {
+  const authority = new CertificateAuthority('shared')
+  const { ca } = new CertificateFiles(t).write('ca', authority, [authority])
+  const seen = new Set<string>()
+  const listen = async (title: string, name: string, respond: RequestListener) => {
+    const server = createServer(authority.issue('', { names: [name] }), (request, response) => {
+      seen.add(`${title} ${(request.socket as TLSSocket).servername}`)
+      respond(request, response)
+    })
+    t.teardown(() => void server.close())
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    return `https://127.0.0.1:${(server.address() as AddressInfo).port}`
+  }
+  const empty: RequestListener = (_, response) => response.end('{"keys":[]}')
+  const stranger = await listen('stranger', 'other.svc', empty)
+  const leader = await listen('leader', SERVICE, empty)
+  let location = leader
+  const follower = await listen('follower', SERVICE, (_, response) => response.writeHead(307, { location }).end())
+  const list = (url: string) =>
+    inProcess(['access', 'key', 'list', '--url', url], { LEASEHOLD_CA: ca, LEASEHOLD_TLS_SERVER_NAME: SERVICE })
+  t.match(await list(`${stranger},${follower}`), { code: 0 })
+  location = stranger
+  t.match(await list(follower), { code: 3, err: /other names/ })
+  t.same([...seen], [`follower ${SERVICE}`, `leader ${SERVICE}`])
 })

@@ -31,6 +31,20 @@ export const accessMutants: readonly Mutant[] = [
     tests: ['test/access/keys.test.ts'],
   },
   {
+    name: 'access: a key expires only by the local clock',
+    claim: 'a clock that is set back does not revive an expired key',
+    find: 'expired === true || wallMs >= expiresMs',
+    replace: 'wallMs >= expiresMs',
+    tests: ['test/access/cluster.test.ts'],
+  },
+  {
+    name: 'access: a key that expires prevents a lockout',
+    claim: 'some key can always manage access',
+    find: 'expiresMs === undefined && managing',
+    replace: 'managing',
+    tests: ['test/machine/access.test.ts'],
+  },
+  {
     name: 'access: a rejected credential is logged',
     claim: 'secrets never appear in the log',
     find: 'this.#failures.count(caller.address, error.message)',

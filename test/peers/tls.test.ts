@@ -2,6 +2,7 @@
 import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/server/peers'
 import { Credentials, memberMismatch } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
+import { toTlsOptions, validateTlsSettings } from '#server/cli/flags/tls.js'
 import { checkMemberCertificate, identifiesMembers, loadCredentials } from '#server/member/certificates.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
 import { CertificateFiles } from '../support/certificate-files.js'
@@ -92,6 +93,19 @@ t.test('with a wildcard, no other certificate from the same CA is a member, or m
     t.equal(memberMismatch([name], null, WILDCARD), reason)
   }
   t.equal(memberMismatch([WILDCARD.toUpperCase()], 'n1', WILDCARD), null, 'DNS names ignore case')
+})
+
+t.test('--peer-tls-wildcard takes one wildcard DNS name, and needs peer TLS', async (t) => {
+  const unset = { 'tls-cert': undefined, 'tls-key': undefined, 'tls-ca': undefined }
+  const settings = (wildcard: string, file: string | undefined) => {
+    const files = { 'peer-tls-cert': file, 'peer-tls-key': file, 'peer-tls-ca': file }
+    return { ...unset, ...files, 'peer-tls-wildcard': wildcard }
+  }
+  t.same(validateTlsSettings(settings('*.LH.prod.svc', 'f')), [])
+  t.equal(toTlsOptions(settings('*.LH.prod.svc', 'f')).peerTls?.wildcard, WILDCARD)
+  t.match(validateTlsSettings(settings(WILDCARD, undefined)), [/--peer-tls-cert is missing/])
+  for (const bad of ['', '*', '*.', 'lh.svc', 'n*.lh.svc', '*.*.svc', '*.lh.svc.', '*.a,*.b', "'*.lh.svc'"])
+    t.match(validateTlsSettings(settings(bad, 'f')), [/is not a wildcard DNS name/], bad)
 })
 
 t.test('members stay connected at each step between their own certificates and a wildcard', async (t) => {
