@@ -2,6 +2,7 @@
 
 import type { Command } from '../framework/command.js'
 import { accessCommands } from './access/roles.js'
+import { apply, exportConfig } from './apply/commands.js'
 import { backup } from './backup/backup.js'
 import { restore } from './backup/restore.js'
 import { clusterCommands } from './cluster.js'
@@ -26,6 +27,8 @@ export const commands: readonly Command[] = [
   watch,
   ...quotaCommands,
   ...poolCommands,
+  apply,
+  exportConfig,
   history,
   status,
   ...clusterCommands,

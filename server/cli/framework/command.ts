@@ -49,6 +49,8 @@ export interface Operand {
   readonly format?: FormatName
   readonly choices?: readonly string[]
   readonly optional?: boolean
+  /** The last operand may be repeated. */
+  readonly many?: true
 }
 
 type ValueOf<F extends Flag> = F['type'] extends 'boolean'
@@ -82,7 +84,7 @@ export type Setting = string | number | boolean | readonly string[] | undefined
 
 export interface Call<S> {
   readonly settings: S
-  /** One entry per declared operand. An omitted optional operand is ''. */
+  /** One entry per declared operand, and per repetition of the last. An omitted optional operand is ''. */
   readonly operands: readonly string[]
   /** The arguments after `--`. */
   readonly rest: readonly string[]

@@ -48,7 +48,7 @@ async function completeWord(before: readonly string[], typed: string, io: Io): P
   const longer = completeCommand(named)
   if (found === null) return named[0] === 'help' ? completeCommand(named.slice(1)) : longer
   const given = operandsIn(found.rest, found.command)
-  const operand = found.command.operands[given.length]
+  const operand = found.command.operands[given.length] ?? found.command.operands.find(({ many }) => many)
   return operand === undefined
     ? longer
     : [...longer, ...(await completeOperand(operand, found.command, given, before, io))]

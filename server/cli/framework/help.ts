@@ -36,7 +36,8 @@ function usage(command: Command): string {
   return [command.name, ...operands, ...(command.takesCommand ? ['-- CMD [ARG...]'] : [])].join(' ')
 }
 
-function formatOperand({ name, optional }: Operand): string {
+function formatOperand({ name, optional, many }: Operand): string {
+  if (many) return `${name}...`
   return optional ? `[${name}]` : name
 }
 

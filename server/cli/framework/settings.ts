@@ -133,7 +133,8 @@ function looksLikeFlag(value: string): boolean {
 
 function readOperands(command: Command, given: readonly string[], problems: string[]): string[] {
   const operands: string[] = []
-  for (const [at, operand] of command.operands.entries()) {
+  const repeated = given.slice(command.operands.length).flatMap(() => command.operands.filter(({ many }) => many))
+  for (const [at, operand] of [...command.operands, ...repeated].entries()) {
     const value = given[at]
     if (value === undefined && !operand.optional) problems.push(`${operand.name} is required`)
     const problem = value !== undefined && operand.format !== undefined ? checkFormat(operand.format, value) : null
@@ -142,7 +143,7 @@ function readOperands(command: Command, given: readonly string[], problems: stri
       problems.push(`${operand.name} expects one of ${operand.choices.join(', ')}, got "${value}"`)
     operands.push(value ?? '')
   }
-  const surplus = given[command.operands.length]
+  const surplus = given[operands.length]
   if (surplus !== undefined) {
     problems.push(`"${surplus}": ${command.takesCommand ? 'put -- before the command to run' : 'unexpected argument'}`)
   }
@@ -229,7 +230,7 @@ function coerce({ type }: Flag, value: unknown): unknown {
 }
 
 /** Returns null if the value is valid, and otherwise a message that is meant to follow the flag's name. */
-function checkValue(flag: Flag, given: unknown): string | null {
+export function checkValue(flag: Flag, given: unknown): string | null {
   const value = coerce(flag, given)
   const got = `got ${JSON.stringify(given)}`
   if (flag.type === 'boolean') return typeof value === 'boolean' ? null : `expects true or false, ${got}`

@@ -66,7 +66,10 @@ export class Problems {
   /** One `FILE:LINE:COLUMN: message` per problem, in the order of their positions. */
   lines(): string[] {
     return [...this.#found]
-      .sort(([, a], [, b]) => a.file.localeCompare(b.file) || (a.line ?? 0) - (b.line ?? 0))
+      .sort(
+        ([, a], [, b]) =>
+          a.file.localeCompare(b.file) || (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0),
+      )
       .map(([line]) => line)
   }
 

@@ -9,7 +9,6 @@ import {
   poolFields,
   type Reply,
   routingFields,
-  utf8Bytes,
   WORKER,
 } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
@@ -17,6 +16,7 @@ import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { recordShardSize, recordSpares } from '../pools/history.js'
 import { countSizedTenants, newPool, type Pool } from '../pools/pool.js'
 import { reconcile } from '../pools/reconcile.js'
+import { findSpecConflict, metaFits, type PoolContents } from '../pools/spec-conflict.js'
 import { isEntering, isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
 import { atClusterLimit, rejected } from '../replies.js'
 import type { State } from '../state.js'
@@ -48,7 +48,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   const mismatch = versionConflict('pool', before?.version ?? 0, command)
   if (mismatch !== null) return mismatch
   if (before === null && pools.table.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
-  const conflict = before === null ? null : findConflict(state, before, spec)
+  const conflict = before === null ? null : findSpecConflict(name, before.spec, spec, contentsOf(state, before))
   if (conflict !== null) return rejected('POOL_CONFLICT', conflict)
   const same = before !== null && specText(before.spec) === specText(spec)
   if (same) return succeeded(state, 'pool', before.version, record)
@@ -74,29 +74,17 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
 
 const specText = (spec: PoolSpec): string => [...poolFields(spec), ...routingFields(spec)].join()
 
-export const metaFits = (meta: string | null, { metaBytesMax }: PoolSpec): boolean =>
-  utf8Bytes(meta ?? '') <= metaBytesMax
-
-/** Explains why the pool's current workers or shards do not fit the new spec, or returns null if they do. */
-function findConflict(state: State, pool: Pool, spec: PoolSpec): string | null {
-  const { name, spec: oldSpec, workers } = pool
+function contentsOf({ pools }: State, pool: Pool): PoolContents {
+  const { name, spec, workers } = pool
   // Vacant places are published too, and cannot be dropped while shards name them.
-  const withVacant = state.pools.tracksReplacement && oldSpec.class === 'isolated'
-  const counted = workers.filter((one) => withVacant || isInMap(one) || isEntering(one))
-  // Replacements that wait for a slot may exceed the present workersMax.
-  if (counted.length > spec.workersMax && spec.workersMax < oldSpec.workersMax)
-    return `${name} has ${counted.length} workers, and workersMax is ${spec.workersMax}`
-  const long = counted.find(({ id }) => id.length > spec.workerBytesMax)
-  if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
-  const large = workers.find((one) => !isTombstone(one) && !metaFits(one.meta, spec))
-  if (large !== undefined) return `the meta of ${large.id} is longer than metaBytesMax, ${spec.metaBytesMax}`
-  const sized = countSizedTenants(pool)
-  if (sized > spec.sizedTenantsMax)
-    return `${sized} tenants have a stored shard size, and sizedTenantsMax is ${spec.sizedTenantsMax}: remove some first`
-  if (oldSpec.class !== spec.class && workers.length > 0) return `${name} has workers, so its class cannot change`
-  const tenants = state.pools.shards.countOf(name)
-  const compatible = oldSpec.shardSize === spec.shardSize && oldSpec.overlapMax === spec.overlapMax
-  return tenants === 0 || compatible ? null : `${tenants} tenants have shards of ${oldSpec.shardSize}: free them first`
+  const withVacant = pools.tracksReplacement && spec.class === 'isolated'
+  return {
+    published: workers.filter((one) => withVacant || isInMap(one) || isEntering(one)),
+    present: workers.filter((one) => !isTombstone(one)),
+    hasWorkers: workers.length > 0,
+    sizedTenants: countSizedTenants(pool),
+    tenants: pools.shards.countOf(name),
+  }
 }
 
 function remove(state: State, command: PoolDelete, record: RequestRecord | null): Reply {

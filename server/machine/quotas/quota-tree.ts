@@ -1,10 +1,25 @@
 /** Validates a quota's spec against the other quotas: its parent, its children, guarantees and key mappings. */
 import type { QuotaSpec, WithGroups } from '@leasehold/protocol'
-import type { State } from '../state.js'
+import type { AccessView } from '../access.js'
+import type { MachineLimits } from '../limits.js'
 import type { Quota } from './quota.js'
 
+export type TreeQuota = Pick<Quota, 'name' | 'spec' | 'outstanding'>
+
+/** The part of `State` that these checks read. `leasehold apply` runs them on its own copy, before any change. */
+export interface QuotaTree {
+  readonly quotas: {
+    readonly table: { get(name: string): TreeQuota | undefined }
+    get(name: string): TreeQuota | null
+    live(): Iterable<TreeQuota>
+    chain(quota: TreeQuota): readonly TreeQuota[]
+  }
+  readonly limits: Pick<MachineLimits, 'quotaDepthMax'>
+  readonly access: Pick<AccessView, 'enabled' | 'rightsOf'>
+}
+
 /** Describes the first conflict, or returns null if there is none. */
-export function findConflict(state: State, name: string, spec: QuotaSpec, caller: WithGroups): string | null {
+export function findConflict(state: QuotaTree, name: string, spec: QuotaSpec, caller: WithGroups): string | null {
   return (
     keysConflict(state, name, spec) ??
     outstandingConflict(state, name, spec) ??
@@ -13,7 +28,7 @@ export function findConflict(state: State, name: string, spec: QuotaSpec, caller
 }
 
 /** Describes a quota that depends on this one, or returns null. Names it only if the caller may read it. */
-export function findDependent({ quotas, access }: State, name: string, caller: WithGroups): string | null {
+export function findDependent({ quotas, access }: QuotaTree, name: string, caller: WithGroups): string | null {
   for (const one of quotas.live()) {
     if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
     const hidden = access.enabled && !access.rightsOf(caller.principal, caller.groups).may('quota:read', one.name)
@@ -22,7 +37,7 @@ export function findDependent({ quotas, access }: State, name: string, caller: W
   return null
 }
 
-function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): string | null {
+function keysConflict({ quotas }: QuotaTree, name: string, { keys }: QuotaSpec): string | null {
   for (const [key, target] of keys) {
     const other = quotas.get(target)
     if (other === null || target === name) return `key ${key} maps to ${target}, but there is no such quota`
@@ -31,7 +46,7 @@ function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): str
   return null
 }
 
-function outstandingConflict({ quotas }: State, name: string, spec: QuotaSpec): string | null {
+function outstandingConflict({ quotas }: QuotaTree, name: string, spec: QuotaSpec): string | null {
   const before = quotas.table.get(name)
   if (before === undefined || before.outstanding === 0) return null
   const tokens = `${before.outstanding} of its tokens are outstanding`
@@ -39,7 +54,7 @@ function outstandingConflict({ quotas }: State, name: string, spec: QuotaSpec): 
   return before.spec.perKey === spec.perKey ? null : `${name} cannot become a per-key quota while ${tokens}`
 }
 
-function treeConflict(state: State, name: string, spec: QuotaSpec): string | null {
+function treeConflict(state: QuotaTree, name: string, spec: QuotaSpec): string | null {
   const { quotas, limits } = state
   const children = [...quotas.live()].filter((one) => one.spec.parent === name)
   const { parent } = spec
@@ -58,7 +73,7 @@ function treeConflict(state: State, name: string, spec: QuotaSpec): string | nul
 }
 
 /** The height of the tallest tree rooted at one of these quotas. */
-function heightOf(state: State, roots: readonly Quota[]): number {
+function heightOf(state: QuotaTree, roots: readonly TreeQuota[]): number {
   let height = 0
   for (const { name } of roots) {
     const below = [...state.quotas.live()].filter((one) => one.spec.parent === name)

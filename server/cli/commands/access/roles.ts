@@ -8,7 +8,7 @@ import { formatPairs, jsonLine, table } from '../../io/output.js'
 import { keyCommands } from './keys.js'
 
 const ROLE = [{ name: 'ROLE', format: 'name' }] as const
-const rolePath = (role: string): string => `/v1/access/roles/${encodeURIComponent(role)}`
+export const rolePath = (role: string): string => `/v1/access/roles/${encodeURIComponent(role)}`
 const ruleLines = (rules: readonly Rule[]) => rules.map((rule) => ['allow', ruleText(rule)] as const)
 
 function showRole(response: ApiResponse<Role>, json: boolean, io: Io): void {

@@ -15,7 +15,7 @@ const NAME = { name: 'NAME', format: 'name' } as const
 const WORKER = { name: 'WORKER', format: 'name' } as const
 const TENANT = { name: 'TENANT', format: 'tenant' } as const
 
-const specFlags = {
+export const specFlags = {
   'shard-size': {
     type: 'integer',
     min: 1,
@@ -112,7 +112,7 @@ const set = command({
 })
 
 /** The return type makes a setting without a flag a compile error. Members of 0.2.0 reject the last two, even if 0. */
-function buildSpec(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
+export function buildSpec(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
   return {
     shardSize: settings['shard-size'],
     class: settings.class,
@@ -128,7 +128,7 @@ function buildSpec(settings: Settings<typeof specFlags>): Record<keyof PoolSpec,
   }
 }
 
-function specChecks(settings: Settings<typeof specFlags>): FlagChecks {
+export function specChecks(settings: Settings<typeof specFlags>): FlagChecks {
   const { 'shard-size': shardSize, 'workers-max': workersMax, overlap } = settings
   const atMost = (flag: 'settle' | 'forget' | 'lookback', maxMs: number) => ({
     [`--${flag} (${settings[flag]}) cannot exceed ${formatDuration(maxMs)}`]: parseDuration(settings[flag]) > maxMs,

@@ -13,7 +13,7 @@ import { get, listQuotas, top, watch } from './reads.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
-const specFlags = {
+export const specFlags = {
   rate: {
     type: 'string',
     many: true,
@@ -122,7 +122,7 @@ const set = command({
   },
 })
 
-function buildSpec(settings: Settings<typeof specFlags>) {
+export function buildSpec(settings: Settings<typeof specFlags>) {
   const withBurst = ({ tokens, perMs, burst }: Bandwidth): Bandwidth => {
     return { tokens, perMs, burst: burst || (settings.burst ?? tokens) }
   }
@@ -148,7 +148,7 @@ function buildSpec(settings: Settings<typeof specFlags>) {
   }
 }
 
-function specChecks(spec: ReturnType<typeof buildSpec>): FlagChecks {
+export function specChecks(spec: ReturnType<typeof buildSpec>): FlagChecks {
   const { bandwidths, parent, initial, perKey, keys, guaranteedPercent } = spec
   const { quotaBandwidthsMax, quotaKeysMax, quotaPlansMax } = LIMITS
   const plans = Object.values(spec.plans ?? {})

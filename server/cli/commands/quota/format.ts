@@ -18,7 +18,7 @@ export interface QuotaBody extends Omit<QuotaSpec, 'plans'> {
 }
 
 /** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
-function rateText({ tokens, perMs, burst }: Bandwidth): string {
+export function rateText({ tokens, perMs, burst }: Bandwidth): string {
   return `${tokens}/${periodText(perMs)}${burst === tokens ? '' : `:${burst}`}`
 }
 
@@ -52,7 +52,7 @@ export function kindText({ perKey, shadow, whenUnavailable }: QuotaBody): string
 }
 
 /** Formats a period in the largest unit that divides it: `s`, `10s`, `1h`. */
-function periodText(perMs: number): string {
+export function periodText(perMs: number): string {
   const units = [
     ['d', 86_400_000],
     ['h', 3_600_000],

@@ -1,0 +1,47 @@
+/** `leasehold apply` and `leasehold export`: quotas, pools and roles as a file. Start at `apply.ts`. */
+import { clientFlags, connect } from '../../flags/client.js'
+import { command } from '../../framework/command.js'
+
+export const apply = command({
+  name: 'apply',
+  summary: 'create or update the quotas, pools and roles that YAML or JSON files define',
+  operands: [{ name: 'FILE', format: 'path', many: true }],
+  flags: {
+    'dry-run': { type: 'boolean', help: 'print the differences, and change nothing' },
+    check: { type: 'boolean', help: 'like --dry-run, but exit 1 if there are differences' },
+    prune: {
+      type: 'string',
+      many: true,
+      format: 'prefix',
+      help: 'also delete names with this prefix that the files lack, of the kinds that they declare; may be repeated',
+    },
+    ...clientFlags,
+    json: { type: 'boolean', help: 'print the changes, or the problems, as JSON' },
+  },
+  // Otherwise `apply FILE | head` would stop part-way, and exit 0.
+  needsWholeOutput: true,
+  notes: [
+    'FILE may be - for standard input. Omitted fields are reset to their defaults.',
+    'If the files have any problem, reports all of them, changes nothing and exits 2.',
+  ],
+  async run({ settings, operands, io }) {
+    const { applyFiles } = await import('./apply.js')
+    return applyFiles(connect(settings, io), operands, settings, io)
+  },
+})
+
+export const exportConfig = command({
+  name: 'export',
+  summary: 'print the quotas, pools and roles as a file for "leasehold apply"',
+  operands: [],
+  flags: {
+    prefix: { type: 'string', format: 'prefix', help: 'export only names with this prefix' },
+    ...clientFlags,
+    json: { type: 'boolean', help: 'print JSON instead of YAML' },
+  },
+  needsWholeOutput: true,
+  async run({ settings, io }) {
+    const { exportCluster } = await import('./export.js')
+    return exportCluster(connect(settings, io), settings.prefix ?? '', settings.json, io)
+  },
+})

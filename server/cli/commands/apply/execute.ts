@@ -1,0 +1,94 @@
+/** Sends planned changes. None overwrites an object whose spec differs from the one that the plan was based on. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type ApiRequest, type HttpClient, isInDoubt } from '../../api/http-client.js'
+import { conditionHeaders } from '../../flags/if-version.js'
+import { CliError, EXIT } from '../../framework/command.js'
+import type { PoolBody } from '../pool/format.js'
+import type { Batch, Change } from './changes.js'
+import { isSameSpec } from './kind.js'
+import { describeUse } from './plan-pools.js'
+
+/** Enough for writes to share a flush, and below the ten listeners at which Node warns about a shared signal. */
+const IN_FLIGHT_MAX = 8
+const ATTEMPTS_MAX = 8
+const BACKOFF_MS = 100
+
+/** A change without an outcome was not sent. `unknown` means that it may or may not have been applied. */
+export type Outcome =
+  | { readonly status: 'applied' }
+  | { readonly status: 'failed' | 'unknown'; readonly error: CliError }
+
+/** Starts no further change once one has failed. */
+export async function execute(
+  http: HttpClient,
+  batches: readonly Batch[],
+  settled: (change: Change, outcome: Outcome) => void,
+): Promise<void> {
+  let failed = false
+  for (const batch of batches) {
+    const queue = batch.values()
+    const work = async () => {
+      for (const change of queue) {
+        if (failed) return
+        const outcome = await send(http, change)
+        failed ||= outcome.status !== 'applied'
+        settled(change, outcome)
+      }
+    }
+    await Promise.all(Array.from({ length: IN_FLIGHT_MAX }, work))
+  }
+}
+
+const APPLIED: Outcome = { status: 'applied' }
+/** Rejections after which the object is read again. */
+const STALE: ReadonlySet<unknown> = new Set(['VERSION_CHANGED', 'QUOTA_NOT_FOUND', 'POOL_NOT_FOUND', 'ROLE_NOT_FOUND'])
+
+/**
+ * A version may differ although the spec does not: a pool's changes with its workers. The spec may also be the wanted
+ * one already, through an earlier attempt or another `apply` of the same file. Neither is a conflict.
+ */
+async function send(http: HttpClient, change: Change): Promise<Outcome> {
+  // The API has no precondition for roles, so they are compared just before the write.
+  let version = change.kind.noun === 'role' ? null : change.version
+  for (let attempt = 1; ; attempt++) {
+    let isWriting = false
+    try {
+      version ??= await currentVersion(http, change)
+      isWriting = true
+      if (version !== null) await http.request(requestOf(change, version))
+      return APPLIED
+    } catch (error) {
+      if (!(error instanceof CliError)) throw error
+      const { code, retryAfterMs = BACKOFF_MS } = (error.body ?? {}) as { code?: string; retryAfterMs?: number }
+      if (attempt === ATTEMPTS_MAX || !(STALE.has(code) || code === 'OVERLOADED'))
+        return { status: isWriting && isInDoubt(error) ? 'unknown' : 'failed', error }
+      if (code === 'OVERLOADED') await sleep(retryAfterMs * attempt)
+      version = null
+    }
+  }
+}
+
+/** Returns null if the change has been made already. Throws CliError if it is no longer safe to make. */
+async function currentVersion(http: HttpClient, { kind, name, before, after }: Change): Promise<number | null> {
+  const { status, body } = await http.request<{ version: number }>({
+    method: 'GET',
+    path: kind.path(name),
+    expect: [404],
+  })
+  const spec = status === 404 ? null : kind.specOf(body)
+  if (isSameSpec(kind, spec, after)) return null
+  if (!isSameSpec(kind, spec, before))
+    throw new CliError(EXIT.rejected, 'someone else changed it meanwhile; review that with --dry-run')
+  const use = kind.noun === 'pool' && after === null ? describeUse(body as PoolBody) : null
+  if (use !== null) throw new CliError(EXIT.rejected, use)
+  return spec === null ? 0 : body.version
+}
+
+function requestOf({ kind, name, before, after }: Change, version: number): ApiRequest {
+  return {
+    path: kind.path(name),
+    ...(after === null ? { method: 'DELETE' } : { method: 'PUT', body: kind.bodyOf(after, before) }),
+    // The precondition makes a second execution fail, so the request may be repeated at another member.
+    ...(kind.noun !== 'role' && { headers: conditionHeaders(version), repeatable: true }),
+  }
+}

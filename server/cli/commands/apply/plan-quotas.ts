@@ -1,0 +1,171 @@
+/** Plans the changes of quotas, by running the state machine's own checks on a copy of the quota tree. */
+import { LIMITS, missingQuotaRight, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
+import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
+import { didYouMean, nearest } from '../../framework/suggest.js'
+import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
+import type { Caller, Stored } from './cluster-state.js'
+import type { Section } from './definitions.js'
+import { QUOTAS } from './quota-kind.js'
+
+type QuotaChange = Change<QuotaSpec>
+type StoredQuotas = ReadonlyMap<string, Stored<QuotaSpec, { readonly outstanding: number }>>
+
+/** Stands in for a quota that the caller may not read, or whose definition has a problem. It conflicts with nothing. */
+const UNKNOWN: QuotaSpec = { ...QUOTA_DEFAULTS, bandwidths: [] }
+/** Each suggestion compares a name with all others. */
+const SUGGESTIONS_MAX = 10
+
+const linksOf = (spec: QuotaSpec | null): string[] =>
+  spec === null ? [] : [...(spec.parent === null ? [] : [spec.parent]), ...spec.keys.map(([, quota]) => quota)]
+
+export function planQuotas(
+  section: Section<QuotaSpec>,
+  stored: StoredQuotas,
+  context: PlanContext,
+): Batch<QuotaSpec>[] {
+  const changes = findChanges(QUOTAS, section, stored, context)
+  const before = new Map([...stored].map(([name, { spec }]) => [name, spec]))
+  for (const name of changes.flatMap(({ after }) => linksOf(after))) {
+    const isInvalid = section.byName.has(name) && section.byName.get(name)!.spec === undefined
+    if (isInvalid || !context.caller.rights.may('quota:read', name)) before.set(name, UNKNOWN)
+  }
+  const target = new Map(before)
+  for (const { name, after } of changes) after === null ? target.delete(name) : target.set(name, after)
+  const broken = reportBrokenLinks(changes, target, stored)
+
+  // Most changes are possible in the first pass if parents are created before their children, and deleted after them.
+  const rank = ({ name, after }: QuotaChange) =>
+    after === null ? 3 * LIMITS.quotaDepthMax - levelOf(name, before) : levelOf(name, target)
+  const sorted = changes.filter((change) => !broken.has(change.name)).sort((a, b) => rank(a) - rank(b))
+  const model = new QuotaModel(before, stored, context.caller)
+  const { ordered, refused } = order(sorted, model, stored.size)
+  const detour = refused.size === 0 ? [] : lowerGuaranteesFirst([...refused.keys()], model)
+  if (detour === null) reportCauses(refused, broken)
+  return inBatches([...ordered, ...(detour ?? [])], commutes)
+}
+
+/** Reports links to quotas that will not exist, and cycles. Returns the names of the quotas that have them. */
+function reportBrokenLinks(
+  changes: readonly QuotaChange[],
+  target: ReadonlyMap<string, QuotaSpec>,
+  stored: StoredQuotas,
+): Set<string> {
+  const broken = new Set<string>()
+  for (const { name, after, report } of changes) {
+    for (const link of linksOf(after).filter((one) => !target.has(one))) {
+      const hint = broken.size < SUGGESTIONS_MAX ? didYouMean(nearest(link, target.keys()).slice(0, 3)) : ''
+      const cause = stored.has(link)
+        ? `--prune would delete ${link}: add it to the file`
+        : `there is no quota ${link}${hint}`
+      report(cause, link === after?.parent ? 'parent' : 'keys')
+      broken.add(name)
+    }
+    const ancestors = ancestorsOf(name, target)
+    if (!ancestors.includes(name)) continue
+    report(
+      `would be its own ancestor: ${[name, ...ancestors.slice(0, ancestors.indexOf(name) + 1)].join(' -> ')}`,
+      'parent',
+    )
+    broken.add(name)
+  }
+  return broken
+}
+
+/** Stops soon after the greatest valid depth, so it also ends in a cycle. */
+function ancestorsOf(name: string, specs: ReadonlyMap<string, QuotaSpec>): string[] {
+  const ancestors: string[] = []
+  for (
+    let above = specs.get(name)?.parent;
+    above && ancestors.length < 2 * LIMITS.quotaDepthMax;
+    above = specs.get(above)?.parent
+  )
+    ancestors.push(above)
+  return ancestors
+}
+
+/** Greater for a quota than for those that it links to. */
+const levelOf = (name: string, specs: ReadonlyMap<string, QuotaSpec>): number =>
+  specs.get(name)?.perKey ? LIMITS.quotaDepthMax : ancestorsOf(name, specs).length
+
+/**
+ * Quotas that trade parents may each need the guarantee that another still holds. Lowering the guarantees in an extra
+ * step resolves that, and never admits more. Returns all steps, or null if some change remains impossible.
+ */
+function lowerGuaranteesFirst(stuck: readonly QuotaChange[], model: QuotaModel): readonly QuotaChange[] | null {
+  const steps = stuck.flatMap((change) => {
+    const { before, after } = change
+    if (before === null || before.guaranteedPercent === 0 || before.parent === after?.parent) return [change]
+    // A quota that may not borrow needs a guarantee.
+    const lowered = { ...before, guaranteedPercent: before.borrow ? 0 : 1 }
+    return [
+      { ...change, after: lowered },
+      { ...change, before: lowered },
+    ]
+  })
+  const { ordered, refused } = order(steps, model, model.size)
+  return refused.size === 0 ? ordered : null
+}
+
+/** Leaves out a change that only fails because a quota that it links to does. */
+function reportCauses(refused: ReadonlyMap<QuotaChange, string>, broken: ReadonlySet<string>): void {
+  const failed = new Set([...broken, ...[...refused.keys()].map(({ name }) => name)])
+  const causes = [...refused].filter(([{ after }]) => !linksOf(after).some((link) => failed.has(link)))
+  for (const [{ report }, conflict] of causes.length + broken.size > 0 ? causes : refused) report(conflict, 'parent')
+}
+
+/** Whether an update leaves everything that the checks of other quotas read. */
+const keepsShape = ({ before, after }: QuotaChange): boolean =>
+  before === null ||
+  after === null ||
+  (before.guaranteedPercent === after.guaranteedPercent &&
+    before.perKey === after.perKey &&
+    linksOf(before).join() === linksOf(after).join())
+
+function commutes(change: QuotaChange, batch: ReadonlyMap<string, QuotaChange>): boolean {
+  const { name, before, after } = change
+  if (before === null) return !linksOf(after).some((link) => batch.has(link))
+  if (after === null) return ![...batch.values()].some((other) => linksOf(other.before).includes(name))
+  const [first] = batch.values()
+  return keepsShape(change) && keepsShape(first!) && !batch.has(name)
+}
+
+class QuotaModel implements Model<QuotaSpec> {
+  readonly #quotas = new Map<string, TreeQuota>()
+  readonly #caller: Caller
+  readonly #tree: QuotaTree
+
+  constructor(specs: ReadonlyMap<string, QuotaSpec>, stored: StoredQuotas, caller: Caller) {
+    const table = this.#quotas
+    for (const [name, spec] of specs)
+      table.set(name, { name, spec, outstanding: stored.get(name)?.body.outstanding ?? 0 })
+    const chain = (quota: TreeQuota | undefined): TreeQuota[] =>
+      quota === undefined ? [] : [quota, ...chain(table.get(quota.spec.parent ?? ''))]
+    this.#caller = caller
+    this.#tree = {
+      quotas: { table, get: (name) => table.get(name) ?? null, live: () => table.values(), chain },
+      limits: LIMITS,
+      access: { enabled: caller.authenticated, rightsOf: () => caller.rights },
+    }
+  }
+
+  get size(): number {
+    return this.#quotas.size
+  }
+
+  conflict({ name, after }: QuotaChange): string | null {
+    const { principal, rights } = this.#caller
+    const conflict =
+      after === null
+        ? findDependent(this.#tree, name, { principal })
+        : findConflict(this.#tree, name, after, { principal })
+    if (conflict !== null && after?.perKey) return `as a per-key quota: ${conflict}`
+    const missing =
+      conflict === null ? missingQuotaRight(rights, (one) => this.#quotas.get(one)?.spec, name, after) : null
+    return missing === null ? conflict : `${principal} ${missing}`
+  }
+
+  apply({ name, after }: QuotaChange): void {
+    if (after === null) this.#quotas.delete(name)
+    else this.#quotas.set(name, { name, spec: after, outstanding: this.#quotas.get(name)?.outstanding ?? 0 })
+  }
+}

@@ -1,0 +1,70 @@
+/** Pools in the file. The fields are the flags of `pool set`. */
+import {
+  checkPoolSpec,
+  LIMITS,
+  POOL_DEFAULTS,
+  POOL_FORMAT,
+  POOL_ROUTING_FORMAT,
+  type PoolSpec,
+  routingFields,
+} from '@leasehold/protocol'
+import type { YamlNode } from '../../io/yaml-file.js'
+import { buildSpec, specChecks, specFlags } from '../pool/changes.js'
+import { poolPath } from '../pool/format.js'
+import { periodText } from '../quota/format.js'
+import type { FieldReader } from './field-reader.js'
+import type { Fields, Kind, Value } from './kind.js'
+
+function read(node: YamlNode, reader: FieldReader): PoolSpec | undefined {
+  reader.open(node, Object.keys(specFlags))
+  const settings = reader.settings(specFlags)
+  if (!reader.failed) reader.check(specChecks(settings))
+  return reader.failed ? undefined : reader.attempt(reader.at(), () => checkPoolSpec(buildSpec(settings)))
+}
+
+const durationText = (ms: number): string => (ms === 0 ? '0s' : periodText(ms).replace(/^\D/, '1$&'))
+
+function fieldsOf(spec: PoolSpec): Fields {
+  const isDefaultOverlap = spec.overlapMax === checkPoolSpec({ ...spec, overlapMax: null }).overlapMax
+  const fields: Record<keyof typeof specFlags, Value | null> = {
+    'shard-size': spec.shardSize,
+    class: spec.class,
+    overlap: isDefaultOverlap ? null : spec.overlapMax,
+    'workers-max': spec.workersMax,
+    'worker-bytes-max': spec.workerBytesMax,
+    'meta-bytes-max': spec.metaBytesMax,
+    'sized-tenants-max': spec.sizedTenantsMax,
+    settle: durationText(spec.settleMs),
+    forget: durationText(spec.forgetMs),
+    replacements: spec.replacementsMax,
+    lookback: durationText(spec.lookbackMs),
+  }
+  return new Map(Object.entries(fields).filter((field): field is [string, Value] => field[1] !== null))
+}
+
+export const POOLS: Kind<PoolSpec> = {
+  noun: 'pool',
+  plural: 'pools',
+  listPath: '/v1/pools',
+  readVerb: 'pool:read',
+  writeVerb: 'pool:set',
+  countMax: LIMITS.poolsMax,
+  path: poolPath,
+  read,
+  specOf: (body) =>
+    checkPoolSpec(
+      Object.fromEntries(Object.keys(POOL_DEFAULTS).map((field) => [field, (body as Record<string, unknown>)[field]])),
+    ),
+  // Members of 0.2.0 reject these two fields, even if 0.
+  bodyOf: (spec) => ({
+    ...spec,
+    metaBytesMax: spec.metaBytesMax || undefined,
+    sizedTenantsMax: spec.sizedTenantsMax || undefined,
+  }),
+  formatOf: (spec) =>
+    routingFields(spec).length > 0
+      ? [POOL_ROUTING_FORMAT, 'meta-bytes-max or sized-tenants-max']
+      : [POOL_FORMAT, 'a pool'],
+  fieldsOf,
+  defaults: fieldsOf(POOL_DEFAULTS),
+}

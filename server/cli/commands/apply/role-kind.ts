@@ -1,0 +1,90 @@
+/**
+ * Roles in the file. A rule is `{prefix, verbs}`, never the text that `--allow` takes: in a `[list]`, YAML would split
+ * `lease:read,lease:hold=a/` at the comma, and the first verb would apply to all names.
+ */
+import {
+  ACCESS_FORMAT,
+  checkPrincipal,
+  checkRule,
+  LIMITS,
+  QUOTA_CONTROL_FORMAT,
+  type Role,
+  type Rule,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
+import { didYouMean, nearest } from '../../framework/suggest.js'
+import type { YamlNode } from '../../io/yaml-file.js'
+import { rolePath } from '../access/roles.js'
+import type { FieldReader } from './field-reader.js'
+import { type Fields, isSameValue, type Kind, type Value } from './kind.js'
+
+export type RoleSpec = Pick<Role, 'rules' | 'principals'>
+
+function read(node: YamlNode, reader: FieldReader): RoleSpec | undefined {
+  reader.open(node, ['rules', 'principals'])
+  const given = reader.field('rules')
+  if (given === undefined && !reader.failed) reader.report(reader.at(), 'rules is required')
+  const rules = reader.items(given).flatMap((rule) => readRule(rule, reader) ?? [])
+  const listed = reader.items(reader.field('principals')).flatMap((one) => readPrincipal(one, reader) ?? [])
+  // The server stores them in this form.
+  const principals = [...new Set(listed)].sort()
+  reader.check({
+    [`rules takes at most ${LIMITS.roleRulesMax} rules`]: rules.length > LIMITS.roleRulesMax,
+    [`principals takes at most ${LIMITS.rolePrincipalsMax} names`]: principals.length > LIMITS.rolePrincipalsMax,
+  })
+  return { rules, principals }
+}
+
+const readPrincipal = (node: YamlNode, reader: FieldReader): string | undefined =>
+  reader.parse(node, 'principals', checkPrincipal)
+
+function readRule(node: YamlNode, reader: FieldReader): Rule | undefined {
+  const entries = reader.map(node, 'a rule', ['prefix', 'verbs'])
+  const given = entries.get('prefix')
+  const prefix = given === undefined ? '' : reader.parse(given.value, 'prefix', (text) => text)
+  const verbs = reader.items(entries.get('verbs')?.value).map((verb) =>
+    reader.parse(verb, 'verbs', (text) => {
+      if (VERBS.includes(text as Verb)) return text
+      const hint = didYouMean(nearest(text.slice(0, 64), VERBS)) || `; expected one of ${VERBS.join(', ')}`
+      return reader.report(verb.at, `unknown verb ${JSON.stringify(text)}${hint}`)
+    }),
+  )
+  const isIncomplete = prefix === undefined || verbs.includes(undefined) || (verbs.length === 0 && reader.failed)
+  return isIncomplete ? undefined : reader.attempt(node.at, () => checkRule({ prefix, verbs }))
+}
+
+const rulesOf = ({ rules }: RoleSpec): Value =>
+  rules.map(
+    ({ prefix, verbs }) =>
+      new Map<string, Value>([...(prefix === '' ? [] : [['prefix', prefix] as const]), ['verbs', verbs]]),
+  )
+
+const fieldsOf = (spec: RoleSpec): Fields =>
+  new Map([
+    ['rules', rulesOf(spec)],
+    ['principals', spec.principals],
+  ])
+
+export const ROLES: Kind<RoleSpec> = {
+  noun: 'role',
+  plural: 'roles',
+  listPath: '/v1/access/roles',
+  readVerb: 'access:manage',
+  writeVerb: 'access:manage',
+  countMax: LIMITS.rolesMax,
+  path: rolePath,
+  read,
+  specOf: (body) => ({ rules: (body as Role).rules, principals: (body as Role).principals }),
+  // The server keeps an omitted field, so a concurrent change of that field survives.
+  bodyOf: (spec, before) => ({
+    ...((before === null || !isSameValue(rulesOf(before), rulesOf(spec))) && { rules: spec.rules }),
+    ...(!isSameValue(before?.principals, spec.principals) && { principals: spec.principals }),
+  }),
+  formatOf: ({ rules }) =>
+    rules.some(({ verbs }) => verbs.includes('quota:control'))
+      ? [QUOTA_CONTROL_FORMAT, 'quota:control']
+      : [ACCESS_FORMAT, 'a role'],
+  fieldsOf,
+  defaults: new Map([['principals', []]]),
+}

@@ -1,0 +1,38 @@
+/** Validates a pool's new spec against its workers and shards. `leasehold apply` also runs this, before any change. */
+import { type PoolSpec, utf8Bytes } from '@leasehold/protocol'
+
+export interface PoolContents {
+  /** The workers that take up room in the map. */
+  readonly published: readonly { readonly id: string }[]
+  /** The workers that are not tombstones. */
+  readonly present: readonly { readonly id: string; readonly meta: string | null }[]
+  /** Tombstones count. */
+  readonly hasWorkers: boolean
+  readonly sizedTenants: number
+  readonly tenants: number
+}
+
+export const metaFits = (meta: string | null, { metaBytesMax }: PoolSpec): boolean =>
+  utf8Bytes(meta ?? '') <= metaBytesMax
+
+/** Explains why the contents do not fit the new spec, or returns null if they do. */
+export function findSpecConflict(
+  name: string,
+  oldSpec: PoolSpec,
+  spec: PoolSpec,
+  contents: PoolContents,
+): string | null {
+  const { published, present, hasWorkers, sizedTenants: sized, tenants } = contents
+  // Replacements that wait for a slot may exceed the present workersMax.
+  if (published.length > spec.workersMax && spec.workersMax < oldSpec.workersMax)
+    return `${name} has ${published.length} workers, and workersMax is ${spec.workersMax}`
+  const long = published.find(({ id }) => id.length > spec.workerBytesMax)
+  if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
+  const large = present.find(({ meta }) => !metaFits(meta, spec))
+  if (large !== undefined) return `the meta of ${large.id} is longer than metaBytesMax, ${spec.metaBytesMax}`
+  if (sized > spec.sizedTenantsMax)
+    return `${sized} tenants have a stored shard size, and sizedTenantsMax is ${spec.sizedTenantsMax}: remove some first`
+  if (oldSpec.class !== spec.class && hasWorkers) return `${name} has workers, so its class cannot change`
+  const compatible = oldSpec.shardSize === spec.shardSize && oldSpec.overlapMax === spec.overlapMax
+  return tenants === 0 || compatible ? null : `${tenants} tenants have shards of ${oldSpec.shardSize}: free them first`
+}
