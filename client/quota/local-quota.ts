@@ -61,7 +61,7 @@ export class LocalQuota {
   giveBack(tokens: number): number {
     const state = this.#state
     const allotment = state.allotment
-    if (allotment === null || !allotment.isValid(state.deps.timeline)) return 0
+    if (allotment === null || !allotment.isValid(state.timeline)) return 0
     const back = allotment.giveBack(tokens, state.reporter.reported)
     const nowMs = state.deps.clocks.monotonicMs()
     if (state.pause.leftMs(nowMs) > 0) state.returnTokens(nowMs)
@@ -96,7 +96,7 @@ export class LocalQuota {
     state.demand.requested += tokens
     const allotment = state.allotment
     if (allotment === null || allotment.left < tokens || state.waiting.size > 0) return false
-    if (!allotment.isValid(state.deps.timeline)) return false
+    if (!allotment.isValid(state.timeline)) return false
     allotment.spend(tokens)
     if (state.reporter.upToDate) state.reporter.spent()
     if (allotment.left < state.demand.lowWatermark) this.#draws.prefetch()
@@ -109,7 +109,7 @@ export class LocalQuota {
     const state = this.#state
     const previous = state.previousAllotment
     if (previous === null || state.waiting.size > 0) return false
-    if (!previous.isValid(state.deps.timeline)) state.previousAllotment = null
+    if (!previous.isValid(state.timeline)) state.previousAllotment = null
     else if (previous.left >= tokens) {
       previous.spend(tokens)
       this.#draws.prefetch()

@@ -6,6 +6,7 @@
 
 import type { RpcDeps } from '../rpc/call-options.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
+import type { Timeline } from '../time/clocks.js'
 import type { Allotment } from './allotment.js'
 import { CachedQuotaSpec } from './cached-spec.js'
 import { DemandEstimator } from './demand-estimator.js'
@@ -31,6 +32,8 @@ export type QueuedTake = Queued<SharedTake>
 
 export class QuotaState {
   readonly deps: QuotaDeps
+  /** The same as `deps.timeline`, which saves the fast path one load. */
+  readonly timeline: Timeline
   readonly name: string
   readonly counts: QuotaCounts = { shadow: 0, unavailable: 0 }
   allotment: Allotment | null = null
@@ -46,6 +49,7 @@ export class QuotaState {
 
   constructor(deps: QuotaDeps, name: string) {
     this.deps = deps
+    this.timeline = deps.timeline
     this.name = name
     this.reporter = new UsageReporter(deps, name, this.spec)
     this.demand = new DemandEstimator(deps.clocks.monotonicMs())
@@ -53,12 +57,12 @@ export class QuotaState {
 
   /** The valid tokens in the current allotment. */
   peek(): number {
-    return this.allotment?.isValid(this.deps.timeline) === true ? this.allotment.left : 0
+    return this.allotment?.isValid(this.timeline) === true ? this.allotment.left : 0
   }
 
   get hasTokens(): boolean {
     const previous = this.previousAllotment
-    return this.peek() > 0 || (previous !== null && previous.left > 0 && previous.isValid(this.deps.timeline))
+    return this.peek() > 0 || (previous !== null && previous.left > 0 && previous.isValid(this.timeline))
   }
 
   /** How many more tokens the take needs. */

@@ -61,7 +61,7 @@ export class Restocker {
     const empty = state.exhaustion.leftMs(stock.cost, nowMs) > 0
     // Stocks never take more than half of a bucket. If it is empty, ask anyway, to learn of a raised limit.
     if (2 * stock.cost > state.spec.limit && !empty) return
-    const renewMs = (state.allotment?.leftMs(state.deps.timeline) ?? 0) - RENEW_MS
+    const renewMs = (state.allotment?.leftMs(state.timeline) ?? 0) - RENEW_MS
     const left = state.peek()
     if (renewMs > 0 && left > 0 && left >= Math.min(stock.target, stock.allowed)) {
       this.#checkBy(nowMs + renewMs)
