@@ -65,8 +65,14 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   mock.respond = null
   const rotated = await mock.token({ groups })
   file('holder', rotated)
-  t.equal(await statusAt(follower, rotated), 200)
-  t.equal(await statusAt(follower, token), 401)
+  for (const name of [follower, restarted]) {
+    let status = 503
+    // A member whose latest fetch failed does not wait for the next one.
+    await eventually(async () => {
+      status = await statusAt(name, rotated)
+      return status !== 503
+    })
+    t.same([status, await statusAt(name, token)], [200, 401], name)
+  }
   await t.resolves(lease.renew())
-  await t.resolves(eventually(async () => (await statusAt(restarted, rotated)) === 200))
 })
