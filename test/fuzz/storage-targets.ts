@@ -10,6 +10,7 @@ import {
   openStore,
   restoreBackup,
   StorageError,
+  verifyBackup,
 } from '@leasehold/server/storage'
 import { CorruptionError } from '#server/storage/errors.js'
 import { Writer } from '#server/storage/format/bytes.js'
@@ -66,7 +67,15 @@ const newCluster = { identity, wallMs: 10, machine: () => new Machine(), peerAdd
 const restoreTarget = {
   bytesMax: CHUNK_BYTES_MAX - 64,
   rejections: [StorageError],
-  decode: (input: Uint8Array) => restoreBackup(new MemoryDisk(), once(input), newCluster),
+  decode: async (input: Uint8Array) => {
+    const [verified, restored] = await Promise.allSettled([
+      verifyBackup(once(input), newCluster),
+      restoreBackup(new MemoryDisk(), once(input), newCluster),
+    ])
+    if (verified.status !== restored.status) throw new Error(`verify ${verified.status}, restore ${restored.status}`)
+    if (verified.status === 'rejected' && !(verified.reason instanceof StorageError)) throw verified.reason
+    if (restored.status === 'rejected') throw restored.reason
+  },
 }
 const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
   const [first] = table.rows()

@@ -1,4 +1,4 @@
-import { FORMATS, INTERNAL_OP, OK } from '@leasehold/protocol'
+import { type Command, clusterMs, FORMATS, INTERNAL_OP, logIndex, OK, OP, run, term, wallMs } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { FakeDisk } from './disk.js'
@@ -262,3 +262,26 @@ t.test('the first format adds no fields to rows, and later formats survive a rel
     [3, 3, 2],
   )
 })
+
+t.test(
+  'the record of backups starts with format 4, keeps the newest time, and never stays in the future',
+  async (t) => {
+    let machine = new Machine()
+    let index = 0
+    const applyAt = (nowMs: number, ...commands: Command[]) => {
+      const stamp = { timeMs: clusterMs(0), wallMs: wallMs(nowMs), member: 'n1', run: run(0), batch: 0 }
+      machine.apply({ term: term(1), index: logIndex(++index), ...stamp, commands })
+      machine = reloaded(machine)
+      return machine.backup
+    }
+    const record = (takenAtMs: number): Command => ({ op: OP.backupRecord, principal: 'p', takenAtMs })
+    t.equal(applyAt(100, configure([peer('n1')]), admitRun('n1', 'a', 3)), null)
+    t.same(applyAt(200, admitRun('n1', 'b', 4)), { sinceMs: 200, takenAtMs: null })
+    t.same(applyAt(300, admitRun('n1', 'c', 4)), { sinceMs: 200, takenAtMs: null }, 'a restart does not reset it')
+    t.match(applyAt(400, record(350)), { takenAtMs: 350 })
+    t.match(applyAt(500, record(340)), { takenAtMs: 350 }, 'a slower, older backup')
+    t.match(applyAt(600, record(9_000)), { takenAtMs: 600 }, "the member's clock is ahead")
+    t.match(applyAt(450, record(440)), { takenAtMs: 440 }, "the leader's clock was set back")
+    t.same(applyAt(700, record(0)), { sinceMs: 700, takenAtMs: null }, 'a restore')
+  },
+)

@@ -90,7 +90,7 @@ export const storageMutants: readonly Mutant[] = [
     name: 'storage: fencing tokens repeat after a restore',
     claim: 'a restored cluster issues fencing tokens above all earlier ones',
     find: 'nextTokenFloor(Math.max(position.token, floors.token), options.wallMs)',
-    replace: 'Math.max(machine.position.token, floors.token, 0 * nextTokenFloor(1, options.wallMs))',
+    replace: 'Math.max(position.token, floors.token, 0 * nextTokenFloor(1, options.wallMs))',
     tests: ['test/storage/restore/restore.test.ts'],
   },
   {

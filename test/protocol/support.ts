@@ -132,6 +132,7 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ op: fc.constant(OP.transfer), ...target, token: tokens, to: names }),
   fc.record({ op: fc.constant(OP.revoke), ...target, request: fc.option(requestTokens) }),
   fc.record({ op: fc.constant(OP.cancelWait), principal: names, scope: texts, key: keys }),
+  fc.record({ op: fc.constant(OP.backupRecord), principal: names, takenAtMs: naturals }),
   fc.record({ op: fc.constantFrom(INTERNAL_OP.beat, INTERNAL_OP.sweep) }),
   fc.record({
     op: fc.constant(INTERNAL_OP.admitRun),

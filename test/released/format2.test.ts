@@ -23,6 +23,13 @@ t.test('a restored backup', async (t) => {
   const data = join(scratch(t), 'data')
   const restored = await inProcess(['restore', released.backup, '--data', data])
   t.equal(restored.code, 0, restored.err)
+  t.match(restored.out, /taken after its last history event/)
+  const verify = ['backup', '--verify', released.backup]
+  t.match(await inProcess(verify), { code: 0, out: /format +2\n.*\ntaken +after its last history event/ })
+  t.match(await inProcess([...verify, '--record', '--url', 'http://127.0.0.1:1']), {
+    code: 1,
+    err: /before 0.3.0 cannot be recorded/,
+  })
   const { url } = await serving(t, data)
   const { leases, quotas } = await stateAt(url)
   t.same(leases, seen.stopped.leases)

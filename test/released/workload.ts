@@ -32,7 +32,7 @@ const lease = (name: string) => `/v1/leases/${encodeURIComponent(name)}`
 const quota = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`
 
 /** Creates held leases, leases that ended in each possible way, and partly used quotas. */
-export async function runWorkload(url: string): Promise<void> {
+export async function runWorkload(url: string, settleMs = 7_000): Promise<void> {
   const held = { holder: 'host-1', ttlMs: DAY_MS }
   for (let shop = 0; shop < 40; shop++)
     await request(url, 'PUT', lease(`shops/${shop}/till`), { ...held, meta: `http://till-${shop}:8080/ä` })
@@ -70,7 +70,7 @@ export async function runWorkload(url: string): Promise<void> {
   await request(url, 'POST', `${quota('mail')}/take`, { cost: 15 })
   while ((await request(url, 'GET', '/v1/leases?prefix=expired')).leases?.toString() !== '') await pause(50)
   // Wait until members have returned their prefetched quota tokens and unclaimed offers have expired.
-  await pause(7_000)
+  await pause(settleMs)
 }
 
 /** Reads the complete state from the server at `url`. */

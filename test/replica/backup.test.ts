@@ -1,6 +1,7 @@
-/** A backup includes every write that was acknowledged before it began, or it is rejected. */
-import { OK } from '@leasehold/protocol'
+/** A backup includes every write that was acknowledged before it began, or it is rejected. All members record it. */
+import { ERRORS, OK, OP } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
+import { silent } from '@leasehold/server/ports'
 import { MemoryDisk, openStore, restoreBackup } from '@leasehold/server/storage'
 import t from 'tap'
 import { backupStream } from '#server/member/backup-stream.js'
@@ -58,4 +59,51 @@ t.test('a backup that is abandoned before its first byte releases its snapshot',
   backupStream(snapshot, 1).destroy()
   await until(() => close.calls.length > 0)
   t.pass('closed')
+})
+
+const record = (takenAtMs: number) => ({ op: OP.backupRecord, principal: 'p', takenAtMs })
+
+async function restart(cluster: Cluster, member: Member, holdFormat?: number): Promise<void> {
+  await member.kill()
+  await member.start(holdFormat === undefined ? {} : { holdFormat })
+  await cluster.settled()
+  await cluster.run(200)
+}
+
+t.test(
+  'every member has the record of a backup after failovers and restarts, but a restored cluster has none',
+  async (t) => {
+    const cluster = await Cluster.of(3)
+    const takenAtMs = cluster.clock.wallMs() - 5
+    t.equal((await cluster.followers[0]!.call(record(takenAtMs))).code, OK)
+    for (const member of cluster.members) await restart(cluster, member)
+    for (const { id, replica } of cluster.members) t.match(replica.state.backup, { takenAtMs }, id)
+    t.same((await restored(cluster, cluster.leader)).backup, { sinceMs: 1, takenAtMs: null })
+  },
+)
+
+t.test('the format is held until the last holder restarts without the hold', async (t) => {
+  const cluster = await Cluster.of(3, 1, { holdFormat: 3 })
+  const [n1, n2, n3] = cluster.members as [Member, Member, Member]
+  const formats = () => cluster.living.map(({ replica }) => replica.status.format)
+  const pending = (holders: string) => ({
+    code: ERRORS.UPGRADE_PENDING.wire,
+    fields: [new RegExp(`--hold-format on ${holders} holds the cluster at format 3`)],
+  })
+  t.match(await n1.call(record(1)), pending('n1, n2, n3'))
+  await restart(cluster, n1)
+  await restart(cluster, n2, 4)
+  await n3.kill()
+  await cluster.run(3_000)
+  t.match(await n1.call(acquire('a', 'h', { slots: 2 })), pending('n3'), 'one holder is enough, even if it is down')
+  t.same(formats(), [3, 3])
+  t.match(await restored(cluster, n1), { format: 3, backup: null }, 'a restore stays at the held format')
+  await restart(cluster, n3)
+  t.same(formats(), [4, 4, 4])
+
+  const warnings: string[] = []
+  n3.telemetry = { ...silent, log: (level, event) => void (level === 'warn' && warnings.push(event)) }
+  await restart(cluster, n3, 3)
+  t.equal((await n3.call(record(1))).code, OK, 'a hold that comes too late changes nothing')
+  t.same(warnings, ['format is above --hold-format'])
 })

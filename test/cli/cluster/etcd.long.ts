@@ -155,7 +155,10 @@ t.test('a released Raft backup moves to etcd, survives the loss of all disks, an
   const { token } = await request(urls[0], 'PUT', '/v1/leases/last', { holder: 'h', ttlMs: DAY_MS })
   const onEtcd = await durableStateAt(urls[0])
   const [file, data] = [join(cluster.folder, 'backup'), join(cluster.folder, 'on-raft')]
-  t.match(await cli(urls[1], 'backup', file), { code: 0 })
+  t.match(await cli(urls[1], 'status'), { out: /last backup +none in/ })
+  t.match(await cli(urls[1], 'backup', file), { code: 0, err: /^$/ })
+  for (const url of urls) await eventually(async () => (await cli(url, 'status')).out, /last backup .* ago\)/)
+  t.match(await textAt(`${urls[2]}/metrics`, AS_ADMIN), /^leasehold_backup_age_seconds \d/m)
 
   await etcd.nodes[0]!.kill()
   const anonymous = await eventually(() => textAt(`${urls[0]}/readyz`), /etcd is unavailable/)

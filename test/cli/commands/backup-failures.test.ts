@@ -1,12 +1,16 @@
-/** After any failure, `leasehold backup` exits with a nonzero code and leaves nothing under the final name. */
+/**
+ * After any failure, `leasehold backup` exits with a nonzero code and leaves nothing under the final name. Rotation
+ * deletes only what a newer backup of the same cluster replaces.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { backupBytes, MemoryDisk } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
+import { expiredBackups } from '#server/cli/commands/backup/rotation.js'
 import { Peer } from '../../storage/support/copies.js'
 import { until } from '../../support/until.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../support/process.js'
@@ -19,6 +23,9 @@ await peer.append(1, 1, 1, true)
 const parts: Uint8Array[] = []
 for await (const part of backupBytes(await peer.store.snapshot())) parts.push(Uint8Array.from(part))
 const WHOLE = Buffer.concat(parts)
+const CLUSTER = peer.store.recovered.identity.clusterId.replaceAll(/\W/g, '_')
+const nameOf = (index: number, year = 2020, cluster = CLUSTER) =>
+  `leasehold-${year}0101T000000.000Z-${cluster}-${index}.backup`
 const WITHOUT_END = Buffer.concat(parts.slice(0, -2))
 
 /** Starts a mock server that handles the backup request with `respond`. Returns the `--url` arguments for it. */
@@ -49,10 +56,11 @@ for (const [what, respond, message, flags = []] of faults) {
   t.test(`the backup fails if the server ${what}`, async (t) => {
     const folder = scratch(t)
     const at = await serving(t, respond)
-    for (const file of [join(folder, 'backup'), '-']) {
-      t.match(await inProcess(['backup', file, ...at, ...flags]), { code: 3, err: message }, file)
+    writeFileSync(join(folder, nameOf(0)), '')
+    for (const target of [[join(folder, 'backup')], ['-'], [folder, '--keep', '1']]) {
+      t.match(await inProcess(['backup', ...target, ...at, ...flags]), { code: 3, err: message }, target.join(' '))
     }
-    t.same(readdirSync(folder), [])
+    t.same(readdirSync(folder), [nameOf(0)])
   })
 }
 
@@ -89,10 +97,11 @@ for (const signal of ['SIGINT', 'SIGKILL'] as const) {
 
 t.test('a file that cannot be written to its end is removed', async (t) => {
   const folder = scratch(t)
-  const args = [MAIN, 'backup', join(folder, 'backup'), ...(await serving(t, (response) => response.end(WHOLE)))]
+  writeFileSync(join(folder, nameOf(0)), '')
+  const args = [MAIN, 'backup', folder, '--keep', '1', ...(await serving(t, (response) => response.end(WHOLE)))]
   const child = spawn('/bin/sh', ['-c', 'ulimit -f 100; exec "$@"', 'sh', process.execPath, ...args], { env: {} })
   t.same(await once(child, 'exit'), [1, null])
-  t.same(readdirSync(folder), [])
+  t.same(readdirSync(folder), [nameOf(0)], 'and no older backup is deleted')
 })
 
 for (const [what, code] of [
@@ -108,3 +117,35 @@ for (const [what, code] of [
     t.same(await once(child, 'exit'), [code, null])
   })
 }
+
+t.test('rotation touches only older backups of its cluster and stale partial files', async (t) => {
+  const folder = scratch(t)
+  const stale = 'leasehold-backup.0000000a.partial'
+  const foreign = [nameOf(0, 2019, 'lost'), `${nameOf(0)}.gz`, 'other.0000000c.partial', 'notes']
+  const kept = [...foreign, 'leasehold-backup.0000000b.partial', nameOf(0, 2021)]
+  for (const name of [...kept, stale, nameOf(0)]) writeFileSync(join(folder, name), '')
+  for (const name of [...foreign, stale]) utimesSync(join(folder, name), 0, 0)
+  mkdirSync(join(folder, nameOf(0, 2018)))
+  const at = await serving(t, (response) => response.end(WHOLE))
+  const { code, out, err } = await inProcess(['backup', folder, '--keep', '2', '--json', ...at])
+  t.match({ code, err }, { code: 0, err: /not recorded it: backups of versions before 0.3.0/ })
+  const { file, deleted, recorded } = JSON.parse(out) as { file: string; deleted: string[]; recorded: boolean }
+  t.same([deleted, recorded], [[join(folder, nameOf(0))], false])
+  t.same(readdirSync(folder).sort(), [...kept, nameOf(0, 2018), file.slice(folder.length + 1)].sort())
+  t.ok(readFileSync(file).equals(WHOLE))
+  t.match(await inProcess(['backup', '--verify', file]), { code: 1, err: /a table that this version does not know/ })
+  t.match(await inProcess(['backup', file, '--keep', '1', ...at]), { code: 1, err: /needs a writable directory/ })
+  t.match(await inProcess(['backup', folder, ...at]), { code: 1, err: /add --keep N/ })
+})
+
+t.test('rotation keeps the newest backups whatever the clock and concurrent runs do', async (t) => {
+  const [a, b, c] = [nameOf(9, 2099), nameOf(10, 2020), nameOf(11, 2021)]
+  t.same(expiredBackups([c, b, a], c, 2), [a], 'the clock went back')
+  t.same(expiredBackups([c, b, a], c, 4), [])
+  t.same(expiredBackups([a, nameOf(9)], nameOf(9), 1), [], 'the clock went back on an idle cluster')
+  t.same(
+    [b, c].map((written) => expiredBackups([a, b, c], written, 1)),
+    [[a], [a, b]],
+    'two runs at once',
+  )
+})

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../support/process.js'
@@ -39,6 +39,9 @@ t.test('a backup is restored as a new cluster, which fences off the old holders'
   const next = await leasehold(['lease', 'acquire', 'c', '--url', second.url, '--json'])
   t.ok((JSON.parse(next.out) as { token: number }).token >= tokenFloor)
   t.match(await leasehold(['history', '--verify', '--url', second.url]), { code: 0 })
+  t.match(await leasehold(['status', '--url', second.url]), { out: /last backup +none in / })
+  const misplaced = await leasehold(['backup', '--verify', file, '--record', '--url', second.url])
+  t.match(misplaced, { code: 1, err: /the backup is of cluster \w+, but this is cluster/ })
 })
 
 t.test('backup can be piped into restore', async (t) => {
@@ -65,6 +68,7 @@ t.test('restore rejects an incomplete backup and a non-empty directory', async (
   ]
   for (const [content, message] of cases) {
     writeFileSync(broken, content)
+    t.match(await leasehold(['backup', '--verify', broken]), { code: 1, err: message })
     t.match(await leasehold(['restore', broken, '--data', join(folder, 'new')]), { code: 1, err: message })
   }
   t.equal(
@@ -74,6 +78,31 @@ t.test('restore rejects an incomplete backup and a non-empty directory', async (
   )
   t.match(await leasehold(['restore', file, '--data', join(folder, 'new')]), { code: 1, err: /not empty/ })
   t.match(await leasehold(['restore', join(folder, 'nowhere')]), { code: 1, err: /no such file/ })
+  t.match(await leasehold(['backup', '--verify', join(folder, 'nowhere')]), { code: 1, err: /no such file/ })
   t.equal((await leasehold(['backup', join(folder, 'x'), '--url', 'http://127.0.0.1:1'])).code, 3)
   t.notOk(existsSync(join(folder, 'x')), 'nothing is left behind')
+})
+
+t.test('a backup states its own time, and counts only once it is stored', async (t) => {
+  const at = ['--url', server.url]
+  const last = async () => JSON.parse((await leasehold(['status', '--json', ...at])).out).backup.takenAtMs as number
+  const [file, beforeMs] = [join(scratch(t), 'copy'), Date.now()]
+  await takeBackup(server.url, scratch(t))
+  const recordedMs = await last()
+  t.ok(recordedMs >= beforeMs && recordedMs <= Date.now())
+  const metrics = await (await fetch(`${server.url}/metrics`)).text()
+  t.ok(Number(/^leasehold_backup_age_seconds (.+)$/m.exec(metrics)![1]) <= (Date.now() - recordedMs) / 1_000)
+
+  writeFileSync(file, Buffer.from(await (await fetch(`${server.url}/v1/cluster/backup`)).arrayBuffer()))
+  t.equal((await leasehold(['backup', '-', ...at])).code, 0)
+  t.equal(await last(), recordedMs, 'neither a download nor standard output counts')
+  utimesSync(file, 0, 0)
+  t.match(await leasehold(['backup', '--verify', file, '--max-age', '0ms', '--record', ...at]), {
+    code: 1,
+    err: /--max-age/,
+  })
+  t.equal(await last(), recordedMs)
+  const verified = await leasehold(['backup', '--verify', file, '--max-age', '1h', '--record', '--json', ...at])
+  t.match(JSON.parse(verified.out), { format: 4, bytes: readFileSync(file).length, takenAtMs: await last() })
+  t.ok((await last()) > recordedMs)
 })

@@ -1,5 +1,6 @@
 /** `leasehold backup`: saves a cluster's state, or verifies a saved backup. */
 import { basename } from 'node:path'
+import { BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
 import { STANDALONE } from '../../../member/peering.js'
 import type { BackupSummary, BackupVerifier } from '../../../storage/index.js'
 import type { HttpClient } from '../../api/http-client.js'
@@ -112,7 +113,9 @@ async function tryRecord(http: HttpClient, summary: BackupSummary, io: Io): Prom
     return true
   } catch (error) {
     if (!(error instanceof CliError)) throw error
-    io.err(`leasehold: warning: the backup is complete, but the cluster has not recorded it: ${error.message}\n`)
+    const pending = (error.body as { readonly code?: string } | null | undefined)?.code === 'UPGRADE_PENDING'
+    const reason = pending ? `that needs format ${BACKUP_RECORD_FORMAT}; see "leasehold status"` : error.message
+    io.err(`leasehold: warning: the backup is complete, but the cluster has not recorded it: ${reason}\n`)
     return false
   }
 }

@@ -1,0 +1,97 @@
+/** With `--hold-format`, this version writes only what the release of that format wrote, so a rollback stays open. */
+import { createReadStream } from 'node:fs'
+import { join } from 'node:path'
+import t, { type Test } from 'tap'
+import { backupChunks } from '#server/storage/restore/backup.js'
+import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
+import { TestCluster } from '../cli/support/cluster.js'
+import { inProcess, scratch, serving } from '../cli/support/process.js'
+import { enableAccess, useKeys } from './format3-workload.js'
+import { assertSameState, ReleasedData } from './released-data.js'
+import { shapesIn } from './shapes.js'
+import { ADMIN_KEY, DAY_MS, request, runWorkload } from './workload.js'
+
+t.setTimeout(300_000)
+
+const NAMES = ['n1', 'n2', 'n3']
+const cli = (url: string, ...args: string[]) => inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
+
+/** The shapes in these directories that none of the release's own directories has. */
+async function unreleasedShapes(t: Test, released: ReleasedData, directories: readonly string[]): Promise<string[]> {
+  const folder = scratch(t)
+  const known = await shapesIn(['stopped', 'killed', ...NAMES].map((name) => released.unpack(name, folder)))
+  return [...(await shapesIn(directories))].filter((shape) => !known.has(shape))
+}
+
+/** The header of a backup and the kinds of its chunks that a reader may not skip. */
+async function requiredParts(file: string): Promise<string[]> {
+  const [reader, parts] = [new ChunkReader(), new Set<string>()]
+  for await (const chunk of backupChunks(createReadStream(file))) {
+    const { version, kind, payload } = reader.open(chunk)
+    if (kind < CHUNK.optional)
+      parts.add(`chunk ${kind} of version ${version}: ${kind === CHUNK.rows ? 'rows' : payload.length}`)
+  }
+  return [...parts]
+}
+
+for (const format of [2, 3] as const) {
+  t.test(`a new server that holds format ${format} stores the release's workload as the release did`, async (t) => {
+    const released = new ReleasedData(format)
+    const [data, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
+    const { url, child, done } = await serving(t, data, ['--hold-format', String(format)])
+    if (format === 3) await enableAccess(url).then(() => useKeys(url))
+    await runWorkload(url, 0)
+    t.match(await cli(url, 'backup', file), { code: 0, err: /not recorded it: that needs format 4/ })
+    t.notMatch(
+      await (await fetch(`${url}/metrics`, { headers: { authorization: `Bearer ${ADMIN_KEY}` } })).text(),
+      /^leasehold_backup_age/m,
+    )
+    child.kill('SIGTERM')
+    await done
+    t.same(await requiredParts(file), await requiredParts(released.backup))
+    t.same(await unreleasedShapes(t, released, [data]), [])
+  })
+}
+
+t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
+  const released = new ReleasedData(3)
+  let flags = ['--hold-format', '3']
+  const cluster = new TestCluster(t, () => flags)
+  cluster.headers = { authorization: `Bearer ${ADMIN_KEY}` }
+  await cluster.plan(...NAMES)
+  const directories = NAMES.map((name) => released.unpack(name, cluster.folder))
+  const url = cluster.url('n2')
+  const run = async (work: () => Promise<void>): Promise<string[]> => {
+    for (const name of NAMES) cluster.start(name)
+    await cluster.settled(...NAMES)
+    await work()
+    await Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM')))
+    return unreleasedShapes(t, released, directories)
+  }
+
+  const held = await run(async () => {
+    await assertSameState(t, url, released.seen.members)
+    await request(url, 'PUT', '/v1/leases/held', { holder: 'h', ttlMs: DAY_MS })
+    await request(url, 'POST', '/v1/quotas/mail/take', { cost: 1 })
+    await request(url, 'POST', '/v1/quotas/customers/take', { key: 'acme', cost: 1 })
+    for (const pool of ['ingest', 'state']) {
+      await request(url, 'PUT', `/v1/pools/${pool}/workers/w30`, { zone: 'zone-0', ttlMs: DAY_MS })
+      await request(url, 'DELETE', `/v1/pools/${pool}/workers/w5`)
+    }
+    await request(url, 'PUT', '/v1/pools/state/shards/another')
+    await t.rejects(request(url, 'PUT', '/v1/leases/shared', { holder: 'h', slots: 2 }), /--hold-format on n1, n2, n3/)
+    t.match(await cli(url, 'backup', join(cluster.folder, 'backup')), { code: 0 })
+    t.match(await cli(url, 'status'), { out: /format +3 \(held by --hold-format on n1, n2, n3\)/ })
+  })
+  t.same(held, [])
+
+  flags = []
+  const lifted = await run(async () => {
+    await request(url, 'PUT', '/v1/leases/held2', { holder: 'h' })
+    await request(url, 'PUT', '/v1/leases/shared', { holder: 'h', slots: 2 })
+  })
+  t.ok(
+    lifted.some((shape) => shape.startsWith('row of meta')),
+    'the comparison detects format 4',
+  )
+})

@@ -1,0 +1,56 @@
+/**
+ * Describes what a stopped member's directory contains, as far as an older version must recognize it: files, record
+ * versions, tables, commands and events, each with its number of fields. A release can read the shapes that it wrote.
+ */
+import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { unpack } from '@leasehold/protocol'
+import { LevelDisk } from '#server/leveldb/disk.js'
+import { decodeIdentity } from '#server/storage/format/identity.js'
+import { KIND } from '#server/storage/format/key-layout.js'
+import { readRow } from '#server/storage/format/rows.js'
+import { decodeSegmentRow } from '#server/storage/history/read-rows.js'
+import { readEntry } from '#server/storage/log/entries.js'
+
+const BOUNDS = { depthMax: 4, itemsMax: 1_000_000 }
+const KEYS_CHECKSUM_BYTES = 4
+/** Tables whose rows are lists of any length. */
+const LISTS = new Set(['configuration', 'renewals', 'endings'])
+
+const fieldsOf = (bytes: Uint8Array): readonly unknown[] => unpack(bytes, 0, bytes.length, BOUNDS)
+
+export async function shapesIn(directories: readonly string[]): Promise<Set<string>> {
+  const shapes = new Set<string>()
+  for (const directory of directories) {
+    for (const name of readdirSync(directory)) shapes.add(shapeOfFile(directory, name))
+    const disk = new LevelDisk(directory)
+    const volume = await disk.openVolume({ create: false })
+    for await (const rows of volume.scan({ from: Uint8Array.of(1), to: Uint8Array.of(3) }))
+      for (const [key, value] of rows) for (const shape of shapesOfRow(key, value)) shapes.add(shape)
+    await disk.close()
+  }
+  return shapes
+}
+
+function shapeOfFile(directory: string, name: string): string {
+  const path = join(directory, name)
+  if (name === 'side') return `file side of ${statSync(path).size} bytes`
+  if (!name.startsWith('keys-')) return `file ${name}`
+  const fields = fieldsOf(readFileSync(path).subarray(0, -KEYS_CHECKSUM_BYTES))
+  return `file keys-N of version ${fields[0]} with ${fields.length - 4 * Number(fields[4])} fields besides its tables`
+}
+
+function shapesOfRow(key: Uint8Array, value: Uint8Array): string[] {
+  const payload = readRow(key, value, 'A row')
+  if (key[1] === KIND.state) {
+    const table = Buffer.from(key.subarray(2, key.indexOf(0, 2))).toString()
+    return [LISTS.has(table) ? `row of ${table}` : `row of ${table} with ${fieldsOf(payload).length} fields`]
+  }
+  if (key[1] === KIND.identity) return [`identity of version ${decodeIdentity(payload).format}`]
+  const record = `record ${String.fromCharCode(key[1]!)} of version ${payload[0]}, readable from ${payload[1]}`
+  if (key[1] === KIND.segment)
+    return [record, ...decodeSegmentRow(key, value).events.map(({ type }) => `event ${type}`)]
+  if (key[1] !== KIND.entry) return [record]
+  const commands = fieldsOf(readEntry(payload).commands) as readonly (readonly unknown[])[]
+  return [record, ...commands.map((fields) => `command ${fields[0]} with ${fields.length} fields`)]
+}
