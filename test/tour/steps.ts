@@ -7,6 +7,7 @@
  * | `sh`           | runs in the page's shell, and must exit 0                                                     |
  * | `sh server`    | runs in a second shell until it serves. Without one, the page gets a default server           |
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
+ * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.long.ts                    |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
  * | `text`         | the output of the previous block                                                              |
@@ -18,7 +19,7 @@ import { type Block, blocksOf } from './blocks.js'
 
 export type Step = Block &
   (
-    | { readonly kind: 'run' | 'serve' | 'clone' | 'output' | 'partial-output' }
+    | { readonly kind: 'run' | 'serve' | 'clone' | 'kubernetes' | 'output' | 'partial-output' }
     | { readonly kind: 'file'; readonly name: string }
   )
 
@@ -26,6 +27,7 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['sh', 'run'],
   ['sh server', 'serve'],
   ['sh clone', 'clone'],
+  ['sh kubernetes', 'kubernetes'],
   ['text', 'output'],
   ['text partial', 'partial-output'],
   ['text syntax', null],
@@ -60,5 +62,5 @@ export function stepsOf(markdown: string, scripts: readonly string[]): Step[] {
     if (step.kind.endsWith('output') && previous !== 'run' && previous !== 'serve')
       throw new Error(`line ${step.line}: output must follow the command that prints it`)
   }
-  return steps.filter(({ kind }) => kind !== 'clone')
+  return steps.filter(({ kind }) => kind !== 'clone' && kind !== 'kubernetes')
 }

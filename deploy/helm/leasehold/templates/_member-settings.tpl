@@ -68,7 +68,7 @@
 
 {{/* Those flags and extraArgs, as a YAML list. */}}
 {{- define "leasehold.settingArgs" -}}
-{{- concat (include "leasehold.settingLines" . | splitList "\n") .Values.extraArgs | toYaml -}}
+{{- concat (include "leasehold.settingLines" . | splitList "\n") (.Values.extraArgs | default list) | toYaml -}}
 {{- end }}
 
 {{/* The volumes that those flags refer to. */}}

@@ -3,7 +3,7 @@
 {{- $peers := print "*." (include "leasehold.peerDomain" .) }}
 {{- $name := include "leasehold.name" . }}
 {{- $names := list $name (print $name "." .Release.Namespace) $host (print $host "." .Values.clusterDomain) }}
-{{- $names = concat $names (list $peers (print $peers "." .Values.clusterDomain)) .Values.tls.certManager.extraDnsNames }}
+{{- $names = concat $names (list $peers (print $peers "." .Values.clusterDomain)) (.Values.tls.certManager.extraDnsNames | default list) }}
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:

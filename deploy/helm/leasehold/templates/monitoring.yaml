@@ -1,7 +1,7 @@
 {{- /* Resources of the Prometheus operator. Each release is its own scrape job, and its rules see only that job. */ -}}
 {{- $job := printf "%s/%s" .Release.Namespace (include "leasehold.name" .) }}
 {{- $metadata := include "leasehold.metadata" (list . "metrics" "") | fromYaml }}
-{{- $_ := set $metadata "labels" (merge (deepCopy .Values.metrics.labels) $metadata.labels) }}
+{{- $_ := set $metadata "labels" (merge (.Values.metrics.labels | default dict | deepCopy) $metadata.labels) }}
 
 {{- if .Values.metrics.serviceMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1

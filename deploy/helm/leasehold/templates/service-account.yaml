@@ -3,4 +3,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   {{- include "leasehold.metadata" (list . "member" "") | nindent 2 }}
+  annotations:
+    {{- /* Read by validate.yaml at the next upgrade. */}}
+    leasehold/mode: {{ .Values.mode }}
 automountServiceAccountToken: false

@@ -17,7 +17,7 @@ spec:
     metadata:
       {{- /* No chart version here: a new chart that changes nothing else restarts no member. */}}
       labels:
-        {{- merge (include "leasehold.selectorLabels" (list . "member") | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
+        {{- merge (include "leasehold.selectorLabels" (list . "member") | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -84,7 +84,7 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- $all := concat (fromYamlArray $volumes) .Values.extraVolumes }}
+      {{- $all := concat (fromYamlArray $volumes) (.Values.extraVolumes | default list) }}
       {{- if not .Values.persistence.enabled }}
       {{- $all = append $all (dict "name" "data" "emptyDir" dict) }}
       {{- end }}

@@ -2,11 +2,17 @@
 {{- define "leasehold.problems" -}}
 {{- $v := .Values }}
 {{- $replicas := include "leasehold.replicas" . | int }}
+{{- $roles := get ($v.config | default dict) "roles" | default dict }}
 {{- $issuer := $v.tls.certManager.issuerRef.name }}
 {{- if not $v.image.repository }}
 image.repository is not set: build the image from the Dockerfile, push it to your registry, and name it here
 {{- else if regexMatch "[:@][^/]*$" $v.image.repository }}
 image.repository is {{ $v.image.repository }}: move its tag or digest to image.tag or image.digest
+{{- end }}
+{{- $account := lookup "v1" "ServiceAccount" .Release.Namespace (include "leasehold.name" .) }}
+{{- $installed := dig "metadata" "annotations" "leasehold/mode" $v.mode $account }}
+{{- if ne $installed $v.mode }}
+mode is {{ $v.mode }}, but the release was installed with mode {{ $installed }}: back it up, and restore it into a new release
 {{- end }}
 {{- if and (eq $v.mode "single") (ne $replicas 1) }}
 replicas is {{ $replicas }}, but mode single runs one server: use mode etcd or raft for more
@@ -59,11 +65,11 @@ backups have no credential: set backup.keySecret, or enable auth.serviceAccounts
 {{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.serviceMonitor.keySecret) }}
 metrics.serviceMonitor.keySecret is not set: name a Secret whose entry "key" is a new API key for Prometheus
 {{- end }}
-{{- else if or $keys $v.config.roles $v.tls.clientCertificates }}
+{{- else if or $keys $roles $v.tls.clientCertificates }}
 auth.enabled is false, so key Secrets, config.roles and tls.clientCertificates would protect nothing: enable it, or remove them
 {{- end }}
 {{- range $role := list "chart-backup" "chart-metrics" }}
-{{- if hasKey ($v.config.roles | default dict) $role }}
+{{- if hasKey $roles $role }}
 config.roles.{{ $role }} is a role that the chart defines: choose another name
 {{- end }}
 {{- end }}

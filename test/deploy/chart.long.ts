@@ -1,0 +1,184 @@
+/** What can be checked of the chart without a cluster: invalid values, command lines, selectors and alert rules. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { findCommand } from '#server/cli/framework/find-command.js'
+import { resolveSettings } from '#server/cli/framework/settings.js'
+import { outputOf, programsMissing } from './programs.js'
+import { CHART, type KubeObject, objectOf, podTemplateOf, REQUIRED_VALUES, render } from './render.js'
+import { OPTIONAL_FEATURES, SHAPES } from './shapes.js'
+
+type Fields = KubeObject['spec']
+
+const skip = programsMissing('helm', 'promtool')
+t.setTimeout(300_000)
+const ETCD = { mode: 'etcd', etcd: { endpoints: ['http://etcd:2379'] } }
+
+const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
+  [{ replica: 3 }, /'?replica'? (is )?not allowed/],
+  [{ backup: { enable: true } }, /'?enable'? (is )?not allowed/],
+  [{ config: { quota: {} } }, /'?quota'? (is )?not allowed/],
+  [{ replicas: 0 }, /replicas/],
+  [{ resources: { memoryMiB: 511 } }, /memoryMiB/],
+  [{ podSecurityContext: { runAsUser: 0 } }, /runAsUser/],
+  [{ image: {} }, /image.repository is not set/],
+  [{ image: { repository: 'leasehold:1' } }, /move its tag/],
+  [{ replicas: 4 }, /replicas is 4, but mode raft needs/],
+  [{ mode: 'single', replicas: 3 }, /mode single runs one server/],
+  [{ persistence: { enabled: false } }, /mode raft keeps all state on its volumes/],
+  [{ mode: 'etcd' }, /etcd.endpoints is empty/],
+  [{ etcd: ETCD.etcd }, /etcd.endpoints is set, but mode is raft/],
+  [{ ...ETCD, etcd: { ...ETCD.etcd, user: 'a' } }, /set both or neither/],
+  [{ ...ETCD, etcd: { ...ETCD.etcd, caSecret: 'a' } }, /use https/],
+  [{ tls: {} }, /there is no certificate/],
+  [{ tls: { enabled: false, secretName: 'tls' } }, /tls.enabled is false, but/],
+  [{ tls: { secretName: 'a', certManager: { issuerRef: { name: 'b' } } } }, /choose one/],
+  [{ tls: { secretName: 'a', certManager: { extraDnsNames: ['b'] } } }, /extraDnsNames is set without/],
+  [{ auth: {} }, /auth.adminKeySecret is not set/],
+  [{ auth: { enabled: false }, config: { roles: { a: {} } } }, /would protect nothing/],
+  [{ backup: { enabled: true, keySecret: 'admin' } }, /must be different Secrets/],
+  [{ backup: { enabled: true }, auth: { adminKeySecret: 'a', serviceAccounts: { enabled: false } } }, /no credential/],
+  [{ metrics: { serviceMonitor: { enabled: true } } }, /keySecret is not set/],
+  [{ metrics: { rules: { enabled: true } } }, /needs metrics.serviceMonitor.enabled/],
+  [{ config: { roles: { 'chart-backup': {} } } }, /a role that the chart defines/],
+  [{ extraEnv: [{ name: 'NODE_OPTIONS', value: '' }] }, /set resources.memoryMiB instead/],
+]
+
+const selects = (selector: object, labels: Readonly<Record<string, string>> = {}): boolean =>
+  Object.entries(selector).every(([name, value]) => labels[name] === value)
+
+/** The files that a container's volumes provide, as far as the pod spec lists them. */
+function filesOf(pod: Fields, container: Fields, objects: readonly KubeObject[]): string[] {
+  return (container.volumeMounts ?? []).flatMap(({ name, mountPath }: Fields) => {
+    const volume = pod.volumes?.find((one: Fields) => one.name === name) ?? {}
+    const items = (volume.projected?.sources ?? [volume]).flatMap(({ secret, configMap, ...other }: Fields) => {
+      if (secret === undefined && configMap === undefined) return other.serviceAccountToken ?? []
+      const all = () => Object.keys(objectOf(objects, 'ConfigMap', configMap.name).data).map((path) => ({ path }))
+      return (secret ?? configMap).items ?? all()
+    })
+    return items.map(({ path }: Fields) => `${mountPath}/${path}`)
+  })
+}
+
+const podNameOf = (objects: readonly KubeObject[]): string => `${objectOf(objects, 'StatefulSet').metadata.name}-0`
+
+/** Parses a container's command line as `leasehold` would. Throws if it is invalid. */
+function parse(container: Fields, objects: readonly KubeObject[]): readonly string[] {
+  const env = Object.fromEntries(container.env.map(({ name, value = podNameOf(objects) }: Fields) => [name, value]))
+  for (const { configMapRef } of container.envFrom ?? [])
+    Object.assign(env, objectOf(objects, 'ConfigMap', configMapRef.name).data)
+  // A shell script runs `leasehold` on one of its lines.
+  const words =
+    container.command === undefined
+      ? container.args
+      : /leasehold\.mjs (.*)/.exec(container.command.join('\n'))![1]!.split(' ')
+  const args: string[] = words.map((word: string) => word.replace(/\$\((\w+)\)/g, (_, name) => env[name]))
+  if (args.join() === 'version') return []
+  const { command, rest } = findCommand(args)!
+  return resolveSettings(command, rest, env, ['LEASEHOLD_URL']).warnings
+}
+
+for (const { release, values } of SHAPES)
+  t.test(`release ${release}`, { skip }, async (t) => {
+    const objects = await render(values, { release })
+    await t.resolves(outputOf(['helm', 'lint', '--strict', CHART, '--values', '-'], JSON.stringify(values)), 'lint')
+    t.strictSame(await render(values, { release }), objects, 'nothing is random')
+    const selectors = objects
+      .filter(({ kind }) => kind === 'Service' || kind === 'PodDisruptionBudget')
+      .map(({ spec }) => spec.selector.matchLabels ?? spec.selector)
+    for (const object of objects) {
+      const template = podTemplateOf(object)
+      if (template === undefined) continue
+      const { spec: pod, metadata } = template
+      const what = `${object.kind} ${object.metadata.name}`
+      const isMember = object.kind === 'StatefulSet'
+      for (const selector of selectors) t.equal(selects(selector, metadata.labels), isMember, `${what}: selector`)
+      t.match(pod, { enableServiceLinks: false, automountServiceAccountToken: false }, what)
+      for (const container of [...(pod.initContainers ?? []), ...pod.containers]) {
+        t.ok(container.securityContext.readOnlyRootFilesystem && container.resources.limits.memory, what)
+        t.same(parse(container, objects), [], `${what} parses`)
+        const used = JSON.stringify([container.args, container.env]).match(/\/etc\/leasehold\/[^"]+/g) ?? []
+        const files = filesOf(pod, container, objects)
+        t.same(
+          used.filter((file) => !files.includes(file)),
+          [],
+          `${what} has the files that it names`,
+        )
+        if (!isMember)
+          t.notOk(
+            files.some((file) => file.endsWith('tls.key')),
+            `${what} lacks the members' private key`,
+          )
+      }
+    }
+  })
+
+t.test('invalid values are rejected with their cause', { skip, timeout: 180_000 }, async (t) => {
+  for (const [values, cause] of INVALID)
+    await t.rejects(render({ ...REQUIRED_VALUES, ...values }), cause, JSON.stringify(values))
+})
+
+t.test('a list or map that a values file leaves blank is empty', { skip }, async (t) => {
+  const blank = (...names: string[]) => Object.fromEntries(names.map((name) => [name, null]))
+  const values = {
+    ...REQUIRED_VALUES,
+    tls: { certManager: { issuerRef: { name: 'ca' } } },
+    metrics: OPTIONAL_FEATURES.metrics,
+  }
+  const blanked = {
+    ...values,
+    ...blank('config', 'nodeSelector', 'tolerations', 'affinity', 'podLabels', 'podAnnotations'),
+    ...blank('extraArgs', 'extraEnv', 'extraVolumes', 'extraVolumeMounts'),
+    image: { ...values.image, pullSecrets: null },
+    tls: { certManager: { ...values.tls.certManager, extraDnsNames: null } },
+    metrics: { ...values.metrics, labels: null },
+    service: { annotations: null },
+  }
+  t.strictSame(await render(blanked), await render(values))
+})
+
+t.test('the chart has the version of the server', async (t) => {
+  const { version } = JSON.parse(readFileSync(join(CHART, '../../../package.json'), 'utf8'))
+  t.match(readFileSync(join(CHART, 'Chart.yaml'), 'utf8'), `\nversion: ${version}\nappVersion: ${version}\n`)
+})
+
+t.test('long release names that differ only at the end get different names', { skip }, async (t) => {
+  const nameOf = async (release: string) =>
+    objectOf(await render(REQUIRED_VALUES, { release }), 'StatefulSet').metadata.name
+  t.not(await nameOf(`${'x'.repeat(52)}a`), await nameOf(`${'x'.repeat(52)}b`))
+})
+
+t.test('the heap follows the memory limit', { skip }, async (t) => {
+  for (const [memoryMiB, heapMiB] of [
+    [512, 102],
+    [65_536, 52_121],
+  ]) {
+    const objects = await render({ ...REQUIRED_VALUES, resources: { memoryMiB } })
+    const [{ env, resources }] = podTemplateOf(objectOf(objects, 'StatefulSet'))!.spec.containers
+    t.equal(resources.limits.memory, `${memoryMiB}Mi`)
+    t.equal(env.find(({ name }: Fields) => name === 'NODE_OPTIONS').value, `--max-old-space-size=${heapMiB}`)
+  }
+})
+
+t.test('the alert rules see exactly the series of their release', { skip }, async (t) => {
+  const objects = await render({ ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }, { namespace: 'locks' })
+  const { selector, endpoints } = objectOf(objects, 'ServiceMonitor').spec
+  const scraped = objects.filter(
+    ({ kind, metadata }) => kind === 'Service' && selects(selector.matchLabels, metadata.labels),
+  )
+  t.equal(scraped.length, 1, 'each member is scraped once')
+  t.ok(scraped[0]!.spec.ports.some(({ name }: Fields) => name === endpoints[0].port))
+  t.match(endpoints[0].relabelings[0], { targetLabel: 'job', replacement: 'locks/leasehold' })
+
+  const { spec } = objectOf(objects, 'PrometheusRule')
+  const file = join(t.testdir(), 'rules.json')
+  writeFileSync(file, JSON.stringify(spec))
+  await t.resolves(outputOf(['promtool', 'check', 'rules', file]))
+  const SCOPED = /\w+\{job="locks\/leasehold"[^}]*\}/g
+  const SYNTAX = /\b(?:by|on|without|ignoring|group_left|group_right) ?\([^)]*\)|\w+ ?\(|\[[^\]]*\]|"[^"]*"/g
+  const KEYWORDS = /\b(?:sum|min|max|count|and|or|unless|bool|offset|\d\w*)\b/g
+  for (const { alert, expr } of spec.groups.flatMap(({ rules }: Fields) => rules)) {
+    t.notMatch(expr.replace(SCOPED, '').replace(SYNTAX, '').replace(KEYWORDS, ''), /[a-z]/, `${alert}: ${expr}`)
+    t.notMatch(expr, 'job="leasehold"')
+  }
+})

@@ -1,0 +1,258 @@
+/**
+ * The chart against a real Kubernetes control plane. No pod runs: statuses are reported for them, and the last test
+ * runs a member and its Jobs as local processes.
+ */
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import t, { type Test } from 'tap'
+import { freePorts } from '#bench/system/ports.js'
+import { inProcess, startLeasehold } from '../cli/support/process.js'
+import { eventually } from '../etcd/real/deployment.js'
+import { blocksOf } from '../tour/blocks.js'
+import { ControlPlane, controlPlaneMissing } from './control-plane.js'
+import { LocalPod } from './local-pod.js'
+import { outputOf } from './programs.js'
+import { CHART, type KubeObject, render } from './render.js'
+import { SHAPES, type Shape } from './shapes.js'
+import { StatusReporter } from './status-reporter.js'
+
+const ROOT = join(CHART, '..', '..', '..')
+const WAIT = ['--wait', '--wait-for-jobs', '--timeout=150s']
+const CUSTOM_KINDS = [
+  ['cert-manager.io', 'Certificate'],
+  ['monitoring.coreos.com', 'ServiceMonitor'],
+  ['monitoring.coreos.com', 'PrometheusRule'],
+] as const
+
+let plane: ControlPlane
+let reporter: StatusReporter
+let scratch: string
+
+/** Makes the API server know a kind. It does not validate the kind's fields. */
+async function defineKind(group: string, kind: string): Promise<void> {
+  const plural = `${kind.toLowerCase()}s`
+  const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } }
+  const versions = [{ name: 'v1', served: true, storage: true, schema }]
+  await plane.request('POST', '/apis/apiextensions.k8s.io/v1/customresourcedefinitions', {
+    metadata: { name: `${plural}.${group}` },
+    spec: { group, scope: 'Namespaced', names: { kind, plural }, versions },
+  })
+  await eventually(
+    () => plane.request('GET', `/apis/${group}/v1/${plural}`),
+    ({ status }) => status === 200,
+  )
+}
+
+async function list(namespace: string, kind: string, component: string): Promise<KubeObject[]> {
+  const query = `labelSelector=app.kubernetes.io/component=${component}`
+  return (await plane.request('GET', `/api/v1/namespaces/${namespace}/${kind}?${query}`)).body.items
+}
+
+/** Resolves with the newest pod whose name has this prefix, once the API server has admitted one. */
+async function podOf(namespace: string, prefix: string): Promise<KubeObject> {
+  const matches = ({ metadata }: KubeObject) => metadata.namespace === namespace && metadata.name.startsWith(prefix)
+  return (await eventually(async () => [...reporter.pods.values()].findLast(matches), Boolean))!
+}
+
+/** Creates a Job from a CronJob, as its schedule would, and resolves with the pod. */
+async function trigger(namespace: string, cronJob: string): Promise<KubeObject> {
+  const batch = `/apis/batch/v1/namespaces/${namespace}`
+  const { spec } = (await plane.request('GET', `${batch}/cronjobs/${cronJob}`)).body.spec.jobTemplate
+  await plane.request('POST', `${batch}/jobs`, { metadata: { name: 'scheduled' }, spec })
+  return podOf(namespace, 'scheduled')
+}
+
+async function checkShape(t: Test, { release, values, members }: Shape, namespace: string): Promise<void> {
+  const labels = Object.fromEntries(
+    ['enforce', 'warn'].map((mode) => [`pod-security.kubernetes.io/${mode}`, 'restricted']),
+  )
+  await plane.request('POST', '/api/v1/namespaces', { metadata: { name: namespace, labels } })
+  const objects = await render(values, { release, namespace })
+  const strictly = [
+    'apply',
+    '--server-side',
+    '--dry-run=server',
+    '--validate=strict',
+    '--warnings-as-errors',
+    '-f',
+    '-',
+  ]
+  const apply = (items: object[]) => plane.kubectl(strictly, JSON.stringify({ apiVersion: 'v1', kind: 'List', items }))
+  await t.resolves(apply(objects), 'the API server accepts every object without a warning')
+
+  const helm = (verb: string, chart: string, ...flags: string[]) =>
+    plane.helm([verb, release, chart, '--namespace', namespace, '--values', '-', ...flags], JSON.stringify(values))
+  await helm('install', CHART, ...WAIT)
+  const pods = await list(namespace, 'pods', 'member')
+  t.equal(pods.length, members, 'the members are admitted')
+  await helm('upgrade', join(scratch, 'next-chart'), ...WAIT)
+  for (const { kind, metadata } of objects) {
+    if (kind === 'CronJob') t.ok(await trigger(namespace, metadata.name), 'a scheduled backup is admitted')
+    if (kind === 'Job') t.ok(await podOf(namespace, metadata.name), `the pod of ${metadata.name} is admitted`)
+  }
+
+  const upgraded = await list(namespace, 'pods', 'member')
+  const kept = upgraded.filter((pod) => pods.some(({ metadata }) => metadata.uid === pod.metadata.uid))
+  const isPinned = pods[0]!.spec.containers[0].image.includes('@')
+  t.equal(kept.length, isPinned ? members : 0, 'a new chart version restarts the members only if their image changes')
+
+  const budgets = `/apis/policy/v1/namespaces/${namespace}/poddisruptionbudgets`
+  await eventually(
+    async () => (await plane.request('GET', budgets)).body.items as KubeObject[],
+    (items) => items.every(({ status }) => status.currentHealthy === members && status.disruptionsAllowed > 0),
+  )
+  reporter.paused.add(namespace)
+  const evict = async ({ metadata: { name } }: KubeObject) => {
+    const eviction = { apiVersion: 'policy/v1', kind: 'Eviction', metadata: { name } }
+    return (await plane.request('POST', `/api/v1/namespaces/${namespace}/pods/${name}/eviction`, eviction)).status
+  }
+  t.equal(await evict(upgraded[0]!), 201, 'one member can be evicted')
+  if (members === 1) return
+  t.equal(await evict(upgraded[1]!), 429, 'a second one cannot')
+  reporter.paused.delete(namespace)
+  await t.resolves(
+    eventually(
+      () => evict(upgraded[1]!),
+      (status) => status === 201,
+    ),
+    'until the first is ready again',
+  )
+}
+
+/** Runs the `sh kubernetes` blocks of the manual, with the files that they use. */
+async function followManual(): Promise<void> {
+  symlinkSync(join(ROOT, 'deploy'), join(scratch, 'deploy'))
+  for (const { language, note, text } of blocksOf(readFileSync(join(ROOT, 'docs/operations/kubernetes.md'), 'utf8'))) {
+    if (language === 'yaml') writeFileSync(join(scratch, note), text)
+    if (note === 'kubernetes') await outputOf(['bash', '-euc', `cd "$0"\n${text}`, scratch], '', plane.env)
+  }
+}
+
+async function checkCredentials(t: Test): Promise<void> {
+  const namespace = 'leasehold'
+  const host = 'leasehold.leasehold.svc'
+  await plane.kubectl([
+    '-n',
+    namespace,
+    'create',
+    'secret',
+    'generic',
+    'metrics',
+    `--from-literal=key=${'m1'.repeat(20)}`,
+  ])
+  const monitored = 'metrics.serviceMonitor.enabled=true,metrics.serviceMonitor.keySecret=metrics'
+  const values = ['--values', join(scratch, 'values.yaml'), '--set', `mode=single,${monitored}`]
+  await plane.helm(['install', 'leasehold', CHART, '--namespace', namespace, ...values, ...WAIT])
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`
+  const addresses = {
+    '0.0.0.0:7420': address,
+    [`${host}:7420`]: address,
+    'https://kubernetes.default.svc/': `${plane.url}/`,
+  }
+  const mount = async (pod: KubeObject) => {
+    const local = new LocalPod(plane, pod, scratch)
+    await local.mount()
+    return local
+  }
+
+  const member = await mount(await podOf(namespace, 'leasehold-0'))
+  const [serve] = member.commands(addresses)
+  const server = startLeasehold(serve!.args, serve!.env)
+  t.teardown(() => void server.child.kill('SIGKILL'))
+  await server.waitForOutput('"url"')
+  const env = {
+    LEASEHOLD_URL: `https://${address}`,
+    LEASEHOLD_TLS_SERVER_NAME: host,
+    LEASEHOLD_CA: join(scratch, 'ca.crt'),
+  }
+  const run = (credential: string, ...args: string[]) => inProcess(args, { ...env, LEASEHOLD_CREDENTIAL: credential })
+  const succeeds = async (job: LocalPod, what: string) => {
+    for (const command of job.commands(addresses)) {
+      const { code, err } = await inProcess(command.args, { ...command.env, LEASEHOLD_TLS_SERVER_NAME: host })
+      t.equal(code, 0, `${what}: ${command.args[0]}`, { err })
+    }
+  }
+  const adminKey = readFileSync(join(member.path('admin'), 'key'), 'utf8')
+  await eventually(
+    () => run(adminKey, 'status'),
+    ({ code }) => code === 0,
+  )
+
+  const config = await mount(await podOf(namespace, 'leasehold-config'))
+  await succeeds(config, 'the hook')
+  await succeeds(config, 'the hook again')
+  const backup = await mount(await trigger(namespace, 'leasehold-backup'))
+  await succeeds(backup, 'a scheduled backup')
+  t.equal(readdirSync(backup.path('backups')).length, 1)
+  const backupToken = readFileSync(join(backup.path('credential'), 'key'), 'utf8')
+  for (const credential of [backupToken, 'm1'.repeat(20)])
+    t.match(await run(credential, 'lease', 'acquire', 'billing/a'), { code: 1, err: /lacks lease hold/ })
+  const scrape = ['curl', '-sf', '--cacert', env.LEASEHOLD_CA, '--connect-to', `::${address}`, '-H', '@-']
+  t.match(
+    await outputOf([...scrape, `https://${host}/metrics`], `Authorization: Bearer ${'m1'.repeat(20)}`),
+    'leasehold_ready 1',
+  )
+
+  await plane.request('POST', '/api/v1/namespaces', { metadata: { name: 'billing' } })
+  const tokenOf = async (namespace: string, audiences = ['leasehold']): Promise<string> => {
+    const path = `/api/v1/namespaces/${namespace}/serviceaccounts/default/token`
+    return eventually<string>(
+      async () => (await plane.request('POST', path, { spec: { audiences } })).body.status.token,
+      Boolean,
+    )
+  }
+  let leases = 0
+  const acquire = (token: string) => run(token, 'lease', 'acquire', `billing/${++leases}`)
+  const first = await tokenOf('billing')
+  t.match(await acquire(first), { code: 0 }, "a service account has the manual's role")
+  t.match(await acquire(await tokenOf('default')), { code: 1, err: /lacks lease hold/ }, 'another namespace does not')
+  t.match(await acquire(await tokenOf('billing', [])), { code: 1, err: /audience/ }, "nor does the API server's token")
+
+  await plane.changeSigningKey({ keepOld: true })
+  const second = await tokenOf('billing')
+  t.match(await acquire(second), { code: 0 }, 'a token from a new signing key works at once')
+  t.match(await acquire(first), { code: 0 }, 'and so does the old token')
+
+  await plane.changeSigningKey()
+  await member.mount()
+  t.match(await acquire(await tokenOf('billing')), { code: 0 }, 'a key that replaces all others works')
+  t.match(await acquire(first), { code: 1, err: /signature|removed/ }, 'and ends the old tokens')
+}
+
+const skip = controlPlaneMissing()
+t.setTimeout(600_000)
+
+t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
+  scratch = mkdtempSync(join(tmpdir(), 'leasehold-kubernetes-'))
+  t.teardown(() => rmSync(scratch, { recursive: true }))
+  plane = await ControlPlane.start()
+  t.teardown(() => plane.stop())
+  reporter = new StatusReporter(plane)
+  t.teardown(() => reporter.stop())
+  await Promise.all(CUSTOM_KINDS.map(([group, kind]) => defineKind(group, kind)))
+  const manifest = join(scratch, 'next-chart', 'Chart.yaml')
+  cpSync(CHART, join(scratch, 'next-chart'), { recursive: true })
+  writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
+
+  const timeout = 300_000
+  t.jobs = SHAPES.length + 1
+  const shapes = SHAPES.map((shape, at) =>
+    t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
+  )
+  await t.test("the manual's commands install three members", { timeout }, async (t) => {
+    await followManual()
+    t.equal((await list('leasehold', 'pods', 'member')).length, 3)
+    const single = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=single']
+    await t.rejects(plane.helm(single), /installed with mode raft/, 'an upgrade cannot change the mode')
+    await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])
+    const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
+    t.ok(claim && !('deletionTimestamp' in claim.metadata), 'an uninstall keeps the backups')
+  })
+  await Promise.all(shapes)
+  await t.test(
+    'a member and its Jobs work with the credentials that Kubernetes provides',
+    { timeout },
+    checkCredentials,
+  )
+})
