@@ -64,6 +64,7 @@ t.test('the cluster shows each member with its role, addresses and progress', as
       directoryId: 'd1',
       reached: true,
       format: 1,
+      holdsFormat: false,
     },
     {
       id: 'm2',
@@ -75,6 +76,7 @@ t.test('the cluster shows each member with its role, addresses and progress', as
       directoryId: 'd2',
       reached: true,
       format: 1,
+      holdsFormat: false,
     },
     {
       id: 'm3',
@@ -86,6 +88,7 @@ t.test('the cluster shows each member with its role, addresses and progress', as
       directoryId: 'd3',
       reached: false,
       format: null,
+      holdsFormat: false,
     },
   ])
 })
