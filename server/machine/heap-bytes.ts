@@ -28,7 +28,7 @@ export const ROW_BYTES = {
   placeSet: 80,
   accessKey: 512,
   /** Added to an API key that expires. */
-  keyExpiry: 96,
+  keyExpiry: 192,
   /** Rows of the remaining tables, such as pools and renewals. */
   other: 1_792,
 } as const

@@ -10,6 +10,7 @@ import {
   credentialIn,
   decodeCommands,
   encodeCommands,
+  hasKeyExpired,
   hasRole,
   OP,
   Rights,
@@ -94,3 +95,11 @@ t.test(
     t.equal(secretlessPath('keys/admin.key'), 'keys/admin.key')
   },
 )
+
+t.test('a key has expired from its expiry on, and at any time once it is marked', async (t) => {
+  const key = { id: 'i', hash: 'h', principal: 'p', createdBy: 'c', createdMs: 0 }
+  const at = (more: object) => [0, 999, 1_000].map((wallMs) => hasKeyExpired({ ...key, ...more }, wallMs))
+  t.same(at({}), [false, false, false])
+  t.same(at({ expiresMs: 1_000 }), [false, false, true])
+  t.same(at({ expiresMs: 1_000, expired: true }), [true, true, true])
+})

@@ -1,4 +1,4 @@
-import { checkName, checkPrefix, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
+import { checkName, checkPrefix, checkServerName, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, names } from './support.js'
@@ -109,4 +109,11 @@ t.test('describe is brief for values of any size', async (t) => {
   t.equal(describe(-0), '-0')
   t.equal(describe(new Uint8Array(9_999)), 'bytes')
   t.equal(describe(Symbol('x')), 'a symbol')
+})
+
+t.test('a TLS server name is a DNS name of at most 253 characters, and never an IP address', async (t) => {
+  const longest = `${'a.'.repeat(126)}a`
+  for (const name of ['a', '0.LH-1.svc', 'a'.repeat(63), longest]) t.equal(checkServerName(name, 'name'), name)
+  for (const name of ['', '127.0.0.1', '::1', 'a:7420', 'https://a', '*.a', 'a.', 'a'.repeat(64), `a${longest}`])
+    t.throws(() => checkServerName(name, 'name'), { message: /^name must be a DNS name/ }, name.slice(0, 20))
 })

@@ -82,14 +82,15 @@ const create = command({
   notes: ['The key is shown only once. A principal may have several keys, all with the same permissions.'],
   run({ settings, operands: [principal], io }) {
     const http = connect(settings, io)
-    // 0.2.0 rejects the unknown field, so it cannot create a key that never expires instead.
     const ttlMs = settings.expires === undefined ? undefined : parseDuration(settings.expires, 'expires')
     return registerKey(settings, io, '', (hash) =>
-      http.request<KeyBody>({
-        method: 'POST',
-        path: '/v1/access/keys',
-        body: { principal, roles: settings.role, ttlMs, hash },
-      }),
+      http
+        .request<KeyBody>({
+          method: 'POST',
+          path: '/v1/access/keys',
+          body: { principal, roles: settings.role, ttlMs, hash },
+        })
+        .catch(explainOldServer),
     )
   },
 })
@@ -157,6 +158,12 @@ async function registerKey(
     const help = `The key ${location}: run "leasehold access whoami" with it to check whether it was registered`
     throw new CliError(EXIT.unavailable, `${(error as Error).message}. ${help}`)
   }
+}
+
+/** 0.2.0 rejects the unknown field, so it never creates a key that lacks the requested expiry. */
+function explainOldServer(error: CliError): never {
+  if (!error.message.startsWith('unknown field: "ttlMs"')) throw error
+  throw new CliError(EXIT.rejected, 'the server does not support --expires: upgrade every member to 0.3.0', error.body)
 }
 
 function saveKey(path: string, key: string): void {
