@@ -1,5 +1,6 @@
 # Prometheus alerting rules for Leasehold. See docs/operations/monitoring.md for setup.
-# LeaseholdMemberDown assumes that the scrape job is named `leasehold`.
+# Each cluster needs its own scrape job. Unless that is named `leasehold`, LeaseholdMemberDown covers only members
+# that were scraped within the last day.
 # If your certificates are valid for less than a week, lower the thresholds of the two certificate rules.
 groups:
   - name: leasehold
@@ -13,7 +14,7 @@ groups:
           summary: "{{ $labels.job }} has no leader and cannot accept writes"
           runbook: docs/operations/runbook.md#no-leader
       - alert: LeaseholdMemberDown
-        expr: up{job="leasehold"} == 0
+        expr: (up{job="leasehold"} or up and on (job, instance) last_over_time(leasehold_ready[1d])) == 0
         for: 30s
         labels: { severity: page }
         annotations:
@@ -70,21 +71,21 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/operations/runbook.md#certificate-expiring
+          runbook: docs/operations/runbook.md#certificate-expires-today
       - alert: LeaseholdHeapNearlyFull
         expr: nodejs_heap_size_used_bytes / leasehold_heap_limit_bytes > 0.8
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its heap limit"
-          runbook: docs/operations/runbook.md#high-cpu-or-memory
+          runbook: docs/operations/runbook.md#heap-nearly-full
       - alert: LeaseholdPoolFrozen
         expr: max by (job, pool) (leasehold_pool_frozen) > 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: pool {{ $labels.pool }} is frozen, so its missing workers are not replaced"
-          runbook: docs/operations/runbook.md#pool-workers-down
+          runbook: docs/operations/runbook.md#pool-frozen
       - alert: LeaseholdStateBudgetExhausted
         expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.95
         for: 1m
@@ -114,7 +115,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The disk of {{ $labels.instance }} is predicted to fill within 24 hours"
-          runbook: docs/operations/runbook.md#disk-nearly-full
+          runbook: docs/operations/runbook.md#disk-filling-up
       - alert: LeaseholdMemberLagging
         expr: max by (job) (leasehold_applied_index) - on (job) group_right () leasehold_applied_index > 100000
         for: 5m
@@ -154,26 +155,26 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader cannot reach {{ $value }} of the voters"
-          runbook: docs/operations/runbook.md#member-down
+          runbook: docs/operations/runbook.md#voter-unreachable
       - alert: LeaseholdFrequentLeaderChanges
         expr: max by (job) (increase(leasehold_leader_changes_total[15m])) > 5
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the leader changed {{ $value | humanize }} times in 15 minutes"
-          runbook: docs/operations/runbook.md#leader-changes-or-restarts
+          runbook: docs/operations/runbook.md#leader-changes
       - alert: LeaseholdMemberRestarts
         expr: changes(process_start_time_seconds[30m]) > 2 and leasehold_ready
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
-          runbook: docs/operations/runbook.md#leader-changes-or-restarts
+          runbook: docs/operations/runbook.md#member-restarts
       - alert: LeaseholdHighCpu
         expr: rate(process_cpu_seconds_total[5m]) > 0.9 and leasehold_ready
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize }} CPU cores; its event loop can use only one"
-          runbook: docs/operations/runbook.md#high-cpu-or-memory
+          runbook: docs/operations/runbook.md#high-cpu
       - alert: LeaseholdPoolWorkersDown
         expr: >-
           max by (job, pool) (leasehold_pool_workers{state="down"})
@@ -189,4 +190,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget"
-          runbook: docs/operations/runbook.md#state-budget
+          runbook: docs/operations/runbook.md#state-budget-nearly-used
+      - alert: LeaseholdBackupMissing
+        expr: min by (job) (leasehold_backup_age_seconds) > 26 * 3600
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }} has had no backup for {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#backup-missing
+      - alert: LeaseholdJwtKeysStale
+        expr: leasehold_jwt_issuers_failing > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot refresh the keys of {{ $value }} of its JWT issuers"
+          runbook: docs/operations/runbook.md#jwt-keys-stale

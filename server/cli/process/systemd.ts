@@ -10,10 +10,9 @@ import { promisify } from 'node:util'
 import type { Telemetry } from '../../ports/index.js'
 
 const POLL_MS = 100
-const RETRY_MS = 1_000
+const BACKOFF_MS_MAX = 60_000
 /** `systemd-notify` itself waits up to 5 s for systemd to process the message. */
 const NOTIFY_TIMEOUT_MS = 10_000
-const FAILURES_MAX = 5
 
 /**
  * Shows `unreadyReason` in `systemctl status` until it returns null, then reports readiness. Does nothing without
@@ -22,14 +21,15 @@ const FAILURES_MAX = 5
 export async function notifyWhenReady(unreadyReason: () => string | null, telemetry: Telemetry): Promise<void> {
   if (!process.env.NOTIFY_SOCKET) return
   let reported: string | undefined
-  let failures = 0
-  while (failures < FAILURES_MAX) {
+  let delayMs = POLL_MS
+  for (; ; await sleep(delayMs, undefined, { ref: false })) {
     const reason = unreadyReason()
+    if (reason === reported) continue
     try {
       if (reason === null) return await notify('READY=1', 'STATUS=')
-      if (reason !== reported) await notify(`STATUS=not ready: ${reason}`)
+      // A status is optional, so it is not retried.
       reported = reason
-      await sleep(POLL_MS, undefined, { ref: false })
+      await notify(`STATUS=not ready: ${reason}`)
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
       const isMissing = code === 'ENOENT'
@@ -37,10 +37,7 @@ export async function notifyWhenReady(unreadyReason: () => string | null, teleme
         reason: isMissing ? 'systemd-notify is not on PATH; install it, or use Type=exec' : message.trim(),
       })
       if (isMissing) return
-      // A status is optional, so its failure must not use up the attempts to report readiness.
-      if (reason === null) failures++
-      else reported = reason
-      await sleep(RETRY_MS, undefined, { ref: false })
+      if (reason === null) delayMs = Math.min(4 * delayMs, BACKOFF_MS_MAX)
     }
   }
 }

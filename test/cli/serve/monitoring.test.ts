@@ -46,10 +46,10 @@ t.test('each alert has a summary, a severity and a runbook link', async (t) => {
     )
 })
 
-t.test('every alert links to a runbook section, and every section has an alert', async (t) => {
-  const linked = new Set([...alerts.matchAll(/runbook\.md#(.+)/g)].map(([, anchor]) => anchor!))
+t.test('every alert links to its own runbook section, and every section has an alert', async (t) => {
+  const linked = [...alerts.matchAll(/runbook\.md#(.+)/g)].map(([, anchor]) => anchor!)
   const sections = [...runbook.matchAll(/^## (.+)/gm)].map(([, title]) => title!.toLowerCase().replaceAll(' ', '-'))
-  t.same([...linked].sort(), sections.sort())
+  t.same(linked.sort(), sections.sort())
 })
 
 t.test('each dashboard panel has a description, and queries only the selected cluster', async (t) => {

@@ -1,0 +1,148 @@
+/**
+ * Evaluates every alert rule with promtool. Each case has two clusters in one Prometheus: one beyond the threshold and
+ * one just short of it. The alert must fire for the first alone.
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import t from 'tap'
+import { scratch } from '../cli/support/process.js'
+import { programsMissing, runProgram } from './programs.js'
+
+const RULES = fileURLToPath(new URL('../../../docs/monitoring/alerts.yaml', import.meta.url))
+const skip = programsMissing('promtool')
+const HOUR = 3_600
+/** Samples per series, 30 s apart. */
+const SAMPLES = 150
+
+/** A constant, or promtool's notation for a series. */
+type Values = number | string
+/** A series, with its values in the firing cluster and in the quiet one. The default instance is n1. */
+type Series = readonly [selector: string, firing: Values, quiet: Values]
+
+const perSecond = (rate: number): string => `0+${rate * 30}x${SAMPLES}`
+const RECEIVED: Series = ['leasehold_requests_received_total', perSecond(100), perSecond(100)]
+const READY: Series = ['leasehold_ready', 1, 1]
+const BUDGET: Series = ['leasehold_state_budget_bytes', 100, 100]
+
+const CASES: Readonly<Record<string, readonly Series[]>> = {
+  NoLeader: [
+    ['leasehold_leading', 0, 0],
+    ['leasehold_leading{instance="n2"}', 0, 1],
+  ],
+  // The quiet job is down too, but is not Leasehold.
+  MemberDown: [
+    ['up', `1 1 0x${SAMPLES}`, 0],
+    ['leasehold_ready', '1 1 stale', '_'],
+  ],
+  MemberNotReady: [['leasehold_ready', 0, '1x39 0 1x9']],
+  EtcdDown: [['leasehold_etcd_up', 0, '1x39 0 1x9']],
+  EtcdNearlyFull: [
+    ['leasehold_etcd_used_bytes', 61, 59],
+    ['leasehold_etcd_quota_bytes', 100, 100],
+  ],
+  Overloaded: [
+    RECEIVED,
+    ['leasehold_refusals_total{cause="busy"}', perSecond(1.1), perSecond(0.9)],
+    ['leasehold_refusals_total{cause="share"}', 0, perSecond(50)],
+  ],
+  RequestsFailing: [
+    RECEIVED,
+    ['leasehold_requests_total{outcome="failed",reason="NO_QUORUM"}', perSecond(1.1), perSecond(0.9)],
+    ['leasehold_requests_total{outcome="failed",reason="OVERLOADED"}', 0, perSecond(50)],
+  ],
+  DiskNearlyFull: [['leasehold_disk_low', 1, 0]],
+  CertificateExpiresToday: [
+    ['leasehold_certificate_end_seconds', 23 * HOUR, 25 * HOUR],
+    ['leasehold_certificate_end_seconds{instance="plaintext"}', 0, 0],
+  ],
+  HeapNearlyFull: [
+    ['nodejs_heap_size_used_bytes', 81, 79],
+    ['leasehold_heap_limit_bytes', 100, 100],
+  ],
+  PoolFrozen: [['leasehold_pool_frozen{pool="p"}', 1, 0]],
+  StateBudgetExhausted: [BUDGET, ['leasehold_state_bytes', 96, 94]],
+  ClientOverShare: [['leasehold_refusals_total{cause="share"}', perSecond(1.1), perSecond(0.9)]],
+  SlowDisk: [
+    ['leasehold_flush_seconds_sum', perSecond(0.51), perSecond(0.49)],
+    ['leasehold_flush_seconds_count', perSecond(10), perSecond(10)],
+  ],
+  // At one byte per second, the disks last 23 and 26 hours.
+  DiskFillingUp: [['leasehold_disk_free_bytes', `${23 * HOUR}-30x${SAMPLES}`, `${26 * HOUR}-30x${SAMPLES}`]],
+  MemberLagging: [
+    ['leasehold_applied_index', 1, 1],
+    ['leasehold_applied_index{instance="n2"}', 100_002, 100_000],
+  ],
+  ConnectionsRefused: [['leasehold_connections_refused_total{reason="credential"}', '0x35 1x9', 7]],
+  CertificateExpiresSoon: [
+    ['leasehold_certificate_end_seconds', 167 * HOUR, 169 * HOUR],
+    ['leasehold_certificate_end_seconds{instance="plaintext"}', 0, 0],
+  ],
+  EventLoopStalled: [['leasehold_loop_stall_seconds', 0.6, 0.4]],
+  ClockRunsFast: [['leasehold_cluster_pace', 1.011, 1.009]],
+  // Only the leader's view counts.
+  VoterUnreachable: [
+    ['leasehold_voters', 3, 3],
+    ['leasehold_voters_live', 2, 2],
+    ['leasehold_leading', 1, 0],
+  ],
+  FrequentLeaderChanges: [['leasehold_leader_changes_total', '0x30 6x20', '0x30 4x20']],
+  MemberRestarts: [READY, ['process_start_time_seconds', '1 2 3 4x50', '1 2 3x50']],
+  HighCpu: [READY, ['process_cpu_seconds_total', perSecond(0.95), perSecond(0.85)]],
+  PoolWorkersDown: [
+    ['leasehold_pool_workers{pool="p",state="down"}', 11, 9],
+    ['leasehold_pool_workers{pool="p",state="up"}', 100, 100],
+  ],
+  StateBudgetNearlyUsed: [BUDGET, ['leasehold_state_bytes', 81, 79]],
+  // A lagging member has not applied the latest backup's record.
+  BackupMissing: [
+    ['leasehold_backup_age_seconds', 27 * HOUR, 25 * HOUR],
+    ['leasehold_backup_age_seconds{instance="n2"}', 49 * HOUR, 49 * HOUR],
+  ],
+  JwtKeysStale: [['leasehold_jwt_issuers_failing', 1, '0x30 1x20']],
+}
+
+function inputSeries(selector: string, job: string, values: Values) {
+  const [, name, labels = ''] = /^(\w+)(?:\{(.*)\})?$/.exec(selector)!
+  const instance = labels.includes('instance=') ? '' : 'instance="n1",'
+  return {
+    series: `${name}{job="${job}",${instance}${labels}}`,
+    values: typeof values === 'number' ? `${values}x${SAMPLES}` : values,
+  }
+}
+
+function testGroup(alert: string, series: readonly Series[], job = 'firing') {
+  const firing = `group by (job) (ALERTS{alertname="Leasehold${alert}",alertstate="firing"})`
+  return {
+    name: alert,
+    interval: '30s',
+    input_series: series.flatMap(([selector, bad, good]) => [
+      inputSeries(selector, job, bad),
+      inputSeries(selector, 'quiet', good),
+    ]),
+    promql_expr_test: [
+      {
+        expr: firing,
+        eval_time: alert === 'DiskFillingUp' ? '65m' : '20m',
+        exp_samples: [{ labels: `{job="${job}"}`, value: 1 }],
+      },
+    ],
+  }
+}
+
+t.test('every alert has a case', async (t) => {
+  const alerts = [...readFileSync(RULES, 'utf8').matchAll(/- alert: Leasehold(\w+)/g)].map(([, name]) => name)
+  t.same(Object.keys(CASES).sort(), alerts.sort())
+})
+
+t.test('promtool accepts the rules and their tests', { skip, timeout: 180_000 }, async (t) => {
+  const checked = await runProgram(['promtool', 'check', 'rules', '--lint-fatal', RULES])
+  t.equal(checked.code, 0, `check rules: ${checked.stdout.trim().split('\n').at(-1)}${checked.stderr}`)
+  const tests = Object.entries(CASES).map(([alert, series]) => testGroup(alert, series))
+  // A member that was never scraped is recognized by the job's name.
+  tests.push(testGroup('MemberDown', [['up', 0, 0]], 'leasehold'))
+  const file = join(scratch(t), 'tests.yaml')
+  writeFileSync(file, JSON.stringify({ rule_files: [RULES], evaluation_interval: '1m', tests }))
+  const tested = await runProgram(['promtool', 'test', 'rules', file])
+  t.equal(tested.code, 0, `test rules: ${tests.length} cases ${tested.stderr}`)
+})

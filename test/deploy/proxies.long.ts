@@ -1,0 +1,219 @@
+/** Uses a secure cluster through the shipped nginx and HAProxy configurations, while its members fail and restart. */
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import type { IncomingMessage } from 'node:http'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createClient } from '@leasehold/client'
+import { LIMITS, LINE_HEADER } from '@leasehold/protocol'
+import t, { type Test } from 'tap'
+import { freePorts } from '#bench/system/ports.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { inProcess, type Started, scratch, startLeasehold } from '../cli/support/process.js'
+import { CertificateFiles } from '../support/certificate-files.js'
+import { until } from '../support/until.js'
+import { programsMissing } from './programs.js'
+import { type ProxyName, type RunningProxy, SHARED_NAME, startProxy } from './proxy.js'
+import { eventually, shippedFile } from './shipped-file.js'
+
+const NAMES = ['nginx', 'haproxy'] as const
+const KEY = 'a'.repeat(64)
+const AUTH = { authorization: `Bearer ${KEY}` }
+const ca = new CertificateAuthority('ca')
+const files = new CertificateFiles(t)
+const certificate = files.write('search', ca.issue('search'), [ca])
+const options = (...names: ProxyName[]) => {
+  const skip = programsMissing(...names)
+  return { skip, timeout: 300_000 }
+}
+const statusOf = async (response: Promise<IncomingMessage>) => (await response).resume().statusCode
+const cli = (url: string, ...args: string[]) =>
+  inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca, LEASEHOLD_CREDENTIAL: KEY })
+t.setTimeout(900_000)
+
+async function secureCluster(t: Test) {
+  const folder = scratch(t)
+  const ports = await freePorts(6)
+  writeFileSync(join(folder, 'admin.key'), KEY)
+  const members: Started[] = []
+  const start = (at: number) => {
+    const name = `n${at + 1}`
+    const own = files.write(name, ca.issue(name, { names: [name, SHARED_NAME] }), [ca])
+    const tls = Object.entries(own).flatMap(([kind, path]) => [`--tls-${kind}`, path, `--peer-tls-${kind}`, path])
+    members[at] = startLeasehold(['serve', '--name', name, '--data', join(folder, name), ...tls], {
+      LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
+      LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
+      LEASEHOLD_ACCESS_INIT_FILE: join(folder, 'admin.key'),
+    })
+  }
+  const stop = (at: number, signal: NodeJS.Signals) => {
+    members[at]!.child.kill(signal)
+    return members[at]!.done
+  }
+  const ready = (at: number) =>
+    eventually(async () => (await cli(`https://127.0.0.1:${ports[at]}`, 'lease', 'list')).code === 0)
+  t.teardown(() => Promise.all([0, 1, 2].map((at) => stop(at, 'SIGKILL'))))
+  for (const at of [0, 1, 2]) start(at)
+  for (const at of [0, 1, 2]) await ready(at)
+  return { ports: ports.slice(0, 3), start, stop, ready }
+}
+
+async function checkHttp(t: Test, name: ProxyName, { url, send }: RunningProxy): Promise<void> {
+  const watch = await send('GET', '/v1/watch?prefix=a/', AUTH)
+  let events = ''
+  watch.on('data', (data) => {
+    events += data
+  })
+  const path = `/v1/leases/a%2F${name}`
+  const { token } = (await json(await send('PUT', path, AUTH, { holder: 'first', ttlMs: 600_000 }))) as {
+    token: number
+  }
+  await until(() => events.includes(`"a/${name}"`))
+  t.pass('a watch delivers one small event at once')
+  watch.destroy()
+  const waiting = statusOf(send('PUT', path, AUTH, { holder: 'second', waitMs: LIMITS.waitMsMax }))
+  await eventually(async () => ((await json(await send('GET', path, AUTH))) as { waiters: number }).waiters === 1)
+  await sleep(1_500)
+  await statusOf(send('POST', `${path}/release`, AUTH, { token }))
+  t.equal(await waiting, 202, 'a silent wait ends with its offer')
+  t.equal(await statusOf(send('GET', path)), 401, 'the proxy lends no identity to an anonymous caller')
+  t.equal(await statusOf(send('GET', '/v1/leases', { ...AUTH, origin: url })), 200, 'its own origin is accepted')
+  t.equal(await statusOf(send('GET', '/v1/leases', { ...AUTH, origin: 'https://other.test' })), 403, 'no other')
+  const longest = await send('GET', path, { authorization: `Bearer ${'x'.repeat(LIMITS.credentialBytesMax)}` })
+  t.match(await json(longest), { code: 'UNAUTHENTICATED' }, 'the longest credential reaches a member')
+}
+
+async function checkCommands(t: Test, name: ProxyName, { url }: RunningProxy): Promise<void> {
+  t.match(await cli(url, 'backup', join(scratch(t), 'backup')), { code: 0 }, 'backup')
+  for (const member of ['n2', 'n1']) t.match(await cli(url, 'cluster', 'transfer', member), { code: 0 }, 'transfer')
+  const env = { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca }
+  const whoami = await inProcess(['access', 'whoami', '--cert', certificate.cert, '--cert-key', certificate.key], env)
+  if (name === 'haproxy') t.match(whoami.out, 'cert:search', 'a client certificate reaches the member')
+  else t.match(whoami, { code: 1 }, 'a client certificate ends at the proxy')
+}
+
+/** Keeps renewing a lease through the proxy. The returned function stops, and checks that it is still held. */
+async function holdLease(t: Test, name: ProxyName, { url }: RunningProxy): Promise<() => Promise<void>> {
+  const client = createClient({ endpoints: [url], credential: KEY, tls: { ca: certificate.ca } })
+  t.teardown(() => client.close())
+  const lease = await client.acquire(name, { ttl: '10s' })
+  let isHolding = true
+  const failure = (async () => {
+    for (; isHolding; await sleep(100)) await lease.renew()
+  })().catch((error: unknown) => error)
+  return async () => {
+    isHolding = false
+    t.equal(await failure, undefined, `no renewal through ${name} failed`)
+    t.equal((await client.get(name))?.token, lease.token, 'its lease outlived a kill and a rolling restart')
+    await client.close()
+  }
+}
+
+t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
+  const cluster = await secureCluster(t)
+  const proxies = new Map<ProxyName, RunningProxy>()
+  for (const name of NAMES) {
+    const proxy = await startProxy(t, name, ca, cluster.ports)
+    proxies.set(name, proxy)
+    await t.test(name, { timeout: 300_000 }, async (t) => {
+      await checkHttp(t, name, proxy)
+      await checkCommands(t, name, proxy)
+    })
+  }
+
+  const checks = await Promise.all([...proxies].map(([name, proxy]) => holdLease(t, name, proxy)))
+  // The leader, after `checkCommands`.
+  await cluster.stop(0, 'SIGKILL')
+  for (const at of [1, 2]) await cluster.ready(at)
+  for (const [name, { url }] of proxies)
+    t.match(await cli(url, 'lease', 'acquire', `after-${name}`), { code: 0 }, `${name} avoids a dead member`)
+  for (const at of [0, 1, 2]) {
+    await cluster.stop(at, 'SIGTERM')
+    cluster.start(at)
+    await cluster.ready(at)
+  }
+  for (const check of checks) await check()
+
+  await Promise.all([1, 2].map((at) => cluster.stop(at, 'SIGKILL')))
+  // HAProxy needs three failed checks to see that no member is ready.
+  await sleep(4_500)
+  for (const [name, { send }] of proxies) {
+    await eventually(async () => (await statusOf(send('GET', '/v1/cluster', AUTH))) === 200)
+    t.pass(`${name} serves the status without a quorum`)
+  }
+})
+
+/** Three stand-ins for members. They record each request under /v1, and drop the connection for /v1/drop. */
+async function standIns(t: Test, issuer = ca) {
+  const seen: { at: number; request: IncomingMessage }[] = []
+  const unready = new Set<number>()
+  const servers = [0, 1, 2].map((at) =>
+    createServer(issuer.issue(SHARED_NAME), (request, response) => {
+      if (request.url!.startsWith('/v1')) seen.push({ at, request })
+      if (request.url === '/v1/drop') request.socket.destroy()
+      else if (request.url === '/v1/echo') request.pipe(response)
+      else response.writeHead(request.url === '/readyz' && unready.has(at) ? 503 : 200).end()
+    }).listen(0, '127.0.0.1'),
+  )
+  await Promise.all(servers.map((server) => once(server, 'listening')))
+  t.teardown(() => {
+    for (const server of servers) server.close().closeAllConnections()
+  })
+  return { seen, unready, servers, ports: servers.map((server) => (server.address() as AddressInfo).port) }
+}
+
+for (const name of NAMES)
+  t.test(`${name} never sends a write twice`, options(name), async (t) => {
+    const { seen, ports } = await standIns(t)
+    const { send } = await startProxy(t, name, ca, ports)
+    for (const method of ['PUT', 'POST', 'DELETE', 'PUT']) {
+      // Leaves a connection open: nginx is more willing to retry on a reused one.
+      await statusOf(send('GET', '/healthz'))
+      await statusOf(send(method, '/v1/drop', {}, method === 'DELETE' ? undefined : {})).catch(() => null)
+      t.equal(seen.splice(0).length, 1, method)
+    }
+    t.equal(await statusOf(send('GET', '/v1/leases')), 200, 'it still serves after every member has failed once')
+  })
+
+for (const name of NAMES)
+  t.test(`${name} takes a write elsewhere if it cannot connect`, options(name), async (t) => {
+    const { seen, servers, ports } = await standIns(t)
+    const { send } = await startProxy(t, name, ca, ports)
+    servers[1]!.close().closeAllConnections()
+    const body = { meta: 'x'.repeat(LIMITS.httpBodyBytesMax - 20) }
+    for (let n = 0; n < 4; n++) t.same(await json(await send('PUT', '/v1/echo', {}, body)), body)
+    t.same(
+      seen.map(({ request }) => request.method),
+      Array(4).fill('PUT'),
+    )
+  })
+
+t.test('HAProxy sends no connection to an unready member', options('haproxy'), async (t) => {
+  const { seen, unready, ports } = await standIns(t)
+  unready.add(1)
+  const { send } = await startProxy(t, 'haproxy', ca, ports)
+  await eventually(async () => {
+    for (let n = 0; n < 6; n++) await statusOf(send('GET', '/v1/leases'))
+    return [...new Set(seen.splice(0).map(({ at }) => at))].sort().join() === '0,2'
+  })
+  t.pass('only the other two get requests')
+})
+
+t.test('nginx adjusts headers, and verifies members', options('nginx'), async (t) => {
+  const { seen, ports } = await standIns(t)
+  await statusOf((await startProxy(t, 'nginx', ca, ports)).send('GET', '/v1/session', { [LINE_HEADER]: '1' }))
+  t.equal(seen[0]!.request.headers[LINE_HEADER], undefined, 'it asks for no 102 notices')
+  t.equal(seen[0]!.request.headers['leasehold-forward'], 'true', 'or redirects')
+  const foreign = await standIns(t, new CertificateAuthority('other'))
+  t.equal(await statusOf((await startProxy(t, 'nginx', ca, foreign.ports)).send('GET', '/v1/leases', AUTH)), 502)
+  t.same(foreign.seen, [], "another CA's server gets no credential")
+})
+
+t.test('idle timeouts exceed the longest wait', async (t) => {
+  const text = ['nginx.conf', 'haproxy.cfg'].map((file) => shippedFile(file, { '192.0.2.': '' })).join('')
+  for (const setting of ['proxy_read_timeout', 'timeout client', 'timeout server'])
+    t.ok(Number(new RegExp(`${setting} (\\d+)m\\b`).exec(text)?.[1]) * 60_000 > LIMITS.waitMsMax, setting)
+})
