@@ -110,6 +110,7 @@ export class Sessions {
     this.#open.add(session)
     if (this.#closed || this.intake.draining)
       session.reject('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
+    else if (this.replica.unreadyCause === 'removed') rejectAsRemoved(session)
     else if (this.#open.size > this.limits.sessionsMax) {
       this.telemetry.connectionRejected('sessions')
       session.reject('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
@@ -173,6 +174,7 @@ export class Sessions {
     this.#welcome = null
     if (this.replica.state.access.version !== this.#accessVersion) this.#reauthorize()
     if (!this.intake.draining) this.#goAway.poll(this.clock.monotonicMs())
+    if (this.replica.unreadyCause === 'removed') for (const session of [...this.#open]) rejectAsRemoved(session)
   }
 
   /** Sessions first: a closed session's watches resume when the client reconnects, instead of ending with an error. */
@@ -198,6 +200,11 @@ export class Sessions {
   #updateGauge(): void {
     this.telemetry.gauge('sessions', this.#open.size)
   }
+}
+
+/** A client with one endpoint, such as a load balancer, would stay for a second or more in case the member recovers. */
+function rejectAsRemoved(session: Session): void {
+  session.reject('NO_QUORUM', 'this member was removed from its cluster', CLOSE.goingAway)
 }
 
 /** Includes the principal, so that no client can take over another principal's session. */

@@ -99,3 +99,16 @@ t.test('a draining member notifies only the sessions that have completed the han
   const late = join()
   t.equal(late.refused?.code, ERRORS.SHUTTING_DOWN.wire)
 })
+
+t.test('a removed member closes its sessions and rejects new ones, until it is added again', async (t) => {
+  const { clock, replica, join } = setup(t)
+  const before = join()
+  replica.ready = false
+  clock.advance(1_000)
+  t.equal(before.closedWith, null, 'a member that may recover keeps its sessions')
+  replica.removed = true
+  clock.advance(100)
+  for (const peer of [before, join()]) t.match(peer, { refused: { code: ERRORS.NO_QUORUM.wire }, closedWith: 1001 })
+  replica.removed = false
+  t.not(join().welcome, null)
+})

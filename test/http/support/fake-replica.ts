@@ -65,7 +65,9 @@ export class FakeReplica implements Replica {
   barriers = 0
   barrier: () => Promise<void> = () => Promise.resolve()
   ready = true
+  removed = false
   get unreadyCause(): Replica['unreadyCause'] {
+    if (this.removed) return 'removed'
     if (this.status.leader === null) return 'noLeader'
     return this.ready ? null : 'lagging'
   }
