@@ -1,0 +1,182 @@
+/** Plays the life of one shape of the chart, named in the first argument. `pods.long.ts` starts it in isolation. */
+import { readdirSync, rmSync } from 'node:fs'
+import t, { type Test } from 'tap'
+import { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import { HttpClient } from '#server/cli/api/http-client.js'
+import type { ClusterBody } from '#server/cli/commands/cluster.js'
+import { CertificateFiles } from '../../support/certificate-files.js'
+import { Cluster } from './cluster.js'
+import { NODE_ADDRESS } from './network.js'
+import { Release } from './release.js'
+import { claimPath } from './volumes.js'
+import { CONFIG, Workload } from './workload.js'
+
+t.setTimeout(900_000)
+t.bail = true
+
+const cluster = await Cluster.start()
+const release = new Release(cluster)
+const workload = new Workload(cluster, release)
+const { ca } = new CertificateFiles(t).write('ca', release.authority, [release.authority])
+const admin = new HttpClient({
+  urls: [release.url],
+  clientName: 'test',
+  timeoutMs: 30_000,
+  signal: new AbortController().signal,
+  tls: { ca },
+  credential: () => release.adminKey,
+})
+
+const pod = (ordinal: number): string => `leasehold-${ordinal}`
+const addresses = (): (string | null)[] => [0, 1, 2].map((ordinal) => cluster.pods.get(pod(ordinal))?.address ?? null)
+const status = async (): Promise<ClusterBody> =>
+  (await admin.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })).body
+const transfer = (to: string) =>
+  admin.request({
+    method: 'POST',
+    path: '/v1/cluster/transfer',
+    body: { to },
+    headers: { 'leasehold-forward': 'true' },
+  })
+const rolledOut = (): Promise<void> => cluster.until('all pods to be ready', () => cluster.rolledOut)
+
+function step(name: string, body: (t: Test) => Promise<void>): void {
+  void t.test(name, { timeout: 300_000 }, body)
+}
+
+/** Kills pods, and optionally deletes their volumes, before the StatefulSet recreates any of them. */
+async function kill(names: readonly string[], volumes: 'kept' | 'wiped'): Promise<void> {
+  for (const name of names) cluster.unschedulable.add(name)
+  await Promise.all(names.map((name) => cluster.pods.get(name)!.kill()))
+  for (const name of volumes === 'wiped' ? names : [])
+    rmSync(claimPath(cluster.folder, `data-${name}`), { recursive: true, force: true })
+  cluster.unschedulable.clear()
+}
+
+async function awaitVoters(count: number): Promise<void> {
+  const expected = Array.from({ length: count }, (_, ordinal) => pod(ordinal)).join()
+  const voters = async () => (await status()).members.map(({ id, voter }) => voter && id).join()
+  await cluster.until(`the voters ${expected}`, async () => (await voters()) === expected)
+}
+
+function raft(): void {
+  step('members start in any order', async (t) => {
+    await release.runPreUpgradeHooks()
+    t.match(cluster.log('leasehold-shrink'), 'no member to remove', 'the hook needs nothing that an install creates')
+    release.createSecrets()
+    for (const ordinal of [0, 1]) cluster.unschedulable.add(pod(ordinal))
+    const schedule = async (): Promise<void> => {
+      for (const [running, next] of [
+        [2, 0],
+        [0, 1],
+      ] as const) {
+        await cluster.until(`${pod(running)} to wait`, () => cluster.log(pod(running)).includes('waiting to form'))
+        cluster.unschedulable.delete(pod(next))
+      }
+    }
+    await Promise.all([release.upgrade({ config: CONFIG, backup: { enabled: true } }), schedule()])
+    await awaitVoters(3)
+  })
+  step('the founder is killed while it leads, loses its volume, and is replaced', async (t) => {
+    await transfer(pod(0))
+    const before = await status()
+    // The pods still have the install's --bootstrap auto.
+    await workload.during(t, 'majority', async () => {
+      await kill([pod(0)], 'wiped')
+      await release.runCronJob()
+      await rolledOut()
+    })
+    await awaitVoters(3)
+    const after = await status()
+    t.equal(after.clusterId, before.clusterId)
+    t.not(after.members[0]!.directoryId, before.members[0]!.directoryId)
+    t.match(readdirSync(claimPath(cluster.folder, 'leasehold-backup')).join(), /\.backup/, 'a backup ran meanwhile')
+  })
+  step('scale from 3 to 5', async (t) => {
+    const before = addresses()
+    await workload.during(t, 'majority', () => release.upgrade({ replicas: 5 }))
+    await awaitVoters(5)
+    t.same(addresses(), before, 'no pod was restarted')
+  })
+  step('scale from 5 to 3, while a surplus member leads', async (t) => {
+    const before = addresses()
+    await transfer(pod(4))
+    await workload.during(t, 'majority', () => release.upgrade({ replicas: 3 }))
+    await awaitVoters(3)
+    for (const ordinal of [3, 4])
+      t.match(cluster.log(pod(ordinal)), /removed from the cluster.*"stopping"/s, 'removed, then stopped')
+    t.same(addresses(), before, 'no pod was restarted')
+  })
+  step('scale to 5 on the old volumes, then roll back', async (t) => {
+    await workload.during(t, 'majority', async () => {
+      await release.upgrade({ replicas: 5 })
+      await awaitVoters(5)
+      await release.rollBack()
+    })
+    await awaitVoters(3)
+  })
+  rollingUpdate('majority', { replicas: 3 })
+  step('every address changes at once', async (t) => {
+    await workload.during(t, 'outage', () => kill([...cluster.pods.keys()], 'kept').then(rolledOut))
+  })
+}
+
+function rollingUpdate(kind: 'majority' | 'outage', values: object = {}): void {
+  step('a rolling update', async (t) => {
+    const before = addresses()
+    await workload.during(t, kind, () => release.upgrade({ ...values, podAnnotations: { restarted: 'once' } }))
+    t.same(
+      addresses().filter((address) => address !== null && before.includes(address)),
+      [],
+      'every address changed',
+    )
+  })
+}
+
+function etcd(): void {
+  step('install without volumes', async () => {
+    const { endpoints, folder } = await EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
+    process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+    release.createSecrets()
+    await release.upgrade({
+      mode: 'etcd',
+      replicas: 2,
+      etcd: { endpoints },
+      persistence: { enabled: false },
+      config: CONFIG,
+    })
+  })
+  step('scale from 2 to 3 to 2', async (t) => {
+    await workload.during(t, 'majority', async () => {
+      await release.upgrade({ replicas: 3 })
+      await transfer(pod(2))
+      await release.upgrade({ replicas: 2 })
+    })
+  })
+  rollingUpdate('majority')
+  step('all members lose their directories at once', async (t) => {
+    await workload.during(t, 'outage', () => kill([...cluster.pods.keys()], 'wiped').then(rolledOut))
+  })
+}
+
+function single(): void {
+  step('install', async () => {
+    release.createSecrets()
+    await release.upgrade({ mode: 'single', config: CONFIG })
+  })
+  rollingUpdate('outage')
+  step('the server is killed', async (t) => {
+    await workload.during(t, 'outage', () => kill([pod(0)], 'kept').then(rolledOut))
+  })
+  step('after an upgrade, an empty volume starts no new cluster', async (t) => {
+    await kill([pod(0)], 'wiped')
+    await t.rejects(rolledOut(), /leasehold-0 exited with 1/)
+    t.match(cluster.log(pod(0)), '--bootstrap is never')
+  })
+}
+
+const PLAYS: Readonly<Record<string, () => void>> = { raft, etcd, single }
+PLAYS[process.argv[2]!]!()
+// Containers would keep this process alive. They end with it.
+t.on('end', () => setImmediate(() => process.exit(t.passing() ? 0 : 1)))
+
