@@ -179,4 +179,3 @@ const PLAYS: Readonly<Record<string, () => void>> = { raft, etcd, single }
 PLAYS[process.argv[2]!]!()
 // Containers would keep this process alive. They end with it.
 t.on('end', () => setImmediate(() => process.exit(t.passing() ? 0 : 1)))
-
