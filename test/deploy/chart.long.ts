@@ -137,6 +137,11 @@ t.test('a list or map that a values file leaves blank is empty', { skip }, async
   t.strictSame(await render(blanked), await render(values))
 })
 
+t.test('pruning also covers a section whose last entry was removed', { skip }, async (t) => {
+  const { data } = objectOf(await render({ ...REQUIRED_VALUES, prunePrefix: 'api/' }), 'ConfigMap', '-config')
+  t.strictSame(JSON.parse(data['config.json']), { quotas: {}, pools: {}, roles: {} })
+})
+
 t.test('the chart has the version of the server', async (t) => {
   const { version } = JSON.parse(readFileSync(join(CHART, '../../../package.json'), 'utf8'))
   t.match(readFileSync(join(CHART, 'Chart.yaml'), 'utf8'), `\nversion: ${version}\nappVersion: ${version}\n`)

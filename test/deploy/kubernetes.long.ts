@@ -184,14 +184,19 @@ async function checkCredentials(t: Test): Promise<void> {
   await succeeds(config, 'the hook again')
   const backup = await mount(await trigger(namespace, 'leasehold-backup'))
   await succeeds(backup, 'a scheduled backup')
-  t.equal(readdirSync(backup.path('backups')).length, 1)
+  t.equal(readdirSync(backup.path('backups')).length, 1, 'it is on the volume')
   const backupToken = readFileSync(join(backup.path('credential'), 'key'), 'utf8')
   for (const credential of [backupToken, 'm1'.repeat(20)])
-    t.match(await run(credential, 'lease', 'acquire', 'billing/a'), { code: 1, err: /lacks lease hold/ })
+    t.match(
+      await run(credential, 'lease', 'acquire', 'billing/a'),
+      { code: 1, err: /lacks lease hold/ },
+      'least privilege',
+    )
   const scrape = ['curl', '-sf', '--cacert', env.LEASEHOLD_CA, '--connect-to', `::${address}`, '-H', '@-']
   t.match(
     await outputOf([...scrape, `https://${host}/metrics`], `Authorization: Bearer ${'m1'.repeat(20)}`),
     'leasehold_ready 1',
+    "Prometheus's key reads the metrics",
   )
 
   await plane.request('POST', '/api/v1/namespaces', { metadata: { name: 'billing' } })
@@ -242,7 +247,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   )
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
-    t.equal((await list('leasehold', 'pods', 'member')).length, 3)
+    t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
     const single = ['upgrade', 'leasehold', CHART, '--namespace', 'leasehold', '--reuse-values', '--set', 'mode=single']
     await t.rejects(plane.helm(single), /installed with mode raft/, 'an upgrade cannot change the mode')
     await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])

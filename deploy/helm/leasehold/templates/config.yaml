@@ -18,13 +18,14 @@
 {{- $_ := set $roles "chart-metrics" (dict "rules" (list $rule) "principals" (list "chart-metrics")) }}
 {{- end }}
 {{- $file := dict }}
-{{- range $kind, $entries := set $config "roles" $roles }}
-{{- if $entries }}
-{{- $_ := set $file $kind $entries }}
+{{- range $kind, $entries := dict "quotas" $config.quotas "pools" $config.pools "roles" $roles }}
+{{- /* apply prunes only the sections that the file has, so an emptied one must stay. */}}
+{{- if or $entries $.Values.prunePrefix }}
+{{- $_ := set $file $kind ($entries | default dict) }}
 {{- end }}
 {{- end }}
 
-{{- if or $file .Values.prunePrefix }}
+{{- if $file }}
 {{- $volumes := print (include "leasehold.adminVolumes" .) "\n- " (dict "name" "config" "configMap" (dict "name" (print $name "-config")) | toJson) }}
 {{- range $principal, $secret := $keys }}
 {{- $volumes = print $volumes "\n" (include "leasehold.secretVolume" (list $principal $secret "key")) }}
