@@ -14,7 +14,7 @@ groups:
           summary: "{{ $labels.job }} has no leader and cannot accept writes"
           runbook: docs/operations/runbook.md#no-leader
       - alert: LeaseholdMemberDown
-        expr: (up{job="leasehold"} or up and on (job, instance) last_over_time(leasehold_ready[1d])) == 0
+        expr: (up{job="leasehold"} or up{job!=""} and on (job, instance) last_over_time(leasehold_ready[1d])) == 0
         for: 30s
         labels: { severity: page }
         annotations:

@@ -39,7 +39,7 @@ spec:
 {{- $rules := .Files.Get "files/alerts.yaml" | fromYaml }}
 {{- range $rules.groups }}
 {{- range .rules }}
-{{- $expr := replace "job=\"leasehold\"" $matcher .expr }}
+{{- $expr := replace "job=\"leasehold\"" $matcher .expr | replace "job!=\"\"" $matcher }}
 {{- $expr = regexReplaceAll "\\b(leasehold|nodejs|process)_\\w+" $expr (printf "${0}{%s}" $matcher) }}
 {{- $expr = regexReplaceAll "\\bup([ )]|$)" $expr (printf "up{%s}${1}" $matcher) }}
 {{- $_ := set . "expr" (replace (print $matcher "}{") (print $matcher ",") $expr) }}
