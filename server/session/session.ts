@@ -126,6 +126,8 @@ export class Session implements SocketHandle, ReplySink {
   // ReplySink, for the dispatcher.
 
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+    // The credential became invalid while a request waited. The session is about to close, and the client then resends.
+    if (code === ERRORS.UNAUTHENTICATED.wire && this.auth!.isInvalid()) return
     this.#replies.push([id, attempt, code, fields])
   }
 

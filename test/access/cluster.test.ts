@@ -129,10 +129,22 @@ t.test('a key expires on time on an isolated member, and no clock that is set ba
   })
 })
 
+t.test('a read with a valid key succeeds at a member that has not yet applied access init', async (t) => {
+  const { trio, change } = await startTrio(t)
+  const lagging = trio.followers[0]!
+  const client = trio.client({ credential: FIRST }, [lagging])
+  await trio.until(client.ready())
+  lagging.isolate()
+  await change(INIT)
+  const read = client.get('a')
+  await trio.advance(20)
+  trio.links.heal()
+  t.equal(await trio.until(read), null)
+})
+
 t.test('a key expires while the whole cluster is down, although cluster time stops', async (t) => {
   const { trio, change } = await startTrio(t)
   for (const one of [INIT, { ...CREATE, ttlMs: 60_000 }]) await change(one)
-  await trio.advance(2_000)
   for (const member of trio.members) await member.kill()
   await trio.advance(60_000)
   await trio.until(Promise.all(trio.members.map((member) => member.start())))

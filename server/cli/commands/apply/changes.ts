@@ -100,18 +100,18 @@ export interface Ordering<Spec> {
  */
 export function order<Spec>(changes: readonly Change<Spec>[], model: Model<Spec>, count: number): Ordering<Spec> {
   const ordered: Change<Spec>[] = []
-  let room = (changes[0]?.kind.countMax ?? 0) - count
+  let spare = (changes[0]?.kind.countMax ?? 0) - count
   for (let pending = changes; ; ) {
     const refused = new Map<Change<Spec>, string>()
     for (const change of pending) {
       const { kind, before, after } = change
-      const isFull = before === null && room <= 0
+      const isFull = before === null && spare <= 0
       const conflict = isFull ? `a cluster can have at most ${kind.countMax} ${kind.plural}` : model.conflict(change)
       if (conflict !== null) refused.set(change, conflict)
       else {
         model.apply(change)
         ordered.push(change)
-        room += Number(after === null) - Number(before === null)
+        spare += Number(after === null) - Number(before === null)
       }
     }
     if (refused.size === pending.length) return { ordered, refused }
