@@ -108,7 +108,7 @@ export class Problems {
 export function readYamlFile(path: string, problems: Problems): readonly YamlNode[] {
   let bytes: Uint8Array
   try {
-    bytes = readAtMost(path, YAML_BYTES_MAX + 1)
+    bytes = readBounded(path, YAML_BYTES_MAX + 1)
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     const causes: Record<string, string> = { EISDIR: 'is a directory, not a file', ENOENT: 'no such file' }
@@ -118,15 +118,16 @@ export function readYamlFile(path: string, problems: Problems): readonly YamlNod
   return parseYaml(bytes, path, problems)
 }
 
-/** The size of a pipe or device is not known in advance. */
-function readAtMost(path: string, bytesMax: number): Uint8Array {
-  const buffer = Buffer.allocUnsafe(bytesMax)
+/** Stops once it has `bytesMax`, since the size of a pipe or device is not known in advance. */
+function readBounded(path: string, bytesMax: number): Uint8Array {
+  const chunks: Buffer[] = []
   const descriptor = openSync(path, 'r')
   try {
-    let length = 0
-    for (let read = -1; read !== 0 && length < bytesMax; length += read)
-      read = readSync(descriptor, buffer, length, bytesMax - length, null)
-    return buffer.subarray(0, length)
+    for (let length = 0; length < bytesMax && chunks.at(-1)?.length !== 0; length += chunks.at(-1)!.length) {
+      const chunk = Buffer.allocUnsafe(65_536)
+      chunks.push(chunk.subarray(0, readSync(descriptor, chunk)))
+    }
+    return Buffer.concat(chunks)
   } finally {
     closeSync(descriptor)
   }
@@ -169,7 +170,7 @@ export function parseYaml(bytes: Uint8Array, file: string, problems: Problems): 
   if (syntax.length > 0) return []
   const builder = new TreeBuilder(locate, problems)
   const roots = documents.map(({ contents }) => builder.build(contents, { file }))
-  return builder.overflowed ? [] : roots.filter(({ kind }) => kind !== 'null')
+  return builder.aborted ? [] : roots.filter(({ kind }) => kind !== 'null')
 }
 
 /** Skips quoted text and comments. Each capture group is one of `MISTAKES`. */
@@ -199,7 +200,7 @@ class TreeBuilder {
   /** An anchor is added once its node is complete, so an alias cannot form a cycle. */
   readonly #anchors = new Map<string, { readonly node: YamlNode; readonly size: number }>()
   #size = 0
-  overflowed = false
+  aborted = false
 
   constructor(locate: (offset: number) => Position, problems: Problems) {
     this.#locate = locate
@@ -207,23 +208,26 @@ class TreeBuilder {
   }
 
   build(source: ParsedNode | null, parent: Position): YamlNode {
-    if (source === null || this.overflowed) return { kind: 'null', at: parent, blank: true }
+    if (source === null || this.aborted) return { kind: 'null', at: parent, blank: true }
     const at = this.#locate(source.range[0])
     const before = this.#size++
     const node = this.#convert(source, at)
-    if (!this.overflowed && this.#size > NODES_MAX) {
-      this.overflowed = true
-      this.#problems.add(at, `the file has more than ${NODES_MAX} values once its aliases are expanded`)
-    }
+    if (this.#size > NODES_MAX)
+      this.#abort(at, `the file has more than ${NODES_MAX} values once its aliases are expanded`)
     if (source.anchor !== undefined) this.#anchors.set(source.anchor, { node, size: this.#size - before })
     return node
+  }
+
+  #abort(at: Position, message: string): void {
+    if (!this.aborted) this.#problems.add(at, message)
+    this.aborted = true
   }
 
   #convert(source: ParsedNode, at: Position): YamlNode {
     if (isAlias(source)) {
       const anchor = this.#anchors.get(source.source)
       if (anchor === undefined)
-        this.#problems.add(at, `no anchor &${source.source} is defined above; quote a value that starts with *`)
+        this.#abort(at, `no anchor &${source.source} is defined above; quote a value that starts with *`)
       this.#size += anchor?.size ?? 0
       return anchor?.node ?? { kind: 'null', at, blank: false }
     }

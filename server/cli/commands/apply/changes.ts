@@ -11,8 +11,8 @@ export interface Change<Spec = unknown> {
   readonly name: string
   readonly before: Spec | null
   readonly after: Spec | null
-  /** The version that `before` was read at, or 0. */
-  readonly version: number
+  /** The version that `before` was read at, or 0. Null if it must be read again before the write. */
+  readonly version: number | null
   /** Reports a problem at the definition or one of its fields, or for a deletion at the section. */
   report(message: string, field?: string): void
 }

@@ -48,8 +48,7 @@ const STALE: ReadonlySet<unknown> = new Set(['VERSION_CHANGED', 'QUOTA_NOT_FOUND
  * one already, through an earlier attempt or another `apply` of the same file. Neither is a conflict.
  */
 async function send(http: HttpClient, change: Change): Promise<Outcome> {
-  // The API has no precondition for roles, so they are compared just before the write.
-  let version = change.kind.noun === 'role' ? null : change.version
+  let { version } = change
   for (let attempt = 1; ; attempt++) {
     let isWriting = false
     try {

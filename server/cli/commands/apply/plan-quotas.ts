@@ -89,21 +89,22 @@ const levelOf = (name: string, specs: ReadonlyMap<string, QuotaSpec>): number =>
 
 /**
  * Quotas that trade parents may each need the guarantee that another still holds. Lowering the guarantees in an extra
- * step resolves that, and never admits more. Returns all steps, or null if some change remains impossible.
+ * step resolves that, and raises no limit. Returns all steps, or null if some change remains impossible.
  */
 function lowerGuaranteesFirst(stuck: readonly QuotaChange[], model: QuotaModel): readonly QuotaChange[] | null {
-  const steps = stuck.flatMap((change) => {
+  const lowerings: QuotaChange[] = []
+  const rest = stuck.map((change) => {
     const { before, after } = change
-    if (before === null || before.guaranteedPercent === 0 || before.parent === after?.parent) return [change]
     // A quota that may not borrow needs a guarantee.
-    const lowered = { ...before, guaranteedPercent: before.borrow ? 0 : 1 }
-    return [
-      { ...change, after: lowered },
-      { ...change, before: lowered },
-    ]
+    const least = before?.borrow ? 0 : 1
+    if (before === null || before.guaranteedPercent <= least) return change
+    if (before.parent === after?.parent && after.guaranteedPercent >= before.guaranteedPercent) return change
+    const lowered = { ...before, guaranteedPercent: least }
+    lowerings.push({ ...change, after: lowered })
+    return { ...change, before: lowered, version: null }
   })
-  const { ordered, refused } = order(steps, model, model.size)
-  return refused.size === 0 ? ordered : null
+  const phases = [lowerings, rest].map((steps) => order(steps, model, model.size))
+  return phases.some(({ refused }) => refused.size > 0) ? null : phases.flatMap(({ ordered }) => ordered)
 }
 
 /** Leaves out a change that only fails because a quota that it links to does. */

@@ -49,5 +49,6 @@ export async function planRoles(
     manages(after) ? managing.set(name, after) : managing.delete(name)
   const { ordered, refused } = order(changes, { conflict, apply }, stored.size)
   for (const [{ report }, cause] of refused) report(cause)
-  return ordered.map((change) => [change])
+  // The API has no precondition for roles, so each is compared again just before its write.
+  return ordered.map((change) => [{ ...change, version: null }])
 }

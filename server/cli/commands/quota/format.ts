@@ -60,5 +60,7 @@ export function periodText(perMs: number): string {
     ['s', 1_000],
   ] as const
   for (const [unit, ms] of units) if (perMs % ms === 0) return perMs === ms ? unit : `${perMs / ms}${unit}`
+  // A duration has at most nine digits before the point.
+  if (perMs >= 1e9) return `${perMs / 1_000}s`
   return perMs === 1 ? 'ms' : `${perMs}ms`
 }
