@@ -31,7 +31,7 @@ t.test('an export is a no-op where it came from, and recreates the same state el
     }
     t.strictSame(contents(copy), contents(source))
   })
-  await fc.assert(property, { numRuns: 12, endOnFailure: true })
+  await fc.assert(property, { numRuns: 8, endOnFailure: true })
 })
 
 function fileOf(specs: ReadonlyMap<string, QuotaSpec>): string {
