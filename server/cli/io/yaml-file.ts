@@ -175,11 +175,12 @@ export function parseYaml(bytes: Uint8Array, file: string, problems: Problems): 
 
 /** Skips quoted text and comments. Each capture group is one of `MISTAKES`. */
 const MISTAKE =
-  /(?<![^\s,:[{])(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')|(?<!\S)#.*|(?<![^\s,[\]{}"])(\/[/*]).*|(?<![^\s,:[{])([“”„‘’]).*|([\u00a0\u200b\u202f\u3000]).*/g
+  /(?<![^\s,:[{])(?:"(?:[^"\\\n]|\\.)*"|'[^'\n]*')|(?<!\S)#.*|(?<![^\s,[\]{}"])(\/[/*]).*|(?<![^\s,:[{])([“”„‘’]).*|([\u00a0\u200b\u202f\u3000]).*|^(```)/gm
 const MISTAKES = [
   'comments start with #, also in JSON; if this is a value, put it in quotes',
   'typographic quotes are not quotes in YAML or JSON: replace them with " or \'',
   'this is a no-break or invisible space: replace it with a plain space, or put the value in quotes',
+  'this is a Markdown code fence: remove the line',
 ]
 
 /** Finds text that YAML would accept as part of a value, although its author meant it as syntax. */

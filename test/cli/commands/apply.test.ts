@@ -116,6 +116,7 @@ t.test('files as people save them are read correctly, or refused by cause', asyn
     ['quotas: {a: {rate: “1/s”}}', /^f:1:20: typographic quotes/],
     ['{\n  // none yet\n  "quotas": {}\n}', /^f:2:3: comments start with #/],
     [`${plain}    rate: 1/s`, /^f:4:5: "rate" is defined twice; first at f:3:5/],
+    ['```yaml\nquotas: {}\n```', /^f:1:1: this is a Markdown/],
     ['quotas: &a {b: *a}', /^f:1:16: no anchor &a/],
     ['quotas: {a: {rate: !env RATE}}', /^f:1:25: the tag !env/],
     ['quotas: {a: {rate: {{ .Values.rate }} }}', /template/],
