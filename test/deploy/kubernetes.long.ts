@@ -13,7 +13,7 @@ import { blocksOf } from '../tour/blocks.js'
 import { ControlPlane, controlPlaneMissing } from './control-plane.js'
 import { LocalPod } from './local-pod.js'
 import { outputOf } from './programs.js'
-import { CHART, type KubeObject, render } from './render.js'
+import { CHART, type KubeObject, REQUIRED_VALUES, render } from './render.js'
 import { SHAPES, type Shape } from './shapes.js'
 import { StatusReporter } from './status-reporter.js'
 
@@ -118,6 +118,33 @@ async function checkShape(t: Test, { release, values, members }: Shape, namespac
     ),
     'until the first is ready again',
   )
+}
+
+/** What only a real Helm can show: its lookups, and which hooks a rollback runs. `pods.long.ts` runs the members. */
+async function checkScaling(t: Test): Promise<void> {
+  const namespace = 'scaling'
+  const helm = (...args: string[]) => plane.helm([...args, '--namespace', namespace], JSON.stringify(REQUIRED_VALUES))
+  const upgrade = (...flags: string[]) => helm('upgrade', '--install', 'leasehold', CHART, '--values', '-', ...flags)
+  const bootstrap = async () => (await list(namespace, 'configmaps', 'member'))[0]!.data.LEASEHOLD_BOOTSTRAP
+  const uids = async () => (await list(namespace, 'pods', 'member')).map(({ metadata }) => metadata.uid)
+  const runs = (job: string) =>
+    [...reporter.pods.values()].filter(
+      ({ metadata }) => metadata.namespace === namespace && metadata.name.includes(job),
+    ).length
+
+  reporter.paused.add(namespace)
+  await upgrade('--create-namespace')
+  await upgrade('--no-hooks')
+  t.equal(await bootstrap(), 'auto', 'an upgrade can repair an install in which no member is ready')
+  reporter.paused.delete(namespace)
+  await helm('rollback', 'leasehold', '2', '--no-hooks', ...WAIT)
+  const before = await uids()
+  await upgrade('--set', 'replicas=5', ...WAIT)
+  t.equal(await bootstrap(), 'never', 'any other upgrade ends the bootstrap')
+  const [shrinks, resizes] = [runs('-shrink-'), runs('-resize-')]
+  await helm('rollback', 'leasehold', ...WAIT)
+  t.same([runs('-shrink-'), runs('-resize-')], [shrinks + 1, resizes + 1], 'a rollback runs both Jobs')
+  t.same(await eventually(uids, ({ length }) => length === 3), before, 'scaling restarts no member')
 }
 
 /** Runs the `sh kubernetes` blocks of the manual, with the files that they use. */
@@ -241,10 +268,11 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 1
+  t.jobs = SHAPES.length + 2
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
+  const scaling = t.test('scaling', { timeout }, checkScaling)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
@@ -254,7 +282,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
     t.ok(claim && !('deletionTimestamp' in claim.metadata), 'an uninstall keeps the backups')
   })
-  await Promise.all(shapes)
+  await Promise.all([...shapes, scaling])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

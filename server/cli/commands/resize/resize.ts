@@ -15,7 +15,7 @@ const RETRYABLE: ReadonlySet<unknown> = new Set(['MEMBERSHIP_CONFLICT', 'MEMBER_
 
 const PROGRESS = {
   add: 'adding',
-  replace: 'looking for',
+  replace: 'checking',
   promote: 'promoting',
   transfer: 'transferring leadership to',
   remove: 'removing',
