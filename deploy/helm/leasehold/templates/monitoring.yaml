@@ -41,7 +41,6 @@ spec:
 {{- range .rules }}
 {{- $expr := replace "job=\"leasehold\"" $matcher .expr | replace "job!=\"\"" $matcher }}
 {{- $expr = regexReplaceAll "\\b(leasehold|nodejs|process)_\\w+" $expr (printf "${0}{%s}" $matcher) }}
-{{- $expr = regexReplaceAll "\\bup([ )]|$)" $expr (printf "up{%s}${1}" $matcher) }}
 {{- $_ := set . "expr" (replace (print $matcher "}{") (print $matcher ",") $expr) }}
 {{- end }}
 {{- end }}
