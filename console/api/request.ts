@@ -1,0 +1,89 @@
+/** Calls the public HTTP API of the member that served the page. */
+import { getCredential } from './credential.js'
+
+/** A frozen member still accepts connections, so every request needs a timeout. */
+const TIMEOUT_MS = { read: 5_000, write: 15_000 }
+
+/** A problem document, or with the code `UNREACHABLE`, the absence of a usable response. */
+export class ApiError extends Error {
+  readonly code: string
+  /** 0 if there was no response. */
+  readonly status: number
+  /** False if the request certainly had no effect. */
+  readonly mayHaveExecuted: boolean
+
+  constructor(code: string, status: number, detail: string, mayHaveExecuted: boolean) {
+    super(detail)
+    this.code = code
+    this.status = status
+    this.mayHaveExecuted = mayHaveExecuted
+  }
+
+  /** Whether the same request may succeed later. */
+  get isTemporary(): boolean {
+    return this.code === 'UNREACHABLE' || this.status >= 500
+  }
+}
+
+export interface RequestOptions {
+  readonly body?: object
+  readonly headers?: Readonly<Record<string, string>>
+  readonly signal?: AbortSignal
+}
+
+/** Builds an API path with its values percent-encoded: path`leases/${name}/history`. */
+export const path = (parts: TemplateStringsArray, ...values: readonly (string | number)[]): string =>
+  String.raw({ raw: parts }, ...values.map(encodeURIComponent))
+
+export type Params = Readonly<Record<string, string | number | null | undefined>>
+
+/** Formats a query string with its `?`, without the parameters that are empty. */
+export function query(params: Params): string {
+  const pairs = Object.entries(params).flatMap(([name, value]) =>
+    (value ?? '') === '' ? [] : [`${name}=${encodeURIComponent(value as string)}`],
+  )
+  return pairs.length === 0 ? '' : `?${pairs.join('&')}`
+}
+
+/** Sends a request for `resource`, a path below `/v1/`. Throws ApiError. */
+export async function request<T>(method: string, resource: string, options: RequestOptions = {}): Promise<T> {
+  const { body, headers, signal } = options
+  const credential = getCredential()
+  const controller = new AbortController()
+  const abort = (): void => controller.abort()
+  const timer = setTimeout(abort, method === 'GET' ? TIMEOUT_MS.read : TIMEOUT_MS.write)
+  signal?.addEventListener('abort', abort)
+  let status = 0
+  let result: { code?: unknown; detail?: unknown; executed?: unknown }
+  try {
+    // The URL is relative, so that the console also works below a proxy's path prefix.
+    const response = await fetch(`../v1/${resource}`, {
+      method,
+      headers: {
+        accept: 'application/json',
+        'leasehold-client': 'console',
+        ...(credential !== null && { authorization: `Bearer ${credential}` }),
+        ...(body !== undefined && { 'content-type': 'application/json' }),
+        ...headers,
+      },
+      body: body === undefined ? null : JSON.stringify(body),
+      redirect: 'error',
+      signal: controller.signal,
+    })
+    status = response.status
+    result = await response.json()
+    if (response.ok) return result as T
+  } catch {
+    result = {}
+  } finally {
+    clearTimeout(timer)
+    signal?.removeEventListener('abort', abort)
+  }
+  if (typeof result?.code === 'string')
+    throw new ApiError(result.code, status, String(result.detail), status >= 500 && result.executed !== false)
+  const detail = status < 400 ? 'the member does not respond' : `a proxy returned HTTP ${status}`
+  throw new ApiError('UNREACHABLE', status, detail, true)
+}
+
+export const get = <T>(resource: string, signal?: AbortSignal): Promise<T> =>
+  request<T>('GET', resource, signal === undefined ? {} : { signal })

@@ -1,0 +1,21 @@
+/** The caller's identity. Permissions only decide what the page offers: the server enforces them. */
+import type { Rule, Verb } from '@leasehold/protocol'
+import { createContext } from 'preact'
+import { useContext } from 'preact/hooks'
+
+/** The response of `GET /v1/access/whoami`. */
+export interface Identity {
+  readonly access: 'on' | 'off'
+  readonly principal: string
+  readonly roles: readonly string[]
+  readonly rules: readonly Rule[]
+}
+
+export const IdentityContext = createContext<Identity>({ access: 'on', principal: '', roles: [], rules: [] })
+
+/** Returns a function that tests whether the caller has `verb` on `name`; without a name, on everything. */
+export function useMay(): (verb: Verb, name?: string) => boolean {
+  const { access, rules } = useContext(IdentityContext)
+  return (verb, name = '') =>
+    access === 'off' || rules.some(({ prefix, verbs }) => verbs.includes(verb) && name.startsWith(prefix))
+}

@@ -1,0 +1,102 @@
+/** The frame around every view: navigation, identity, theme, and whether the data is live. */
+import type { JSX } from 'preact'
+import { useEffect, useErrorBoundary, useRef } from 'preact/hooks'
+import { getCredential } from '../api/credential.js'
+import type { ApiError } from '../api/request.js'
+import { ActionHost } from '../ui/action.js'
+import { Icon } from '../ui/icon.js'
+import { Empty, Page } from '../ui/layout.js'
+import { Notice } from '../ui/notice.js'
+import { Text } from '../ui/text.js'
+import { Leases } from '../views/leases/leases.js'
+import { Overview } from '../views/overview/overview.js'
+import { Pools } from '../views/pools/pools.js'
+import { Quotas } from '../views/quotas/quotas.js'
+import type { Identity } from './identity.js'
+import { href, type Route, type Section, useRoute, type ViewProps } from './route.js'
+import { ThemeButton } from './theme.js'
+
+const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) => JSX.Element }[] = [
+  { id: 'overview', title: 'Overview', View: Overview },
+  { id: 'leases', title: 'Leases', View: Leases },
+  { id: 'quotas', title: 'Quotas', View: Quotas },
+  { id: 'pools', title: 'Pools', View: Pools },
+]
+
+interface Props {
+  readonly identity: Identity
+  readonly outage: ApiError | undefined
+  readonly onSignOut: () => void
+}
+
+export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
+  const route = useRoute()
+  const main = useRef<HTMLElement>(null)
+  const page = `${route.section} ${route.params.name ?? ''}`
+  const shown = useRef(page)
+  // Do what a page load would: start at the top, and let the keyboard continue in the new content.
+  useEffect(() => {
+    if (shown.current === page) return
+    shown.current = page
+    main.current?.focus({ preventScroll: true })
+    scrollTo(0, 0)
+  }, [page])
+  return (
+    <div class="shell">
+      <header class="sidebar">
+        <button type="button" class="skip" onClick={() => main.current?.focus()}>
+          Skip to content
+        </button>
+        <a class="brand" href={href('overview')}>
+          <img src="icon.svg" alt="" width="28" height="28" />
+          Leasehold
+        </a>
+        <nav aria-label="Sections">
+          {SECTIONS.map(({ id, title }) => (
+            <a key={id} href={href(id)} aria-current={id === route.section ? 'page' : undefined}>
+              <Icon name={id} />
+              {title}
+            </a>
+          ))}
+        </nav>
+        <div class="account">
+          <span class={`live ${outage === undefined ? 'good' : 'bad'}`}>
+            {outage === undefined ? 'Live' : 'Reconnecting'}
+          </span>
+          <span class="principal">
+            {identity.access === 'on' ? <Text>{identity.principal}</Text> : 'Authentication is disabled'}
+          </span>
+          <ThemeButton />
+          {getCredential() !== null && (
+            <button type="button" onClick={onSignOut}>
+              Sign out
+            </button>
+          )}
+        </div>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {outage !== undefined && (
+          <div class="outage">
+            <Notice tone="bad">What you see may be out of date: {outage.message}. Retrying.</Notice>
+          </div>
+        )}
+        <Content key={page} route={route} />
+        <ActionHost />
+      </main>
+    </div>
+  )
+}
+
+function Content({ route }: { route: Route }): JSX.Element {
+  const [error] = useErrorBoundary(console.error)
+  const section = SECTIONS.find(({ id }) => id === route.section)
+  if (error !== undefined) return <Notice tone="bad">This view failed: {String(error)}. Reload the page.</Notice>
+  if (section !== undefined) return <section.View params={route.params} />
+  return (
+    <Page title="Page not found">
+      <Empty title="There is no such page">
+        Go to the <a href={href('overview')}>overview</a>.
+      </Empty>
+    </Page>
+  )
+}

@@ -1,0 +1,15 @@
+/** Bundles the console into the server's output, from where members serve it. Run it after `tsc -b`. */
+import { join } from 'node:path'
+import { build } from 'esbuild'
+
+await build({
+  absWorkingDir: import.meta.dirname,
+  entryPoints: { index: 'index.html', icon: 'icon.svg', main: 'main.tsx', style: 'styles/index.css' },
+  outdir: join(import.meta.dirname, '../server/dist/http/console-assets'),
+  loader: { '.html': 'copy', '.svg': 'copy' },
+  bundle: true,
+  minify: true,
+  format: 'esm',
+  target: ['chrome111', 'firefox115', 'safari16.4'],
+  logLevel: 'warning',
+})

@@ -1,0 +1,136 @@
+/**
+ * Actions that change the cluster, each confirmed by typing its target's name.
+ *
+ * Invariant: the request is the one that the user saw when the dialog opened. The dialog lives outside the view, so
+ * live updates can neither close it nor change its target.
+ */
+import type { ComponentChildren, JSX } from 'preact'
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { ApiError } from '../api/request.js'
+import { refreshAll } from '../api/use-poll.js'
+import { formatDuration, visible } from './format.js'
+import { Notice } from './notice.js'
+import { Text } from './text.js'
+
+const DONE_VISIBLE_MS = 6_000
+
+export interface ActionProps {
+  /** The button's text, a verb: "Revoke". */
+  readonly label: string
+  /** What the user must type. */
+  readonly name: string
+  /** What will happen. */
+  readonly children: ComponentChildren
+  /** Shown afterward: "Revoked the lease." */
+  readonly done: ComponentChildren
+  /** If given, the user chooses one. The first is the default. */
+  readonly durationsMs?: readonly number[]
+  /** Sends the request. `idempotencyKey` stays the same if the user retries after an unknown outcome. */
+  readonly run: (options: { durationMs: number; idempotencyKey: string }) => Promise<unknown>
+}
+
+let open: (action: ActionProps) => void = () => {}
+
+/** A button that opens the confirmation. Render it only if the caller's roles allow the action. */
+export function Action(props: ActionProps): JSX.Element {
+  return (
+    <button type="button" aria-label={`${props.label} ${visible(props.name)}`} onClick={() => open(props)}>
+      {props.label}
+    </button>
+  )
+}
+
+/** Holds the open confirmation and the message about the last action. The page has one. */
+export function ActionHost(): JSX.Element {
+  const [action, setAction] = useState<ActionProps | null>(null)
+  const [finished, setFinished] = useState<ActionProps | null>(null)
+  open = setAction
+  useEffect(() => {
+    const timer = setTimeout(() => setFinished(null), DONE_VISIBLE_MS)
+    return () => clearTimeout(timer)
+  }, [finished])
+  return (
+    <>
+      {action !== null && <Confirmation action={action} onDone={setFinished} onClose={() => setAction(null)} />}
+      <div class="toast">{finished !== null && <Notice tone="good">{finished.done}</Notice>}</div>
+    </>
+  )
+}
+
+interface ConfirmationProps {
+  readonly action: ActionProps
+  readonly onDone: (action: ActionProps) => void
+  readonly onClose: () => void
+}
+
+const newKey = (): string => crypto.getRandomValues(new Uint32Array(4)).join('-')
+
+function Confirmation({ action, onDone, onClose }: ConfirmationProps): JSX.Element {
+  const { label, name, durationsMs } = action
+  const dialog = useRef<HTMLDialogElement>(null)
+  const key = useRef(newKey())
+  const [typed, setTyped] = useState('')
+  const [durationMs, setDurationMs] = useState(durationsMs?.[0] ?? 0)
+  const [running, setRunning] = useState(false)
+  const [problem, setProblem] = useState<string | null>(null)
+  useEffect(() => dialog.current?.showModal(), [])
+  const confirmed = typed.trim() === visible(name).trim()
+  const submit = async (event: Event): Promise<void> => {
+    event.preventDefault()
+    if (!confirmed || running) return
+    setRunning(true)
+    try {
+      await action.run({ durationMs, idempotencyKey: `${key.current}-${durationMs}` })
+      onDone(action)
+      dialog.current?.close()
+    } catch (error) {
+      const unknown = error instanceof ApiError && error.mayHaveExecuted
+      if (!unknown) key.current = newKey()
+      setProblem(`${unknown ? 'It may or may not have happened' : 'Failed'}: ${visible((error as Error).message)}`)
+    }
+    setRunning(false)
+    refreshAll()
+  }
+  return (
+    <dialog ref={dialog} aria-labelledby="action-title" onClose={onClose}>
+      <form onSubmit={submit}>
+        <h2 id="action-title">
+          {label} <Text>{name}</Text>?
+        </h2>
+        <p>{action.children}</p>
+        <label class="field">
+          <span>
+            Type <Text>{name}</Text> to confirm
+          </span>
+          <input
+            autocomplete="off"
+            autocapitalize="off"
+            spellcheck={false}
+            onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+          />
+        </label>
+        {durationsMs !== undefined && (
+          <label class="field">
+            <span>Duration</span>
+            <select value={durationMs} onChange={({ currentTarget }) => setDurationMs(Number(currentTarget.value))}>
+              {durationsMs.map((ms) => (
+                <option key={ms} value={ms}>
+                  {formatDuration(ms)}
+                </option>
+              ))}
+            </select>
+          </label>
+        )}
+        {problem !== null && <Notice tone="bad">{problem}</Notice>}
+        <div class="actions">
+          <button type="button" onClick={() => dialog.current?.close()}>
+            Cancel
+          </button>
+          <button type="submit" class="danger" disabled={!confirmed || running}>
+            {label}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  )
+}

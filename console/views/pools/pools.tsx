@@ -1,0 +1,7 @@
+import type { JSX } from 'preact'
+import type { ViewProps } from '../../app/route.js'
+import { Page } from '../../ui/layout.js'
+
+export function Pools(_: ViewProps): JSX.Element {
+  return <Page title="Pools">{null}</Page>
+}
