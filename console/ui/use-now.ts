@@ -1,3 +1,4 @@
+/** A clock for countdowns. */
 import { useEffect, useState } from 'preact/hooks'
 
 /** Returns `performance.now()`, and renders the component again every `intervalMs`. For countdowns. */
