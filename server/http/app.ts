@@ -32,6 +32,7 @@ import { classifyError } from './request/problem.js'
 import { accessRoutes } from './routes/access.js'
 import { backupRoute } from './routes/backup.js'
 import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
+import { consoleRoutes } from './routes/console.js'
 import { healthRoutes } from './routes/health.js'
 import { historyRoutes } from './routes/history.js'
 import { leaseRoutes } from './routes/leases.js'
@@ -57,6 +58,8 @@ export interface HttpOptions {
   readonly info: HttpInfo
   /** Served at /metrics. Without it, the route is not registered. */
   readonly metrics?: MetricsSource
+  /** The files to serve at /console/. Without it, the routes are not registered. */
+  readonly consoleDirectory?: string
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
   /** Starts a backup of this member's state. Without it, the route is not registered. */
@@ -110,6 +113,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   healthRoutes(app, context)
   metricsRoutes(app, context, connections)
   openapiRoute(app, document)
+  if (options.consoleDirectory !== undefined) consoleRoutes(app, options.consoleDirectory)
   // The last preClose hook: connections that are still open after the grace period are closed by force.
   app.addHook('preClose', async () => {
     options.clock.after(limits.graceMs, () => app.server.closeAllConnections())

@@ -61,6 +61,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly holdFormat?: number
   /** Maximum number of buckets across all per-key quotas. */
   readonly quotaKeysMax?: number
+  /** Whether to serve the web console. Default: true. */
+  readonly console?: boolean
   /** Called on errors such as a failed write or hung disk. Earlier replies remain valid, but the process must exit. */
   readonly fatal: (error: Error) => void
 }
@@ -141,7 +143,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(() => store.close())
   for (const notice of store.recovered.notices) telemetry.log('warn', 'damage found', { notice })
   const log = await engine.createLog(store, machine)
-  const { createHttp } = await loading
+  const { createHttp, CONSOLE_DIRECTORY } = await loading
   const replica = new ReplicaLifecycle({
     log,
     store,
@@ -171,6 +173,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     originRules,
     info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
     metrics: telemetry,
+    ...(config.console !== false && { consoleDirectory: CONSOLE_DIRECTORY }),
     ...(port !== null && { port }),
     limits: connectionLimits(openFilesMax()),
     backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),

@@ -66,6 +66,7 @@ const flags = {
   },
   ...tlsFlags,
   ...accessFlags,
+  'no-console': { type: 'boolean', env: 'LEASEHOLD_NO_CONSOLE', help: 'do not serve the web console at /console/' },
   'audit-age': {
     type: 'string',
     format: 'duration',
@@ -164,11 +165,16 @@ export const serve = command({
     for (const signal of STOP_SIGNALS) process.off(signal, exitNow)
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
     tuneHeapGrowth()
-    telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid })
+    const link = !settings['no-console'] && { console: consoleUrl(settings.advertise ?? server.url) }
+    telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid, ...link })
     void reportToParent(server)
     return new Promise<never>(() => undefined)
   },
 })
+
+/** A link that a browser can open: a wildcard address is replaced with localhost. */
+const consoleUrl = (url: string): string =>
+  `${url.replace(/\/\/(0\.0\.0\.0|\[::\]):/, '//localhost:').replace(/\/$/, '')}/console/`
 
 /** Imports lazily, as `start` does, because no other command needs these libraries. */
 async function createTelemetry(settings: ServeSettings, io: Io) {
@@ -195,6 +201,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       insecure: settings.insecure,
       mayBootstrap: settings.bootstrap !== 'never',
       autoReplace: settings['auto-replace'],
+      console: !settings['no-console'],
       version: version(),
       telemetry,
       fatal,

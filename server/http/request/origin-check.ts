@@ -18,6 +18,8 @@ export interface OriginRules {
 
 export const LOOPBACK_RULES: OriginRules = { allowed: [], own: [], checksHost: true, checksOrigin: true }
 
+export const FOREIGN_HOST = 'Host: must be an IP address, localhost, or a name in --allowed-hosts'
+
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
 /** Throws ProtocolError FORBIDDEN. */
@@ -29,7 +31,7 @@ export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthE
     if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
       // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
       if (request.routeOptions.config.anonymous !== true || origin !== undefined)
-        throw new ProtocolError('FORBIDDEN', 'Host: must be an IP address, localhost, or a name in --allowed-hosts')
+        throw new ProtocolError('FORBIDDEN', FOREIGN_HOST)
       request.span.foreignHost = true
     }
   }

@@ -194,6 +194,7 @@ class DevCluster {
       const urls = this.#plan.map(({ url }) => url).join()
       this.#log(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
     }
+    this.#log(`the console is at ${this.#plan[0]!.url}/console/`)
     this.#log(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C stops them`)
   }
 
