@@ -1,0 +1,116 @@
+/** A time-series chart. The legend shows the current values, or those under the pointer. */
+import type { JSX } from 'preact'
+import { useEffect, useRef, useState } from 'preact/hooks'
+import uPlot from 'uplot'
+import { useIsDark } from '../app/theme.js'
+import { formatNumber, formatTime } from './format.js'
+import type { Tone } from './notice.js'
+
+export interface Series {
+  readonly label: string
+  readonly tone: Tone
+  /** One value for each of the chart's times. Null leaves a gap. */
+  readonly values: readonly (number | null)[]
+  /** `area` is filled below the line. Give the series different styles, so that color is not the only difference. */
+  readonly style?: 'area' | 'line' | 'dashed' | 'dotted'
+}
+
+interface Props {
+  /** What the chart shows, for screen readers. */
+  readonly label: string
+  /** Milliseconds since the epoch, ascending. */
+  readonly times: readonly number[]
+  readonly series: readonly Series[]
+  /** Follows each value: `/s`. */
+  readonly unit?: string
+  /** The time axis spans at least this long, so that its scale is stable while samples accumulate. */
+  readonly spanMs?: number
+  readonly height?: number
+}
+
+const DASHES = { area: [], line: [], dashed: [6, 4], dotted: [2, 3] }
+const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
+
+export function Chart({ label, times, series, unit = '', spanMs = 0, height = 180 }: Props): JSX.Element {
+  const host = useRef<HTMLDivElement>(null)
+  const plot = useRef<uPlot | null>(null)
+  const [hovered, setHovered] = useState<number | null>(null)
+  const dark = useIsDark()
+  const shape = series.map(({ tone, style }) => `${tone} ${style}`).join()
+  useEffect(() => {
+    const element = host.current!
+    const size = { width: element.clientWidth, height }
+    const created = new uPlot({ ...size, ...plotOptions(series, spanMs, setHovered) }, undefined, element)
+    const observer = new ResizeObserver(() => created.setSize({ width: element.clientWidth, height }))
+    observer.observe(element)
+    plot.current = created
+    return () => {
+      observer.disconnect()
+      created.destroy()
+    }
+  }, [dark, shape, spanMs, height])
+  useEffect(() => {
+    plot.current!.setData([[...times], ...series.map(({ values }) => [...values])])
+  }, [times, series, dark, spanMs, height])
+  const format = (value: number | null | undefined): string =>
+    typeof value === 'number' ? `${formatNumber(value)}${unit}` : 'no data'
+  const summary = series.map(({ label, values }) => {
+    const known = values.filter((value) => value !== null)
+    return `${label}: now ${format(values.at(-1))}, peak ${format(known.length === 0 ? null : Math.max(...known))}.`
+  })
+  const hoveredTime = times[hovered ?? -1]
+  return (
+    <div class="chart">
+      <ul class="legend">
+        {series.map(({ label, tone, style = 'line', values }) => (
+          <li key={label}>
+            <span class={`swatch ${tone} ${style}`} />
+            {label} <strong>{format(values.at(hovered ?? -1))}</strong>
+          </li>
+        ))}
+        {hoveredTime !== undefined && <li class="at">at {formatTime(hoveredTime)}</li>}
+      </ul>
+      <div ref={host} role="img" aria-label={`${label}. ${summary.join(' ')}`} style={{ height: `${height}px` }} />
+    </div>
+  )
+}
+
+function plotOptions(
+  series: readonly Series[],
+  spanMs: number,
+  onHover: (index: number | null) => void,
+): Omit<uPlot.Options, 'width' | 'height'> {
+  const css = getComputedStyle(document.body)
+  const color = (name: string): string => css.getPropertyValue(`--${name}`).trim()
+  const axis = { stroke: color('muted'), font: `12px ${css.fontFamily}`, ticks: { show: false } }
+  return {
+    ms: 1,
+    padding: [8, 24, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
+    hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)] },
+    scales: {
+      x: { range: (_, min, max) => [Math.min(min, max - Math.max(spanMs, 1_000)), max] },
+      y: { range: (_, min, max) => [Math.min(0, min), Math.max(1, max * 1.1)] },
+    },
+    axes: [
+      { ...axis, size: 26, space: 90, grid: { show: false }, values: (_, ticks) => ticks.map(formatTime) },
+      {
+        ...axis,
+        size: 44,
+        grid: { stroke: color('border'), width: 1 },
+        values: (_, ticks) => ticks.map(COMPACT.format),
+      },
+    ],
+    series: [
+      {},
+      ...series.map(({ tone, style = 'line' }) => ({
+        stroke: color(`${tone}-fill`),
+        width: 2,
+        dash: DASHES[style].map((length) => length * devicePixelRatio),
+        points: { show: false },
+        ...(style === 'area' && { fill: `${color(`${tone}-fill`)}22` }),
+      })),
+    ],
+  }
+}
