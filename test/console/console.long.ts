@@ -1,0 +1,37 @@
+/**
+ * Drives the console in Chromium. Each function that a file in `scenarios/` exports is a test; it must leave all three
+ * members running. `ONLY=leases,pools` selects files or functions by name.
+ */
+import { readdirSync } from 'node:fs'
+import t, { type Test } from 'tap'
+import { chromiumMissing } from './browser.js'
+import { ConsoleFixture } from './fixture.js'
+
+type Scenario = (t: Test, fixture: ConsoleFixture) => Promise<void>
+
+const TIMEOUT_MS = 600_000
+const FOLDER = new URL('scenarios/', import.meta.url)
+const only = process.env.ONLY?.split(',')
+const skip = chromiumMissing()
+
+const scenarios: [name: string, run: Scenario][] = []
+for (const file of readdirSync(FOLDER).filter((name) => name.endsWith('.js'))) {
+  const view = file.slice(0, -'.js'.length)
+  for (const [name, run] of Object.entries<Scenario>(await import(new URL(file, FOLDER).href)))
+    if (only === undefined || only.includes(view) || only.includes(name)) scenarios.push([`${view}: ${name}`, run])
+}
+if (scenarios.length === 0) throw new Error(`ONLY=${only} matches no scenario`)
+
+t.setTimeout(TIMEOUT_MS)
+t.test('the console in Chromium', { skip, timeout: TIMEOUT_MS }, async (t) => {
+  const fixture = await ConsoleFixture.start(t)
+  for (const [name, run] of scenarios) {
+    await t.test(name, { timeout: TIMEOUT_MS }, async (t) => {
+      try {
+        await run(t, fixture)
+      } finally {
+        t.strictSame(await fixture.reset(), [], 'no page had a fault')
+      }
+    })
+  }
+})
