@@ -10,7 +10,17 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 
 /** Command prefix for a process with its own network, mounts and PIDs. When it exits, the kernel removes them all. */
-export const ISOLATED = ['unshare', '--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc'] as const
+export const ISOLATED = [
+  'setpriv',
+  '--pdeathsig=KILL',
+  'unshare',
+  '--net',
+  '--mount',
+  '--pid',
+  '--fork',
+  '--kill-child',
+  '--mount-proc',
+] as const
 /** The node's address, where the DNS server listens. */
 export const NODE_ADDRESS = '10.88.0.1'
 export const DOMAIN = 'cluster.local'

@@ -12,7 +12,6 @@ import { claimPath } from './volumes.js'
 import { CONFIG, Workload } from './workload.js'
 
 t.setTimeout(900_000)
-t.bail = true
 
 const cluster = await Cluster.start()
 const release = new Release(cluster)
@@ -40,8 +39,16 @@ const transfer = (to: string) =>
   })
 const rolledOut = (): Promise<void> => cluster.until('all pods to be ready', () => cluster.rolledOut)
 
+/** A step that threw may have left the cluster in any state. */
+let aborted = false
+
 function step(name: string, body: (t: Test) => Promise<void>): void {
-  void t.test(name, { timeout: 300_000 }, body)
+  void t.test(name, { timeout: 300_000 }, async (t) => {
+    if (aborted) return void t.fail('not run, because an earlier step was aborted')
+    aborted = true
+    await body(t)
+    aborted = false
+  })
 }
 
 /** Kills pods, and optionally deletes their volumes, before the StatefulSet recreates any of them. */
