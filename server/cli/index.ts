@@ -2,6 +2,7 @@
 export { LevelDisk } from '../leveldb/index.js'
 export { startServer } from '../member/index.js'
 export { ChainVerifier } from './api/verify-chain.js'
+export { type DemoOptions, runDemo } from './commands/dev/demo/demo.js'
 export { commands } from './commands/index.js'
 export { command, placeholder, UsageError } from './framework/command.js'
 export { dispatch } from './framework/dispatch.js'

@@ -64,6 +64,7 @@ export const dev = command({
       type: 'boolean',
       help: 'enable TLS and authentication; certificates and the admin key are generated in DIRECTORY/secure',
     },
+    demo: { type: 'boolean', help: 'run a sample workload of leases, quotas and a pool, to watch in the console' },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
     'log-level': { ...logLevelFlag, help: 'log level of the members' },
   },
@@ -97,7 +98,7 @@ export const dev = command({
     const options = { members, port, data, secrets, logLevel: settings['log-level'] }
     const etcd = settings.etcd ? planEtcd(options) : null
     if (etcd !== null) prepareEtcd(etcd)
-    return new DevCluster(planMembers(options, etcd), secrets, io).run(etcd?.nodes ?? [])
+    return new DevCluster(planMembers(options, etcd), secrets, io).run(etcd?.nodes ?? [], settings.demo === true)
   },
 })
 
@@ -113,6 +114,8 @@ class DevCluster {
   readonly #etcd: EtcdProcess[] = []
   readonly #serving = new Set<string>()
   readonly #shutdown = new AbortController()
+  #withDemo = false
+  #demo: Promise<void> | undefined
   #stopping = false
   #failed = false
 
@@ -122,7 +125,8 @@ class DevCluster {
     this.#io = io
   }
 
-  async run(etcdNodes: readonly PlannedEtcdNode[]): Promise<void> {
+  async run(etcdNodes: readonly PlannedEtcdNode[], withDemo: boolean): Promise<void> {
+    this.#withDemo = withDemo
     for (const { name, url, peerAddress } of this.#plan) this.#log(`${name}  ${url}  members: ${peerAddress}`)
     // Ctrl-C also reaches the members directly. They treat a second signal that follows so soon as a duplicate.
     const stop = () => this.#stop()
@@ -133,6 +137,7 @@ class DevCluster {
     await Promise.all(this.#members.map(({ done }) => done))
     const requested = this.#stopping
     this.#stop()
+    await this.#demo
     for (const node of this.#etcd) node.stop()
     await Promise.all(this.#etcd.map(({ done }) => done))
     if (this.#failed) throw new CliError(EXIT.rejected, 'not all members could start: see above')
@@ -194,8 +199,23 @@ class DevCluster {
       const urls = this.#plan.map(({ url }) => url).join()
       this.#log(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
     }
+    if (this.#withDemo) this.#demo = this.#runDemo()
     this.#log(`the console is at ${this.#plan[0]!.url}/console/`)
     this.#log(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C stops them`)
+  }
+
+  async #runDemo(): Promise<void> {
+    this.#log('running the demo workload')
+    const { runDemo } = await import('./demo/demo.js')
+    const secrets = this.#secrets
+    await runDemo({
+      client: {
+        endpoints: this.#plan.map(({ url }) => url),
+        ...(secrets !== undefined && { credentialFile: secrets.admin, tls: { ca: secrets.ca } }),
+      },
+      signal: this.#shutdown.signal,
+      onError: (error) => this.#log(`a request of the demo failed and will be retried: ${(error as Error).message}`),
+    })
   }
 
   /** `restart` is the command line of a process that had been serving, and null for one that failed to start. */

@@ -1,0 +1,37 @@
+/** The sample workload of `leasehold dev --demo`. It uses only the client library, so it runs against any cluster. */
+import { setMaxListeners } from 'node:events'
+import { type ClientOptions, createClient, LeaseLostError } from '@leasehold/client'
+import { DemoContext } from './context.js'
+import { runLeases } from './leases.js'
+import { runPool } from './pool.js'
+import { runQuotas } from './quotas.js'
+
+export interface DemoOptions {
+  readonly client: ClientOptions
+  /** Stops the demo. */
+  readonly signal: AbortSignal
+  /** How many times faster leases change hands and the worker fails. Default: 1. */
+  readonly speed?: number
+  /** Receives at most one failure per minute. The demo retries whatever failed. */
+  readonly onError?: (error: unknown) => void
+}
+
+const REPORT_INTERVAL_MS = 60_000
+
+/** Resolves once the demo has stopped. Its quotas and pool remain, and its grants expire. */
+export async function runDemo({ client: options, signal, speed = 1, onError }: DemoOptions): Promise<void> {
+  if (signal.aborted) return
+  const client = createClient({ name: 'demo', ...options })
+  // Every loop listens for the abort, which is more listeners than Node allows without a warning.
+  const stopping = new AbortController()
+  setMaxListeners(0, stopping.signal)
+  signal.addEventListener('abort', () => stopping.abort(), { once: true })
+  let quietUntil = 0
+  const demo = new DemoContext(client, stopping.signal, speed, (error) => {
+    if (error instanceof LeaseLostError || performance.now() < quietUntil) return
+    quietUntil = performance.now() + REPORT_INTERVAL_MS
+    onError?.(error)
+  })
+  await Promise.all([runLeases(demo), runQuotas(demo), runPool(demo)])
+  await client.close()
+}
