@@ -102,7 +102,7 @@ export function checkPrincipal(value: unknown): string {
   const text = checkText(value, 'principal')
   if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return rejectKey(text)
   throw invalidArgument(
-    `principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end`,
+    `principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end; write a space as %20`,
   )
 }
 

@@ -9,7 +9,7 @@ import type { IssuerKey } from './issuer-keys.js'
 import type { IssuerOptions } from './issuer-options.js'
 import type { KeySet } from './key-set.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { toGroups, toPrincipal, unauthenticated } from './principals.js'
+import { quoteClaim, toGroups, toPrincipal, unauthenticated } from './principals.js'
 
 export interface VerifiedToken {
   readonly principal: string
@@ -68,7 +68,10 @@ export class Issuer {
     if (error instanceof errors.JWTExpired) throw unauthenticated(EXPIRED)
     if (!(error instanceof errors.JWTClaimValidationFailed)) return null
     const { audience } = this.options
-    if (error.claim === 'aud') throw unauthenticated(`the token is not meant for the audience ${audience}`)
+    if (error.claim === 'aud')
+      throw unauthenticated(
+        `the token is not meant for the audience ${audience}: its aud claim is ${quoteClaim(error.payload.aud)}`,
+      )
     if (error.claim === 'nbf') throw unauthenticated('the token is not valid yet')
     throw unauthenticated(`the token has no valid ${error.claim} claim`)
   }

@@ -7,7 +7,7 @@ import type { IssuerOptions } from './issuer-options.js'
 import { KeySet } from './key-set.js'
 import { hashKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
-import { unauthenticated } from './principals.js'
+import { quoteClaim, unauthenticated } from './principals.js'
 
 export class Issuers {
   readonly #issuers: readonly Issuer[]
@@ -57,7 +57,7 @@ export class Issuers {
     const named = this.#issuers.filter(({ options }) => options.issuer === iss)
     const issuer = named.find(({ options }) => [aud].flat().includes(options.audience)) ?? named[0]
     if (issuer === undefined)
-      throw unauthenticated('the token was not issued by a trusted issuer: its iss claim must match one exactly')
+      throw unauthenticated(`the token was not issued by a trusted issuer: its iss claim is ${quoteClaim(iss)}`)
     const verified = await issuer.verify(token, kid)
     this.#verified.set(hashKey(token), verified)
     return verified

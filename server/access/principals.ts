@@ -6,6 +6,9 @@ import { ACCESS_LIMITS } from './limits.js'
 
 export const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
+/** Quotes a claim for an error. It may be unverified, so its length is bounded. */
+export const quoteClaim = (value: unknown): string => JSON.stringify(value)?.slice(0, 200) ?? 'missing'
+
 /**
  * Percent-encodes `%`, `,`, `*` and everything outside visible ASCII, and adds the prefix. A named issuer turns `jwt:`
  * into `jwt~ISSUER:`, which no other issuer's prefix matches, and which no key's owner can contain.

@@ -106,7 +106,9 @@ export class AuthContext {
   deniedError(verb: Verb, name: string): ProtocolError {
     if (this.#invalidReason !== null) return new ProtocolError('UNAUTHENTICATED', this.#invalidReason)
     const on = name === '' ? '' : ` on ${name}`
-    return new ProtocolError('FORBIDDEN', `${this.principal} lacks ${verb.replace(':', ' ')}${on}`)
+    const ignoresGroups = this.groups !== (this.authentication?.groups ?? '')
+    const hint = ignoresGroups ? `; its groups grant nothing until the cluster uses format ${GROUP_FORMAT}` : ''
+    return new ProtocolError('FORBIDDEN', `${this.principal} lacks ${verb.replace(':', ' ')}${on}${hint}`)
   }
 
   /** For history reads. Access changes, whatever their name, require permission to read the whole history. */

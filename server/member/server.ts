@@ -2,8 +2,10 @@
  * Starts a member: opens the disk, store, log, replica and HTTP API in this order, and closes them in reverse. It
  * serves no request before recovery has finished, and leaves nothing open if startup fails.
  */
+
 import { randomBytes } from 'node:crypto'
 import type { AddressInfo } from 'node:net'
+import { GROUP_FORMAT } from '@leasehold/protocol'
 import { installBootstrapKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
@@ -219,6 +221,8 @@ function warnAboutSecurityGaps(config: ServerConfig, authEnabled: boolean, hasPe
     })
   if (!authEnabled && awaits === undefined && config.issuers !== undefined)
     telemetry.log('warn', 'JWTs are ignored until authentication is enabled', { help: 'run "leasehold access init"' })
+  if ((config.holdFormat ?? GROUP_FORMAT) < GROUP_FORMAT && config.issuers?.some(({ groupsClaim }) => groupsClaim))
+    telemetry.log('warn', 'JWT groups are ignored while the format is held', { help: 'remove --hold-format' })
   if ((authEnabled || awaits !== undefined) && hasPeerPort && config.peerTls === undefined)
     telemetry.log('warn', 'the peer port has no TLS and bypasses authentication', { help: '--peer-tls-cert' })
 }

@@ -48,9 +48,9 @@ t.test("a JWT needs a valid issuer, audience, time and signature, and never maps
       roles: { length: 0 },
     })
   const wrong: [Promise<string> | string, RegExp][] = [
-    [token({ aud: 'another' }), /not meant for the audience leasehold/],
+    [token({ aud: 'another' }), /not meant for the audience leasehold: its aud claim is "another"/],
     [token({ aud: undefined }), /not meant for the audience/],
-    [token({ iss: 'another' }), /not issued by/],
+    [token({ iss: 'another' }), /not issued by .* is "another"/],
     [token({ exp: nowS() - 1 }), /has expired/],
     [token({ exp: nowS() - 999 }), /has expired/],
     [token({ exp: undefined }), /no valid exp claim/],

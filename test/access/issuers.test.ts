@@ -1,4 +1,5 @@
 /** JWT keys from the network, several issuers, and roles by group. */
+
 import type { ServerResponse } from 'node:http'
 import t, { type Test } from 'tap'
 import type { IssuerOptions } from '#server/access/index.js'
@@ -6,6 +7,7 @@ import { Issuers } from '#server/access/issuers.js'
 import { fetchKeySet } from '#server/access/key-fetch.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
 import { addIssuersOfFile } from '#server/cli/flags/issuers-file.js'
+import { AuthContext } from '#server/intake/index.js'
 import { realClock } from '#server/member/clock.js'
 import type { Clock } from '#server/ports/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
@@ -313,4 +315,12 @@ t.test('invalid issuer settings are rejected by flag, or by line', async (t) => 
     [entry.repeat(17), /the maximum is 16/],
   ]
   for (const [text, message] of invalid) t.throws(() => read(text), message)
+})
+
+t.test('a denial says so if groups are ignored because of the format', async (t) => {
+  const denial = (format: number, groups: string) =>
+    new AuthContext({ state: { format } } as never, 'jwt:a', { by: 'token', groups }).deniedError('lease:hold', 'x')
+      .message
+  t.match(denial(3, 'group:ops'), /^jwt:a lacks lease hold on x; its groups grant nothing until .* format 4$/)
+  t.same([denial(4, 'group:ops'), denial(3, '')], Array(2).fill('jwt:a lacks lease hold on x'))
 })

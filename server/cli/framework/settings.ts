@@ -97,7 +97,9 @@ function parseCommandLine(command: Command, argv: readonly string[], problems: s
     else {
       const flag = command.flags[token.name]
       if (flag === undefined || !token.rawName.startsWith('--')) {
-        problems.push(`${token.rawName}: unknown flag${didYouMean(suggestFlags(command, token.name))}`)
+        const meansOperand = /^(f|file|filename)$/.test(token.name) && command.operands[0]?.name === 'FILE'
+        const hint = meansOperand ? '; give the file without a flag' : didYouMean(suggestFlags(command, token.name))
+        problems.push(`${token.rawName}: unknown flag${hint}`)
         possibleValueIndex = token.index + 1
       } else if (flag.type === 'boolean') {
         setOnce(token.name, token.value === undefined ? true : parseBoolean(token.value))

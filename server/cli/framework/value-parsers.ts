@@ -175,7 +175,10 @@ const TEXT_FORMATS = {
   principal: checkPrincipal,
   principals: (text) => text.split(',').map(checkPrincipal),
   keyId,
-  keyTtl: (text) => checkKeyTtlMs(parseDuration(text), 'the duration in ms'),
+  keyTtl: (text) => {
+    if (/^[\d.]+$/.test(text)) throw new Error(`needs a unit of time, such as ${text}d or ${text}h`)
+    return checkKeyTtlMs(parseDuration(text), 'the duration in ms')
+  },
   workers: parseWorkers,
   address: parseAddress,
   serverName: (text) => checkServerName(text, 'it'),

@@ -106,3 +106,13 @@ t.test('a backup states its own time, and counts only once it is stored', async 
   t.match(JSON.parse(verified.out), { format: 4, bytes: readFileSync(file).length, takenAtMs: await last() })
   t.ok((await last()) > recordedMs)
 })
+
+t.test('--verify of a directory checks its latest backup', async (t) => {
+  const directory = scratch(t)
+  t.match(await leasehold(['backup', '--verify', directory]), { code: 1, err: 'contains no backup' })
+  writeFileSync(join(directory, 'leasehold-20200101T000000.000Z-old-999.backup'), 'damaged')
+  const { file } = JSON.parse(
+    (await leasehold(['backup', directory, '--keep', '2', '--json', '--url', server.url])).out,
+  )
+  t.equal(JSON.parse((await leasehold(['backup', '--verify', directory, '--json'])).out).file, file)
+})

@@ -91,6 +91,9 @@ async function readFiles(
     else io.err(`leasehold: ${file} is empty\n`)
   }
   const definitions = readDefinitions(documents, problems)
+  for (const [kind, section] of Object.entries(prunes ? definitions : {}))
+    if (section === null && documents.some((document) => document.kind === 'map' && document.entries.has(kind)))
+      io.err(`leasehold: "${kind}:" is blank, so no ${kind} are pruned; to prune them all, write "${kind}: {}"\n`)
   return isComplete ? definitions : null
 }
 

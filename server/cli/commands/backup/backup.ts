@@ -11,7 +11,7 @@ import { formatDuration, formatPairs } from '../../io/output.js'
 import { newClusterOptions } from '../recover.js'
 import { ageOf, describeTime, readBackup } from './input.js'
 import { writeToFile, writeToStdout } from './output.js'
-import { prune, writeToDirectory } from './rotation.js'
+import { latestBackup, prune, writeToDirectory } from './rotation.js'
 
 /** `--max-age` rejects a backup that is further in the future than this, because its age is then unknown. */
 const CLOCK_SKEW_MS_MAX = 300_000
@@ -46,7 +46,7 @@ export const backup = command({
     'The backup contains every write acknowledged before the command started.',
     'FILE must not exist, and appears only once it is complete.',
     'Use - for standard output; the report then goes to standard error. Use the output only if the exit code is 0.',
-    'With --verify, - is standard input.',
+    'With --verify, - is standard input, and a directory means its latest backup.',
   ],
   run: ({ settings, operands: [path = ''], io }) => (settings.verify ? verify : save)(path, settings, io),
 })
@@ -120,7 +120,8 @@ async function tryRecord(http: HttpClient, summary: BackupSummary, io: Io): Prom
   }
 }
 
-async function verify(path: string, settings: BackupSettings, io: Io): Promise<void> {
+async function verify(given: string, settings: BackupSettings, io: Io): Promise<void> {
+  const path = await latestBackup(given)
   const { StorageError, verifyBackup } = await import('../../../storage/index.js')
   const options = await newClusterOptions({ name: 'n1', 'peer-listen': STANDALONE.advertised })
   const verified = await verifyBackup(readBackup(path), options).catch((error: unknown) => {
@@ -131,6 +132,7 @@ async function verify(path: string, settings: BackupSettings, io: Io): Promise<v
   const age = ageOf(verified, nowMs)
   const taken = describeTime(verified, nowMs)
   const pairs = [
+    ['file', path],
     ['cluster', head.clusterId],
     ['format', String(format)],
     ['size', `${bytes} bytes`],

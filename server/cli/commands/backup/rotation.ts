@@ -4,7 +4,7 @@
  * Backups are ordered by log index, which does not depend on a clock, and then by time. A run deletes only files that
  * precede its own, and only after its own is durable. The newest backup therefore survives any concurrent runs.
  */
-import { lstat, mkdir, readdir, rm } from 'node:fs/promises'
+import { lstat, mkdir, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { BackupSummary } from '../../../storage/index.js'
 import { CliError, EXIT } from '../../framework/command.js'
@@ -51,6 +51,20 @@ export async function writeToDirectory(
     throw new CliError(EXIT.rejected, `--keep needs a writable directory: ${(error as Error).message}`)
   }
   return writeToFile(join(directory, PARTIAL_BASE), chunks, () => join(directory, backupName(summary(), startedMs)))
+}
+
+/** Returns `path` or, if it is a directory, its latest backup. That goes by time, because clusters may differ. */
+export async function latestBackup(path: string): Promise<string> {
+  if (path === '-' || !(await stat(path).catch(() => null))?.isDirectory()) return path
+  const names = await listFiles(path).catch((error: Error) => {
+    throw new CliError(EXIT.rejected, error.message)
+  })
+  const latest = names
+    .filter((name) => BACKUP_NAME.test(name))
+    .sort()
+    .at(-1)
+  if (latest === undefined) throw new CliError(EXIT.rejected, `${path} contains no backup that --keep wrote`)
+  return join(path, latest)
 }
 
 /** Deletes the backups that the file `written` makes obsolete, and returns their paths. */

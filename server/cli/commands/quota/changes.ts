@@ -110,7 +110,8 @@ const set = command({
   flags: { ...specFlags, ...conditionFlag('quota'), ...clientFlags },
   required: ['rate'],
   notes: [
-    'Omitted settings are reset to their defaults, even if the quota had other values. A change never adds tokens.',
+    'Omitted settings are reset to their defaults, even if the quota had other values.',
+    'A change never refills a shared quota. Each key keeps its usage, so a larger burst leaves it more tokens.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const body = buildSpec(settings)
