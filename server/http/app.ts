@@ -30,6 +30,7 @@ import { checkOrigin, LOOPBACK_RULES, type OriginRules } from './request/origin-
 import { checkHost, checkUrl, RouteTable } from './request/paths.js'
 import { classifyError } from './request/problem.js'
 import { accessRoutes } from './routes/access.js'
+import { type AskPeers, activityRoute } from './routes/activity.js'
 import { backupRoute } from './routes/backup.js'
 import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
 import { consoleRoutes } from './routes/console.js'
@@ -62,6 +63,8 @@ export interface HttpOptions {
   readonly consoleDirectory?: string
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
+  /** Without it, /v1/cluster/activity covers only this member. */
+  readonly askPeers?: AskPeers
   /** Starts a backup of this member's state. Without it, the route is not registered. */
   readonly backup?: (takenAtMs: number) => Promise<NodeJS.ReadableStream>
   /** The quota service. Used only if `intake` is not given. */
@@ -108,6 +111,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   historyRoutes(app, context)
   watchRoutes(app, context)
   clusterRoutes(app, context)
+  activityRoute(app, context, options.askPeers)
   accessRoutes(app, context)
   backupRoute(app, context)
   healthRoutes(app, context)

@@ -1,3 +1,4 @@
+export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
 export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './intake.js'

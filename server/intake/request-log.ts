@@ -17,6 +17,7 @@ import {
   type WorkClass,
 } from '@leasehold/protocol'
 import type { Clock, RejectionCause, Telemetry } from '../ports/index.js'
+import { ActivityMeter } from './activity.js'
 import { INTAKE_LIMITS } from './limits.js'
 
 const opNames = new Map<number, string>(Object.entries(OP).map(([name, op]) => [op, name]))
@@ -61,6 +62,7 @@ export interface RequestEvent {
 }
 
 export class RequestLog {
+  readonly activity: ActivityMeter
   readonly #telemetry: Telemetry
   readonly #stop: () => void
   #untilSample = 1
@@ -77,7 +79,11 @@ export class RequestLog {
 
   constructor(clock: Clock, telemetry: Telemetry) {
     this.#telemetry = telemetry
-    this.#stop = clock.every(1_000, () => this.#tick())
+    this.activity = new ActivityMeter(clock.wallMs())
+    this.#stop = clock.every(1_000, () => {
+      this.activity.flush(clock.wallMs())
+      this.#tick()
+    })
   }
 
   /** Counts a finished request. Returns true if it should also be logged. */
@@ -85,12 +91,14 @@ export class RequestLog {
     const outcome = outcomeOf(code)
     const reason = reasonOf(code, fields)
     this.#telemetry.request(opName(op), outcome, reason)
+    this.activity.count(outcome, reason)
     return this.shouldLog(outcome, waited ? 0 : totalMs, reason)
   }
 
   /** Counts a request whose reply is no longer awaited. Returns true if it should also be logged. */
   countAbandoned(op: Op, totalMs: number): boolean {
     this.#telemetry.request(opName(op), 'gone', '')
+    this.activity.count('gone', '')
     return this.shouldLog('gone', totalMs)
   }
 

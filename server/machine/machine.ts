@@ -67,6 +67,8 @@ import {
   listShards,
   type PageQuery,
   type TenantShard,
+  type WaiterView,
+  waiterViews,
   workerView,
 } from './view.js'
 
@@ -213,6 +215,11 @@ export class Machine {
   /** Describes only the holder with this token. Returns null if the lease has no such holder. */
   leaseByToken(name: string, token: number): LeaseView | null {
     return leaseViewByToken(this.#state, name, token)
+  }
+
+  /** The first `limit` waiters of the lease, in the order of service, and the length of its queue. */
+  waiters(name: string, limit: number): { waiters: readonly WaiterView[]; count: number } {
+    return waiterViews(this.#state, name, limit)
   }
 
   /** Every holder of the lease, oldest first, including offers and lock-delays. */

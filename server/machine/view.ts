@@ -3,6 +3,7 @@ import { fencingToken, type HolderView, type LeaseView, type ShardFields, type W
 import { shardOf } from './commands/shards.js'
 import { LEASE_STATE, type Lease, slotOf, slotsOf } from './leases/lease.js'
 import { isDelayed, isOver } from './leases/succession.js'
+import { slotsWanted } from './leases/waiter.js'
 import type { Pool } from './pools/pool.js'
 import type { Worker } from './pools/worker.js'
 import { remainingMs } from './replies.js'
@@ -56,6 +57,27 @@ export function leaseViewByToken(state: State, name: string, token: number): Lea
   const [holder, , slot, slots, ttlMs, left, what, meta] = seen
   const { count } = holderViews(state, name, 1)
   return [name, holder, fencingToken(token), ttlMs, left, what, state.waiters.countOf(name), meta, slot, slots, count]
+}
+
+export interface WaiterView {
+  readonly holder: string
+  readonly priority: number
+  readonly slots: number
+  readonly ttlMs: number
+  /** Time until the wait ends without a grant. */
+  readonly remainingMs: number
+  readonly connected: boolean
+  readonly meta: string | null
+}
+
+/** Returns the first `limit` of the name's waiters, in the order of service, and how many it has. */
+export function waiterViews(state: State, name: string, limit: number): { waiters: WaiterView[]; count: number } {
+  const waiters = state.waiters.front(name, limit).map((waiter) => {
+    const { holder, priority, ttlMs, endMs, lostMs, meta } = waiter
+    const left = remainingMs(endMs, state.time.nowMs)
+    return { holder, priority, slots: slotsWanted(waiter), ttlMs, remainingMs: left, connected: lostMs < 0, meta }
+  })
+  return { waiters, count: state.waiters.countOf(name) }
 }
 
 /** Lists at most `limit` leases whose names come after `after`, each with only its oldest holder. */

@@ -17,6 +17,7 @@ import { createQuotas } from '../quota/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import { TlsClientPort } from '../tls/index.js'
+import { activityAsker, answerActivityQueries } from './activity-query.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
@@ -180,12 +181,14 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     limits: connectionLimits(openFilesMax()),
     backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),
     ...(peers !== null && { peers }),
+    ...(peerListener !== null && { askPeers: activityAsker(peerListener, replica) }),
     ...shared,
   })
   onClose(async () => void (await http.close()))
   registerProcessMetrics(telemetry, onClose)
   // Start only after everything is loaded: a long event-loop stall would drop the peer links.
   await engine.start(replica)
+  if (peerListener !== null) answerActivityQueries(peerListener, replica, http.activity)
   await quotas.load()
   const stopBootstrapKey = bootstrapKey && installBootstrapKey(bootstrapKey, replica, realClock, telemetry)
   onClose(async () => stopBootstrapKey?.())

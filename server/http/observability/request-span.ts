@@ -154,6 +154,10 @@ export function finishSpan(context: Context, request: FastifyRequest, status: nu
   const outcome = span.disconnected ? 'gone' : outcomeOf(span.code)
   const reason = span.disconnected ? '' : reasonOf(span.code, span.fields)
   telemetry.request(op, outcome, reason)
+  const isPoll = request.method === 'GET' && request.headers['leasehold-client'] === 'console'
+  if (span.op !== null && !isPoll) requestLog.activity.count(outcome, reason)
+  // A tab that shows a free lease would otherwise log a 404 on every poll.
+  if (isPoll && status === 404) return
   const total = context.clock.monotonicMs() - span.startMs
   if (!requestLog.shouldLog(outcome, span.waited ? 0 : total, reason)) return
   requestLog.emit({

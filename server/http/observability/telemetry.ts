@@ -21,6 +21,8 @@ export interface MetricsSource {
   readonly contentType: string
   /** Renders all metrics in the Prometheus text format. */
   text(cluster?: ClusterMetrics): Promise<string>
+  /** The value that a gauge was last set to, if any. */
+  gaugeValue(name: GaugeName): number | undefined
 }
 
 const STAGE_SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
@@ -107,6 +109,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #flushCommands: Histogram
   readonly #setCluster: (cluster: ClusterMetrics) => void
   readonly #gauges = new Map<string, Gauge>()
+  readonly #gaugeValues = new Map<GaugeName, number>()
   readonly #beforeReading: (() => void)[] = []
 
   constructor(logger: Logger) {
@@ -233,6 +236,11 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
 
   gauge(name: GaugeName, value: number): void {
     this.#gauges.get(name)?.set(value)
+    this.#gaugeValues.set(name, value)
+  }
+
+  gaugeValue(name: GaugeName): number | undefined {
+    return this.#gaugeValues.get(name)
   }
 
   flush(seconds: number, commands: number): void {

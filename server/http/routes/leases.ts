@@ -25,6 +25,8 @@ import {
   TokenBody,
   TransferBody,
   Transferred,
+  Waiters,
+  WaitersQuery,
 } from '../schemas/common.js'
 import { listRoute } from './list.js'
 
@@ -210,6 +212,26 @@ function readRoutes(app: App, context: Context): void {
       const lease = await readState(context, request, () => readLease(context.replica.state, name, token))
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', notHeldDetail(name, token))
       return sendOk(request, reply, leaseInfoOf(lease))
+    },
+  )
+  app.get(
+    '/v1/leases/:name/waiters',
+    {
+      config: { op: OP.get, needs: 'by name' },
+      schema: {
+        summary: 'List the first waiters of a lease',
+        params: NameParams,
+        querystring: WaitersQuery,
+        response: responses({ 200: Waiters }, ['NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const queue = await readState(context, request, () => {
+        request.span.auth.authorize('lease:read', name)
+        return context.replica.state.waiters(name, request.query.limit ?? LIMITS.pageDefault)
+      })
+      return sendOk(request, reply, queue)
     },
   )
   listRoute(app, context, { name: 'leases', op: OP.list, rowSchema: Lease, list: listLeases, toBody: leaseInfoOf })

@@ -133,6 +133,22 @@ export const Lease = Type.Object({
   }),
   holderCount: Count('Number of holders, including offers and lock-delays'),
 })
+export const WaitersQuery = Exact({ limit: Limit })
+export const Waiters = Type.Object({
+  waiters: Type.Array(
+    Type.Object({
+      holder: Name,
+      priority: Type.Integer(),
+      slots: Slots,
+      ttlMs: Ttl,
+      remainingMs: Ms('Time until the wait ends without a grant'),
+      connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
+      meta: Meta,
+    }),
+    { description: 'In the order of service: by priority, then by arrival' },
+  ),
+  count: Count('Length of the whole queue'),
+})
 
 const Event = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),

@@ -48,6 +48,11 @@ export class WaitQueues {
     return this.#queues.get(name)?.length ?? 0
   }
 
+  /** The first `count` waiters, in the order of service. */
+  front(name: string, count: number): Waiter[] {
+    return this.#queues.get(name)?.slice(0, count) ?? []
+  }
+
   first(name: string): Waiter | null {
     return this.#queues.get(name)?.[0] ?? null
   }

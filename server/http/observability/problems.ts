@@ -1,0 +1,69 @@
+/** Describes what is wrong with a member or the cluster in plain sentences. Thresholds match the shipped alert rules. */
+import type { GaugeName } from '../../ports/index.js'
+
+export interface Problem {
+  readonly severity: 'warning' | 'critical'
+  readonly code: string
+  readonly detail: string
+  /** Absent if the problem concerns the whole cluster. */
+  readonly member?: string
+}
+
+/** Returns 0 for a gauge that was never set. */
+type Gauges = (name: GaugeName) => number
+
+const HOUR_MS = 3_600_000
+const DAY_MS = 24 * HOUR_MS
+const CERTIFICATE_MS = { warning: 7 * DAY_MS, critical: DAY_MS }
+const STATE_SHARE = { warning: 0.8, critical: 0.95 }
+const BACKUP_AGE_MS_MAX = 26 * HOUR_MS
+const FROZEN_POOLS_NAMED_MAX = 5
+
+/** `unready` is the reason that the member is not ready, or null. */
+export function memberProblems(member: string, unready: string | null, gauge: Gauges, wallMs: number): Problem[] {
+  const problems: Problem[] = []
+  const add = (severity: Problem['severity'], code: string, detail: string): void =>
+    void problems.push({ severity, code, detail, member })
+  if (unready !== null) add('critical', 'NOT_READY', `${member} is not ready: ${unready}.`)
+  if (gauge('disk_low') > 0) add('critical', 'DISK_LOW', `The disk of ${member} is nearly full. Free some space.`)
+  const leftMs = gauge('certificate_end_seconds') * 1_000 - wallMs
+  if (gauge('certificate_end_seconds') > 0 && leftMs < CERTIFICATE_MS.warning) {
+    const when = leftMs > 0 ? `expires in ${roughDuration(leftMs)}` : 'has expired'
+    const severity = leftMs < CERTIFICATE_MS.critical ? 'critical' : 'warning'
+    add(severity, 'CERTIFICATE_EXPIRING', `A certificate of ${member} ${when}. Replace its file; no restart is needed.`)
+  }
+  if (gauge('jwt_issuers_failing') > 0)
+    add('warning', 'JWT_KEYS_FAILING', `${member} cannot refresh the keys of a JWT issuer. Its log has the reason.`)
+  return problems
+}
+
+/** `backupAgeMs` is null if no backup was ever recorded. */
+export function clusterProblems(gauge: Gauges, backupAgeMs: number | null): Problem[] {
+  const problems: Problem[] = []
+  const share = gauge('state_budget_bytes') > 0 ? gauge('state_bytes') / gauge('state_budget_bytes') : 0
+  if (share > STATE_SHARE.warning)
+    problems.push({
+      severity: share > STATE_SHARE.critical ? 'critical' : 'warning',
+      code: 'STATE_BUDGET',
+      detail: `The state uses ${Math.floor(100 * share)}% of its memory budget. At 100%, new leases are rejected.`,
+    })
+  if (backupAgeMs !== null && backupAgeMs > BACKUP_AGE_MS_MAX)
+    problems.push({
+      severity: 'warning',
+      code: 'BACKUP_OLD',
+      detail: `The last backup is ${roughDuration(backupAgeMs)} old. Check the job that takes backups.`,
+    })
+  return problems
+}
+
+export function frozenPoolProblems(names: readonly string[]): Problem[] {
+  const effect = 'so many workers are down that replacement has stopped.'
+  const details = names.slice(0, FROZEN_POOLS_NAMED_MAX).map((name) => `Pool ${name} is frozen: ${effect}`)
+  if (names.length > details.length) details.push(`In all, ${names.length} pools are frozen.`)
+  return details.map((detail) => ({ severity: 'critical', code: 'POOL_FROZEN', detail }))
+}
+
+function roughDuration(ms: number): string {
+  if (ms >= 2 * DAY_MS) return `${Math.floor(ms / DAY_MS)} days`
+  return ms >= 2 * HOUR_MS ? `${Math.floor(ms / HOUR_MS)} hours` : 'less than 2 hours'
+}

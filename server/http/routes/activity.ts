@@ -1,0 +1,122 @@
+/**
+ * The cluster's recent request rates and current problems. The serving member collects them from the others on demand,
+ * at most once per step however many callers poll. It needs no quorum: a member that does not answer is left out.
+ */
+import { LIMITS } from '@leasehold/protocol'
+import { ACTIVITY, type ActivitySeries, toSeries } from '../../intake/index.js'
+import type { GaugeName } from '../../ports/index.js'
+import type { App, Context } from '../context.js'
+import { clusterProblems, frozenPoolProblems, memberProblems, type Problem } from '../observability/problems.js'
+import { sendOk } from '../request/content-negotiation.js'
+import { Type } from '../schemas/builder.js'
+import { Enum, Ms, NoQuery, responses } from '../schemas/common.js'
+import { lastBackup } from './backup.js'
+import { checkReadiness } from './health.js'
+
+/** Both times are on the wall clock of the member that asks. */
+export interface ActivityWindow {
+  readonly endMs: number
+  readonly nowMs: number
+}
+
+export interface MemberActivity {
+  readonly member: string
+  readonly series: ActivitySeries
+  readonly problems: readonly Problem[]
+}
+
+/** Resolves to the answers of the other members that responded in time. */
+export type AskPeers = (window: ActivityWindow) => Promise<readonly MemberActivity[]>
+
+declare module 'fastify' {
+  interface FastifyInstance {
+    /** This member's answer to another member's `AskPeers`. */
+    activity(window: ActivityWindow): MemberActivity
+  }
+}
+
+const Rates = (description: string) => Type.Array(Type.Number(), { description })
+const Activity = Type.Object({
+  member: Type.String({ description: 'The member that responded' }),
+  members: Type.Array(Type.String(), { description: 'The members whose rates and problems are included' }),
+  stepMs: Ms('The time that each value covers'),
+  endAt: Type.String({ description: 'When the last step ended, such as 2026-11-22T18:18:04.000Z' }),
+  series: Type.Object(
+    {
+      requests: Rates("All finished requests, except probes and the console's reads"),
+      rejected: Rates('Requests rejected by load shedding or at a limit'),
+      throttled: Rates('Takes that a member denied because a quota was exceeded'),
+      failed: Rates('Other requests that ended in a 5xx error'),
+    },
+    { description: 'Rates per second, oldest first' },
+  ),
+  problems: Type.Array(
+    Type.Object({
+      severity: Enum(['warning', 'critical'], 'Critical problems come first'),
+      code: Type.String(),
+      detail: Type.String(),
+      member: Type.Optional(Type.String({ description: 'Absent if the problem concerns the whole cluster' })),
+    }),
+  ),
+})
+
+export function activityRoute(app: App, context: Context, askPeers: AskPeers = async () => []): void {
+  app.decorate('activity', (window: ActivityWindow) => memberActivity(context, window))
+  let cached: { readonly endMs: number; readonly result: ReturnType<typeof collect> } | null = null
+  app.get(
+    '/v1/cluster/activity',
+    {
+      config: { op: 'cluster', needs: 'cluster:read' },
+      schema: {
+        summary: "Get the cluster's request rates over the last 5 minutes, and its current problems",
+        querystring: NoQuery,
+        response: responses({ 200: Activity }),
+      },
+    },
+    async (request, reply) => {
+      const nowMs = context.clock.wallMs()
+      // Half a step of delay: the last step is then complete on every member, whatever its clock's offset.
+      const endMs = Math.floor(nowMs / ACTIVITY.stepMs - 0.5) * ACTIVITY.stepMs
+      if (cached?.endMs !== endMs) cached = { endMs, result: collect(context, askPeers, { endMs, nowMs }) }
+      const { frozenPools, ...body } = await cached.result
+      const visible = frozenPools.filter((name) => request.span.auth.may('pool:read', name))
+      const problems = [...body.problems, ...frozenPoolProblems(visible)]
+      problems.sort((a, b) => Number(b.severity === 'critical') - Number(a.severity === 'critical'))
+      return sendOk(request, reply, { ...body, problems })
+    },
+  )
+}
+
+async function collect(context: Context, askPeers: AskPeers, window: ActivityWindow) {
+  const own = memberActivity(context, window)
+  const all = [own, ...(await askPeers(window))].sort((a, b) => (a.member < b.member ? -1 : 1))
+  const total = (rates: readonly number[]) => Math.round(100 * rates.reduce((sum, rate) => sum + rate)) / 100
+  const backup = lastBackup(context)
+  const backupAgeMs = backup === null || backup.takenAtMs === null ? null : backup.ageMs
+  const { pools } = context.replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax })
+  return {
+    member: own.member,
+    members: all.map(({ member }) => member),
+    stepMs: ACTIVITY.stepMs,
+    endAt: new Date(window.endMs).toISOString(),
+    series: toSeries((kind) => own.series[kind].map((_, at) => total(all.map(({ series }) => series[kind][at]!)))),
+    problems: [...all.flatMap(({ problems }) => problems), ...clusterProblems(gaugesOf(context), backupAgeMs)],
+    frozenPools: pools.filter(({ frozen }) => frozen).map(({ name }) => name),
+  }
+}
+
+function memberActivity(context: Context, { endMs, nowMs }: ActivityWindow): MemberActivity {
+  const { activity } = context.intake.requestLog
+  const member = context.replica.status.memberId
+  const wallMs = context.clock.wallMs()
+  const skewMs = Math.round((wallMs - nowMs) / ACTIVITY.stepMs) * ACTIVITY.stepMs
+  activity.flush(wallMs)
+  const unready = checkReadiness(context, true)?.detail ?? null
+  const problems = memberProblems(member, unready, gaugesOf(context), wallMs)
+  return { member, series: activity.series(endMs + skewMs), problems }
+}
+
+const gaugesOf =
+  ({ metrics }: Context) =>
+  (name: GaugeName): number =>
+    metrics?.gaugeValue(name) ?? 0

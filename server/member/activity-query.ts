@@ -1,0 +1,61 @@
+/** Asks the other members for their request rates and problems, and answers them, as a query on the peer port. */
+import { FORWARDED_CHANGE_FORMAT, memberOf } from '@leasehold/protocol'
+import type { ActivityWindow, AskPeers, MemberActivity } from '../http/index.js'
+import { checkObject, dialQuery, type PeerListener } from '../peers/index.js'
+import { holdsFormat, type Replica } from '../replica/index.js'
+
+/** Includes the DNS lookup, which the dial's own timeout does not. */
+const TIMEOUT_MS = 1_000
+
+/** Older members would log a warning for each query. This one came with the release that forwards changes. */
+function knowsQuery({ state }: Replica, member: string): boolean {
+  const found = state.members.find(({ id }) => id === member)
+  return found !== undefined && (found.formatMax >= FORWARDED_CHANGE_FORMAT || holdsFormat(found))
+}
+
+export function activityAsker(peerListener: PeerListener, replica: Replica): AskPeers {
+  return async (activity) => {
+    const { self: peer, clusterId, memberId } = replica.status
+    // A member that is being replaced is listed with two directories.
+    const addresses = new Map(
+      Object.entries(replica.state.configuration?.addresses ?? {}).map(([id, address]) => [memberOf(id), address]),
+    )
+    const asked = [...addresses]
+      .filter(([member]) => member !== memberId && knowsQuery(replica, member))
+      .map(([member, address]) => ask(peerListener, member, address, { peer, clusterId, activity }).catch(() => null))
+    return (await Promise.all(asked)).filter((answer) => answer !== null)
+  }
+}
+
+function ask(peerListener: PeerListener, member: string, address: string, query: object) {
+  return new Promise<MemberActivity | null>((resolve) => {
+    const cancelDial = dialQuery(peerListener, { address, member, query }, (outcome) => {
+      cancelTimer()
+      const isAnswer = !(outcome instanceof Error) && outcome.handshake.kind === 'answer'
+      const answer = isAnswer ? (outcome.handshake as { answer: MemberActivity | null }).answer : null
+      resolve(answer?.member === member ? answer : null)
+    })
+    const cancelTimer = peerListener.clock.after(TIMEOUT_MS, () => {
+      cancelDial()
+      resolve(null)
+    })
+  })
+}
+
+/** Call after the engine has set its query handler, which keeps receiving all other queries. */
+export function answerActivityQueries(
+  peerListener: PeerListener,
+  replica: Replica,
+  answer: (window: ActivityWindow) => MemberActivity,
+): void {
+  const answerOther = peerListener.onQuery
+  peerListener.onQuery = (query) => {
+    const fields = checkObject(query, 'ask')
+    if (fields.activity === undefined) return answerOther?.(query)
+    const { clusterId, peers } = replica.status
+    if (fields.clusterId !== clusterId || !peers.some(({ peer }) => peer === fields.peer))
+      throw new Error(`the sender is not a member of the cluster ${clusterId}`)
+    const { endMs, nowMs } = checkObject(fields.activity, 'activity')
+    return answer({ endMs: Number(endMs), nowMs: Number(nowMs) })
+  }
+}
