@@ -4,6 +4,7 @@ import { access } from './access.js'
 import { catchup } from './catch-up.js'
 import { check } from './check.js'
 import { connections } from './connections.js'
+import { consoleTabs } from './console.js'
 import { contend64 } from './contend.js'
 import { customers } from './customers.js'
 import { endure } from './endure.js'
@@ -42,6 +43,7 @@ export const SCENARIOS: readonly Scenario[] = [
   catchup,
   endure,
   idle,
+  consoleTabs,
   overload,
   connections,
   access,

@@ -23,6 +23,10 @@ t.test('slots runs, and every figure is a number', async (t) => {
   await runTiny(t, 'slots')
 })
 
+t.test('console runs, and produces a figure for each target', async (t) => {
+  assertHasTargets(t, await runTiny(t, 'console'))
+})
+
 t.test('access runs, and every figure is a number', async (t) => {
   await runTiny(t, 'access')
 })

@@ -1,0 +1,130 @@
+/**
+ * Measures what open console tabs cost the member that serves them. It replays the polls of each view, with one
+ * connection per tab, against a member that holds 100,000 leases.
+ */
+import { Agent, get } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createClient } from '@leasehold/client'
+import { BENCH } from '../limits.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
+import type { Bench, Scenario } from '../scenario.js'
+import type { ServerProcess } from '../system/server.js'
+
+const TABS = 100
+const LEASES = 100_000
+const QUOTAS = 50
+const WORKERS = 100
+const TTL_MS = 3_600_000
+const POLL_MS = 2_000
+/** Multiplies --seconds, so that a measurement covers several polls. */
+const DURATION_FACTOR = 2
+const CORE_PERCENT_MAX = 10
+
+/** A path below /v1/, and the interval at which a tab requests it. */
+type Poll = readonly [resource: string, intervalMs?: number]
+
+/** Keep in step with the `usePoll` calls in console/. */
+const viewsOf = (lease: string): Readonly<Record<string, readonly Poll[]>> => ({
+  overview: [['cluster'], ['cluster/activity']],
+  leases: [['leases?limit=50']],
+  'one lease': [[`leases/${lease}`], [`leases/${lease}/waiters?limit=50`], [`leases/${lease}/history?order=newest`]],
+  quotas: [['quotas?limit=100']],
+  'one quota': [['quotas/q0'], ['quotas/q0/top']],
+  pools: [['pools?limit=50']],
+  'one pool': [['pools/p'], ['pools/p/blast-radius?zone=zone-0', 30_000]],
+})
+const EVERY_VIEW: readonly Poll[] = [['access/whoami', 30_000]]
+
+/** Returns the name of one lease. */
+async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<string> {
+  const sessions = await openSessions(url, BENCH.connections, 'bench-console')
+  const client = createClient({ endpoints: [url], name: 'bench-console' })
+  try {
+    const leases = new RawLeases(sessions, Math.ceil(LEASES / shrink), 'bench/console/', 24)
+    await leases.acquireAll(512, () => TTL_MS)
+    const quota = { bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: true }
+    await Promise.all(Array.from({ length: QUOTAS }, (_, i) => client.setQuota(`q${i}`, quota)))
+    await Promise.all(Array.from({ length: 100 }, (_, i) => send(url, 'POST', 'quotas/q0/take', { key: `key-${i}` })))
+    await client.setPool('p', { settleMs: 0 })
+    const join = (i: number) => send(url, 'PUT', `pools/p/workers/w${i}`, { zone: `zone-${i % 3}`, ttlMs: TTL_MS })
+    await Promise.all(Array.from({ length: WORKERS }, (_, i) => join(i)))
+    while (!(await fetch(`${url}/v1/pools/p/blast-radius?workers=w${WORKERS - 1}&zone=zone-0`)).ok) await sleep(100)
+    return leases.name(0)
+  } finally {
+    for (const session of sessions) session.close()
+    await client.close()
+  }
+}
+
+async function send(url: string, method: string, resource: string, body: object): Promise<void> {
+  const headers = { 'content-type': 'application/json' }
+  const response = await fetch(`${url}/v1/${resource}`, { method, headers, body: JSON.stringify(body) })
+  const text = await response.text()
+  if (!response.ok) throw new Error(`${method} ${resource} failed: ${text}`)
+}
+
+function poll(url: string, agent: Agent): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const headers = { accept: 'application/json', 'leasehold-client': 'console' }
+    get(url, { agent, headers }, (response) => {
+      if (response.statusCode !== 200) reject(new Error(`GET ${url} returned ${response.statusCode}`))
+      response.resume().once('end', resolve)
+    }).once('error', reject)
+  })
+}
+
+/** Tabs are spread evenly over each interval, which is the worst case: no two requests share a read barrier. */
+async function replay(url: string, tabs: readonly Agent[], polls: readonly Poll[], durationMs: number): Promise<void> {
+  const startMs = performance.now()
+  const run = async (agent: Agent, tab: number, [resource, intervalMs = POLL_MS]: Poll): Promise<void> => {
+    for (let dueMs = (tab / tabs.length) * intervalMs; dueMs < durationMs; dueMs += intervalMs) {
+      await sleep(Math.max(0, startMs + dueMs - performance.now()))
+      await poll(`${url}/v1/${resource}`, agent)
+    }
+  }
+  await Promise.all([sleep(durationMs), ...tabs.flatMap((agent, tab) => polls.map((one) => run(agent, tab, one)))])
+}
+
+/** The server's CPU time during `work`, as a percentage of one core. */
+async function corePercent(server: ServerProcess, work: () => Promise<unknown>): Promise<number> {
+  const [beforeMs, startMs] = [await server.cpuMs(), performance.now()]
+  await work()
+  return (100 * ((await server.cpuMs()) - beforeMs)) / (performance.now() - startMs)
+}
+
+export const consoleTabs: Scenario = {
+  name: 'console',
+  about: `CPU time of a member that serves ${TABS} open console tabs`,
+  repeats: 1,
+  optIn: true,
+  async run(bench) {
+    const durationMs = DURATION_FACTOR * bench.seconds * 1_000
+    const [server, without] = await Promise.all([
+      bench.startServer(),
+      bench.startCluster(['--no-console']).then((cluster) => cluster.leader()),
+    ])
+    await sleep(durationMs)
+    const idle = await Promise.all([server, without].map((one) => corePercent(one, () => sleep(durationMs))))
+    const figures: Figure[] = [
+      { name: 'idle, console not open: share of a core', value: idle[0]!, unit: '%' },
+      { name: 'idle, with --no-console: share of a core', value: idle[1]!, unit: '%' },
+    ]
+    const views = viewsOf(encodeURIComponent(await populate(bench, server)))
+    const tabs = Array.from({ length: TABS }, () => new Agent({ keepAlive: true }))
+    try {
+      for (const [view, polls] of Object.entries(views)) {
+        const run = (ms: number) => replay(server.url, tabs, [...polls, ...EVERY_VIEW], ms)
+        await run(durationMs / 2)
+        const value = await corePercent(server, () => run(durationMs))
+        const target = { sense: 'at most', times: CORE_PERCENT_MAX, of: 'absolute' } as const
+        figures.push({ name: `${TABS} tabs of ${view}: share of a core`, value, unit: '%', target })
+      }
+    } finally {
+      for (const agent of tabs) agent.destroy()
+    }
+    bench.note(`One member serves all tabs, and holds ${Math.ceil(LEASES / bench.shrink)} leases while they are open.`)
+    return figures
+  },
+}
