@@ -8,6 +8,7 @@ COPY protocol/package.json protocol/
 COPY server/package.json server/
 COPY server/bin server/bin
 COPY client/package.json client/
+COPY console/package.json console/
 # Installs only the workspaces' runtime and build dependencies, without the test tools.
 RUN npm ci --workspaces --include-workspace-root=false --ignore-scripts --no-audit --no-fund
 COPY tsconfig.base.json ./
@@ -15,6 +16,8 @@ COPY protocol protocol
 COPY server server
 COPY client client
 RUN npx --no-install tsc -b server
+COPY console console
+RUN node console/build.mjs
 RUN mkdir data
 
 FROM node:24-slim AS packages
@@ -24,6 +27,7 @@ COPY protocol/package.json protocol/
 COPY server/package.json server/
 COPY server/bin server/bin
 COPY client/package.json client/
+COPY console/package.json console/
 RUN npm ci --omit=dev --ignore-scripts --no-audit --no-fund
 
 FROM node:24-slim

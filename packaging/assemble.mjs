@@ -12,6 +12,8 @@ import { entriesOf, gather, indentWithTabs, pathTo, ROOT, typesOf, write } from 
 const CLIENT = { client: '.', protocol: 'protocol', server: 'server' }
 const SERVER = { server: '.', client: 'client', protocol: 'protocol' }
 const MAIN = join(ROOT, 'server/dist/cli/main.js')
+/** The console's bundle, below the server's output. No module imports it, so `gather` does not find it. */
+const CONSOLE = 'http/console-assets'
 /** The client's CommonJS build, next to its ES modules both in the repository and in a tarball. */
 const COMMONJS = join(ROOT, 'client/dist/cjs')
 
@@ -77,6 +79,7 @@ export function assembleWorkspace(name, into) {
   } else {
     const entries = name === 'server' ? [...entriesOf('server'), MAIN] : entriesOf(name)
     gather(into, [...entries, ...entries.map(typesOf)], { ...SERVER, [name]: '.' })
+    if (name === 'server') copyConsole(into)
   }
 }
 
@@ -84,6 +87,11 @@ export function assembleWorkspace(name, into) {
 export function assembleAll(into) {
   gather(into, [MAIN, ...entriesOf('client')], SERVER)
   shareTypes(into, 'client')
+  copyConsole(into)
+}
+
+function copyConsole(into) {
+  cpSync(join(ROOT, 'server/dist', CONSOLE), join(into, CONSOLE), { recursive: true })
 }
 
 /**

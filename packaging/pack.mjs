@@ -16,13 +16,14 @@ const staging = join(ROOT, 'node_modules', '.leasehold')
 const compiled = join(staging, `${name}-compiled`)
 const packed = join(staging, `${name}-packed`)
 
-function prepack() {
+async function prepack() {
   // Keep stdout clean: npm may have been asked to print JSON there.
   const { status } = spawnSync('npx', ['tsc', '-b'], { cwd: ROOT, stdio: ['ignore', 2, 2], shell: true })
   if (status !== 0) process.exit(1)
   for (const folder of [compiled, packed]) rmSync(folder, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })
   if (name === 'client') assembleCommonJs()
+  if (name === 'server') await import('../console/build.mjs')
   assembleWorkspace(name, packed)
   renameSync(dist, compiled)
   renameSync(packed, dist)
@@ -36,5 +37,5 @@ function restore() {
   renameSync(compiled, dist)
 }
 
-if (process.argv[2] === 'prepack') prepack()
+if (process.argv[2] === 'prepack') await prepack()
 else restore()

@@ -33,7 +33,7 @@ import { accessRoutes } from './routes/access.js'
 import { type AskPeers, activityRoute } from './routes/activity.js'
 import { backupRoute } from './routes/backup.js'
 import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
-import { consoleRoutes } from './routes/console.js'
+import { consoleRoutes, type LoadConsole } from './routes/console.js'
 import { healthRoutes } from './routes/health.js'
 import { historyRoutes } from './routes/history.js'
 import { leaseRoutes } from './routes/leases.js'
@@ -59,8 +59,8 @@ export interface HttpOptions {
   readonly info: HttpInfo
   /** Served at /metrics. Without it, the route is not registered. */
   readonly metrics?: MetricsSource
-  /** The files to serve at /console/. Without it, the routes are not registered. */
-  readonly consoleDirectory?: string
+  /** Loads the files to serve at /console/. Without it, the routes are not registered. */
+  readonly loadConsole?: LoadConsole
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
   /** Without it, /v1/cluster/activity covers only this member. */
@@ -117,7 +117,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   healthRoutes(app, context)
   metricsRoutes(app, context, connections)
   openapiRoute(app, document)
-  if (options.consoleDirectory !== undefined) consoleRoutes(app, options.consoleDirectory)
+  if (options.loadConsole !== undefined) consoleRoutes(app, options.loadConsole)
   // The last preClose hook: connections that are still open after the grace period are closed by force.
   app.addHook('preClose', async () => {
     options.clock.after(limits.graceMs, () => app.server.closeAllConnections())

@@ -24,6 +24,7 @@ import { isEmpty } from './bootstrap.js'
 import { identifiesMembers, loadCredentials, type OnClose, type PeerTls } from './certificates.js'
 import { realClock } from './clock.js'
 import { connectionLimits, openFilesMax } from './connection-limit.js'
+import { loadConsoleAssets } from './console-assets.js'
 import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
 import { checkEtcdCredentials } from './etcd-credentials.js'
 import type { EtcdSettings } from './etcd-engine.js'
@@ -146,7 +147,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(() => store.close())
   for (const notice of store.recovered.notices) telemetry.log('warn', 'damage found', { notice })
   const log = await engine.createLog(store, machine)
-  const { createHttp, CONSOLE_DIRECTORY } = await loading
+  const { createHttp } = await loading
   const replica = new ReplicaLifecycle({
     log,
     store,
@@ -176,7 +177,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     originRules,
     info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
     metrics: telemetry,
-    ...(config.console !== false && { consoleDirectory: CONSOLE_DIRECTORY }),
+    ...(config.console !== false && { loadConsole: loadConsoleAssets }),
     ...(port !== null && { port }),
     limits: connectionLimits(openFilesMax()),
     backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),

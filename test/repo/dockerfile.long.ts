@@ -73,6 +73,8 @@ t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { 
   t.teardown(() => server.kill('SIGKILL'))
   const url = await urlOf(server)
   t.equal(healthOf(image, url), 0, 'healthy')
+  for (const file of ['', 'main.js', 'licenses.txt'])
+    t.equal((await fetch(`${url}/console/${file}`)).status, 200, `it serves /console/${file}`)
   server.kill('SIGTERM')
   const [code] = await once(server, 'exit', { signal: AbortSignal.timeout(CLOSE_LIMIT_MS) })
   t.equal(code, 0)

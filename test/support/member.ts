@@ -46,7 +46,9 @@ export interface Served {
 
 /** Listens on a free port of 127.0.0.1. Uses an in-memory replica unless one is given. */
 export async function serve(
-  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers'>> = {},
+  setup: Partial<
+    Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers' | 'askPeers' | 'loadConsole'>
+  > = {},
 ): Promise<Served> {
   const telemetry = new RecordingTelemetry()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
@@ -59,6 +61,8 @@ export async function serve(
     limits: { drainMs: 500, graceMs: 100, ...setup.limits },
     ...(setup.quotas !== undefined && { quotas: setup.quotas }),
     ...(setup.peers !== undefined && { peers: setup.peers }),
+    ...(setup.askPeers !== undefined && { askPeers: setup.askPeers }),
+    ...(setup.loadConsole !== undefined && { loadConsole: setup.loadConsole }),
     ...(setup.port !== undefined && { port: setup.port }),
     ...(setup.auth !== undefined && { auth: setup.auth }),
   })

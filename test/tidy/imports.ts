@@ -77,6 +77,9 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'client/fence': policy(['client'], [], CLIENT_PACKAGES),
   'client/ratelimit': policy(['client'], [], CLIENT_PACKAGES),
   'client/testing': policy(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
+  // Runs in a browser, and reaches the server only through its HTTP API.
+  console: policy([], [], ['preact', 'preact/*', 'uplot', '@noble/hashes/*']),
+  'console/build.mjs': policy([], [], ['esbuild', 'node:*']),
   // An example imports only what a user can.
   examples: policy([], [], ['leasehold', 'node:*']),
   packaging: ANY,
@@ -171,6 +174,7 @@ export const importRule: LintRule = {
     { path: 'server/log/x.ts', text: "import { Replica } from '../replica/index.js'" },
     { path: 'server/member/x.ts', text: "import { commands } from '../cli/index.js'" },
     { path: 'server/unlisted/x.ts', text: 'export const x = 1' },
+    { path: 'console/x.tsx', text: "import { Machine } from '@leasehold/server/machine'" },
     { path: 'client/x.ts', text: "import 'fastify'" },
     { path: 'client/x.ts', text: "import { Machine } from '@leasehold/server/machine'" },
     { path: 'client/x.ts', text: "import { world } from './testing/index.js'" },

@@ -7,7 +7,7 @@ import { type ImportPolicy, MODULES } from './imports.js'
 
 type Tree = ReadonlyMap<string, string>
 
-const TOP = /^(?:protocol|server|client|test|bench|packaging|scripts|docs)\//
+const TOP = /^(?:protocol|server|client|console|test|bench|packaging|scripts|docs)\//
 
 const isPage = (path: string) => path.endsWith('.md')
 const withoutBlocks = (text: string) => text.replace(/^```.*?^```/gms, (block) => block.replace(/[^\n]/g, ''))

@@ -29,5 +29,5 @@ export function matches(text: string, pattern: RegExp, message: (match: RegExpEx
   }))
 }
 
-export const isSource = (path: string) => /\.(?:ts|mts|mjs)$/.test(path)
+export const isSource = (path: string) => /\.(?:tsx?|mts|mjs)$/.test(path)
 export const isTest = (path: string) => path.startsWith('test/')

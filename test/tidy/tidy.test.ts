@@ -51,7 +51,14 @@ t.test('Biome rejects the invalid samples and accepts the valid ones', async (t)
 })
 
 t.test('the file scan covers the repository and skips generated files', async (t) => {
-  for (const path of ['protocol/index.ts', 'server/machine/index.ts', 'client/index.ts', 'package.json', 'README.md']) {
+  for (const path of [
+    'protocol/index.ts',
+    'server/machine/index.ts',
+    'console/main.tsx',
+    'client/index.ts',
+    'package.json',
+    'README.md',
+  ]) {
     t.ok(tree.has(path), path)
   }
   t.notOk([...tree.keys()].some((path) => path.includes('node_modules') || path.includes('dist/')))
