@@ -12,11 +12,13 @@ import { formatDuration, visible } from './format.js'
 import { Notice } from './notice.js'
 import { Text } from './text.js'
 
-const DONE_VISIBLE_MS = 6_000
+const OUTCOME_VISIBLE_MS = { good: 6_000, bad: 20_000 }
 
 export interface ActionProps {
   /** The button's text, a verb: "Revoke". */
   readonly label: string
+  /** The dialog's question, if the label and name do not form one. */
+  readonly title?: string
   /** What the user must type. */
   readonly name: string
   /** What will happen. */
@@ -27,6 +29,11 @@ export interface ActionProps {
   readonly durationsMs?: readonly number[]
   /** Sends the request. `idempotencyKey` stays the same if the user retries after an unknown outcome. */
   readonly run: (options: { durationMs: number; idempotencyKey: string }) => Promise<unknown>
+}
+
+interface Outcome {
+  readonly tone: 'good' | 'bad'
+  readonly message: ComponentChildren
 }
 
 let open: (action: ActionProps) => void = () => {}
@@ -43,29 +50,31 @@ export function Action(props: ActionProps): JSX.Element {
 /** Holds the open confirmation and the message about the last action. The page has one. */
 export function ActionHost(): JSX.Element {
   const [action, setAction] = useState<ActionProps | null>(null)
-  const [finished, setFinished] = useState<ActionProps | null>(null)
+  const [outcome, setOutcome] = useState<Outcome | null>(null)
   open = setAction
   useEffect(() => {
-    const timer = setTimeout(() => setFinished(null), DONE_VISIBLE_MS)
+    const timer = setTimeout(() => setOutcome(null), OUTCOME_VISIBLE_MS[outcome?.tone ?? 'good'])
     return () => clearTimeout(timer)
-  }, [finished])
+  }, [outcome])
   return (
     <>
-      {action !== null && <Confirmation action={action} onDone={setFinished} onClose={() => setAction(null)} />}
-      <div class="toast">{finished !== null && <Notice tone="good">{finished.done}</Notice>}</div>
+      {action !== null && <Confirmation action={action} onOutcome={setOutcome} onClose={() => setAction(null)} />}
+      <div class="toast" aria-live="polite">
+        {outcome !== null && <Notice tone={outcome.tone}>{outcome.message}</Notice>}
+      </div>
     </>
   )
 }
 
 interface ConfirmationProps {
   readonly action: ActionProps
-  readonly onDone: (action: ActionProps) => void
+  readonly onOutcome: (outcome: Outcome) => void
   readonly onClose: () => void
 }
 
 const newKey = (): string => crypto.getRandomValues(new Uint32Array(4)).join('-')
 
-function Confirmation({ action, onDone, onClose }: ConfirmationProps): JSX.Element {
+function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.Element {
   const { label, name, durationsMs } = action
   const dialog = useRef<HTMLDialogElement>(null)
   const key = useRef(newKey())
@@ -81,12 +90,15 @@ function Confirmation({ action, onDone, onClose }: ConfirmationProps): JSX.Eleme
     setRunning(true)
     try {
       await action.run({ durationMs, idempotencyKey: `${key.current}-${durationMs}` })
-      onDone(action)
+      onOutcome({ tone: 'good', message: action.done })
       dialog.current?.close()
     } catch (error) {
       const unknown = error instanceof ApiError && error.mayHaveExecuted
       if (!unknown) key.current = newKey()
-      setProblem(`${unknown ? 'It may or may not have happened' : 'Failed'}: ${visible((error as Error).message)}`)
+      const message = `${unknown ? 'It may or may not have happened' : 'Failed'}: ${visible((error as Error).message)}`
+      // Closing the dialog does not cancel the request, and must not hide its failure.
+      if (dialog.current?.open) setProblem(message)
+      else onOutcome({ tone: 'bad', message: `${label} ${visible(name)}. ${message}` })
     }
     setRunning(false)
     refreshAll()
@@ -95,7 +107,11 @@ function Confirmation({ action, onDone, onClose }: ConfirmationProps): JSX.Eleme
     <dialog ref={dialog} aria-labelledby="action-title" onClose={onClose}>
       <form onSubmit={submit}>
         <h2 id="action-title">
-          {label} <Text>{name}</Text>?
+          {action.title ?? (
+            <>
+              {label} <Text>{name}</Text>?
+            </>
+          )}
         </h2>
         <p>{action.children}</p>
         <label class="field">
