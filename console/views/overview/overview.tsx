@@ -1,7 +1,128 @@
+/** The overview: what is wrong, key figures, request rates, members and recent events. */
 import type { JSX } from 'preact'
-import type { ViewProps } from '../../app/route.js'
-import { Page } from '../../ui/layout.js'
+import { usePoll } from '../../api/use-poll.js'
+import { useMay } from '../../app/identity.js'
+import { Chart } from '../../ui/chart.js'
+import { formatCount, formatDuration, formatNumber, formatTime, visible } from '../../ui/format.js'
+import { Card, Page, Stat, Stats } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
+import { Notice } from '../../ui/notice.js'
+import type { Activity, Cluster } from './cluster.js'
+import { type Finding, findingsOf } from './health.js'
+import { Members } from './members.js'
+import { Permissions } from './permissions.js'
+import { RecentEvents } from './recent-events.js'
 
-export function Overview(_: ViewProps): JSX.Element {
-  return <Page title="Overview">{null}</Page>
+const CHART = { unit: '/s', spanMs: 300_000, height: 140 }
+
+export function Overview(): JSX.Element {
+  return (
+    <Page title="Overview">
+      {useMay()('cluster:read') ? <Status /> : <Permissions />}
+      <RecentEvents />
+    </Page>
+  )
+}
+
+function Status(): JSX.Element {
+  const status = usePoll<Cluster>('cluster')
+  const activity = usePoll<Activity>('cluster/activity')
+  // Old data stays visible during an outage, but it is no evidence that all is well.
+  const isCurrent = status.error === undefined && activity.error === undefined
+  return (
+    <Loaded poll={status}>
+      {(cluster) => (
+        <>
+          <Findings findings={findingsOf(cluster, activity.data).filter(({ tone }) => isCurrent || tone !== 'good')} />
+          <Figures cluster={cluster} />
+          <Loaded poll={activity}>{(data) => <Rates activity={data} />}</Loaded>
+          <Members cluster={cluster} self={activity.data?.member} />
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+function Findings({ findings }: { findings: readonly Finding[] }): JSX.Element {
+  return (
+    <section class="findings" aria-label="Health">
+      {findings.map(({ tone, summary, advice = '' }) => (
+        <Notice key={summary + advice} tone={tone}>
+          <strong>{visible(summary)}</strong>{' '}
+          {visible(advice)
+            .split('`')
+            .map((part, index) => (index % 2 === 0 ? part : <code key={part}>{part}</code>))}
+        </Notice>
+      ))}
+    </section>
+  )
+}
+
+function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
+  const { leader, term, members, etcd, version, format, leases, waiters, backup } = cluster
+  const space = etcd?.usedBytes ? `${Math.floor((100 * etcd.usedBytes) / etcd.quotaBytes)}% of its quota` : undefined
+  const size = members.length === 1 ? 'single server' : `${members.length} members`
+  const takenAtMs = backup?.takenAtMs ?? null
+  return (
+    <Stats>
+      <Stat label="Leader" note={`term ${formatNumber(term)}`}>
+        <span class="member-name">{leader ?? 'None'}</span>
+      </Stat>
+      <Stat label="Engine" note={space ?? size}>
+        {etcd === undefined ? 'Raft' : 'etcd'}
+      </Stat>
+      <Stat label="Version" note={`data format ${format}`}>
+        {version}
+      </Stat>
+      <Stat label="Leases" note="live">
+        {formatNumber(leases)}
+      </Stat>
+      <Stat label="Waiters" note="queued">
+        {formatNumber(waiters)}
+      </Stat>
+      {takenAtMs === null ? (
+        <Stat label="Last backup" note={backup ? `in ${formatAge(backup.ageMs)}` : 'not recorded yet'}>
+          {backup ? 'None' : 'Unknown'}
+        </Stat>
+      ) : (
+        <Stat label="Last backup" note={formatTime(takenAtMs)}>
+          {formatAge(backup!.ageMs)} ago
+        </Stat>
+      )}
+    </Stats>
+  )
+}
+
+/** The largest unit only, so that it fits. */
+const formatAge = (ms: number): string => formatDuration(ms).split(' ', 2).join(' ')
+
+function Rates({ activity: { members, stepMs, endAt, series } }: { activity: Activity }): JSX.Element {
+  const { requests, rejected, throttled, failed } = series
+  const endMs = new Date(endAt).getTime()
+  const times = requests.map((_, index) => endMs - (requests.length - 1 - index) * stepMs)
+  const note = `last 5 minutes, on ${formatCount(members.length, 'member')}`
+  return (
+    <div class="columns">
+      <Card title="Requests" note={note}>
+        <Chart
+          {...CHART}
+          label="Requests per second"
+          times={times}
+          series={[{ label: 'All requests', tone: 'info', style: 'area', values: requests }]}
+        />
+      </Card>
+      <Card title="Rejections" note={note}>
+        <Chart
+          {...CHART}
+          label="Rejections per second"
+          times={times}
+          series={[
+            { label: 'Over quota', tone: 'info', values: throttled },
+            { label: 'Load shed', tone: 'warn', style: 'dashed', values: rejected },
+            { label: 'Failed', tone: 'bad', style: 'dotted', values: failed },
+          ]}
+        />
+      </Card>
+    </div>
+  )
 }

@@ -1,0 +1,111 @@
+/** Describes the cluster's health in plain sentences. Screen readers announce each change, so figures are rare. */
+import { formatNumber } from '../../ui/format.js'
+import { type Activity, type Cluster, LAG_MAX, type Member, stateOf } from './cluster.js'
+
+/** Shed load is reported for this long afterward. */
+const RECENT_MS = 30_000
+const LIST = new Intl.ListFormat('en-US')
+const SEVERITY = ['bad', 'warn', 'info', 'good'] as const
+
+export interface Finding {
+  readonly tone: (typeof SEVERITY)[number]
+  /** What is wrong. */
+  readonly summary: string
+  /** The consequence, or what to do. Backticks enclose commands. */
+  readonly advice?: string
+}
+
+/** Everything that is wrong, worst first, or that all is well. Without `activity`, it never claims that all is well. */
+export function findingsOf(cluster: Cluster, activity: Activity | undefined): Finding[] {
+  const findings = [
+    ...availability(cluster),
+    ...replication(cluster),
+    ...formats(cluster),
+    ...(activity === undefined ? [] : reported(cluster, activity)),
+  ]
+  if (activity !== undefined && findings.every(({ tone }) => tone === 'info')) findings.push(allIsWell(cluster))
+  return findings.sort((a, b) => SEVERITY.indexOf(a.tone) - SEVERITY.indexOf(b.tone))
+}
+
+const names = (members: readonly Member[]): string => LIST.format(members.map(({ id }) => id))
+const are = (members: readonly Member[]): string => `${names(members)} ${members.length === 1 ? 'is' : 'are'}`
+const sentence = (text: string): string => `${text.replace(/\.$/, '')}.`
+
+function allIsWell({ leader, members }: Cluster): Finding {
+  const summary = 'All is well.'
+  if (members.length === 1) return { tone: 'good', summary, advice: `${leader} is serving as the only member.` }
+  return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} members are reachable.` }
+}
+
+function* availability({ leader, members, etcd }: Cluster): Iterable<Finding> {
+  const unreachable = members.filter(({ reached }) => reached === false)
+  const unknown = members.filter(({ reached }) => reached === null)
+  const voters = members.filter(({ voter }) => voter)
+  const quorum = Math.floor(voters.length / 2) + 1
+  const live = voters.filter(({ reached }) => reached !== false).length
+  // On etcd, members do not vote: any one of them can lead.
+  const votes = etcd === undefined && voters.length > 1
+  if (leader === null) {
+    const cause =
+      votes && live < quorum
+        ? `This member reaches ${live} of ${voters.length} voters, and a quorum is ${quorum}.`
+        : 'An election normally takes a few seconds.'
+    const effect = 'Leases cannot be granted or renewed.'
+    yield { tone: 'bad', summary: 'There is no leader.', advice: etcd?.problem ? effect : `${effect} ${cause}` }
+  }
+  if (etcd?.problem) yield { tone: 'bad', summary: 'etcd has a problem.', advice: sentence(etcd.problem) }
+  const atRisk = votes && leader !== null && live === quorum
+  if (unreachable.length > 0) {
+    const advice = atRisk ? 'One more failure loses the quorum.' : 'Check the process and the network between members.'
+    yield { tone: 'warn', summary: `${are(unreachable)} unreachable.`, advice }
+  } else if (atRisk) {
+    yield { tone: 'warn', summary: 'One failure loses the quorum.', advice: 'Add a third voter.' }
+  }
+  if (unknown.length > 0) yield { tone: 'warn', summary: `The state of ${names(unknown)} is not known yet.` }
+}
+
+function* replication(cluster: Cluster): Iterable<Finding> {
+  const behind = cluster.members.filter((member) => stateOf(member, cluster) === 'Behind')
+  if (behind.length > 0) {
+    const summary = `${are(behind)} more than ${formatNumber(LAG_MAX)} log entries behind.`
+    yield { tone: 'warn', summary, advice: 'If the lag does not shrink, check the disk and the network.' }
+  }
+  for (const { id } of cluster.members.filter(({ voter }) => !voter)) {
+    const replaces = cluster.members.some((other) => other.voter && other.id === id)
+    const advice = `Once it has caught up, run \`leasehold cluster ${replaces ? 'replace' : 'promote'} ${id}\`.`
+    yield { tone: 'warn', summary: `${id} is a learner, and does not count toward the quorum.`, advice }
+  }
+}
+
+function* formats({ format, members }: Cluster): Iterable<Finding> {
+  const current = members.filter((member) => member.format !== null && member.format <= format)
+  const holders = current.filter(({ holdsFormat }) => holdsFormat)
+  const late = holders.filter((member) => member.format! < format)
+  if (late.length > 0) {
+    const summary = `Data format ${format} is already above the one held by ${names(late)}.`
+    yield { tone: 'warn', summary, advice: 'A rollback is no longer possible. Remove `--hold-format`.' }
+  } else if (holders.length > 0) {
+    const summary = `Data format ${format} is held by ${names(holders)}.`
+    yield { tone: 'info', summary, advice: 'To finish the upgrade, restart without `--hold-format`.' }
+  } else if (current.length > 0 && members.some((member) => (member.format ?? 0) > format)) {
+    const advice = `Features of newer data formats are unavailable until ${are(current)} upgraded.`
+    yield { tone: 'warn', summary: 'An upgrade is incomplete.', advice }
+  }
+}
+
+function* reported(cluster: Cluster, { members, series, stepMs, problems }: Activity): Iterable<Finding> {
+  // A frozen member keeps its connections open, so a follower may still regard it as reachable.
+  const silent = cluster.members.filter(({ id, reached }) => reached === true && !members.includes(id))
+  if (silent.length > 0) {
+    const advice = 'The cause may be a stalled process or an older version. The charts are incomplete.'
+    yield { tone: 'warn', summary: `${are(silent)} connected, but not reporting.`, advice }
+  }
+  if (series.rejected.slice(-Math.ceil(RECENT_MS / stepMs)).some((rate) => rate > 0)) {
+    const advice = `In the last ${RECENT_MS / 1_000} s, requests were rejected because of overload or a capacity limit.`
+    yield { tone: 'warn', summary: 'The cluster is shedding load.', advice }
+  }
+  for (const { severity, detail } of problems) {
+    const [summary = '', ...rest] = sentence(detail).split(/(?<=\.) /)
+    yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' ') }
+  }
+}

@@ -1,0 +1,71 @@
+/** The table of members, with the action that transfers leadership. */
+import { FORWARDED_CHANGE_FORMAT } from '@leasehold/protocol'
+import type { JSX } from 'preact'
+import { request } from '../../api/request.js'
+import { useMay } from '../../app/identity.js'
+import { Action } from '../../ui/action.js'
+import { formatNumber } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Badge } from '../../ui/notice.js'
+import { Table } from '../../ui/table.js'
+import { Text } from '../../ui/text.js'
+import { type Cluster, lagOf, type Member, stateOf } from './cluster.js'
+
+const TONES = { Reachable: 'good', Behind: 'warn', Unreachable: 'bad', Unknown: undefined } as const
+const ROLES = { leader: <Badge tone="info">Leader</Badge>, follower: 'Follower', learner: 'Learner' }
+
+/** `self` is the member that serves the page. */
+export function Members({ cluster, self }: { cluster: Cluster; self: string | undefined }): JSX.Element {
+  const { leader, members, format } = cluster
+  // Before that format, a follower responds with a redirect to another origin, which the page cannot follow.
+  const reachesLeader = format >= FORWARDED_CHANGE_FORMAT || self === leader
+  const mayTransfer = useMay()('cluster:operate') && members.length > 1
+  const canLead = (member: Member): boolean =>
+    leader !== null && reachesLeader && member.role === 'follower' && stateOf(member, cluster) === 'Reachable'
+  const lag = (member: Member): string => {
+    const entries = lagOf(member, cluster)
+    return entries === null ? '–' : formatNumber(entries)
+  }
+  const state = (member: Member): JSX.Element => {
+    const name = stateOf(member, cluster)
+    return <Badge tone={TONES[name]}>{name}</Badge>
+  }
+  const hint = mayTransfer && !reachesLeader ? "; to transfer leadership, open the leader's console" : ''
+  return (
+    <Card title="Members" note={self !== undefined && members.length > 1 && `as seen by ${self}${hint}`}>
+      <Table
+        label="Members"
+        rows={members}
+        rowKey={({ id, directoryId }) => `${id}@${directoryId}`}
+        columns={[
+          { title: 'Member', cell: ({ id }) => <strong class="member-name">{id}</strong> },
+          { title: 'Role', cell: ({ role }) => ROLES[role] },
+          { title: 'State', cell: state },
+          { title: 'Lag (entries)', cell: lag },
+          { title: 'Address', cell: ({ url }) => (url === null ? '–' : <Text>{url}</Text>) },
+          mayTransfer && {
+            title: 'Actions',
+            kind: 'actions',
+            cell: (member) => canLead(member) && <MakeLeader id={member.id} />,
+          },
+        ]}
+      />
+    </Card>
+  )
+}
+
+function MakeLeader({ id }: { id: string }): JSX.Element {
+  const transfer = () =>
+    request('POST', 'cluster/transfer', { body: { to: id }, headers: { 'leasehold-forward': 'true' } })
+  return (
+    <Action
+      label="Make leader"
+      title={`Make ${id} the leader?`}
+      name={id}
+      done={`${id} is now the leader.`}
+      run={transfer}
+    >
+      Writes pause briefly while leadership moves. Holders keep their leases.
+    </Action>
+  )
+}

@@ -1,0 +1,85 @@
+/** The overview's sentences about the cluster's health, and its labels for events. */
+import { type Activity, type Cluster, LAG_MAX, type Member } from '@leasehold/console/views/overview/cluster.js'
+import { describeEvent } from '@leasehold/console/views/overview/events.js'
+import { findingsOf } from '@leasehold/console/views/overview/health.js'
+import t from 'tap'
+
+const APPLIED = 500_000
+const DOWN = { reached: false }
+const ETCD = { problem: null, usedBytes: 1, quotaBytes: 2 }
+const SERIES = { requests: [], rejected: [], throttled: [], failed: [] }
+const IDLE: Activity = {
+  member: 'n1',
+  members: ['n1', 'n2', 'n3', 'n4', 'n5'],
+  stepMs: 5_000,
+  endAt: '2026-01-01T00:00:00Z',
+  series: SERIES,
+  problems: [],
+}
+
+function clusterOf(changes: readonly Partial<Member>[], rest: Partial<Cluster> = {}): Cluster {
+  const shared = { directoryId: 'd', url: null, voter: true, reached: true, format: 4, holdsFormat: false }
+  const members = changes.map(
+    (change, at): Member => ({ id: `n${at + 1}`, role: 'follower', appliedIndex: APPLIED, ...shared, ...change }),
+  )
+  const figures = { term: 1, commitIndex: APPLIED, leases: 0, waiters: 0, version: '1.0.0', format: 4 }
+  return { leader: 'n1', members, backup: null, ...figures, ...rest }
+}
+
+const textOf = (cluster: Cluster, activity = IDLE): string =>
+  findingsOf(cluster, activity)
+    .map(({ tone, summary, advice = '' }) => `${tone}: ${summary} ${advice}`)
+    .join('\n')
+
+const CASES: Record<string, readonly [Cluster, RegExp]> = {
+  'a single server': [clusterOf([{}]), /^good: All is well. n1 is serving as the only member.$/],
+  'two voters': [clusterOf([{}, {}]), /^warn: One failure loses the quorum.*$/],
+  'one of three down': [clusterOf([{}, {}, DOWN]), /^warn: n3 is unreachable. One more failure loses the quorum.$/],
+  'one of five down': [clusterOf([{}, {}, {}, {}, DOWN]), /^warn: n5 is unreachable. Check.*$/],
+  'two of five down': [clusterOf([{}, {}, {}, DOWN, DOWN]), /^warn: n4 and n5 are unreachable. One more.*$/],
+  'no quorum': [
+    clusterOf([{}, DOWN, DOWN], { leader: null }),
+    /^bad: There is no leader.*1 of 3 voters.*\nwarn: n2 and/,
+  ],
+  'an election': [clusterOf([{}, {}, {}], { leader: null }), /^bad: There is no leader.*An election.*$/],
+  'an unknown state': [clusterOf([{}, {}, { reached: null }]), /^warn: The state of n3 is not known yet. $/],
+  'lag at the threshold': [clusterOf([{}, {}, { appliedIndex: APPLIED - LAG_MAX }]), /^good.*all 3 members.*$/],
+  'lag above it': [clusterOf([{}, {}, { appliedIndex: APPLIED - LAG_MAX - 1 }]), /^warn: n3 is more than 100,000.*$/],
+  'the responding member behind': [clusterOf([{ appliedIndex: 1 }, {}, {}], { commitIndex: 1 }), /^warn: n1 is more/],
+  'a learner': [clusterOf([{}, {}, DOWN, { voter: false }]), /One more failure.*\nwarn: n4 is a learner.*promote n4/],
+  'a replacement': [clusterOf([{}, {}, DOWN, { id: 'n3', voter: false }]), /cluster replace n3/],
+  'a held format': [clusterOf([{ holdsFormat: true }]), /^info: Data format 4 is held by n1.*\ngood/],
+  'a format held too late': [clusterOf([{ holdsFormat: true, format: 3 }]), /^warn: .*no longer possible.*$/],
+  'an upgrade': [clusterOf([{ format: 5 }, { format: 5 }, {}]), /^warn: An upgrade is incomplete.*n3 is upgraded.$/],
+  'etcd needs no quorum of members': [clusterOf([{}, {}, DOWN], { etcd: ETCD }), /^warn: n3 is unreachable. Check.*$/],
+  "etcd's problem": [clusterOf([{}], { etcd: { ...ETCD, problem: 'it is full' } }), /^bad: etcd .* it is full.$/],
+}
+
+t.test('each state of the cluster gets its sentences', async (t) => {
+  for (const [name, [cluster, expected]] of Object.entries(CASES)) t.match(textOf(cluster), expected, name)
+})
+
+t.test('the problems that members report are included, worst first', async (t) => {
+  const shed = (rejected: number[]): string => textOf(clusterOf([{}]), { ...IDLE, series: { ...SERIES, rejected } })
+  t.match(shed([1, 0, 0, 0, 0, 0]), /^warn: The cluster is shedding load.*$/)
+  t.match(shed([1, 0, 0, 0, 0, 0, 0]), /^good/, 'after 30 s, it is over')
+  const problems = [{ severity: 'critical', code: 'NEW', detail: 'the disk is full' }] as const
+  t.match(textOf(clusterOf([{}, {}]), { ...IDLE, problems }), /^bad: .*he disk is full.*\nwarn/)
+  t.match(textOf(clusterOf([{}, {}, {}]), { ...IDLE, members: ['n1', 'n2'] }), /^warn: n3 is connected, but.*$/)
+  t.strictSame(findingsOf(clusterOf([{}]), undefined), [], 'until they are known, all is not declared well')
+})
+
+t.test('an event links to its object, unless that has no page', async (t) => {
+  const expected = {
+    expired: ['Lease expired', 'leases'],
+    keyBlocked: ['Key blocked', 'quotas'],
+    keyRevoked: ['API key revoked', null],
+    workerLost: ['Worker lost', 'pools'],
+    poolDeleted: ['Pool deleted', null],
+    somethingNew: ['Something new', null],
+  }
+  for (const [type, words] of Object.entries(expected)) {
+    const { label, section } = describeEvent({ type })
+    t.strictSame([label, section], words)
+  }
+})
