@@ -1,3 +1,5 @@
+/** The console's entry point. */
+
 import { render } from 'preact'
 import { App } from './app/app.js'
 

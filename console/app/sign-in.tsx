@@ -1,3 +1,5 @@
+/** The sign-in page. */
+
 import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { getCredential } from '../api/credential.js'

@@ -1,3 +1,5 @@
+/** The console's icons, as inline SVG. */
+
 import type { JSX } from 'preact'
 
 const PATHS = {

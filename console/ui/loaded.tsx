@@ -1,3 +1,5 @@
+/** The loading and error states of a poll. */
+
 import type { ComponentChildren, JSX } from 'preact'
 import type { Poll } from '../api/use-poll.js'
 import { visible } from './format.js'

@@ -1,3 +1,5 @@
+/** Notices and their tones. */
+
 import type { ComponentChildren, JSX } from 'preact'
 import { Icon } from './icon.js'
 

@@ -1,3 +1,5 @@
+/** A debounced search field. */
+
 import type { JSX } from 'preact'
 import { useEffect, useRef } from 'preact/hooks'
 

@@ -1,3 +1,5 @@
+/** Safe display of untrusted strings. */
+
 import type { JSX } from 'preact'
 import { visible } from './format.js'
 
