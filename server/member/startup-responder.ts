@@ -8,14 +8,15 @@ import type { AddressInfo } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
 import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
-import type { Address } from '../peers/index.js'
+import { type Address, isWildcard, listenOptions } from '../peers/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 
 const RETRY_AFTER_MS = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
 
 export class StartupResponder {
-  readonly #host: string
+  /** A wildcard becomes the one that was bound: `::` is `0.0.0.0` if the kernel has no IPv6. */
+  #host: string
   /** If 0 was requested, this becomes the port that the system chose, so that reopening uses the same one. */
   #port: number
   readonly #tlsPort: TlsClientPort | null
@@ -54,14 +55,16 @@ export class StartupResponder {
     server.unref()
     await new Promise<void>((resolve, reject) => {
       server.once('error', reject)
-      server.listen({ host: this.#host, port: this.#port }, () => {
+      server.listen(listenOptions(this.address), () => {
         server.off('error', reject)
         server.on('error', () => undefined)
         resolve()
       })
     })
     this.#server = server
-    this.#port = (server.address() as AddressInfo).port
+    const bound = server.address() as AddressInfo
+    this.#port = bound.port
+    if (isWildcard(this.address)) this.#host = bound.address
   }
 
   /** Sets the reason that later responses give. */

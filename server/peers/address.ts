@@ -30,6 +30,14 @@ export function isLoopback({ host }: Address): boolean {
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))
 }
 
+/**
+ * The options of `Server.listen`. `[::]` accepts both IPv6 and IPv4. It is passed as no host, for which Node falls back
+ * to IPv4 if the kernel has no IPv6.
+ */
+export function listenOptions({ host, port }: Address): { readonly host?: string; readonly port: number } {
+  return isIPv6(host) && isWildcard({ host, port }) ? { port } : { host, port }
+}
+
 /** Whether the address means "every interface". One can listen on it, but other machines cannot dial it. */
 export function isWildcard({ host }: Address): boolean {
   return host === '0.0.0.0' || /^[0:]+$/.test(host)

@@ -6,7 +6,7 @@
 import type { Server, Socket } from 'node:net'
 import { memberOf } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { Address } from './address.js'
+import { type Address, listenOptions } from './address.js'
 import { encodeHandshake, type Handshake, type Hello, isTransient, REFUSED, type RefusedCode } from './handshake.js'
 import { readHandshake } from './handshake-reader.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
@@ -62,9 +62,8 @@ export class PeerListener {
   open(): Promise<void> {
     this.#opened ??= new Promise((resolve, reject) => {
       if (this.#closed !== null) throw new Error('cannot reopen a closed peer listener')
-      const { host, port } = this.#listen
       this.#server.once('error', reject)
-      this.#server.listen({ host, port }, () => {
+      this.#server.listen(listenOptions(this.#listen), () => {
         this.#server.off('error', reject)
         // An accept error, such as running out of descriptors, does not stop the listener.
         this.#server.on('error', (error) => this.warnings.warn('peer port', 'listen', { reason: error.message }))

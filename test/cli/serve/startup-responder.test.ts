@@ -3,6 +3,7 @@ import { request } from 'node:http'
 import { connect } from 'node:net'
 import t, { type Test } from 'tap'
 import { StartupResponder } from '#server/member/startup-responder.js'
+import { listenOptions } from '#server/peers/index.js'
 
 async function open(t: Test): Promise<StartupResponder> {
   const responder = new StartupResponder({ host: '127.0.0.1', port: 0 })
@@ -25,6 +26,15 @@ t.test('a starting member is live but not ready, and reports why', async (t) => 
     t.equal(ready.headers.get('retry-after'), '1')
     t.match(await ready.json(), { status: 503, code: 'NO_QUORUM', detail: why, executed: false, retryable: true })
   }
+})
+
+t.test('[::] also accepts IPv4, and needs no IPv6 in the kernel', async (t) => {
+  for (const host of ['::', '0:0::0']) t.strictSame(listenOptions({ host, port: 1 }), { port: 1 })
+  for (const host of ['0.0.0.0', '::1']) t.strictSame(listenOptions({ host, port: 1 }), { host, port: 1 })
+  const responder = new StartupResponder({ host: '::', port: 0 })
+  await responder.open()
+  t.teardown(() => responder.close())
+  t.equal((await fetch(`http://127.0.0.1:${responder.address.port}/healthz`)).status, 200)
 })
 
 t.test('an EventSource client gets a retry hint', async (t) => {
