@@ -5,8 +5,9 @@
 import { Agent, get } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
+import { ERRORS, OK } from '@leasehold/protocol'
 import { BENCH } from '../limits.js'
-import { RawLeases } from '../raw/leases.js'
+import { fill } from '../load/fill.js'
 import { openSessions } from '../raw/session.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -15,6 +16,7 @@ import type { ServerProcess } from '../system/server.js'
 const TABS = 100
 const LEASES = 100_000
 const QUOTAS = 50
+const KEYS = 100
 const WORKERS = 100
 const TTL_MS = 3_600_000
 const POLL_MS = 2_000
@@ -26,32 +28,43 @@ const CORE_PERCENT_MAX = 10
 type Poll = readonly [resource: string, intervalMs?: number]
 
 /** Keep in step with the `usePoll` calls in console/. */
-const viewsOf = (lease: string): Readonly<Record<string, readonly Poll[]>> => ({
-  overview: [['cluster'], ['cluster/activity']],
+const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => ({
+  overview: [['cluster'], ['cluster/activity'], ['history?order=newest&limit=16', 5_000]],
   leases: [['leases?limit=50']],
-  'one lease': [[`leases/${lease}`], [`leases/${lease}/waiters?limit=50`], [`leases/${lease}/history?order=newest`]],
-  quotas: [['quotas?limit=100']],
-  'one quota': [['quotas/q0'], ['quotas/q0/top']],
-  pools: [['pools?limit=50']],
-  'one pool': [['pools/p'], ['pools/p/blast-radius?zone=zone-0', 30_000]],
+  'one lease': [
+    ['leases/job-0'],
+    ['leases/job-0/waiters?limit=8'],
+    [`leases/job-0/history?after=${cursor}&limit=1000`],
+  ],
+  quotas: [['quotas?limit=50']],
+  'one quota': [['quotas/q0'], ['quotas/q0/top?limit=10'], ['quotas/q0/blocks?limit=20', 6_000]],
+  pools: [['pools?limit=25']],
+  // The blast radius is read again only if the selection or the pool changes.
+  'one pool': [['pools/p'], ['pools/p/workers'], ['pools/p/blast-radius?zone=zone-0', 60_000]],
 })
 const EVERY_VIEW: readonly Poll[] = [['access/whoami', 30_000]]
 
-/** Returns the name of one lease. */
+/** Returns the cursor of the newest event. */
 async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<string> {
   const sessions = await openSessions(url, BENCH.connections, 'bench-console')
   const client = createClient({ endpoints: [url], name: 'bench-console' })
   try {
-    const leases = new RawLeases(sessions, Math.ceil(LEASES / shrink), 'bench/console/', 24)
-    await leases.acquireAll(512, () => TTL_MS)
+    await fill(Math.ceil(LEASES / shrink), 256, function acquire(at, done) {
+      sessions[at % sessions.length]!.acquire(`job-${at}`, `holder-${at}`, TTL_MS, (code) => {
+        if (code === ERRORS.OVERLOADED.wire) setTimeout(acquire, 50, at, done)
+        else done(code === OK)
+      })
+    })
     const quota = { bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: true }
     await Promise.all(Array.from({ length: QUOTAS }, (_, i) => client.setQuota(`q${i}`, quota)))
-    await Promise.all(Array.from({ length: 100 }, (_, i) => send(url, 'POST', 'quotas/q0/take', { key: `key-${i}` })))
+    for (let i = 0; i < KEYS; i++) await send(url, 'POST', 'quotas/q0/take', { key: `key-${i}` })
     await client.setPool('p', { settleMs: 0 })
     const join = (i: number) => send(url, 'PUT', `pools/p/workers/w${i}`, { zone: `zone-${i % 3}`, ttlMs: TTL_MS })
-    await Promise.all(Array.from({ length: WORKERS }, (_, i) => join(i)))
-    while (!(await fetch(`${url}/v1/pools/p/blast-radius?workers=w${WORKERS - 1}&zone=zone-0`)).ok) await sleep(100)
-    return leases.name(0)
+    for (let i = 0; i < WORKERS; i++) await join(i)
+    const isMapComplete = async () => (await fetch(`${url}/v1/pools/p/blast-radius?workers=w${WORKERS - 1}`)).ok
+    for (let tries = 0; tries < 100 && !(await isMapComplete()); tries++) await sleep(100)
+    const newest = await fetch(`${url}/v1/history?order=newest&limit=1`)
+    return ((await newest.json()) as { events: { cursor: string }[] }).events[0]!.cursor
   } finally {
     for (const session of sessions) session.close()
     await client.close()
@@ -111,10 +124,12 @@ export const consoleTabs: Scenario = {
       { name: 'idle, console not open: share of a core', value: idle[0]!, unit: '%' },
       { name: 'idle, with --no-console: share of a core', value: idle[1]!, unit: '%' },
     ]
+    bench.progress('creating leases, quotas and workers')
     const views = viewsOf(encodeURIComponent(await populate(bench, server)))
     const tabs = Array.from({ length: TABS }, () => new Agent({ keepAlive: true }))
     try {
       for (const [view, polls] of Object.entries(views)) {
+        bench.progress(view)
         const run = (ms: number) => replay(server.url, tabs, [...polls, ...EVERY_VIEW], ms)
         await run(durationMs / 2)
         const value = await corePercent(server, () => run(durationMs))
