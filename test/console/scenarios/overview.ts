@@ -1,0 +1,96 @@
+/** The overview on Raft, on etcd and on a single server, and for roles with fewer permissions. */
+import type { Locator, Page } from 'playwright-core'
+import type { Test } from 'tap'
+import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import { TestCluster } from '../../cli/support/cluster.js'
+import { type ConsoleFixture, confirmAction, MEMBERS } from '../fixture.js'
+
+const HOSTILE = `<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום`.padEnd(249, 'W')
+
+const stat = (page: Page, label: string): Locator =>
+  page.locator('.stat', { has: page.getByText(label, { exact: true }) }).locator('.value')
+const card = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
+
+export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const page = await fixture.open('')
+  await card(page, 'Health').getByText('all 3 members are reachable').waitFor()
+  t.equal(await stat(page, 'Engine').innerText(), 'Raft')
+  for (const name of MEMBERS)
+    t.match(await page.getByRole('row', { name: fixture.cluster.url(name) }).innerText(), /Reachable/, name)
+
+  const bandwidths = [{ tokens: 1, perMs: 3_600_000 }]
+  await fixture.api('PUT', 'quotas/overview-api', { perKey: true, bandwidths })
+  for (let takes = 0; takes < 20; takes++) await fixture.http('POST', 'quotas/overview-api/take', { key: 'acme' })
+  await fixture.api('PUT', `quotas/overview-api/blocks/${encodeURIComponent(HOSTILE)}`, { durationMs: 600_000 })
+  await fixture.api('PUT', 'leases/overview%2Fjob', { holder: 'host-1', ttlMs: 600_000 })
+  await fixture.api('PUT', 'cluster/backup/last', {
+    clusterId: (await fixture.cluster.body('n1')).clusterId,
+    takenAtMs: Date.now(),
+  })
+  await stat(page, 'Last backup').getByText('ago').waitFor()
+  t.not(await stat(page, 'Leases').innerText(), '0')
+  await page.getByRole('img', { name: /Over quota: now [^ ]+ peak (?!0\/s|no data)/ }).waitFor()
+  const events = card(page, 'Recent events')
+  const link = events.getByRole('link', { name: 'overview/job' })
+  t.equal(
+    await link.getAttribute('href'),
+    '#/leases?name=overview%2Fjob',
+    'a new event appears, and links to its lease',
+  )
+  t.match(await events.innerText(), HOSTILE.replace('\u202e', '\\u202e'), 'a hostile key stays text')
+  await fixture.audit(t, page)
+
+  // At least one of two transfers to other members finds that n1, which serves the page, must forward it.
+  for (const to of (await fixture.cluster.settled(...MEMBERS)) === 'n2' ? ['n3', 'n2'] : ['n2', 'n3']) {
+    await confirmAction(page, 'Make leader', to)
+    await stat(page, 'Leader').getByText(to).waitFor()
+    t.equal((await fixture.cluster.body(to)).leader, to, `${to} leads`)
+  }
+}
+
+export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const reader = await fixture.open('#/overview', { role: 'read-only' })
+  await card(reader, 'Members').waitFor()
+  t.equal(await reader.getByRole('main').getByRole('button').count(), 0, 'a read-only role has no action')
+  await reader.close()
+
+  const { key } = await fixture.createKey([{ prefix: 'overview/team/', verbs: ['lease:read', 'history:read'] }])
+  for (const name of ['team%2Fjob', 'secret'])
+    await fixture.api('PUT', `leases/overview%2F${name}`, { holder: 'host-1', ttlMs: 600_000 })
+  const page = await fixture.open('#/overview', { credential: key })
+  await card(page, 'Recent events').getByRole('link', { name: 'overview/team/job' }).waitFor()
+  t.notMatch(await page.getByRole('main').innerText(), /secret|do not allow/)
+  const link = card(page, 'Your permissions').getByRole('link')
+  t.equal(await link.getAttribute('href'), '#/leases?prefix=overview%2Fteam%2F', 'it links to what the role may read')
+  await fixture.audit(t, page)
+}
+
+export async function singleServerWithoutAuthentication(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const single = new TestCluster(t)
+  await single.plan('solo')
+  single.startAlone('solo')
+  await single.settled('solo')
+  const page = await fixture.open('', { url: single.url('solo') })
+  await page.getByText('solo is serving as the only member').waitFor()
+  await page.getByText('No recent events').waitFor()
+  t.ok(await page.getByText('Authentication is disabled', { exact: true }).isVisible())
+  t.equal(await page.getByRole('button', { name: /Sign out|Make leader/ }).count(), 0)
+}
+
+export async function onEtcd(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const skip = etcdMissing()
+  await t.test('an outage of etcd is named', { skip, timeout: 300_000 }, async (t) => {
+    const etcd = await EtcdCluster.start({ nodes: 1 })
+    t.teardown(() => etcd.close())
+    const members = new TestCluster(t)
+    await members.plan('e1')
+    members.startAlone('e1', '--etcd', etcd.endpoints.join(), '--peer-listen', members.peerAddress('e1'))
+    await members.settled('e1')
+    const page = await fixture.open('', { url: members.url('e1') })
+    await page.getByText('All is well').waitFor()
+    t.equal(await stat(page, 'Engine').innerText(), 'etcd')
+    await etcd.nodes[0]!.kill()
+    await card(page, 'Health').getByText('etcd has a problem').waitFor()
+    t.notMatch(await card(page, 'Health').innerText(), /All is well/)
+  })
+}
