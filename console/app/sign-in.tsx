@@ -14,7 +14,7 @@ interface Props {
 /** Asks for an API key or JWT. The field has no name, so no form submission could put it in a URL. */
 export function SignIn({ rejection, onSubmit }: Props): JSX.Element {
   const input = useRef<HTMLInputElement>(null)
-  const [problem, setProblem] = useState(getCredential() === null ? null : rejection.message)
+  const [problem, setProblem] = useState(getCredential() === null ? null : `Not signed in: ${rejection.message}.`)
   useEffect(() => {
     document.title = 'Sign in · Leasehold'
     input.current?.focus()

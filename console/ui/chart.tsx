@@ -29,6 +29,8 @@ interface Props {
 }
 
 const DASHES = { area: [], line: [], dashed: [6, 4], dotted: [2, 3] }
+const TIME_STEPS_MS = [1, 2, 5, 10, 30, 60, 180, 360].map((minutes) => minutes * 60_000)
+const CLOCK = new Intl.DateTimeFormat('en-US', { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' })
 const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
 
 export function Chart({ label, times, series, unit = '', spanMs = 0, height = 180 }: Props): JSX.Element {
@@ -85,19 +87,27 @@ function plotOptions(
   const axis = { stroke: color('muted'), font: `12px ${css.fontFamily}`, ticks: { show: false } }
   return {
     ms: 1,
-    padding: [8, 24, 0, 0],
+    padding: [8, 16, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
     hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)] },
     scales: {
       x: { range: (_, min, max) => [Math.min(min, max - Math.max(spanMs, 1_000)), max] },
-      y: { range: (_, min, max) => [Math.min(0, min), Math.max(1, max * 1.1)] },
+      y: { range: (_, min, max) => [Math.min(0, min), Math.max(1, uPlot.rangeNum(0, max || 1, 0.1, true)[1] ?? 1)] },
     },
     axes: [
-      { ...axis, size: 26, space: 90, grid: { show: false }, values: (_, ticks) => ticks.map(formatTime) },
+      {
+        ...axis,
+        size: 26,
+        space: 50,
+        incrs: TIME_STEPS_MS,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map(CLOCK.format),
+      },
       {
         ...axis,
         size: 44,
+        space: 22,
         grid: { stroke: color('border'), width: 1 },
         values: (_, ticks) => ticks.map(COMPACT.format),
       },

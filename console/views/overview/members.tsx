@@ -14,8 +14,15 @@ import { type Cluster, lagOf, type Member, stateOf } from './cluster.js'
 const TONES = { Reachable: 'good', Behind: 'warn', Unreachable: 'bad', Unknown: undefined } as const
 const ROLES = { leader: <Badge tone="info">Leader</Badge>, follower: 'Follower', learner: 'Learner' }
 
-/** `self` is the member that serves the page. */
-export function Members({ cluster, self }: { cluster: Cluster; self: string | undefined }): JSX.Element {
+interface Props {
+  readonly cluster: Cluster
+  /** The member that serves the page. */
+  readonly self: string | undefined
+  /** False while `cluster` cannot be updated. */
+  readonly isCurrent: boolean
+}
+
+export function Members({ cluster, self, isCurrent }: Props): JSX.Element {
   const { leader, members, format } = cluster
   // Before that format, a follower responds with a redirect to another origin, which the page cannot follow.
   const reachesLeader = format >= FORWARDED_CHANGE_FORMAT || self === leader
@@ -28,7 +35,7 @@ export function Members({ cluster, self }: { cluster: Cluster; self: string | un
   }
   const state = (member: Member): JSX.Element => {
     const name = stateOf(member, cluster)
-    return <Badge tone={TONES[name]}>{name}</Badge>
+    return isCurrent ? <Badge tone={TONES[name]}>{name}</Badge> : <Badge>Was {name.toLowerCase()}</Badge>
   }
   const hint = mayTransfer && !reachesLeader ? "; to transfer leadership, open the leader's console" : ''
   return (

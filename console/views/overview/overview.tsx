@@ -36,7 +36,7 @@ function Status(): JSX.Element {
           <Findings findings={findingsOf(cluster, activity.data).filter(({ tone }) => isCurrent || tone !== 'good')} />
           <Figures cluster={cluster} />
           <Loaded poll={activity}>{(data) => <Rates activity={data} />}</Loaded>
-          <Members cluster={cluster} self={activity.data?.member} />
+          <Members cluster={cluster} self={activity.data?.member} isCurrent={status.error === undefined} />
         </>
       )}
     </Loaded>
@@ -81,12 +81,12 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
         {formatNumber(waiters)}
       </Stat>
       {takenAtMs === null ? (
-        <Stat label="Last backup" note={backup ? `in ${formatAge(backup.ageMs)}` : 'not recorded yet'}>
+        <Stat label="Last backup" note={backup ? `in the last ${formatAge(backup.ageMs)}` : 'not recorded yet'}>
           {backup ? 'None' : 'Unknown'}
         </Stat>
       ) : (
         <Stat label="Last backup" note={formatTime(takenAtMs)}>
-          {formatAge(backup!.ageMs)} ago
+          {formatAge(backup!.ageMs)} <span class="muted">ago</span>
         </Stat>
       )}
     </Stats>
@@ -94,7 +94,7 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
 }
 
 /** The largest unit only, so that it fits. */
-const formatAge = (ms: number): string => formatDuration(ms).split(' ', 2).join(' ')
+const formatAge = (ms: number): string => formatDuration(ms).replace(/\.\d/, '').split(' ', 2).join(' ')
 
 function Rates({ activity: { members, stepMs, endAt, series } }: { activity: Activity }): JSX.Element {
   const { requests, rejected, throttled, failed } = series

@@ -106,7 +106,8 @@ export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {
   const expectStale = async (cause: string): Promise<void> => {
     await banner(page).waitFor()
     await allIsWell(page).waitFor({ state: 'detached' })
-    t.equal(await page.getByRole('table', { name: 'Members' }).getByRole('row').count(), 4, `${cause}: the data stays`)
+    await page.getByText('Was reachable').first().waitFor()
+    t.equal(await page.getByText('Was reachable').count(), 3, `${cause}: the data stays, marked as old`)
   }
   const expectLive = async (): Promise<void> => {
     await allIsWell(page).waitFor()
@@ -126,7 +127,6 @@ export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {
 
   await cluster.kill('n1')
   await expectStale('killed')
-  await fixture.audit(t, page)
   cluster.start('n1')
   await expectLive()
 
@@ -137,6 +137,7 @@ export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {
   await page.getByText('reaches 1 of 3 voters').waitFor()
   const newcomer = await fixture.open('#/overview')
   t.match(await newcomer.getByText('reaches 1 of 3 voters').innerText(), /no leader/, 'sign-in needs no quorum')
+  await fixture.audit(t, newcomer)
   await newcomer.close()
   for (const name of ['n2', 'n3']) cluster.start(name)
   await expectLive()
