@@ -66,7 +66,12 @@ export const dev = command({
     },
     demo: { type: 'boolean', help: 'run a sample workload of leases, quotas and a pool, to watch in the console' },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
-    'log-level': { ...logLevelFlag, help: 'log level of the members' },
+    'log-level': {
+      type: 'string',
+      choices: logLevelFlag.choices,
+      value: logLevelFlag.value,
+      help: 'log level of the members (default: info, or warn with --demo)',
+    },
   },
   validate: (settings) => [
     ...(lastPort(settings) > PORT_MAX
@@ -95,7 +100,9 @@ export const dev = command({
       )
     }
     if (settings.prepare) return
-    const options = { members, port, data, secrets, logLevel: settings['log-level'] }
+    // At the info level, members would log the demo's throttled requests.
+    const logLevel = settings['log-level'] ?? (settings.demo ? 'warn' : logLevelFlag.default)
+    const options = { members, port, data, secrets, logLevel }
     const etcd = settings.etcd ? planEtcd(options) : null
     if (etcd !== null) prepareEtcd(etcd)
     return new DevCluster(planMembers(options, etcd), secrets, io).run(etcd?.nodes ?? [], settings.demo === true)

@@ -13,7 +13,7 @@ const QUOTAS: Readonly<Record<string, QuotaInput>> = {
   [UPSTREAM]: perSecond(100, 500),
   'payments/checkout': { ...perSecond(80, 400), parent: UPSTREAM, weight: 4, guaranteedPercent: 50 },
   'payments/refunds': { ...perSecond(20, 100), parent: UPSTREAM, weight: 2, guaranteedPercent: 10 },
-  'payments/reconciliation': { ...perSecond(25, 125), parent: UPSTREAM },
+  'payments/reconciliation': { ...perSecond(25, 500), parent: UPSTREAM, initial: 100 },
   'email/outbound': { bandwidths: [{ tokens: 600, perMs: 60_000, burst: 200 }], shadow: true },
 }
 
@@ -24,21 +24,21 @@ interface Caller {
   readonly plan?: string
   /** The average of the tokens that it requests per second. */
   readonly rate: number
+  /** Default: 1, which keeps the demo cheap. A throttled caller needs smaller takes to empty its bucket. */
+  readonly takesPerS?: number
 }
 
 const CALLERS: readonly Caller[] = [
-  { quota: API, key: 'price-crawler', rate: 32 },
+  { quota: API, key: 'price-crawler', rate: 45, takesPerS: 3 },
   { quota: API, key: 'storefront', plan: 'enterprise', rate: 60 },
   { quota: API, key: 'mobile-app', plan: 'pro', rate: 22 },
   { quota: API, key: 'warehouse-sync', rate: 5 },
   { quota: API, key: 'status-page', rate: 2 },
   { quota: 'payments/checkout', rate: 45 },
   { quota: 'payments/refunds', rate: 6 },
-  { quota: 'payments/reconciliation', rate: 40 },
+  { quota: 'payments/reconciliation', rate: 40, takesPerS: 3 },
   { quota: 'email/outbound', rate: 7 },
 ]
-/** Each caller takes a second's tokens in one request, which keeps the demo cheap. */
-const INTERVAL_MS = 1_000
 const WAVE_MS = 45_000
 
 /** Rates are in real time, so a faster demo does not change them. */
@@ -46,12 +46,12 @@ export async function runQuotas(demo: DemoContext): Promise<unknown> {
   const { client, signal } = demo
   for (const [name, spec] of Object.entries(QUOTAS)) await demo.retry(() => client.setQuota(name, spec, { signal }))
   return Promise.all(
-    CALLERS.map(async ({ quota, key, plan, rate }, at) => {
+    CALLERS.map(async ({ quota, key, plan, rate, takesPerS = 1 }, at) => {
       if (plan !== undefined) await demo.retry(() => client.setKeyPlan(quota, key!, plan, { signal }))
       await demo.repeat(async () => {
         const wave = Math.sin((2 * Math.PI * performance.now()) / demo.scaled(WAVE_MS) + at)
-        await client.admit(quota, key, Math.round(rate * (1 + 0.3 * wave)), { signal })
-        await sleep(INTERVAL_MS * between(0.8, 1.2), undefined, { signal })
+        await client.admit(quota, key, Math.round((rate / takesPerS) * (1 + 0.3 * wave)), { signal })
+        await sleep(between(800, 1_200) / takesPerS, undefined, { signal })
       })
     }),
   )
