@@ -252,6 +252,11 @@ export class Machine {
     return this.#state.quotas.pausedMs(quota)
   }
 
+  /** This member's estimate of the tokens spent per second from a shared quota. It is not replicated state. */
+  spentPerS(quota: string): number {
+    return this.#state.quotas.spentPerS(quota)
+  }
+
   /** The time until the key's block ends, or 0 if it has none. */
   blockedMs(quota: string, key: string): number {
     return this.#state.quotas.suspensions.remainingMs(quota, key)

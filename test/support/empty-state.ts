@@ -26,6 +26,7 @@ export class EmptyState implements AppliedState {
   keyPlan: AppliedState['keyPlan'] = () => null
   hasSuspensions = false
   pausedMs: AppliedState['pausedMs'] = () => 0
+  spentPerS: AppliedState['spentPerS'] = () => 0
   blockedMs: AppliedState['blockedMs'] = () => 0
   listBlocks: AppliedState['listBlocks'] = () => ({ blocks: [], next: null })
   flowsOf: AppliedState['flowsOf'] = () => []

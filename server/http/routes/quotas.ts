@@ -1,4 +1,4 @@
-/** Quota routes: set, delete, get, list, and top keys. See also quota-take.ts, quota-keys.ts and quota-controls.ts. */
+/** Quota routes: set, delete, get, list, usage, top keys. See also quota-take.ts, quota-keys.ts and quota-controls.ts. */
 
 import { checkName, checkQuotaSpec, OP, type QuotaView } from '@leasehold/protocol'
 import { listQuotas } from '../../intake/index.js'
@@ -9,7 +9,16 @@ import { sendProblem } from '../observability/request-span.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
-import { Quota, QuotaBody, QuotaDeleted, QuotaSetResponse, TOP_DEFAULT, Top, TopQuery } from '../schemas/quota.js'
+import {
+  Quota,
+  QuotaBody,
+  QuotaDeleted,
+  QuotaSetResponse,
+  TOP_DEFAULT,
+  Top,
+  TopQuery,
+  Usage,
+} from '../schemas/quota.js'
 import { listRoute } from './list.js'
 
 export const QUOTA_WRITE_ERRORS = [
@@ -118,7 +127,30 @@ function readRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const query = { name: checkName(request.params.name, 'name'), limit: request.query.limit ?? TOP_DEFAULT }
       const top = await readState(context, request, () => context.intake.quotas.top(query))
-      return sendOk(request, reply, top)
+      const { state } = context.replica
+      const keys = top.keys.map((row) => {
+        const [plan, blockedMs] = [state.keyPlan(query.name, row.key), state.blockedMs(query.name, row.key)]
+        return { ...row, ...(plan !== null && { plan }), ...(blockedMs > 0 && { blockedMs }) }
+      })
+      return sendOk(request, reply, { ...top, keys })
+    },
+  )
+  app.get(
+    '/v1/quotas/:name/usage',
+    {
+      config: { op: OP.quotaGet },
+      schema: {
+        summary: 'Get the rate at which the tokens of a shared quota are spent',
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: Usage }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const quota = await readState(context, request, () => context.replica.state.quota(name))
+      if (quota === null) return sendProblem(request, reply, 'QUOTA_NOT_FOUND', `there is no quota ${name}`)
+      return sendOk(request, reply, { spentPerS: context.replica.state.spentPerS(name) })
     },
   )
 }

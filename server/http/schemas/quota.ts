@@ -151,6 +151,10 @@ export const Blocks = Type.Object({
   next: Next,
 })
 
+export const Usage = Type.Object({
+  spentPerS: Rate('Tokens spent per second in the last 10 s, also by descendants; 0 for a per-key quota'),
+})
+
 export const TOP_DEFAULT = 20
 export const TopQuery = Exact({
   limit: Type.Optional(IntegerField(1, LIMITS.pageMax, TOP_DEFAULT, 'Maximum number of keys')),
@@ -161,6 +165,8 @@ export const Top = Type.Object({
       key: KeyName,
       ratePerS: Rate('Tokens requested per second recently, whether admitted or not'),
       errorPerS: Rate('The most by which ratePerS may be overestimated'),
+      plan: Type.Optional(Type.String({ description: 'The plan assigned to the key' })),
+      blockedMs: Type.Optional(BlockedMs),
     }),
   ),
   totalPerS: Rate('Tokens requested per second by all keys together'),

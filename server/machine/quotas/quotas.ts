@@ -22,6 +22,7 @@ import {
   quotaCodec,
   refillQuota,
 } from './quota.js'
+import { SpendRate } from './spend-rate.js'
 import { Suspensions, WHOLE_QUOTA } from './suspensions.js'
 
 export class Quotas {
@@ -36,6 +37,7 @@ export class Quotas {
   readonly #names = new OrderedNames()
   readonly #allotmentTimers = new TimerWheel<Allotment>((tab) => tab.serial)
   readonly #deletedTimers = new TimerWheel<Quota>((quota) => quota.version)
+  readonly #spendRates = new WeakMap<Quota, SpendRate>()
   /** The time by which every bucket is full if no more tokens are taken. */
   #fullMs = 0
 
@@ -82,6 +84,12 @@ export class Quotas {
     const view = { name, version, made, spec, available, outstanding }
     const pausedMs = this.pausedMs(name)
     return pausedMs === 0 ? view : { ...view, pausedMs }
+  }
+
+  /** Tokens recently spent per second from the quota and its descendants. 0 for a missing quota. */
+  spentPerS(name: string): number {
+    const quota = this.get(name)
+    return (quota && this.#spendRates.get(quota))?.perS(this.#meta.row.timeMs) ?? 0
   }
 
   /** The time until neither the quota nor an ancestor is paused. 0 for a missing quota. */
@@ -263,6 +271,8 @@ export class Quotas {
   #settle(tab: Allotment, settled: number, refund: number): void {
     for (const one of this.refill(this.table.get(tab.quota)!)) {
       one.outstanding -= settled
+      if (!this.#spendRates.has(one)) this.#spendRates.set(one, new SpendRate())
+      this.#spendRates.get(one)!.add(settled - refund, this.#meta.row.timeMs)
       for (const bucket of one.buckets)
         bucket.micro = Math.min(bucket.micro + refund * MICRO, capMicro(bucket, one.outstanding))
       this.markDirty(one)

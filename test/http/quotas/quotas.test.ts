@@ -102,7 +102,7 @@ t.test("a rejected change returns the replica's error code and detail", async (t
   t.match(await api('DELETE', URL), { status: 404, body: { code: 'QUOTA_NOT_FOUND' } })
   replica.respond = grantEverything
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'no leader'))
-  for (const path of [URL, '/v1/quotas', `${URL}/top`])
+  for (const path of [URL, '/v1/quotas', `${URL}/top`, `${URL}/usage`])
     t.match(await api('GET', path), { status: 503, body: { code: 'NO_QUORUM', retryAfterMs: Number } }, path)
 })
 
@@ -304,6 +304,7 @@ t.test('the OpenAPI document describes all quota routes', async (t) => {
     '/v1/quotas/{name}': 'delete,get,put',
     '/v1/quotas': 'get',
     '/v1/quotas/{name}/top': 'get',
+    '/v1/quotas/{name}/usage': 'get',
     '/v1/quotas/{name}/take': 'post',
     '/v1/quotas/take': 'post',
     '/v1/quotas/{name}/keys/{key}': 'delete,get,put',

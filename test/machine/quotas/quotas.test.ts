@@ -378,3 +378,28 @@ t.test('expired allotments are swept gradually, and count as ended before that',
   t.match(f.draw('n3', { q: 5 }), [{ granted: 5, drawn: 5 }])
   t.equal(f.outstanding('q'), 5)
 })
+
+t.test('the spend rate includes descendants, excludes returned tokens, and falls to zero', async (t) => {
+  const f = new QuotaFixture()
+  f.do(set('root', PLAIN))
+  f.do(set('q', { ...PLAIN, parent: 'root' }))
+  const ratesAfter = (ms: number) => {
+    f.nowMs += ms
+    f.do(set('clock', PLAIN))
+    return ['q', 'root', 'missing'].map((name) => f.machine.spentPerS(name))
+  }
+  const spend = (spent: number, returned: number) => {
+    f.draw('n1', { q: spent + returned })
+    const before = f.allotment('n1', 'q')!
+    f.draw('n1', {}, [
+      { quota: 'q', tab: before.tab, spent: before.spent + spent, returned: before.returned + returned },
+    ])
+  }
+  t.same(ratesAfter(0), [0, 0, 0])
+  spend(30, 50)
+  spend(10, 0)
+  t.same(ratesAfter(0), [4, 4, 0])
+  t.same(ratesAfter(15_000), [2, 2, 0], 'half of the previous window still counts')
+  spend(10, 0)
+  t.same(ratesAfter(20_000), [0, 0, 0])
+})
