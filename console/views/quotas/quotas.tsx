@@ -1,7 +1,77 @@
+/** The quotas view: a searchable tree of quotas, or the page of the one that the URL names. */
 import type { JSX } from 'preact'
-import type { ViewProps } from '../../app/route.js'
-import { Page } from '../../ui/layout.js'
+import { query } from '../../api/request.js'
+import { usePoll } from '../../api/use-poll.js'
+import { setParams, type ViewProps } from '../../app/route.js'
+import { Card, Empty, Page } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
+import { Search } from '../../ui/search.js'
+import { Pager, Table } from '../../ui/table.js'
+import { QuotaDetail } from './detail.js'
+import { formatLimit, type QuotaPage, type TreeRow, toTree } from './model.js'
+import { QuotaBadges, QuotaLevel, QuotaLink } from './parts.js'
 
-export function Quotas(_: ViewProps): JSX.Element {
-  return <Page title="Quotas">{null}</Page>
+const PAGE_SIZE = 50
+
+export function Quotas({ params }: ViewProps): JSX.Element {
+  return params.name ? <QuotaDetail name={params.name} params={params} /> : <QuotaList params={params} />
+}
+
+function QuotaList({ params: { prefix, after } }: ViewProps): JSX.Element {
+  const poll = usePoll<QuotaPage>(`quotas${query({ prefix, after, limit: PAGE_SIZE })}`)
+  const search = (
+    <Search label="Search by prefix" value={prefix} onChange={(prefix) => setParams({ prefix, after: null })} />
+  )
+  return (
+    <Page title="Quotas" actions={search}>
+      <Card title="Rate limits" note="Open a per-key quota to see which keys are being limited">
+        <Loaded poll={poll}>
+          {({ quotas, next }) => (
+            <>
+              {quotas.length === 0 ? (
+                <NoQuotas isFiltered={Boolean(prefix || after)} />
+              ) : (
+                <Table
+                  label="Quotas"
+                  rows={toTree(quotas)}
+                  rowKey={({ quota }) => quota.name}
+                  columns={[
+                    { title: 'Name', cell: (row) => <TreeName {...row} /> },
+                    { title: 'Limit', cell: ({ quota }) => formatLimit(quota.bandwidths) },
+                    { title: 'Available', cell: ({ quota }) => <QuotaLevel quota={quota} /> },
+                    { title: 'State', cell: ({ quota }) => <QuotaBadges quota={quota} /> },
+                  ]}
+                />
+              )}
+              <Pager after={after} next={next} />
+            </>
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  )
+}
+
+/** Indentation shows the parent if it is on this page. Otherwise, and for screen readers, it is named. */
+function TreeName({ quota: { name, parent }, depth }: TreeRow): JSX.Element {
+  return (
+    <div class={depth > 0 ? 'quota-child' : undefined} style={{ marginLeft: `${Math.max(0, depth - 1) * 20}px` }}>
+      <QuotaLink name={name} />
+      {parent !== null && depth > 0 && <span class="visually-hidden">, child of {parent}</span>}
+      {parent !== null && depth === 0 && (
+        <div class="muted">
+          child of <QuotaLink name={parent} />
+        </div>
+      )}
+    </div>
+  )
+}
+
+function NoQuotas({ isFiltered }: { isFiltered: boolean }): JSX.Element {
+  if (isFiltered) return <Empty title="No quota matches">Try a shorter prefix. Names are case-sensitive.</Empty>
+  return (
+    <Empty title="No quotas yet" command="leasehold quota set api --rate 100/s --per-key">
+      A quota is a rate limit that many processes share. Create one:
+    </Empty>
+  )
 }

@@ -1,0 +1,67 @@
+/** The actions on a quota and its keys. Each renders nothing unless the caller's roles allow it. */
+import type { JSX } from 'preact'
+import { path, request } from '../../api/request.js'
+import { useMay } from '../../app/identity.js'
+import { Action, type ActionProps } from '../../ui/action.js'
+import { fitsInPath, type Quota } from './model.js'
+
+const DURATIONS_MS = [300_000, 60_000, 3_600_000, 86_400_000, 604_800_000]
+
+/** Only a PUT, which starts a pause or block, has a duration. */
+const send =
+  (method: 'PUT' | 'POST' | 'DELETE', resource: string): ActionProps['run'] =>
+  ({ durationMs, idempotencyKey }) =>
+    request(method, resource, {
+      headers: { 'idempotency-key': idempotencyKey },
+      ...(method === 'PUT' && { body: { durationMs } }),
+    })
+
+export function useMayControl(name: string): boolean {
+  const may = useMay()
+  return may('quota:control', name) || may('quota:set', name)
+}
+
+export function PauseAction({ quota: { name, parent, pausedMs } }: { quota: Quota }): JSX.Element | null {
+  const resource = path`quotas/${name}/pause`
+  if (!useMayControl(name)) return null
+  if (pausedMs === undefined)
+    return (
+      <Action label="Pause" name={name} done="Paused the quota." durationsMs={DURATIONS_MS} run={send('PUT', resource)}>
+        Every take from this quota and its descendants is rejected until the pause ends.
+      </Action>
+    )
+  const caveat = parent === null ? '' : ' It stays paused while an ancestor is paused.'
+  return (
+    <Action label="Resume" name={name} done={`Ended the quota's pause.${caveat}`} run={send('DELETE', resource)}>
+      Takes are admitted again, and a full burst may follow.{caveat}
+    </Action>
+  )
+}
+
+interface KeyProps {
+  readonly name: string
+  readonly quotaKey: string
+}
+
+export function BlockAction({ name, quotaKey: key, isBlocked }: KeyProps & { isBlocked: boolean }): JSX.Element | null {
+  const resource = path`quotas/${name}/blocks/${key}`
+  if (!useMayControl(name) || !fitsInPath(key)) return null
+  return isBlocked ? (
+    <Action label="Unblock" name={key} done="Unblocked the key." run={send('DELETE', resource)}>
+      Takes for this key are admitted again, within its limit.
+    </Action>
+  ) : (
+    <Action label="Block" name={key} done="Blocked the key." durationsMs={DURATIONS_MS} run={send('PUT', resource)}>
+      Every take for this key is rejected until the block ends. Other keys are not affected.
+    </Action>
+  )
+}
+
+export function ResetAction({ name, quotaKey: key }: KeyProps): JSX.Element | null {
+  if (!useMay()('quota:set', name) || !fitsInPath(key)) return null
+  return (
+    <Action label="Reset" name={key} done="Reset the key." run={send('POST', path`quotas/${name}/keys/${key}/reset`)}>
+      The key's bucket is refilled, so it can spend a full burst at once. A block stays in effect.
+    </Action>
+  )
+}

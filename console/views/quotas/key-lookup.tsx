@@ -1,0 +1,103 @@
+/** Looks up one key of a per-key quota: its remaining tokens, plan and block. A lookup takes no tokens. */
+import type { JSX } from 'preact'
+import { ApiError, path, request } from '../../api/request.js'
+import { usePoll } from '../../api/use-poll.js'
+import { setParams } from '../../app/route.js'
+import { formatDuration, formatNumber, visible } from '../../ui/format.js'
+import { Card, Empty } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
+import { Badge } from '../../ui/notice.js'
+import { Search } from '../../ui/search.js'
+import { Text } from '../../ui/text.js'
+import { BlockAction, ResetAction } from './actions.js'
+import { bandwidthsOf, fitsInPath, formatLimit, type Quota } from './model.js'
+import { Level, QuotaLink } from './parts.js'
+
+interface KeyState {
+  readonly remaining: number
+  readonly limit: number
+  readonly resetMs: number
+  readonly plan: string | null
+  readonly blockedMs?: number
+  readonly pausedMs?: number
+}
+
+export function KeyLookup({ quota, quotaKey }: { quota: Quota; quotaKey: string | undefined }): JSX.Element {
+  return (
+    <Card title="Look up a key">
+      <div class="quota-lookup">
+        <Search label="Key" placeholder="Customer or address" value={quotaKey} onChange={(key) => setParams({ key })} />
+        {!quotaKey && (
+          <Empty title="Is a customer being limited?">Type their key, or select one of the top keys.</Empty>
+        )}
+        {quotaKey && (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
+      </div>
+    </Card>
+  )
+}
+
+interface Props {
+  readonly quota: Quota
+  readonly quotaKey: string
+}
+
+function Key({ quota, quotaKey }: Props): JSX.Element {
+  const { name } = quota
+  const poll = usePoll<KeyState>(path`quotas/${name}/keys/${quotaKey}`)
+  const redirect = quota.keys.find(([key]) => key === quotaKey)?.[1]
+  return (
+    <Loaded poll={poll}>
+      {({ remaining, limit, resetMs, plan, blockedMs, pausedMs }) => (
+        <>
+          <dl>
+            <dt>Remaining</dt>
+            <dd>
+              {blockedMs !== undefined && <Badge tone="bad">Blocked for {formatDuration(blockedMs)}</Badge>}
+              {pausedMs !== undefined && <Badge tone="bad">Paused</Badge>}
+              {(blockedMs ?? pausedMs) === undefined && (
+                <>
+                  <Level tokens={remaining} burst={limit} />
+                  {resetMs > 0 && <span class="muted">full in {formatDuration(resetMs)}</span>}
+                </>
+              )}
+            </dd>
+            <dt>{redirect === undefined ? 'Plan' : 'Takes from'}</dt>
+            {redirect === undefined ? (
+              <dd>
+                {plan === null ? 'None assigned' : <Text>{plan}</Text>}
+                <span class="muted">{formatLimit(bandwidthsOf(quota, plan))}</span>
+              </dd>
+            ) : (
+              <dd>
+                <QuotaLink name={redirect} />
+              </dd>
+            )}
+          </dl>
+          <div class="actions">
+            {redirect === undefined && <ResetAction name={name} quotaKey={quotaKey} />}
+            <BlockAction name={name} quotaKey={quotaKey} isBlocked={blockedMs !== undefined} />
+          </div>
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+/** A key that cannot be in a path is read with a peek, which has the key in its body. */
+function DotKey({ quota: { name }, quotaKey: key }: Props): JSX.Element {
+  const load = async (signal: AbortSignal): Promise<string> => {
+    try {
+      const body = { key, peek: true }
+      const { remaining, limit } = await request<KeyState>('POST', path`quotas/${name}/take`, { body, signal })
+      return `${formatNumber(remaining)} of ${formatNumber(limit)} tokens remain.`
+    } catch (error) {
+      if (error instanceof ApiError && error.code === 'QUOTA_EXCEEDED') return `Denied: ${visible(error.message)}.`
+      throw error
+    }
+  }
+  return (
+    <Loaded poll={usePoll(`peek ${key}`, { load })}>
+      {(sentence) => <p>{sentence} A URL cannot contain this key, so reset or block it with the client library.</p>}
+    </Loaded>
+  )
+}

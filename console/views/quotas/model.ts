@@ -1,0 +1,92 @@
+/** Quotas as the HTTP API returns them, and what the view derives from them: limits, states and the hierarchy. */
+import type { Bandwidth } from '@leasehold/protocol'
+import { formatDuration, formatNumber } from '../../ui/format.js'
+
+export interface Quota {
+  readonly name: string
+  readonly bandwidths: readonly Bandwidth[]
+  readonly parent: string | null
+  readonly weight: number
+  readonly guaranteedPercent: number
+  readonly borrow: boolean
+  readonly perKey: boolean
+  readonly shadow: boolean
+  readonly keys: readonly (readonly [key: string, quota: string])[]
+  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly Bandwidth[] }>>
+  readonly available: number
+  readonly outstanding: number
+  readonly pausedMs?: number
+}
+
+export interface QuotaPage {
+  readonly quotas: readonly Quota[]
+  readonly next: string | null
+}
+
+export interface TopKey {
+  readonly key: string
+  readonly ratePerS: number
+  readonly errorPerS: number
+  readonly plan?: string
+  readonly blockedMs?: number
+}
+
+export interface Top {
+  readonly keys: readonly TopKey[]
+  readonly totalPerS: number
+}
+
+const PERIODS: Readonly<Record<number, string>> = { 1000: 's', 60000: 'min', 3600000: 'h', 86400000: 'day' }
+
+/** `100/s`, `5/10 s` or `100/s, 2,000/h`. */
+export const formatLimit = (bandwidths: readonly Bandwidth[]): string =>
+  bandwidths.map(({ tokens, perMs }) => `${formatNumber(tokens)}/${PERIODS[perMs] ?? formatDuration(perMs)}`).join(', ')
+
+export const formatRate = (perS: number): string => `${formatNumber(perS < 0.001 ? 0 : perS)}/s`
+
+/** The rate that can be sustained: that of the slowest bandwidth. */
+export const sustainedPerS = (bandwidths: readonly Bandwidth[]): number =>
+  Math.min(...bandwidths.map(({ tokens, perMs }) => (tokens * 1_000) / perMs))
+
+/** The most tokens that can be available at once. */
+export const burstOf = (bandwidths: readonly Bandwidth[]): number => Math.min(...bandwidths.map(({ burst }) => burst))
+
+/** The bandwidths of a plan, or the quota's own if it has no such plan. */
+export const bandwidthsOf = ({ plans = {}, bandwidths }: Quota, plan: string | null = null): readonly Bandwidth[] =>
+  plan !== null && Object.hasOwn(plans, plan) ? plans[plan]!.bandwidths : bandwidths
+
+/** Whether a key certainly requests more than its assigned plan, or else the quota's own limit, sustains. */
+export const isOverLimit = (quota: Quota, { ratePerS, errorPerS, plan }: TopKey): boolean =>
+  ratePerS - errorPerS > sustainedPerS(bandwidthsOf(quota, plan))
+
+/** A saturated bucket keeps refilling, so it is rarely seen at exactly zero. */
+const EXHAUSTED_FRACTION = 0.05
+
+/** Prefetched tokens can still be spent, so they count as left. */
+export const isExhausted = ({ perKey, available, outstanding, bandwidths }: Quota): boolean =>
+  !perKey && available + outstanding < burstOf(bandwidths) * EXHAUSTED_FRACTION
+
+/** URL parsers remove these path segments, even if they are percent-encoded. */
+export const fitsInPath = (key: string): boolean => key !== '.' && key !== '..'
+
+export interface TreeRow {
+  readonly quota: Quota
+  /** The number of its ancestors that are listed above it. */
+  readonly depth: number
+}
+
+/** Orders quotas depth first. One whose parent is not among them is a root. */
+export function toTree(quotas: readonly Quota[]): TreeRow[] {
+  const children = new Map<string | null, Quota[]>([[null, []]])
+  for (const { name } of quotas) children.set(name, [])
+  for (const quota of quotas) (children.get(quota.parent) ?? children.get(null)!).push(quota)
+  const below = (parent: string | null, depth: number): TreeRow[] =>
+    children.get(parent)!.flatMap((quota) => [{ quota, depth }, ...below(quota.name, depth + 1)])
+  return below(null, 0)
+}
+
+export function commonPrefix([first = '', ...others]: readonly string[]): string {
+  let length = first.length
+  for (const name of others) while (!name.startsWith(first.slice(0, length))) length--
+  return first.slice(0, length)
+}

@@ -1,0 +1,40 @@
+/** How a quota's name, state and level appear, in the list and on its page. */
+import type { JSX } from 'preact'
+import { href } from '../../app/route.js'
+import { formatNumber } from '../../ui/format.js'
+import { Meter } from '../../ui/layout.js'
+import { Badge } from '../../ui/notice.js'
+import { Text } from '../../ui/text.js'
+import { burstOf, isExhausted, type Quota } from './model.js'
+
+export function QuotaLink({ name }: { name: string }): JSX.Element {
+  return (
+    <a href={href('quotas', { name })}>
+      <Text>{name}</Text>
+    </a>
+  )
+}
+
+export function QuotaBadges({ quota }: { quota: Quota }): JSX.Element | null {
+  const badges = [
+    quota.pausedMs !== undefined && <Badge tone="bad">Paused</Badge>,
+    isExhausted(quota) && <Badge tone="warn">Exhausted</Badge>,
+    quota.perKey && <Badge tone="info">Per-key</Badge>,
+    quota.shadow && <Badge>Shadow</Badge>,
+  ]
+  return badges.some(Boolean) ? <span class="quota-badges">{badges}</span> : null
+}
+
+export function Level({ tokens, burst }: { tokens: number; burst: number }): JSX.Element {
+  return (
+    <Meter fraction={tokens / burst} tone={tokens / burst < 0.2 ? 'warn' : 'good'}>
+      {formatNumber(tokens)} <span class="muted">of {formatNumber(burst)}</span>
+    </Meter>
+  )
+}
+
+export function QuotaLevel({ quota }: { quota: Quota }): JSX.Element {
+  const burst = burstOf(quota.bandwidths)
+  if (quota.perKey) return <span class="muted">Up to {formatNumber(burst)} per key</span>
+  return <Level tokens={quota.available} burst={burst} />
+}

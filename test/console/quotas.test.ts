@@ -1,0 +1,40 @@
+/** What the quotas view derives from the API's responses. */
+import * as model from '@leasehold/console/views/quotas/model.js'
+import { QUOTA_DEFAULTS } from '@leasehold/protocol'
+import t from 'tap'
+
+const per = (tokens: number, perMs: number) => ({ tokens, perMs, burst: tokens })
+const quota = (name: string, more: Partial<model.Quota> = {}): model.Quota => ({
+  ...QUOTA_DEFAULTS,
+  name,
+  bandwidths: [per(100, 1_000)],
+  available: 0,
+  outstanding: 0,
+  ...more,
+})
+
+t.test('the tree lists each quota once, below its parent if that is on the page', async (t) => {
+  const quotas = [quota('a', { parent: 'c' }), quota('b', { parent: 'x' }), quota('c', { parent: 'd' }), quota('d')]
+  t.strictSame(
+    model.toTree(quotas).map(({ quota, depth }) => `${quota.name}${depth}`),
+    ['b0', 'd0', 'c1', 'a2'],
+  )
+  t.strictSame([[], ['a/x'], ['a/x', 'a/y'], ['a', 'b']].map(model.commonPrefix), ['', 'a/x', 'a/', ''])
+})
+
+t.test('a key is over its limit if even its lowest possible rate exceeds the slowest bandwidth', async (t) => {
+  const bandwidths = [per(100, 1_000), per(600, 60_000), per(500, 10_000)]
+  const api = quota('api', { bandwidths, plans: { pro: { bandwidths: [per(50, 1_000)] } } })
+  const over = (ratePerS: number, more = {}) => model.isOverLimit(api, { key: 'k', ratePerS, errorPerS: 0, ...more })
+  t.equal(model.formatLimit(bandwidths), '100/s, 600/min, 500/10 s')
+  t.strictSame([over(10), over(11), over(11, { errorPerS: 2 })], [false, true, false])
+  t.strictSame([over(11, { plan: 'pro' }), over(11, { plan: 'constructor' })], [false, true])
+})
+
+t.test('a quota is not exhausted while its tokens are only prefetched', async (t) => {
+  const states = [{}, { available: 4 }, { available: 5 }, { outstanding: 50 }, { perKey: true }]
+  t.strictSame(
+    states.map((state) => model.isExhausted(quota('q', state))),
+    [true, true, false, false, false],
+  )
+})

@@ -1,0 +1,52 @@
+/** Opens each view on the demo workload. With `SCREENSHOTS=DIRECTORY`, also saves the pictures for the manual there. */
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { runDemo } from '@leasehold/server/cli'
+import type { Page } from 'playwright-core'
+import type { Test } from 'tap'
+import { painted } from '../browser.js'
+import { type ConsoleFixture, MEMBERS } from '../fixture.js'
+
+const DIRECTORY = process.env.SCREENSHOTS
+/** Long enough to fill the charts and the timeline. It ends while the demo's failing worker is down. */
+const WARM_UP_MS = 70_000
+/** The fragment of each view, and text that it shows only once the demo runs. */
+const VIEWS = {
+  overview: ['#/overview', 'n3'],
+  leases: ['#/leases?name=billing%2Fleader', 'scheduler-b'],
+  quotas: ['#/quotas?name=api%2Frequests&key=price-crawler', 'storefront'],
+  pools: ['#/pools?name=render', 'render-b2'],
+} as const
+
+export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const stop = new AbortController()
+  const client = { endpoints: MEMBERS.map((name) => fixture.cluster.url(name)), credential: fixture.adminKey }
+  const running = runDemo({ client, signal: stop.signal, speed: DIRECTORY === undefined ? 10 : 1 })
+  const warm = sleep(DIRECTORY === undefined ? 0 : WARM_UP_MS)
+  try {
+    const pages = new Map<string, Page>()
+    for (const [view, [hash, text]] of Object.entries(VIEWS)) {
+      const page = await fixture.open(hash)
+      await page.locator('main').getByText(text).filter({ visible: true }).first().waitFor()
+      t.pass(`the ${view} view shows ${text}`)
+      if (DIRECTORY === undefined) await page.close()
+      else pages.set(view, page)
+    }
+    await warm
+    for (const [view, page] of pages) await save(page, DIRECTORY!, view)
+  } finally {
+    stop.abort()
+    await running
+  }
+}
+
+async function save(page: Page, directory: string, view: string): Promise<void> {
+  mkdirSync(directory, { recursive: true })
+  for (const colorScheme of ['light', 'dark'] as const) {
+    await page.emulateMedia({ colorScheme })
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor()
+    await painted(page)
+    await page.screenshot({ path: join(directory, `console-${view}-${colorScheme}.png`) })
+  }
+}
