@@ -53,13 +53,14 @@ const BACKWARD_SCAN_EVENTS = 4_096
 
 /**
  * Reads one page of history. `next` is the cursor of the following page; a short or even empty page may have one.
+ * `head` is the cursor of the newest event before the read began: a reader that has reached the end polls from there.
  * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED or NO_QUORUM.
  */
 export async function readHistoryPage(
   intake: Intake,
   auth: AuthContext,
   query: PageQuery,
-): Promise<{ events: readonly ChainedEvent[]; next: string | null }> {
+): Promise<{ events: readonly ChainedEvent[]; next: string | null; head: string }> {
   const { replica } = intake
   const { clusterId } = replica.status
   if (query.name === null) auth.authorizeAny(['history:read'], query.prefix ?? '')
@@ -79,7 +80,8 @@ export async function readHistoryPage(
       ? await readBackward(replica, query, cursorSeq)
       : await readForward(replica, query, cursorSeq)
     const events = page.events.filter((event) => auth.mayReadEvent(event))
-    return { events, next: page.next === null ? null : encodeCursor(clusterId, page.next) }
+    const next = page.next === null ? null : encodeCursor(clusterId, page.next)
+    return { events, next, head: encodeCursor(clusterId, last) }
   } finally {
     intake.historyReads--
   }

@@ -83,8 +83,8 @@ async function sendPage(
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
   const read = () => readHistoryPage(context.intake, request.span.auth, query)
-  const { events, next } = await readState(context, request, read, { barrier: false })
-  return sendOk(request, reply, { events: events.map((event) => eventBody(event, clusterId)), next })
+  const { events, next, head } = await readState(context, request, read, { barrier: false })
+  return sendOk(request, reply, { events: events.map((event) => eventBody(event, clusterId)), next, head })
 }
 
 /** The JSON form of an event. */

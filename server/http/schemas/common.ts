@@ -177,7 +177,11 @@ const Event = Type.Object({
   previousHash: Type.String({ description: 'Hash of the previous event' }),
   hash: Type.String({ description: "Hex SHA-256 over previousHash and the event's canonical bytes" }),
 })
-export const Events = Type.Object({ events: Type.Array(Event), next: Next })
+export const Events = Type.Object({
+  events: Type.Array(Event),
+  next: Next,
+  head: Type.Optional(Type.String({ description: 'After the last page, pass as `after` to poll for newer events' })),
+})
 
 export const EventStream = Type.String({ description: 'Server-sent events: id is the cursor, data the event as JSON' })
 export const Backup = Type.String({ description: 'A backup, for `leasehold restore`', format: 'binary' })
