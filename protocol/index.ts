@@ -11,6 +11,7 @@ export { scanJson } from './codec/scan-json.js'
 export * from './commands.js'
 export * from './core.js'
 export * from './formats.js'
+export * from './history/bodies.js'
 export * from './history/canonical.js'
 export type {
   AccessEvent,
@@ -21,7 +22,8 @@ export type {
   PoolEvent,
   QuotaEvent,
 } from './history/events.js'
-export { AUDIT_TYPES, isOfPool, revisionOfEvent } from './history/events.js'
+export { AUDIT_TYPES, isOfLease, isOfPool, revisionOfEvent } from './history/events.js'
+export * from './history/verify-chain.js'
 export * from './log/records.js'
 export * from './peers.js'
 export * from './pool/bodies.js'

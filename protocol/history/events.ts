@@ -33,6 +33,9 @@ export type AccessEvent = (typeof ACCESS_EVENTS)[number]
 
 const LEASE_EVENTS = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred'] as const
 
+/** Whether this is a lease event. A quota, pool, principal or role may have the same name as a lease. */
+export const isOfLease = ({ type }: Pick<AuditEvent, 'type'>): boolean => LEASE_EVENTS.some((known) => known === type)
+
 const QUOTA_EVENTS = ['quotaSet', 'quotaDeleted', 'quotaPaused', 'quotaResumed', 'keyBlocked', 'keyUnblocked'] as const
 export type QuotaEvent = (typeof QUOTA_EVENTS)[number]
 

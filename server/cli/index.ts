@@ -1,11 +1,10 @@
 /** The parts of the CLI that tests, benchmarks and embedders may use. */
 export { LevelDisk } from '../leveldb/index.js'
 export { startServer } from '../member/index.js'
-export { ChainVerifier } from './api/verify-chain.js'
+export { chainHash } from './api/chain-hash.js'
 export { type DemoOptions, runDemo } from './commands/dev/demo/demo.js'
 export { commands } from './commands/index.js'
 export { command, placeholder, UsageError } from './framework/command.js'
 export { dispatch } from './framework/dispatch.js'
 export { commandHelp, overview } from './framework/help.js'
 export { resolveSettings } from './framework/settings.js'
-export { chainedEvent, type EventBody } from './io/events.js'

@@ -2,8 +2,8 @@
  * Checks the history of a kill test. A request with an unknown outcome may or may not have taken effect. An
  * acknowledged one must have taken effect, and must never be undone.
  */
-import { type ChainedEvent, LIMITS } from '@leasehold/protocol'
-import { ChainVerifier } from '@leasehold/server/cli'
+import { type ChainedEvent, ChainVerifier, LIMITS } from '@leasehold/protocol'
+import { chainHash } from '@leasehold/server/cli'
 import { EXCLUSIVE, type SlotTerms, slotViolation } from '../linearizability/slot-rule.js'
 import type { KillHistory, RecordedRead, RecordedRequest } from './history.js'
 
@@ -90,7 +90,7 @@ function deadlineAt(grant: Grant, ms: number): number {
 }
 
 function checkHashChain(events: readonly ChainedEvent[]): string[] {
-  const verifier = new ChainVerifier()
+  const verifier = new ChainVerifier(chainHash)
   for (const event of events) {
     if (!verifier.add({ ...event, at: new Date(event.wallMs).toISOString() })) break
   }

@@ -1,6 +1,15 @@
 /** A real replica on an in-memory disk: acknowledged writes survive a crash, and failed ones are never acknowledged. */
-import { type ClientCommand, ERRORS, fencingToken, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
-import { ChainVerifier } from '@leasehold/server/cli'
+import {
+  ChainVerifier,
+  type ClientCommand,
+  ERRORS,
+  fencingToken,
+  OFFERED,
+  OK,
+  QUEUED,
+  type Reply,
+} from '@leasehold/protocol'
+import { chainHash } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
@@ -13,7 +22,7 @@ async function submit(fixture: ReplicaFixture, command: ClientCommand): Promise<
 }
 
 async function verifyChain(fixture: ReplicaFixture): Promise<string | null> {
-  const check = new ChainVerifier()
+  const check = new ChainVerifier(chainHash)
   for (const event of await history(fixture)) check.add({ ...event, at: new Date(event.wallMs).toISOString() })
   return check.broken === null ? null : `event ${check.broken.seq}: ${check.broken.why}`
 }

@@ -1,12 +1,12 @@
 /** `leasehold history`: lists the history page by page, or verifies its hash chain. */
 
-import type { Rule } from '@leasehold/protocol'
+import { ChainVerifier, type EventBody, type HistoryBody, type Rule } from '@leasehold/protocol'
+import { chainHash } from '../api/chain-hash.js'
 import type { HttpClient } from '../api/http-client.js'
-import { ChainVerifier } from '../api/verify-chain.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
 import { parseTime } from '../framework/value-parsers.js'
-import { cellsWithPrincipal, type EventBody, eventCells, type HistoryBody } from '../io/events.js'
+import { cellsWithPrincipal, eventCells } from '../io/events.js'
 import { Columns, formatDuration, jsonLine } from '../io/output.js'
 import { leasePath } from './lease.js'
 
@@ -125,7 +125,7 @@ async function requireFullAccess(http: HttpClient): Promise<void> {
 async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> {
   await requireFullAccess(http)
   const startMs = performance.now()
-  const verifier = new ChainVerifier()
+  const verifier = new ChainVerifier(chainHash)
   for await (const body of fetchPages(http, '/v1/history', { limit: PAGE_SIZE })) {
     for (const event of body.events) if (!verifier.add(event)) break
     if (verifier.broken !== null) break

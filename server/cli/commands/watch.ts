@@ -1,12 +1,13 @@
 /** `leasehold watch`: prints the stream of changes, and resumes from the last cursor if the stream breaks. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { EventBody } from '@leasehold/protocol'
 import { HTTP_LIMITS } from '../../http/limits.js'
 import type { HttpClient } from '../api/http-client.js'
 import { problemError } from '../api/problem.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT } from '../framework/command.js'
-import { type EventBody, eventLine } from '../io/events.js'
+import { eventLine } from '../io/events.js'
 
 /** A stream that is idle for this long is dead: its member is frozen, or a proxy dropped it silently. */
 const IDLE_MS = HTTP_LIMITS.heartbeatMs + 5_000

@@ -1,42 +1,6 @@
-/** History events as the HTTP API returns them: conversion to the hashed form, and text formatting. */
-import { type AuditType, auditSeq, type ChainedEvent, clusterMs, fencingToken, term, wallMs } from '@leasehold/protocol'
+/** Formats history events as text. */
+import type { AuditType, EventBody } from '@leasehold/protocol'
 import { keyText, printable } from './output.js'
-
-/** An element of `events` in a history page, and the data of a watch message. */
-export interface EventBody extends Omit<ChainedEvent, 'seq' | 'token' | 'wallMs' | 'clusterMs' | 'term'> {
-  readonly seq: number
-  readonly token: number
-  /** `wallMs` in ISO 8601. */
-  readonly at: string
-  readonly clusterMs: number
-  readonly term: number
-}
-
-export interface HistoryBody {
-  readonly events: readonly EventBody[]
-  readonly next: string | null
-}
-
-export function chainedEvent(body: EventBody): ChainedEvent {
-  return {
-    seq: auditSeq(body.seq),
-    type: body.type,
-    name: body.name,
-    holder: body.holder,
-    token: fencingToken(body.token),
-    reason: body.reason,
-    cause: body.cause,
-    principal: body.principal,
-    wallMs: wallMs(Date.parse(body.at)),
-    clusterMs: clusterMs(body.clusterMs),
-    member: body.member,
-    term: term(body.term),
-    renewals: body.renewals,
-    vacant: body.vacant,
-    previousHash: body.previousHash,
-    hash: body.hash,
-  }
-}
 
 /** Event types whose `token` is a version, shown as `v3`. */
 const VERSIONED: ReadonlySet<AuditType> = new Set([

@@ -1,7 +1,7 @@
 /** The hash chain verifier detects altered, missing, reordered and inserted events. */
 import { createHash } from 'node:crypto'
-import { eventBytes } from '@leasehold/protocol'
-import { ChainVerifier, chainedEvent, type EventBody } from '@leasehold/server/cli'
+import { ChainVerifier, chainedEvent, type EventBody, eventBytes } from '@leasehold/protocol'
+import { chainHash } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
@@ -36,7 +36,7 @@ function chain(count: number): EventBody[] {
 }
 
 function check(events: readonly EventBody[]): ChainVerifier {
-  const verifier = new ChainVerifier()
+  const verifier = new ChainVerifier(chainHash)
   for (const event of events) verifier.add(event)
   return verifier
 }
@@ -97,4 +97,5 @@ t.test('missing, swapped and forged events are detected', async (t) => {
     },
   )
   t.match(check([{ ...events[0]!, at: 'yesterday' }]).broken, { seq: 1 })
+  t.match(check([{ ...events[4]!, previousHash: null as never }]).broken, { seq: 5, why: /cannot be recomputed/ })
 })

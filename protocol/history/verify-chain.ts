@@ -2,9 +2,11 @@
  * Verifies the history's hash chain by recomputing every hash from the events as the API returns them: hash =
  * SHA-256(previous hash, canonical bytes of the event).
  */
-import { createHash } from 'node:crypto'
-import { eventBytes } from '@leasehold/protocol'
-import { chainedEvent, type EventBody } from '../io/events.js'
+import { chainedEvent, type EventBody } from './bodies.js'
+import { eventBytes } from './canonical.js'
+
+/** SHA-256 of the previous hash's bytes followed by `event`. Both hashes are in lower-case hex. */
+export type ChainHash = (previousHash: string, event: Uint8Array) => string
 
 /** The `previousHash` of a cluster's first event. */
 const GENESIS = '0'.repeat(64)
@@ -17,6 +19,11 @@ export class ChainVerifier {
   /** If older events were trimmed, the `previousHash` of the oldest remaining one. It cannot be verified. */
   anchor: string | null = null
   broken: { readonly seq: number; readonly why: string } | null = null
+  readonly #chainHash: ChainHash
+
+  constructor(chainHash: ChainHash) {
+    this.#chainHash = chainHash
+  }
 
   /** Checks the next event in order. Returns false once the chain is broken. */
   add(event: EventBody): boolean {
@@ -42,19 +49,16 @@ export class ChainVerifier {
       return 'its previousHash does not match the preceding event'
     if (this.events === 0 && event.seq === 1 && event.previousHash !== GENESIS)
       return 'the first event has a nonzero previousHash'
-    const recomputed = chainHash(event)
-    return recomputed === event.hash ? null : `its hash is ${event.hash}, recomputed ${recomputed}`
+    return findHashProblem(event, this.#chainHash)
   }
 }
 
-function chainHash(event: EventBody): string {
+/** Checks that an event matches its own hash, which says nothing about its place in the chain. Null if it does. */
+export function findHashProblem(event: EventBody, chainHash: ChainHash): string | null {
   try {
-    const previous = Buffer.from(event.previousHash, 'hex')
-    return createHash('sha256')
-      .update(previous)
-      .update(eventBytes(chainedEvent(event)))
-      .digest('hex')
+    const recomputed = chainHash(event.previousHash, eventBytes(chainedEvent(event)))
+    return recomputed === event.hash ? null : `its hash is ${event.hash}, recomputed ${recomputed}`
   } catch (error) {
-    return `impossible (${(error as Error).message})`
+    return `its hash cannot be recomputed: ${(error as Error).message}`
   }
 }

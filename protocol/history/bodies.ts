@@ -1,0 +1,41 @@
+/** History events as the HTTP API returns them, and their conversion to the form that is hashed. */
+import { auditSeq, clusterMs, fencingToken, term, wallMs } from '../brands.js'
+import type { ChainedEvent } from './events.js'
+
+/** An element of `events` in a history page, and the data of a watch message. */
+export interface EventBody extends Omit<ChainedEvent, 'seq' | 'token' | 'wallMs' | 'clusterMs' | 'term'> {
+  readonly seq: number
+  readonly token: number
+  /** `wallMs` in ISO 8601. */
+  readonly at: string
+  readonly clusterMs: number
+  readonly term: number
+}
+
+export interface HistoryBody {
+  readonly events: readonly EventBody[]
+  readonly next: string | null
+  /** The cursor of the member's newest event of any name. Older members omit it. */
+  readonly head?: string
+}
+
+export function chainedEvent(body: EventBody): ChainedEvent {
+  return {
+    seq: auditSeq(body.seq),
+    type: body.type,
+    name: body.name,
+    holder: body.holder,
+    token: fencingToken(body.token),
+    reason: body.reason,
+    cause: body.cause,
+    principal: body.principal,
+    wallMs: wallMs(Date.parse(body.at)),
+    clusterMs: clusterMs(body.clusterMs),
+    member: body.member,
+    term: term(body.term),
+    renewals: body.renewals,
+    vacant: body.vacant,
+    previousHash: body.previousHash,
+    hash: body.hash,
+  }
+}
