@@ -1,5 +1,6 @@
 /** Calls the public HTTP API of the member that served the page. */
 import { getCredential } from './credential.js'
+import { observeServerDate } from './server-clock.js'
 
 /** A frozen member still accepts connections, so every request needs a timeout. */
 const TIMEOUT_MS = { read: 5_000, write: 15_000 }
@@ -71,6 +72,7 @@ export async function request<T>(method: string, resource: string, options: Requ
       signal: controller.signal,
     })
     status = response.status
+    observeServerDate(response.headers.get('date'))
     result = await response.json()
     if (response.ok) return result as T
   } catch {

@@ -1,0 +1,78 @@
+/** The loaded events of a lease as a table, newest first. */
+import type { AuditCause, AuditType } from '@leasehold/protocol'
+import type { JSX } from 'preact'
+import { setParams, type ViewProps } from '../../app/route.js'
+import { formatNumber } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Badge } from '../../ui/notice.js'
+import { Table } from '../../ui/table.js'
+import { Text } from '../../ui/text.js'
+import type { Feed } from './history-feed.js'
+import { preciseTime } from './timeline.js'
+
+const PAGE_SIZE = 20
+const CLASSES: Partial<Record<AuditType, string>> = {
+  granted: 'info',
+  released: 'good',
+  transferred: 'span-transferred',
+  expired: 'warn',
+  revoked: 'bad',
+}
+const CAUSES: Partial<Record<AuditCause, string>> = {
+  acquire: 'Acquired without waiting',
+  claim: 'Claimed its offer',
+  release: 'By its holder',
+  transfer: 'Transfer to a chosen waiter',
+  revoke: 'By an operator',
+  queue: 'Next in the queue',
+  ttl: 'Not renewed in time',
+  unclaimed: 'Offer not claimed in time',
+  'gave-up': 'Request canceled',
+}
+
+/** A page is identified by its newest event, so that it stays in place while new events arrive. */
+export function Events({ feed: { events, altered }, params }: { feed: Feed } & ViewProps): JSX.Element {
+  const end = events.findLastIndex(({ seq }) => seq <= Number(params.event)) + 1 || events.length
+  const start = Math.max(0, end - PAGE_SIZE)
+  const go = (to: number): void => setParams({ event: to < events.length ? events[to - 1]!.seq : null })
+  return (
+    <Card title="Events" note="newest first">
+      <Table
+        label="Events"
+        rows={events.slice(start, end).reverse()}
+        rowKey={({ seq }) => seq}
+        columns={[
+          { title: 'Time', cell: ({ at }) => preciseTime(Date.parse(at)) },
+          {
+            title: 'Event',
+            cell: ({ type, seq }) => (
+              <>
+                <span class={`badge ${CLASSES[type] ?? ''}`}>{type}</span>{' '}
+                {altered.includes(seq) && <Badge tone="bad">wrong hash</Badge>}
+              </>
+            ),
+          },
+          { title: 'Holder', cell: ({ holder }) => <Text>{holder}</Text> },
+          { title: 'Token', kind: 'number', cell: ({ token }) => token },
+          { title: 'Cause', cell: ({ cause }) => CAUSES[cause] ?? cause },
+          { title: 'Principal', cell: ({ principal }) => <Text>{principal}</Text> },
+          { title: 'Sequence', kind: 'number', cell: ({ seq }) => seq },
+        ]}
+      />
+      {events.length > PAGE_SIZE && (
+        <div class="pager lease-pager">
+          <span class="muted">
+            {formatNumber(events.length - end + 1)} to {formatNumber(events.length - start)} of{' '}
+            {formatNumber(events.length)}
+          </span>
+          <button type="button" disabled={end === events.length} onClick={() => go(end + PAGE_SIZE)}>
+            Newer
+          </button>
+          <button type="button" disabled={start === 0} onClick={() => go(start)}>
+            Older
+          </button>
+        </div>
+      )}
+    </Card>
+  )
+}

@@ -1,0 +1,30 @@
+/** The cells that describe a holder, in the list and on the detail page. */
+import type { leaseInfoOf } from '@leasehold/protocol'
+import type { JSX } from 'preact'
+import { formatDuration } from '../../ui/format.js'
+import { Meter } from '../../ui/layout.js'
+import { Badge } from '../../ui/notice.js'
+import { useNow } from '../../ui/use-now.js'
+import { timeLeftMs } from './time-left.js'
+
+export type Lease = ReturnType<typeof leaseInfoOf>
+export type Holder = Lease['holders'][number]
+
+export function StateBadge({ state }: { state: Holder['state'] }): JSX.Element {
+  if (state === 'held') return <Badge tone="info">Held</Badge>
+  return state === 'offered' ? <Badge>Offered</Badge> : <Badge tone="warn">Lock-delay</Badge>
+}
+
+/** Counts down from a reading taken at `readAt`. With `ofMs`, it also draws a meter. */
+export function TimeLeft(props: { remainingMs: number; readAt: number; ofMs?: number | undefined }): JSX.Element {
+  const leftMs = timeLeftMs(props.remainingMs, useNow() - props.readAt)
+  if (leftMs === null) return <span class="muted">unknown</span>
+  const text = formatDuration(leftMs)
+  return props.ofMs === undefined ? <span>{text}</span> : <Meter fraction={leftMs / props.ofMs}>{text}</Meter>
+}
+
+/** The TTL applies only to a grant, not to an offer or a lock-delay. */
+export function HolderTimeLeft({ holder, readAt }: { holder: Holder; readAt: number }): JSX.Element {
+  const ofMs = holder.state === 'held' ? holder.ttlMs : undefined
+  return <TimeLeft remainingMs={holder.remainingMs} readAt={readAt} ofMs={ofMs} />
+}

@@ -1,0 +1,182 @@
+/** The current holders of a lease, and its wait queue. */
+import { LIMITS } from '@leasehold/protocol'
+import type { JSX } from 'preact'
+import { path, query, request } from '../../api/request.js'
+import { usePoll } from '../../api/use-poll.js'
+import { useMay } from '../../app/identity.js'
+import { setParams, type ViewProps } from '../../app/route.js'
+import { Action } from '../../ui/action.js'
+import { formatNumber, formatTime } from '../../ui/format.js'
+import { Card } from '../../ui/layout.js'
+import { Loaded } from '../../ui/loaded.js'
+import { Badge } from '../../ui/notice.js'
+import { Search } from '../../ui/search.js'
+import { Table } from '../../ui/table.js'
+import { Text } from '../../ui/text.js'
+import { type Holder, HolderTimeLeft, type Lease, StateBadge, TimeLeft } from './holder.js'
+import type { Span } from './spans.js'
+
+const PAGE_SIZE = 8
+
+interface Waiter {
+  readonly holder: string
+  readonly priority: number
+  readonly slots: number
+  readonly remainingMs: number
+  readonly connected: boolean
+}
+
+/** The index of the first row of the page in the URL, or of the last page if the list has shrunk. */
+const offsetOf = (page: string | undefined, count: number): number =>
+  Math.max(0, Math.min(Math.floor(Number(page)) || 1, Math.ceil(count / PAGE_SIZE)) - 1) * PAGE_SIZE
+
+function Pages({ param, offset, count }: { param: string; offset: number; count: number }): JSX.Element | null {
+  if (count <= PAGE_SIZE) return null
+  const end = Math.min(count, offset + PAGE_SIZE)
+  const go = (step: number): void => setParams({ [param]: offset / PAGE_SIZE + 1 + step })
+  return (
+    <div class="pager lease-pager">
+      <span class="muted">
+        {offset + 1} to {end}
+      </span>
+      <button type="button" disabled={offset === 0} onClick={() => go(-1)}>
+        Previous
+      </button>
+      <button type="button" disabled={end === count} onClick={() => go(1)}>
+        Next
+      </button>
+    </div>
+  )
+}
+
+export function Holders({
+  lease,
+  readAt,
+  spans,
+  params,
+}: { lease: Lease; readAt: number; spans: readonly Span[] } & ViewProps): JSX.Element {
+  const { name, holders, holderCount } = lease
+  const mayRevoke = useMay()('lease:operate', name)
+  const matching = holders.filter(({ holder }) => holder.includes(params.holder ?? ''))
+  const offset = offsetOf(params.holders, matching.length)
+  const since = ({ token }: Holder): string => {
+    const startMs = spans.findLast((span) => span.token === token)?.startMs ?? null
+    return startMs === null ? 'unknown' : formatTime(startMs)
+  }
+  const part = holders.length < holderCount ? `the oldest ${formatNumber(holders.length)} of ` : ''
+  const search = (holderCount > PAGE_SIZE || params.holder !== undefined) && (
+    <Search label="Find a holder" value={params.holder} onChange={(holder) => setParams({ holder, holders: null })} />
+  )
+  return (
+    <Card title="Holders" note={holderCount > 1 && `${part}${formatNumber(holderCount)}`} actions={search}>
+      <Table
+        label="Holders"
+        rows={matching.slice(offset, offset + PAGE_SIZE)}
+        rowKey={({ token }) => token}
+        columns={[
+          {
+            title: 'Holder',
+            cell: ({ holder, meta }) => (
+              <>
+                <Text>{holder}</Text>
+                {meta !== null && (
+                  <div class="muted lease-meta">
+                    <Text>{meta}</Text>
+                  </div>
+                )}
+              </>
+            ),
+          },
+          { title: 'Token', kind: 'number', cell: ({ token }) => token },
+          holders.some(({ slots }) => slots > 1) && { title: 'Slot', kind: 'number', cell: ({ slot }) => slot },
+          { title: 'State', cell: ({ state }) => <StateBadge state={state} /> },
+          { title: 'Since', cell: since },
+          { title: 'Time left', cell: (holder) => <HolderTimeLeft holder={holder} readAt={readAt} /> },
+          mayRevoke && {
+            title: 'Actions',
+            kind: 'actions',
+            cell: (holder) => holder.state !== 'delayed' && <Revoke name={name} holder={holder} />,
+          },
+        ]}
+      />
+      {matching.length === 0 && <p class="empty">No holder's name contains this text.</p>}
+      <Pages param="holders" offset={offset} count={matching.length} />
+    </Card>
+  )
+}
+
+/** The request names the token, so it cannot end a grant that began after the user looked. */
+function Revoke({ name, holder: { holder, token } }: { name: string; holder: Holder }): JSX.Element {
+  return (
+    <Action
+      label="Revoke"
+      name={name}
+      done={
+        <>
+          Revoked token {token} of <Text>{holder}</Text>.
+        </>
+      }
+      run={({ idempotencyKey }) =>
+        request('DELETE', path`leases/${name}` + query({ token }), { headers: { 'idempotency-key': idempotencyKey } })
+      }
+    >
+      This ends the grant of <Text>{holder}</Text> with token {token}, and no other. The holder may keep working until
+      it notices, possibly after its successor has started.
+    </Action>
+  )
+}
+
+export function Waiters({ lease, params }: { lease: Lease } & ViewProps): JSX.Element {
+  const count = Math.min(lease.waiters, LIMITS.pageMax)
+  const offset = offsetOf(params.waiters, count)
+  const resource = path`leases/${lease.name}/waiters` + query({ limit: offset + PAGE_SIZE })
+  const poll = usePoll<{ waiters: readonly Waiter[] }>(count === 0 ? null : resource)
+  const nobody = <p class="empty">Nobody is waiting.</p>
+  const table = (waiters: readonly Waiter[]): JSX.Element => (
+    <Table
+      label="Waiters"
+      rows={waiters.slice(offset)}
+      rowKey={(_, index) => index}
+      columns={[
+        {
+          title: 'Waiter',
+          cell: ({ holder, connected }, index) => (
+            <span class="lease-waiter">
+              <span class="lease-position">{offset + index + 1}</span>
+              <span>
+                <Text>{holder}</Text> {!connected && <Badge tone="warn">Disconnected</Badge>}
+              </span>
+            </span>
+          ),
+        },
+        waiters.some(({ priority }) => priority !== 0) && {
+          title: 'Priority',
+          kind: 'number',
+          cell: ({ priority }) => priority,
+        },
+        waiters.some(({ slots }) => slots > 1) && {
+          title: 'Slots',
+          kind: 'number',
+          cell: ({ slots }) => formatNumber(slots),
+        },
+        {
+          title: 'Gives up in',
+          kind: 'number',
+          cell: ({ remainingMs }) => <TimeLeft remainingMs={remainingMs} readAt={poll.requestedAt} />,
+        },
+      ]}
+    />
+  )
+  return (
+    <Card title="Waiters" note={count > 1 && 'next first'}>
+      {count === 0 ? (
+        nobody
+      ) : (
+        <Loaded poll={poll} missing={nobody}>
+          {({ waiters }) => (waiters.length === 0 ? nobody : table(waiters))}
+        </Loaded>
+      )}
+      <Pages param="waiters" offset={offset} count={count} />
+    </Card>
+  )
+}

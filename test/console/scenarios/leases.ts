@@ -1,0 +1,228 @@
+/** The Leases view: the list, a lease's holders, waiters and timeline, Revoke, and the check of the hash chain. */
+import { createClient } from '@leasehold/client'
+import type { HistoryBody } from '@leasehold/protocol'
+import type { Locator, Page } from 'playwright-core'
+import type { Test } from 'tap'
+import { TestCluster } from '../../cli/support/cluster.js'
+import { type ConsoleFixture, confirmAction } from '../fixture.js'
+
+const HOUR_MS = 3_600_000
+const STALL_MS = 500
+const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script> \u202eשלום'
+
+const at = (name: string): string => `leases/${encodeURIComponent(name)}`
+const detail = (name: string): string => `#/leases?name=${encodeURIComponent(name)}`
+const card = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
+const column = (page: Page, table: string, title: string): Promise<string[]> =>
+  page.locator(`table[aria-label="${table}"] td[data-label="${title}"]`).allTextContents()
+
+async function acquire(fixture: ConsoleFixture, name: string, holder: string, more: object = {}): Promise<number> {
+  return (await fixture.api<{ token: number }>('PUT', at(name), { holder, ttlMs: HOUR_MS, ...more })).token
+}
+
+/** Joins the queue and returns once the server lists the waiter. `offer` resolves to the offered token. */
+async function enqueue(
+  fixture: ConsoleFixture,
+  name: string,
+  holder: string,
+  more: object = {},
+): Promise<{ offer: Promise<number> }> {
+  const offer = acquire(fixture, name, holder, { waitMs: 240_000, ...more })
+  offer.catch(() => {})
+  for (;;) {
+    const { waiters } = await fixture.api<{ waiters: { holder: string }[] }>('GET', `${at(name)}/waiters`)
+    if (waiters.some((waiter) => waiter.holder === holder)) return { offer }
+  }
+}
+
+export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const long = `list/${'n'.repeat(250)}`
+  await acquire(fixture, long, 'h'.repeat(255), { meta: HOSTILE })
+  for (const holder of ['r1', 'r2']) await acquire(fixture, 'list/shared', holder, { slots: 5 })
+  await acquire(fixture, 'list/gone', 'earlier')
+  await fixture.api('DELETE', at('list/gone'))
+  const page = await fixture.open('#/leases?prefix=list/', { role: 'read-only' })
+  await page.getByRole('link', { name: 'list/shared' }).waitFor()
+  t.strictSame(await column(page, 'Leases', 'Name'), [long, 'list/shared'])
+  t.strictSame(await column(page, 'Leases', 'Slots'), ['1 of 1', '2 of 5'])
+  await fixture.audit(t, page)
+
+  const search = page.getByRole('searchbox')
+  await search.fill('list/*')
+  await page.getByText('A prefix may only have').waitFor()
+  await search.fill('list/gone')
+  await page.getByText('No held lease has this prefix').waitFor()
+  await page.getByRole('link', { name: 'Open the history of list/gone' }).press('Enter')
+  await page.getByText('Last grant revoked').waitFor()
+  t.match(page.url(), detail('list/gone'), 'a free lease can be opened for its history')
+
+  await page.goto(`${fixture.url}/console/${detail(long)}`)
+  await page.locator('.span-held.span').waitFor()
+  t.equal(await page.locator('.lease-meta').textContent(), HOSTILE.replace('\u202e', '\\u202e'), 'metadata stays text')
+  t.equal(await page.getByRole('button', { name: 'Revoke' }).count(), 0, 'a read-only role cannot revoke')
+  await fixture.audit(t, page)
+  await page.goto(`${fixture.url}/console/${detail(HOSTILE)}`)
+  await page.getByText('No lease can have this name').waitFor()
+  await page.goto(`${fixture.url}/console/${detail('list/never')}`)
+  await page.getByText('No history').waitFor()
+
+  const limited = await fixture.open(detail('list/shared'), { role: [{ prefix: 'list/', verbs: ['lease:read'] }] })
+  await card(limited, 'Timeline').getByText('Your roles do not allow this').waitFor()
+  await card(limited, 'Holders').getByText('r2').waitFor()
+  t.strictSame(
+    await column(limited, 'Holders', 'Slot'),
+    ['0', '1'],
+    'without history:read, the holders are still shown',
+  )
+}
+
+export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const name = 'detail/leader'
+  const post = (action: string, body: object) => fixture.api('POST', `${at(name)}/${action}`, body)
+  await fixture.api('PUT', `quotas/${encodeURIComponent(name)}`, { rate: 1, perMs: 1_000, burst: 1 })
+  await post('release', { token: await acquire(fixture, name, 'a') })
+  await acquire(fixture, name, 'b', { ttlMs: 300, lockDelayMs: 2_000 })
+  const third = await acquire(fixture, name, 'c', { waitMs: 60_000 })
+  await post('renew', { token: third })
+  const { offer } = await enqueue(fixture, name, 'd')
+  await post('transfer', { token: third, to: 'd' })
+  await post('renew', { token: await offer })
+  const low = await enqueue(fixture, name, 'low')
+  const high = await enqueue(fixture, name, 'high', { priority: 5 })
+
+  const page = await fixture.open(detail(name))
+  await card(page, 'Waiters').getByText('low').waitFor()
+  await page.locator('.span.span-held').waitFor()
+  t.match(await column(page, 'Waiters', 'Waiter'), [/^1high/, /^2low/])
+  t.match(await column(page, 'Holders', 'Since'), [/\d\d:\d\d:\d\d/])
+  t.strictSame(await page.locator('.timeline-holder').allTextContents(), ['a', 'b', 'c', 'd'])
+  for (const kind of ['released', 'expired', 'delay', 'transferred'])
+    t.equal(await page.locator(`.span.span-${kind}`).count(), 1, kind)
+  t.notMatch((await column(page, 'Events', 'Event')).join(), /quota/, 'a quota of the same name is left out')
+  await fixture.audit(t, page)
+
+  const details = page.locator('.timeline-details')
+  await page.locator('.span.span-expired').hover()
+  await details.getByText('then expired').waitFor()
+  await page.locator('.span[tabindex="0"]').press('Home')
+  await details.getByText('then released').waitFor()
+  await page.keyboard.press('Enter')
+  await page.waitForURL(/from=\d+&to=\d+/)
+  await page.goBack()
+  await page.getByRole('button', { name: 'Recent', pressed: true }).waitFor()
+
+  // The lease changes hands while the dialog is open.
+  await page.getByRole('button', { name: `Revoke ${name}` }).click()
+  await post('release', { token: await offer })
+  await post('renew', { token: await high.offer })
+  await page.locator('.lease-holder', { hasText: 'high' }).waitFor()
+  await page.getByRole('dialog').getByRole('textbox').fill(name)
+  await page.keyboard.press('Enter')
+  await page.getByRole('dialog').getByText('Failed').waitFor()
+  t.match(await fixture.api('GET', at(name)), { holder: 'high' }, 'Revoke does not hit the successor')
+  await page.keyboard.press('Escape')
+  const claimed = low.offer.then((token) => post('renew', { token }))
+  await confirmAction(page, 'Revoke', name)
+  t.match(await claimed, { holder: 'low' }, 'Revoke ends the grant that is shown')
+  await page.locator('.span.span-revoked').waitFor()
+}
+
+export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const name = 'chain/lock'
+  for (const holder of ['a', 'b'])
+    await fixture.api('POST', `${at(name)}/release`, { token: await acquire(fixture, name, holder) })
+  const page = await fixture.open(detail(name))
+  const verify = page.getByRole('button', { name: 'Verify the whole chain' })
+  await page.getByText('Every loaded event (4) matches').waitFor()
+  await verify.click()
+  await page.getByText('The chain is intact').waitFor()
+
+  await page.route('**/v1/history?*', () => {})
+  await verify.click()
+  await page.getByRole('button', { name: 'Cancel' }).click()
+  await page.getByText('it proves nothing: you canceled it').waitFor()
+  await page.unrouteAll()
+
+  const { seq } = (await fixture.api<HistoryBody>('GET', `${at(name)}/history`)).events[2]!
+  await page.route('**/history?*', async (route) => {
+    const response = await route.fetch()
+    const body = (await response.json()) as HistoryBody
+    const events = body.events.map((event) => (event.seq === seq ? { ...event, holder: 'altered' } : event))
+    await route.fulfill({ response, json: { ...body, events } })
+  })
+  await page.reload()
+  await page.getByText(`event ${seq} does not match its hash`).waitFor()
+  t.equal(await page.getByText('wrong hash').count(), 1, 'an event that was altered in transit is marked')
+  await verify.click()
+  await page.getByText(`The chain is broken at event ${seq}`).waitFor()
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+
+  const limited = await fixture.open(detail(name), {
+    role: [{ prefix: 'chain/', verbs: ['lease:read', 'history:read'] }],
+  })
+  await limited.getByText('requires history:read on all names').waitFor()
+  t.equal(await limited.getByRole('button', { name: 'Verify' }).count(), 0)
+}
+
+/** Uses its own server, so that the other scenarios keep a short history. */
+export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const cluster = new TestCluster(t)
+  await cluster.plan('solo')
+  cluster.start('solo')
+  await cluster.settled('solo')
+  const url = cluster.url('solo')
+  const client = createClient({ endpoints: [url] })
+  t.teardown(() => client.close())
+  const options = { ttl: HOUR_MS, wait: 120_000 }
+  const nameOf = (index: number): string => `many/${String(index).padStart(6, '0')}`
+  await (await client.acquire('quiet', options)).release()
+  let created = 0
+  const create = async (): Promise<void> => {
+    while (created < 100_000) await client.acquire(nameOf(created++), options)
+  }
+  await Promise.all(Array.from({ length: 500 }, create))
+  const churn = async (_: unknown, index: number): Promise<void> => {
+    const slot = { ...options, slots: 50, holder: `worker-${index}` }
+    for (let round = 0; round < 40; round++) await (await client.acquire('busy', slot)).release()
+    await client.acquire('busy', slot)
+  }
+  await Promise.all(Array.from({ length: 50 }, churn))
+
+  const page = await fixture.open('#/leases?prefix=none', { url })
+  const session = await page.context().newCDPSession(page)
+  await session.send('Performance.enable', { timeDomain: 'threadTicks' })
+  const cpuMs = async (): Promise<number> =>
+    (await session.send('Performance.getMetrics')).metrics.find(({ name }) => name === 'TaskDuration')!.value * 1_000
+  const elements = (): Promise<number> => page.locator('*').count()
+  const requests: string[] = []
+  page.on('request', (request) => requests.push(request.url()))
+  const startMs = await cpuMs()
+  await page.getByRole('searchbox').fill('many/')
+  await page.locator('a', { hasText: nameOf(49) }).waitFor()
+  // All tasks together, in CPU time, so that a loaded machine does not count.
+  const usedMs = Math.round((await cpuMs()) - startMs)
+  t.ok(usedMs < STALL_MS, `showing 100,000 leases takes ${usedMs} ms of the main thread`)
+  await page.getByRole('button', { name: 'Next page' }).click()
+  await page.locator('a', { hasText: nameOf(99) }).waitFor()
+  t.ok((await elements()) < 1_000, 'the page holds only one page of leases')
+  await page.getByRole('searchbox').fill(nameOf(99_999))
+  await page.locator('td a', { hasText: nameOf(99_999) }).waitFor()
+  const lists = new Set(requests.filter((each) => each.includes('/v1/leases')))
+  t.ok(lists.size === 3 && [...lists].every((each) => each.endsWith('limit=50')), 'it requests only what it shows')
+
+  await page.goto(`${url}/console/${detail('quiet')}`)
+  await page.locator('.span.span-released').waitFor()
+  const poll = await page.waitForResponse(/quiet\/history\?after=/)
+  const { events, head } = (await poll.json()) as HistoryBody
+  t.strictSame([events, new URL(poll.url()).searchParams.get('after')], [[], head], 'a poll starts at the head')
+
+  await page.goto(`${url}/console/${detail('busy')}&range=all`)
+  await page.getByRole('button', { name: 'Load older events' }).waitFor()
+  for (const loaded of ['2,000', '3,000', '4,000', '4,050']) {
+    await page.locator('button', { hasText: 'Load older events' }).click()
+    await page.getByText(`Every loaded event (${loaded})`).waitFor()
+  }
+  t.equal(await page.locator('.timeline-row').count(), 50, 'each of 50 holders has a row')
+  t.equal(await page.locator('.span.span-held').count(), 50)
+  t.ok((await elements()) < 10_000, `2,050 grants take ${await elements()} elements`)
+}
