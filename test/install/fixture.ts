@@ -50,7 +50,7 @@ export async function repository(): Promise<string> {
   for (const name of readdirSync(join(ROOT, 'node_modules')))
     if (name !== '@leasehold' && name !== '.leasehold')
       symlinkSync(join(ROOT, 'node_modules', name), join(modules, name))
-  for (const name of ['protocol', 'server', 'client'])
+  for (const name of ['protocol', 'server', 'client', 'console'])
     symlinkSync(join(folder, name), join(modules, '@leasehold', name))
   return folder
 }

@@ -19,7 +19,9 @@ for (const [what, wanted] of [
   t.test(`npm installs ${what}`, async (t) => {
     const folder = emptyFolder()
     await run(folder, 'npm', 'install', wanted)
-    await assertInstallWorks(t, folder, 'leasehold', await serve(t, folder, 'npx', 'leasehold'))
+    const server = await serve(t, folder, 'npx', 'leasehold')
+    t.equal((await fetch(`${server.url}/console/main.js`)).status, 200, 'it serves the console')
+    await assertInstallWorks(t, folder, 'leasehold', server)
   })
 
 t.test('npm installs a tarball globally', async (t) => {

@@ -101,7 +101,7 @@ t.test('the leasehold package provides both the client and the CLI', async (t) =
   t.match(stdout, version)
 })
 
-t.test('tarballs contain only compiled code, manifests, the README and the license', async (t) => {
+t.test('tarballs contain only compiled code, the console, manifests, the README and the license', async (t) => {
   const args = ['pack', client.home, all.home, '--dry-run', '--json', '--ignore-scripts']
   const { stdout } = await run('npm', args, { cwd: scratch, maxBuffer: 2 ** 24 })
   const [small, large] = (JSON.parse(stdout) as Packed[]).map(({ size, files }) => {
@@ -110,5 +110,8 @@ t.test('tarballs contain only compiled code, manifests, the README and the licen
   })
   t.ok(small!.size < 600_000, `${small!.size} bytes`)
   t.same(small!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])
-  t.same(large!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])
+  const assets = ['icon.svg', 'index.html', 'licenses.txt', 'style.css'].map(
+    (name) => `dist/http/console-assets/${name}`,
+  )
+  t.same(large!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', ...assets, 'package.json'])
 })

@@ -13,7 +13,7 @@ import type { TestResult, Workspace } from './runner.js'
 const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
 const BUILD_LIMIT_MS = 120_000
 const OUTPUT_CHARS_MAX = 20_000
-const WORKSPACES = ['protocol', 'server', 'client']
+const WORKSPACES = ['protocol', 'server', 'client', 'console']
 
 /** Runs Node to completion, and kills its whole process group on timeout. */
 export function run(
