@@ -10,6 +10,7 @@ import {
   OP,
   type PoolMap,
   ProtocolError,
+  WORKER,
   zonesOf,
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
@@ -17,7 +18,7 @@ import { lossRows, overlapRows, ShardStats, syntheticTenants, toRows } from '../
 import type { App, Context } from '../context.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { NameParams, responses } from '../schemas/common.js'
-import { BlastRadiusQuery, BlastRadiusResponse, SAMPLE } from '../schemas/pool.js'
+import { AFFECTED_MAX, BlastRadiusQuery, BlastRadiusResponse, SAMPLE } from '../schemas/pool.js'
 import { readShard } from './pool-shards.js'
 import { readPool } from './pools.js'
 
@@ -31,7 +32,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       config: { op: OP.poolGet },
       schema: {
         summary: 'Estimate how many tenants the loss of some workers would affect',
-        description: 'Give at least one of workers, zone and tenant. If several are given, their workers are combined.',
+        description: 'Give at least one of workers, zone, tenant and down. Their workers are combined.',
         params: NameParams,
         querystring: BlastRadiusQuery,
         response: responses({ 200: BlastRadiusResponse }, ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM']),
@@ -42,15 +43,29 @@ export function blastRadiusRoute(app: App, context: Context): void {
       const { map } = await readPool(context, request, request.params.name)
       const lost = await resolveLostWorkers(context, request, map)
       const stats = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
-      await countShards(context, map, stats, sample, request.query.tenant)
-      return sendOk(request, reply, blastRadiusBody(map, lost, stats))
+      const affected: Affected[] = []
+      await visitShards(context, map, sample, (tenant, members) => {
+        // The tenant that causes the loss does not count as a victim.
+        if (tenant === request.query.tenant) return
+        stats.add(members)
+        if (map.spec.class !== 'isolated') return
+        const left = members.filter((member) => !lost.has(member)).length
+        if (left < members.length) affected.push({ tenant, lost: members.length - left, left })
+      })
+      return sendOk(request, reply, blastRadiusBody(map, lost, stats, affected))
     },
   )
 }
 
+interface Affected {
+  readonly tenant: string
+  readonly lost: number
+  readonly left: number
+}
+
 type BlastRadiusRequest = FastifyRequest<{
   Params: { name: string }
-  Querystring: { workers?: string; zone?: string; tenant?: string }
+  Querystring: { workers?: string; zone?: string; tenant?: string; down?: 'true' | 'false' }
 }>
 
 /** Indexes of the workers assumed lost. Throws ProtocolError INVALID_ARGUMENT for an unknown worker or zone. */
@@ -60,8 +75,9 @@ async function resolveLostWorkers(
   { name, workers }: PoolMap,
 ): Promise<ReadonlySet<number>> {
   const { workers: ids, zone, tenant } = request.query
-  if (ids === undefined && zone === undefined && tenant === undefined)
-    throw new ProtocolError('INVALID_ARGUMENT', 'specify the lost workers with workers=, zone= or tenant=')
+  const down = request.query.down === 'true'
+  if (ids === undefined && zone === undefined && tenant === undefined && !down)
+    throw new ProtocolError('INVALID_ARGUMENT', 'specify the lost workers with workers=, zone=, tenant= or down=true')
   const named = ids === undefined ? [] : ids.split(',').map((id) => checkWorkerId(id, 'workers'))
   if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).fields[0])
   const indexById = new Map(workers.map(({ id }, at) => [id, at]))
@@ -71,6 +87,11 @@ async function resolveLostWorkers(
     if (index === undefined) throw new ProtocolError('INVALID_ARGUMENT', `workers: ${id} is not in the map of ${name}`)
     lost.add(index)
   }
+  // The map cannot be used for this, because it also shows cordoned workers as down.
+  for (const { id, state } of down ? context.replica.state.poolWorkers(name) : []) {
+    const index = indexById.get(id)
+    if (state === WORKER.down && index !== undefined) lost.add(index)
+  }
   if (zone === undefined) return lost
   const inZone = zonesOf(workers).find((one) => one.name === checkZone(zone))
   if (inZone === undefined) throw new ProtocolError('INVALID_ARGUMENT', `zone: no worker of ${name} is in ${zone}`)
@@ -78,18 +99,16 @@ async function resolveLostWorkers(
   return lost
 }
 
-/** Adds the sampled shards to `stats`. The tenant that causes the loss does not count as a victim. */
-async function countShards(
+async function visitShards(
   { clock, replica }: Context,
   map: PoolMap,
-  stats: ShardStats,
   sample: number,
-  excludedTenant: string | undefined,
+  visit: (tenant: string, members: readonly number[]) => void,
 ): Promise<void> {
   const shards = map.spec.class === 'isolated' ? assignedShards(replica, map, sample) : computedShards(map, sample)
   let yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
   for (const [tenant, members] of shards) {
-    if (tenant !== excludedTenant) stats.add(members)
+    visit(tenant, members)
     if (clock.monotonicMs() < yieldAtMs) continue
     await new Promise<void>((resolve) => clock.soon(resolve))
     yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
@@ -118,13 +137,19 @@ function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap
   }
 }
 
-function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, stats: ShardStats): object {
+function blastRadiusBody(
+  { version, workers, spec }: PoolMap,
+  lost: ReadonlySet<number>,
+  stats: ShardStats,
+  affected: readonly Affected[],
+): object {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
   return {
     version,
     lost: [...lost].map((worker) => workers[worker]!.id).sort(),
     tenants: { sample: stats.tenants, ...stats.impact },
+    affected: isolated ? affected.toSorted((a, b) => a.left - b.left).slice(0, AFFECTED_MAX) : null,
     loss: isolated ? toRows(stats.lost, null) : lossRows(stats, workers, shardSize, (worker) => lost.has(worker)),
     overlap: isolated ? toRows(stats.shared, null) : overlapRows(stats, workers, shardSize),
   }

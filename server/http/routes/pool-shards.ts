@@ -25,6 +25,7 @@ import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
 import { Exact, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   AssignedShard,
+  ExplainQuery,
   ExplainResponse,
   Shard,
   ShardFreed,
@@ -86,13 +87,34 @@ function getRoutes(app: App, context: Context): void {
         response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
       },
     },
-    async (request, reply) => {
-      const tenant = checkTenant(request.params.tenant)
-      const { map, fields } = await readShard(context, request, tenant)
-      const { zones, deal } = map.spec.class === 'isolated' ? { zones: [], deal: [] } : explain(map, tenant)
-      return sendOk(request, reply, { ...shardBody(tenant, fields), zones, deal })
-    },
+    async (request, reply) => sendOk(request, reply, await explainBody(context, request, request.params.tenant)),
   )
+  app.get(
+    '/v1/pools/:name/explain',
+    {
+      config: { op: OP.shardGet },
+      schema: {
+        summary: "Explain how a tenant's workers were chosen, with the tenant in the query",
+        description: 'For the tenants . and .., which URL parsers remove from a path.',
+        params: NameParams,
+        querystring: ExplainQuery,
+        response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
+      },
+    },
+    async (request, reply) => sendOk(request, reply, await explainBody(context, request, request.query.tenant)),
+  )
+}
+
+async function explainBody(
+  context: Context,
+  request: FastifyRequest<{ Params: { name: string } }>,
+  given: string,
+): Promise<object> {
+  const tenant = checkTenant(given)
+  const { map, fields } = await readShard(context, request, tenant)
+  const spec = { ...map.spec, shardSize: shardSizeOf(map, tenant) }
+  const { zones, deal } = spec.class === 'isolated' ? { zones: [], deal: [] } : explain({ ...map, spec }, tenant)
+  return { ...shardBody(tenant, fields), zones, deal }
 }
 
 interface LookupOptions {

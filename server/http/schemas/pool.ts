@@ -205,11 +205,15 @@ export const ExplainResponse = Type.Object({
   ),
 })
 
+export const ExplainQuery = Exact({ tenant: Tenant })
+
+export const AFFECTED_MAX = 100
 export const SAMPLE = { default: 2_000, max: 10_000 } as const
 export const BlastRadiusQuery = Exact({
   workers: Type.Optional(Type.String({ description: 'Comma-separated worker IDs' })),
   zone: Type.Optional(Zone),
   tenant: Type.Optional(Tenant),
+  down: Flag('Include every worker that is down'),
   sample: Type.Optional(IntegerField(1, SAMPLE.max, SAMPLE.default, 'Number of tenants to sample')),
 })
 const Share = (description: string) => Type.Number({ minimum: 0, maximum: 1, description })
@@ -223,6 +227,11 @@ export const BlastRadiusResponse = Type.Object({
     some: Count('Sampled tenants that lose more than one worker, but not all'),
     all: Count('Sampled tenants that lose all their workers'),
   }),
+  affected: Nullable(
+    Type.Array(Type.Object({ tenant: Tenant, lost: Count('Workers lost'), left: Count('Workers left') }), {
+      description: `Up to ${AFFECTED_MAX} sampled tenants that lose a worker, fewest left first; null in a stateless pool`,
+    }),
+  ),
   loss: Type.Array(
     Type.Object({
       workers: Count('Number of workers lost'),

@@ -164,6 +164,17 @@ t.test('shards of an isolated pool are assigned until it is full, listed and fre
   t.match(resized, { status: 409, body: { code: 'POOL_CONFLICT', detail: /have shards of 4: free them first/ } })
   const blast = await api('GET', `/v1/pools/state/blast-radius?tenant=t0`)
   t.match(blast.body, { tenants: { sample: tenants - 1, none: 0, all: 0 }, overlap: [{ formula: null }] })
+  const shards = (await api('GET', url)).body.shards as { tenant: string; workers: string[] }[]
+  const lost = first.body.workers as string[]
+  const expected = shards.map(({ tenant, workers }) => {
+    const left = workers.filter((id) => !lost.includes(id)).length
+    return { tenant, lost: 4 - left, left }
+  })
+  const { affected } = (await api('GET', `/v1/pools/state/blast-radius?workers=${lost}`)).body
+  t.same(
+    affected,
+    expected.toSorted((a, b) => a.left - b.left),
+  )
   await api('DELETE', `/v1/pools/state/workers/${(first.body.workers as string[])[0]}`)
   t.match(
     (await api('GET', `${url}/t0`)).body,
@@ -193,6 +204,25 @@ t.test('the sampled blast radius of workers, a zone or a tenant agrees with the 
   t.equal(tenant.tenants.sample, 1_999, 'it is not its own victim')
   for (const { sample, formula, workers } of tenant.loss)
     t.ok(Math.abs(sample - formula) < 0.05, `${workers} lost: ${sample}, by the formula ${formula}`)
+})
+
+t.test('a blast radius with down=true omits cordoned workers, and explain uses stored sizes', async (t) => {
+  const { api, createPool } = await poolFixture(t)
+  const url = '/v1/pools/ingest'
+  await createPool('ingest', 12, { sizedTenantsMax: 1 })
+  const { token } = (await api('PUT', `${url}/workers/w1`, { takeover: true })).body
+  await api('DELETE', `${url}/workers/w1?token=${token}&keepPlace=true`)
+  await api('PUT', `${url}/workers/w2/cordon`)
+  t.match((await api('GET', `${url}/blast-radius?down=true&sample=1`)).body, { affected: null })
+  t.same((await api('GET', `${url}/blast-radius?down=true&workers=w3&sample=1`)).body.lost, ['w1', 'w3'])
+  t.equal((await api('GET', `${url}/blast-radius?down=false`)).status, 400)
+  t.match((await api('GET', `${url}/explain?tenant=..`)).body, { tenant: '..', workers: { length: 4 } })
+  await api('PUT', `${url}/sizes/big`, { size: 7 })
+  const { workers, deal } = (await api('GET', `${url}/explain?tenant=big`)).body
+  const members = (deal as { worker: string; as: string }[]).flatMap(({ worker, as }) =>
+    as === 'member' ? worker : [],
+  )
+  t.same([members.length, members], [7, workers])
 })
 
 t.test('the blast radius computation yields the event loop', async (t) => {
@@ -296,6 +326,7 @@ t.test('the OpenAPI document lists all pool routes', async (t) => {
     '/v1/pools/{name}/shards/{tenant}': 'delete,get,put',
     '/v1/pools/{name}/shards': 'get',
     '/v1/pools/{name}/explain/{tenant}': 'get',
+    '/v1/pools/{name}/explain': 'get',
     '/v1/pools/{name}/blast-radius': 'get',
   })
 })
