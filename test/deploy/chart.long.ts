@@ -18,6 +18,10 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
   [{ replica: 3 }, /'?replica'? (is )?not allowed/],
   [{ backup: { enable: true } }, /'?enable'? (is )?not allowed/],
   [{ config: { quota: {} } }, /'?quota'? (is )?not allowed/],
+  [
+    { replicaCount: 3, nameOverride: '', imagePullSecrets: [], resources: { limits: {}, requests: {} } },
+    /set image.pullSecrets\n.*set fullnameOverride\n.*set replicas\n.*limits.*cpuLimit\n.*requests.*memoryMiB/,
+  ],
   [{ replicas: 0 }, /replicas/],
   [{ resources: { memoryMiB: 511 } }, /memoryMiB/],
   [{ podSecurityContext: { runAsUser: 0 } }, /runAsUser/],
@@ -93,6 +97,8 @@ for (const { release, values } of SHAPES)
       const what = `${object.kind} ${object.metadata.name}`
       const isMember = object.kind === 'StatefulSet'
       for (const selector of selectors) t.equal(selects(selector, metadata.labels), isMember, `${what}: selector`)
+      if (!isMember && 'jobPodLabels' in values)
+        t.has(metadata, { labels: { team: '8' }, annotations: { inject: 'false' } }, `${what}: metadata`)
       t.match(pod, { enableServiceLinks: false, automountServiceAccountToken: false }, what)
       for (const container of [...(pod.initContainers ?? []), ...pod.containers]) {
         t.ok(container.securityContext.readOnlyRootFilesystem && container.resources.limits.memory, what)
@@ -128,6 +134,7 @@ t.test('a list or map that a values file leaves blank is empty', { skip }, async
   const blanked = {
     ...values,
     ...blank('config', 'nodeSelector', 'tolerations', 'affinity', 'podLabels', 'podAnnotations'),
+    ...blank('jobPodLabels', 'jobPodAnnotations'),
     ...blank('extraArgs', 'extraEnv', 'extraVolumes', 'extraVolumeMounts'),
     image: { ...values.image, pullSecrets: null },
     tls: { certManager: { ...values.tls.certManager, extraDnsNames: null } },

@@ -133,9 +133,9 @@ async function checkScaling(t: Test): Promise<void> {
     ).length
 
   reporter.paused.add(namespace)
-  await upgrade('--create-namespace')
+  await t.rejects(upgrade('--create-namespace', '--wait', '--timeout=1s'))
   await upgrade('--no-hooks')
-  t.equal(await bootstrap(), 'auto', 'an upgrade can repair an install in which no member is ready')
+  t.equal(await bootstrap(), 'auto', 'an upgrade can repair a failed install in which no member is ready')
   reporter.paused.delete(namespace)
   await helm('rollback', 'leasehold', '2', '--no-hooks', ...WAIT)
   const before = await uids()
@@ -145,6 +145,36 @@ async function checkScaling(t: Test): Promise<void> {
   await helm('rollback', 'leasehold', ...WAIT)
   t.same([runs('-shrink-'), runs('-resize-')], [shrinks + 1, resizes + 1], 'a rollback runs both Jobs')
   t.same(await eventually(uids, ({ length }) => length === 3), before, 'scaling restarts no member')
+}
+
+/** The ways out of a stuck release that the notes, the values and the manual give. */
+async function checkRepair(t: Test): Promise<void> {
+  const namespace = 'repair'
+  const values = JSON.stringify({ ...REQUIRED_VALUES, backup: { enabled: true } })
+  const command = ['upgrade', '--install', 'leasehold', CHART, '--namespace', namespace, '--values', '-', '--no-hooks']
+  const upgrade = (...flags: string[]) => plane.helm([...command, ...flags], values)
+  const pods = (holds: (images: string[]) => boolean) =>
+    eventually(
+      async () => (await list(namespace, 'pods', 'member')).map(({ spec }) => spec.containers[0].image),
+      (images) => images.length === 3 && holds(images),
+    )
+  const isFixed = (image: string) => image.startsWith('leasehold:')
+
+  reporter.paused.add(namespace)
+  await upgrade('--create-namespace', '--set', 'image.repository=typo')
+  await pods(() => true)
+  const claim = `/api/v1/namespaces/${namespace}/persistentvolumeclaims/leasehold-backup`
+  await plane.request('PATCH', claim, { spec: { volumeName: 'bound' } })
+  const notes = await upgrade('--force-replace', '--server-side=false', '--set=backup.existingClaim=leasehold-backup')
+  t.match(await plane.request('GET', claim), { status: 200, body: { metadata: { deletionTimestamp: undefined } } })
+  const [membership] = await list(namespace, 'configmaps', 'member')
+  t.equal(membership!.data.LEASEHOLD_BOOTSTRAP, 'never', 'unready members alone do not prolong the bootstrap')
+  await pods((images) => images.some(isFixed))
+  await plane.kubectl(/kubectl (delete .*)/.exec(notes)![1]!.split(' '))
+  await t.resolves(
+    pods((images) => images.every(isFixed)),
+    'the command in the notes updates all pods',
+  )
 }
 
 /** Runs the `sh kubernetes` blocks of the manual, with the files that they use. */
@@ -173,7 +203,7 @@ async function checkCredentials(t: Test): Promise<void> {
   await plane.helm(['install', 'leasehold', CHART, '--namespace', namespace, ...values, ...WAIT])
   const address = `127.0.0.1:${(await freePorts(1))[0]}`
   const addresses = {
-    '0.0.0.0:7420': address,
+    '[::]:7420': address,
     [`${host}:7420`]: address,
     'https://kubernetes.default.svc/': `${plane.url}/`,
   }
@@ -268,11 +298,12 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 2
+  t.jobs = SHAPES.length + 3
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
   const scaling = t.test('scaling', { timeout }, checkScaling)
+  const repair = t.test('repair', { timeout }, checkRepair)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
     t.equal((await list('leasehold', 'pods', 'member')).length, 3, 'the members are admitted')
@@ -281,8 +312,10 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     await plane.helm(['uninstall', 'leasehold', '--namespace', 'leasehold', '--wait'])
     const [claim] = await list('leasehold', 'persistentvolumeclaims', 'backup')
     t.ok(claim && !('deletionTimestamp' in claim.metadata), 'an uninstall keeps the backups')
+    const restrict = ['label', 'namespace', 'leasehold', 'pod-security.kubernetes.io/enforce=restricted']
+    await t.resolves(plane.kubectl([...restrict, '--warnings-as-errors']), 'the restore pod is within `restricted`')
   })
-  await Promise.all([...shapes, scaling])
+  await Promise.all([...shapes, scaling, repair])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

@@ -17,6 +17,7 @@ image:
 
 # Name of the StatefulSet and the client Service. The default is derived from the release name.
 fullnameOverride: ""
+# The cluster's DNS suffix. With a wrong one, members cannot find each other.
 clusterDomain: cluster.local
 
 # All members share one certificate, for clients and peers. Set secretName or certManager.issuerRef.name.
@@ -70,7 +71,8 @@ etcd:
   compact: false
 
 # Whether empty volumes may start a new cluster: auto or never. The default is auto for an install and never for an
-# upgrade. Every `helm template` is an install, also in Argo CD: set never once the cluster runs.
+# upgrade, unless the install failed and no member is ready. Every `helm template` is an install, also in Argo CD: set
+# never once the cluster runs.
 bootstrap: ""
 # With raft, replace a member that returns with an empty volume.
 autoReplace: true
@@ -106,6 +108,8 @@ spread:
 
 service:
   type: ClusterIP
+  # Members listen on IPv4 and IPv6. PreferDualStack gives the client Service an address in both.
+  ipFamilyPolicy: ""
   annotations: {}
 
 backup:
@@ -115,6 +119,7 @@ backup:
   # A Secret whose entry `key` is an API key for backups. The default is a service-account token.
   keySecret: ""
   # An existing PersistentVolumeClaim. Otherwise the chart creates one, which an uninstall keeps.
+  # `helm upgrade --force-replace` cannot replace a bound claim: name the chart's own, NAME-backup, here.
   existingClaim: ""
   size: 20Gi
   storageClass: ""
@@ -139,6 +144,10 @@ podSecurityContext:
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+
+# For the pods of Jobs, backups included. Disable sidecar injection here if a sidecar would keep a Job from finishing.
+jobPodLabels: {}
+jobPodAnnotations: {}
 
 # For members only.
 affinity: {}

@@ -14,7 +14,8 @@
 {{- end }}
 
 {{/*
-The value of --bootstrap. An upgrade sets never, unless it repairs an install in which no member is ready yet.
+The value of --bootstrap. An upgrade sets never, unless Helm has recorded every revision so far as failed,
+and no member is ready. Unready members alone do not show that the cluster has never run.
 Even with auto, Raft creates a cluster only if every listed member runs and is empty.
 */}}
 {{- define "leasehold.bootstrap" -}}
@@ -26,6 +27,8 @@ auto
 {{- $name := include "leasehold.name" . -}}
 {{- $before := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-membership") | dig "data" "LEASEHOLD_BOOTSTRAP" "never" -}}
 {{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 -}}
-{{ ternary $before "never" (empty $ready) }}
+{{- $record := printf "sh.helm.release.v1.%s.v%d" .Release.Name (sub .Release.Revision 1) -}}
+{{- $status := lookup "v1" "Secret" .Release.Namespace $record | dig "metadata" "labels" "status" "" -}}
+{{ ternary $before "never" (and (empty $ready) (eq $status "failed")) }}
 {{- end -}}
 {{- end }}

@@ -28,6 +28,16 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
+{{/* Takes (list $ COMPONENT). The labels and annotations of a Job's pod. The chart's own labels take precedence. */}}
+{{- define "leasehold.jobPodMetadata" -}}
+{{- $values := (first .).Values -}}
+labels:
+  {{- merge (include "leasehold.selectorLabels" . | fromYaml) ($values.jobPodLabels | default dict) | toYaml | nindent 2 }}
+{{- with $values.jobPodAnnotations }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
 {{/* Fields of every container. */}}
 {{- define "leasehold.container" -}}
 {{- $image := .Values.image -}}

@@ -20,8 +20,7 @@
 {{- $name := print (include "leasehold.name" $root) "-backup" -}}
 {{- $volumes := include "leasehold.backupVolumes" $root -}}
 metadata:
-  labels:
-    {{- include "leasehold.selectorLabels" (list $root "backup") | nindent 4 }}
+  {{- include "leasehold.jobPodMetadata" (list $root "backup") | nindent 2 }}
 spec:
   restartPolicy: Never
   serviceAccountName: {{ $name }}

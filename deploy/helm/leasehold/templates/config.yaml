@@ -57,8 +57,7 @@ spec:
         onExitCodes: { operator: In, values: [1, 2] }
   template:
     metadata:
-      labels:
-        {{- include "leasehold.selectorLabels" (list . "config") | nindent 8 }}
+      {{- include "leasehold.jobPodMetadata" (list . "config") | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- include "leasehold.pod" . | nindent 6 }}

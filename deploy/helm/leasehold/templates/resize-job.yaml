@@ -11,8 +11,7 @@ podFailurePolicy:
       onExitCodes: { operator: In, values: [1] }
 template:
   metadata:
-    labels:
-      {{- include "leasehold.selectorLabels" (list . "resize") | nindent 6 }}
+    {{- include "leasehold.jobPodMetadata" (list . "resize") | nindent 4 }}
   spec:
     restartPolicy: Never
     {{- include "leasehold.pod" . | nindent 4 }}

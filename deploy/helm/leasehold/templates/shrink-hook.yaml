@@ -24,8 +24,7 @@ spec:
   backoffLimit: 2
   template:
     metadata:
-      labels:
-        {{- include "leasehold.selectorLabels" (list . "shrink") | nindent 8 }}
+      {{- include "leasehold.jobPodMetadata" (list . "shrink") | nindent 6 }}
     spec:
       restartPolicy: Never
       {{- include "leasehold.pod" . | nindent 6 }}

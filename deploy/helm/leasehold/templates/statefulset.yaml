@@ -33,10 +33,10 @@ spec:
             - serve
             - --name=$(POD_NAME)
             - --data=/data
-            - --listen=0.0.0.0:7420
+            - --listen=[::]:7420
             - --advertise={{ $scheme }}://$(POD_NAME).{{ include "leasehold.peerDomain" . }}:7420
             {{- if ne .Values.mode "single" }}
-            - --peer-listen=0.0.0.0:7421
+            - --peer-listen=[::]:7421
             {{- end }}
             {{- if eq .Values.mode "etcd" }}
             - --peer-advertise=$(POD_NAME).{{ include "leasehold.peerDomain" . }}.{{ .Values.clusterDomain }}:7421

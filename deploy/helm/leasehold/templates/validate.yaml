@@ -4,6 +4,17 @@
 {{- $replicas := include "leasehold.replicas" . | int }}
 {{- $roles := get ($v.config | default dict) "roles" | default dict }}
 {{- $issuer := $v.tls.certManager.issuerRef.name }}
+{{- /* Values that other charts use. The schema allows them only so that the error can name ours. */}}
+{{- range $theirs, $ours := dict "replicaCount" "replicas" "nameOverride" "fullnameOverride" "imagePullSecrets" "image.pullSecrets" }}
+{{- if hasKey $v $theirs }}
+{{ $theirs }} is not a value of this chart: set {{ $ours }}
+{{- end }}
+{{- end }}
+{{- range $theirs, $ours := dict "limits" "cpuLimit" "requests" "cpu" }}
+{{- if hasKey $v.resources $theirs }}
+resources.{{ $theirs }} is not a value of this chart: set resources.memoryMiB or resources.{{ $ours }}
+{{- end }}
+{{- end }}
 {{- if not $v.image.repository }}
 image.repository is not set: build the image from the Dockerfile, push it to your registry, and name it here
 {{- else if regexMatch "[:@][^/]*$" $v.image.repository }}
