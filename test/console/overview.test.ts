@@ -66,6 +66,9 @@ t.test('the problems that members report are included, worst first', async (t) =
   const problems = [{ severity: 'critical', code: 'NEW', detail: 'the disk is full' }] as const
   t.match(textOf(clusterOf([{}, {}]), { ...IDLE, problems }), /^bad: .*he disk is full.*\nwarn/)
   t.match(textOf(clusterOf([{}, {}, {}]), { ...IDLE, members: ['n1', 'n2'] }), /^warn: n3 is connected, but.*$/)
+  const unready = [{ severity: 'critical', code: 'NOT_READY', detail: 'n1 is not ready: no leader is known.' }] as const
+  t.match(textOf(clusterOf([{}]), { ...IDLE, problems: unready }), /^bad: n1 is not ready/)
+  t.match(textOf(clusterOf([{}], { leader: null }), { ...IDLE, problems: unready }), /^bad: There is no leader.*$/)
   t.strictSame(findingsOf(clusterOf([{}]), undefined), [], 'until they are known, all is not declared well')
 })
 

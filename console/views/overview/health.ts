@@ -104,8 +104,9 @@ function* reported(cluster: Cluster, { members, series, stepMs, problems }: Acti
     const advice = `In the last ${RECENT_MS / 1_000} s, requests were rejected because of overload or a capacity limit.`
     yield { tone: 'warn', summary: 'The cluster is shedding load.', advice }
   }
-  for (const { severity, detail } of problems) {
-    const [summary = '', ...rest] = sentence(detail).split(/(?<=\.) /)
+  for (const { severity, code, detail } of problems) {
+    if (cluster.leader === null && code === 'NOT_READY' && detail.includes('no leader')) continue
+    const [summary = '', ...rest] = sentence(detail).split(/(?<=[.:]) /)
     yield { tone: severity === 'critical' ? 'bad' : 'warn', summary, advice: rest.join(' ') }
   }
 }
