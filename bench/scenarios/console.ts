@@ -37,7 +37,8 @@ const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => (
     [`leases/job-0/history?after=${cursor}&limit=1000`],
   ],
   quotas: [['quotas?limit=50']],
-  'one quota': [['quotas/q0'], ['quotas/q0/top?limit=10'], ['quotas/q0/blocks?limit=20', 6_000]],
+  'one per-key quota': [['quotas/q0'], ['quotas/q0/top?limit=10'], ['quotas/q0/blocks?limit=20', 6_000]],
+  'one shared quota': [['quotas/q1'], ['quotas/q1/usage']],
   pools: [['pools?limit=25']],
   // The blast radius is read again only if the selection or the pool changes.
   'one pool': [['pools/p'], ['pools/p/workers'], ['pools/p/blast-radius?zone=zone-0', 60_000]],
@@ -55,8 +56,8 @@ async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<stri
         else done(code === OK)
       })
     })
-    const quota = { bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: true }
-    await Promise.all(Array.from({ length: QUOTAS }, (_, i) => client.setQuota(`q${i}`, quota)))
+    const quota = (i: number) => ({ bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: i === 0 })
+    await Promise.all(Array.from({ length: QUOTAS }, (_, i) => client.setQuota(`q${i}`, quota(i))))
     for (let i = 0; i < KEYS; i++) await send(url, 'POST', 'quotas/q0/take', { key: `key-${i}` })
     await client.setPool('p', { settleMs: 0 })
     const join = (i: number) => send(url, 'PUT', `pools/p/workers/w${i}`, { zone: `zone-${i % 3}`, ttlMs: TTL_MS })
@@ -126,6 +127,9 @@ export const consoleTabs: Scenario = {
     ]
     bench.progress('creating leases, quotas and workers')
     const views = viewsOf(encodeURIComponent(await populate(bench, server)))
+    await sleep(durationMs)
+    const noTabs = await corePercent(server, () => sleep(durationMs))
+    figures.push({ name: 'leases held, no tabs: share of a core', value: noTabs, unit: '%' })
     const tabs = Array.from({ length: TABS }, () => new Agent({ keepAlive: true }))
     try {
       for (const [view, polls] of Object.entries(views)) {
