@@ -171,9 +171,8 @@ const LABELS = {
 } as const
 
 function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; nowMs: number }): JSX.Element {
-  const { holder, token, state, ttlMs, remainingMs, waiters, holders, holderCount } = props.lease
+  const { holder, token, state, ttlMs, remainingMs, waiters, holderCount } = props.lease
   const startMs = props.spans.findLast((span) => span.token === token)?.startMs ?? null
-  const slots = Math.min(...holders.map((each) => each.slots))
   const labels = LABELS[state]
   return (
     <Stats>
@@ -188,10 +187,7 @@ function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; 
       <Stat label={labels.left} note={state === 'held' ? `TTL ${formatDuration(ttlMs)}` : undefined}>
         <TimeLeft remainingMs={remainingMs} readAt={props.readAt} />
       </Stat>
-      <Stat
-        label="Waiters"
-        note={slots === 1 ? 'Exclusive lock' : `${formatNumber(holderCount)} of ${formatNumber(slots)} slots taken`}
-      >
+      <Stat label="Waiters" note="In the queue">
         {formatNumber(waiters)}
       </Stat>
     </Stats>

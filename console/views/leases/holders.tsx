@@ -63,12 +63,14 @@ export function Holders({
     const startMs = spans.findLast((span) => span.token === token)?.startMs ?? null
     return startMs === null ? 'unknown' : formatTime(startMs)
   }
-  const part = holders.length < holderCount ? `the oldest ${formatNumber(holders.length)} of ` : ''
+  const slots = Math.min(...holders.map((holder) => holder.slots))
+  const part = holders.length < holderCount ? `; the oldest ${formatNumber(holders.length)} are listed` : ''
+  const note = slots === 1 ? 'exclusive lock' : `${formatNumber(holderCount)} of ${formatNumber(slots)} slots${part}`
   const search = (holderCount > PAGE_SIZE || params.holder !== undefined) && (
     <Search label="Find a holder" value={params.holder} onChange={(holder) => setParams({ holder, holders: null })} />
   )
   return (
-    <Card title="Holders" note={holderCount > 1 && `${part}${formatNumber(holderCount)}`} actions={search}>
+    <Card title="Holders" note={note} actions={search}>
       <Table
         label="Holders"
         rows={matching.slice(offset, offset + PAGE_SIZE)}

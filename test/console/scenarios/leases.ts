@@ -79,7 +79,7 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
 export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<void> {
   const name = 'detail/leader'
   const post = (action: string, body: object) => fixture.api('POST', `${at(name)}/${action}`, body)
-  await fixture.api('PUT', `quotas/${encodeURIComponent(name)}`, { rate: 1, perMs: 1_000, burst: 1 })
+  await fixture.api('PUT', `quotas/${encodeURIComponent(name)}`, { bandwidths: [{ tokens: 1, perMs: 1_000 }] })
   await post('release', { token: await acquire(fixture, name, 'a') })
   await acquire(fixture, name, 'b', { ttlMs: 300, lockDelayMs: 2_000 })
   const third = await acquire(fixture, name, 'c', { waitMs: 60_000 })
