@@ -16,7 +16,7 @@ const VIEWS = {
   overview: ['#/overview', 'n3'],
   leases: ['#/leases?name=billing%2Fleader', 'scheduler-b'],
   quotas: ['#/quotas?name=api%2Frequests&key=price-crawler', 'storefront'],
-  pools: ['#/pools?name=render', 'render-b2'],
+  pools: ['#/pools?name=render&workers=render-b2&tenant=storefront', 'render-b2'],
 } as const
 
 export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
