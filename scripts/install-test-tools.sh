@@ -7,7 +7,7 @@ set -euo pipefail
 # Each entry is PROGRAM:PACKAGE.
 wanted=(
   strace:strace ip:iproute2 etcd:etcd-server etcdctl:etcd-client
-  nginx:nginx haproxy:haproxy promtool:prometheus systemd-analyze:systemd
+  nginx:nginx haproxy:haproxy promtool:prometheus systemd-analyze:systemd chromium:chromium
 )
 [ "${1:-}" = --tests-only ] || wanted+=(/usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server)
 
