@@ -1,12 +1,22 @@
 /** A clock for countdowns. */
 import { useEffect, useState } from 'preact/hooks'
 
-/** Returns `performance.now()`, and renders the component again every `intervalMs`. For countdowns. */
-export function useNow(intervalMs = 500): number {
-  const [, setNow] = useState(0)
+const TICK_MS = 500
+
+/**
+ * Returns `performance.now()` as of the last tick, and renders the component again on the next. All components share
+ * the ticks, so two countdowns of one value agree.
+ */
+export function useNow(): number {
+  const [, setTicks] = useState(0)
   useEffect(() => {
-    const timer = setInterval(() => document.hidden || setNow(performance.now()), intervalMs)
-    return () => clearInterval(timer)
-  }, [intervalMs])
-  return performance.now()
+    let timer = 0
+    const tick = (): void => {
+      if (!document.hidden) setTicks((ticks) => ticks + 1)
+      timer = setTimeout(tick, Math.ceil(TICK_MS - (performance.now() % TICK_MS)))
+    }
+    tick()
+    return () => clearTimeout(timer)
+  }, [])
+  return Math.floor(performance.now() / TICK_MS) * TICK_MS
 }

@@ -17,7 +17,7 @@ export function StateBadge({ state }: { state: Holder['state'] }): JSX.Element {
 
 /** Counts down from a reading taken at `readAt`. With `ofMs`, it also draws a meter. */
 export function TimeLeft(props: { remainingMs: number; readAt: number; ofMs?: number | undefined }): JSX.Element {
-  const leftMs = timeLeftMs(props.remainingMs, useNow() - props.readAt)
+  const leftMs = timeLeftMs(props.remainingMs, Math.max(0, useNow() - props.readAt))
   if (leftMs === null) return <span class="muted">unknown</span>
   const text = formatDuration(leftMs)
   return props.ofMs === undefined ? <span>{text}</span> : <Meter fraction={leftMs / props.ofMs}>{text}</Meter>

@@ -81,7 +81,7 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
         {formatNumber(waiters)}
       </Stat>
       {takenAtMs === null ? (
-        <Stat label="Last backup" note={backup ? `in the last ${formatAge(backup.ageMs)}` : 'not recorded yet'}>
+        <Stat label="Last backup" note={backup ? 'see leasehold backup' : 'needs format 4'}>
           {backup ? 'None' : 'Unknown'}
         </Stat>
       ) : (
