@@ -85,7 +85,8 @@ class FakeReplica implements Peering, Drawing {
       return [{ tokens: view.available, perMs: tokensPerMsOf(view.spec) }, ...above]
     }
     const keyPlan = (name: string, key: string) => this.#cluster.keyPlans.get(`${name} ${key}`) ?? null
-    return { format: this.#cluster.format, timeMs: 0, configuration, quota, flowsOf, keyPlan, pausedMs: () => 0 }
+    const { format } = this.#cluster
+    return { format, members: [], timeMs: 0, configuration, quota, flowsOf, keyPlan, pausedMs: () => 0 }
   }
   /** Applies the changes that this member was behind on. */
   async readBarrier(): Promise<void> {
