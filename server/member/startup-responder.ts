@@ -108,6 +108,8 @@ export class StartupResponder {
       ...HEADERS,
       'content-type': 'application/problem+json',
       'retry-after': String(RETRY_AFTER_MS / 1_000),
+      // Browsers ignore Retry-After.
+      ...(/^\/console\/?$/.test(path ?? '') && { refresh: String(RETRY_AFTER_MS / 1_000) }),
     }
     response.writeHead(503, headers).end(body)
   }
