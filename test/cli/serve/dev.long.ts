@@ -62,6 +62,28 @@ t.test('members exit when dev is killed, and dev detects their start at any log 
   t.pass('it is gone')
 })
 
+t.test('dev --demo starts its workload, and stops it on Ctrl-C', async (t) => {
+  const port = await firstPort()
+  const dev = startLeasehold([
+    'dev',
+    '--demo',
+    '--data',
+    join(scratch(t), 'dev'),
+    '--port',
+    `${port}`,
+    '--members',
+    '1',
+  ])
+  t.teardown(() => dev.child.kill('SIGKILL'))
+  await dev.waitForOutput('all members serve')
+  const isHeld = async () => (await fetch(`http://127.0.0.1:${port}/v1/leases/billing%2Fleader`)).ok
+  const deadline = Date.now() + 60_000
+  while (!(await isHeld()) && Date.now() < deadline) await new Promise((resolve) => setTimeout(resolve, 50))
+  t.ok(Date.now() < deadline, 'the demo holds a lease')
+  dev.child.kill('SIGINT')
+  t.equal((await dev.done).code, 0)
+})
+
 t.test('dev exits with the reason if a member cannot start', async (t) => {
   const data = join(scratch(t), 'dev')
   const port = await firstPort()

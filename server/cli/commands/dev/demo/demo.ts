@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events'
 import { type ClientOptions, createClient, LeaseLostError } from '@leasehold/client'
 import { DemoContext } from './context.js'
 import { runLeases } from './leases.js'
-import { runPool } from './pool.js'
+import { runPools } from './pool.js'
 import { runQuotas } from './quotas.js'
 
 export interface DemoOptions {
@@ -18,7 +18,7 @@ export interface DemoOptions {
 
 const REPORT_INTERVAL_MS = 60_000
 
-/** Resolves once the demo has stopped. Its quotas and pool remain, and its grants expire. */
+/** Resolves once the demo has stopped. Its quotas and pools remain, and its grants expire. */
 export async function runDemo({ client: options, signal, speed = 1, onError }: DemoOptions): Promise<void> {
   if (signal.aborted) return
   const client = createClient({ name: 'demo', ...options })
@@ -32,6 +32,6 @@ export async function runDemo({ client: options, signal, speed = 1, onError }: D
     quietUntil = performance.now() + REPORT_INTERVAL_MS
     onError?.(error)
   })
-  await Promise.all([runLeases(demo), runQuotas(demo), runPool(demo)])
+  await Promise.all([runLeases(demo), runQuotas(demo), runPools(demo)])
   await client.close()
 }
