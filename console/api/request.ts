@@ -81,10 +81,20 @@ export async function request<T>(method: string, resource: string, options: Requ
     clearTimeout(timer)
     signal?.removeEventListener('abort', abort)
   }
+  if (result?.code === 'ROUTE_NOT_FOUND') throw new ApiError(result.code, status, explainNoRoute(resource), false)
   if (typeof result?.code === 'string')
     throw new ApiError(result.code, status, String(result.detail), status >= 500 && result.executed !== false)
   const detail = status < 400 ? 'the member does not respond' : `a proxy returned HTTP ${status}`
   throw new ApiError('UNREACHABLE', status, detail, true)
+}
+
+/** The console requests only routes that exist, so the request was changed on its way or reached another version. */
+function explainNoRoute(resource: string): string {
+  const [route] = resource.split('?')
+  const cause = route!.includes('%2F')
+    ? 'A proxy probably decoded the %2F; configure it to forward the path unchanged'
+    : 'A proxy may have changed the path, or the member runs an older version'
+  return `the member found no route for /v1/${route}. ${cause}`
 }
 
 export const get = <T>(resource: string, signal?: AbortSignal): Promise<T> =>

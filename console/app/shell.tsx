@@ -13,6 +13,7 @@ import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
 import { Quotas } from '../views/quotas/quotas.js'
 import type { Identity } from './identity.js'
+import { keepFocus } from './keep-focus.js'
 import { href, type Route, type Section, useRoute, type ViewProps } from './route.js'
 import { ThemeButton } from './theme.js'
 
@@ -22,6 +23,8 @@ const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) 
   { id: 'quotas', title: 'Quotas', View: Quotas },
   { id: 'pools', title: 'Pools', View: Pools },
 ]
+
+const TIME_ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone
 
 interface Props {
   readonly identity: Identity
@@ -41,6 +44,7 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
     main.current?.focus({ preventScroll: true })
     scrollTo(0, 0)
   }, [page])
+  useEffect(() => keepFocus(main.current!), [])
   return (
     <div class="shell">
       <header class="sidebar">
@@ -73,6 +77,7 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
             </button>
           )}
         </div>
+        <p class="time-zone">Times in {TIME_ZONE}</p>
       </header>
       <main ref={main} tabIndex={-1}>
         {outage !== undefined && (

@@ -2,17 +2,17 @@
  * Actions that change the cluster, each confirmed by typing its target's name.
  *
  * Invariant: the request is the one that the user saw when the dialog opened. The dialog lives outside the view, so
- * live updates can neither close it nor change its target.
+ * live updates can neither close it nor change its target. Navigation closes it.
  */
 import type { ComponentChildren, JSX } from 'preact'
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { ApiError } from '../api/request.js'
 import { refreshAll } from '../api/use-poll.js'
 import { formatDuration, visible } from './format.js'
 import { Notice } from './notice.js'
 import { Text } from './text.js'
 
-const OUTCOME_VISIBLE_MS = { good: 6_000, bad: 20_000 }
+const OUTCOME_VISIBLE_MS = { good: 6_000, warn: 20_000, bad: 20_000 }
 
 export interface ActionProps {
   /** The button's text, a verb: "Revoke". */
@@ -25,14 +25,16 @@ export interface ActionProps {
   readonly children: ComponentChildren
   /** Shown afterward: "Revoked the lease." */
   readonly done: ComponentChildren
-  /** If given, the user chooses one. The first is the default. */
-  readonly durationsMs?: readonly number[]
+  /** Returns a warning to show instead of `done`, if the response shows that the goal was not reached. */
+  readonly warning?: (response: unknown) => string | null
+  /** If given, the user chooses one. */
+  readonly durations?: { readonly choicesMs: readonly number[]; readonly defaultMs: number }
   /** Sends the request. `idempotencyKey` stays the same if the user retries after an unknown outcome. */
   readonly run: (options: { durationMs: number; idempotencyKey: string }) => Promise<unknown>
 }
 
 interface Outcome {
-  readonly tone: 'good' | 'bad'
+  readonly tone: keyof typeof OUTCOME_VISIBLE_MS
   readonly message: ComponentChildren
 }
 
@@ -75,22 +77,28 @@ interface ConfirmationProps {
 const newKey = (): string => crypto.getRandomValues(new Uint32Array(4)).join('-')
 
 function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.Element {
-  const { label, name, durationsMs } = action
+  const { label, name, durations } = action
   const dialog = useRef<HTMLDialogElement>(null)
   const key = useRef(newKey())
   const [typed, setTyped] = useState('')
-  const [durationMs, setDurationMs] = useState(durationsMs?.[0] ?? 0)
+  const [durationMs, setDurationMs] = useState(durations?.defaultMs ?? 0)
   const [running, setRunning] = useState(false)
   const [problem, setProblem] = useState<string | null>(null)
-  useEffect(() => dialog.current?.showModal(), [])
+  useLayoutEffect(() => {
+    const close = (): void => dialog.current?.close()
+    dialog.current?.showModal()
+    addEventListener('hashchange', close)
+    return () => removeEventListener('hashchange', close)
+  }, [])
   const confirmed = typed.trim() === visible(name).trim()
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault()
     if (!confirmed || running) return
     setRunning(true)
     try {
-      await action.run({ durationMs, idempotencyKey: `${key.current}-${durationMs}` })
-      onOutcome({ tone: 'good', message: action.done })
+      const response = await action.run({ durationMs, idempotencyKey: `${key.current}-${durationMs}` })
+      const warning = action.warning?.(response) ?? null
+      onOutcome(warning === null ? { tone: 'good', message: action.done } : { tone: 'warn', message: warning })
       dialog.current?.close()
     } catch (error) {
       const unknown = error instanceof ApiError && error.mayHaveExecuted
@@ -125,11 +133,11 @@ function Confirmation({ action, onOutcome, onClose }: ConfirmationProps): JSX.El
             onInput={({ currentTarget }) => setTyped(currentTarget.value)}
           />
         </label>
-        {durationsMs !== undefined && (
+        {durations !== undefined && (
           <label class="field">
             <span>Duration</span>
             <select value={durationMs} onChange={({ currentTarget }) => setDurationMs(Number(currentTarget.value))}>
-              {durationsMs.map((ms) => (
+              {durations.choicesMs.map((ms) => (
                 <option key={ms} value={ms}>
                   {formatDuration(ms)}
                 </option>

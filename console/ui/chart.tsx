@@ -3,7 +3,7 @@ import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import uPlot from 'uplot'
 import { useIsDark } from '../app/theme.js'
-import { formatNumber, formatTime } from './format.js'
+import { formatNumber, formatTick, formatTime } from './format.js'
 import type { Tone } from './notice.js'
 
 export interface Series {
@@ -29,8 +29,7 @@ interface Props {
 }
 
 const DASHES = { area: [], line: [], dashed: [6, 4], dotted: [2, 3] }
-const TIME_STEPS_MS = [1, 2, 5, 10, 30, 60, 180, 360].map((minutes) => minutes * 60_000)
-const CLOCK = new Intl.DateTimeFormat('en-US', { hour: '2-digit', minute: '2-digit', hourCycle: 'h23' })
+const TIME_STEPS_MS = [10, 15, 30, 60, 120, 300, 600, 1_800, 3_600].map((seconds) => seconds * 1_000)
 const COMPACT = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 })
 
 export function Chart({ label, times, series, unit = '', spanMs = 0, height = 180 }: Props): JSX.Element {
@@ -87,7 +86,7 @@ function plotOptions(
   const axis = { stroke: color('muted'), font: `12px ${css.fontFamily}`, ticks: { show: false } }
   return {
     ms: 1,
-    padding: [8, 16, 0, 0],
+    padding: [8, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
     hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)] },
@@ -99,10 +98,10 @@ function plotOptions(
       {
         ...axis,
         size: 26,
-        space: 50,
+        space: 64,
         incrs: TIME_STEPS_MS,
         grid: { show: false },
-        values: (_, ticks) => ticks.map(CLOCK.format),
+        values: (_plot, ticks, _axis, _space, stepMs) => ticks.map((tick) => formatTick(tick, stepMs)),
       },
       {
         ...axis,

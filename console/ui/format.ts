@@ -38,6 +38,10 @@ export function formatTime(time: string | number): string {
   return `${date.toLocaleDateString('en-US', { month: 'short', day: 'numeric' })}, ${clock}`
 }
 
+/** A label on a time axis. It has seconds only if the ticks are less than a minute apart. */
+export const formatTick = (time: number, stepMs: number): string =>
+  new Date(time).toTimeString().slice(0, stepMs < 60_000 ? 'hh:mm:ss'.length : 'hh:mm'.length)
+
 /** Replaces invisible characters with escapes such as `\u202e`. */
 export const visible = (text: string): string =>
   text.replace(INVISIBLE, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`)

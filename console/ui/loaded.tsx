@@ -1,5 +1,6 @@
 /** The loading and error states of a poll. */
 
+import type { ErrorCode } from '@leasehold/protocol'
 import type { ComponentChildren, JSX } from 'preact'
 import type { Poll } from '../api/use-poll.js'
 import { visible } from './format.js'
@@ -7,8 +8,8 @@ import { Empty } from './layout.js'
 
 interface Props<T> {
   readonly poll: Poll<T>
-  /** Shown if the response is 404. */
-  readonly missing?: ComponentChildren
+  /** What to show if the object does not exist. Only its own error code proves that: a proxy can cause a 404 too. */
+  readonly missing?: readonly [code: ErrorCode, view: ComponentChildren]
   readonly children: (data: T) => ComponentChildren
 }
 
@@ -16,7 +17,7 @@ interface Props<T> {
 export function Loaded<T>({ poll: { data, error }, missing, children }: Props<T>): JSX.Element {
   if (data !== undefined) return <>{children(data)}</>
   if (error === undefined) return <p class="loading">Loading…</p>
-  if (error.status === 404 && missing !== undefined) return <>{missing}</>
+  if (error.code === missing?.[0]) return <>{missing[1]}</>
   if (error.status === 403)
     return <Empty title="Your roles do not allow this">{visible(error.message)}. Ask an administrator.</Empty>
   return (

@@ -27,7 +27,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
   const may = useMay()
   const lease = usePoll<Lease>(path`leases/${name}`)
   const holders = lease.data?.holders ?? NO_HOLDERS
-  const isFree = lease.error?.status === 404
+  const isFree = lease.error?.code === 'LEASE_NOT_FOUND'
   const { poll, loadOlder, isLoadingOlder } = useHistory(name, holders)
   const feed = poll.data
   const spans = useMemo(() => {
@@ -41,6 +41,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
   }, [feed, holders])
   // The leader's clock, which dates the events, may be ahead of this member's.
   const nowMs = Math.max(serverNow(), ...spans.map(({ startMs, endMs }) => endMs ?? startMs ?? 0))
+  const free = <Free spans={spans} nowMs={nowMs} />
   const badge = lease.data === undefined ? isFree && <Badge>Free</Badge> : <StateBadge state={lease.data.state} />
   return (
     <Page title={name} parent={{ title: 'Leases', href: href('leases') }} badges={badge}>
@@ -51,7 +52,7 @@ export function LeaseDetail({ name, params }: { name: string } & ViewProps): JSX
           storage or in transit.
         </Notice>
       )}
-      <Loaded poll={lease} missing={<Free spans={spans} nowMs={nowMs} />}>
+      <Loaded poll={lease} missing={['LEASE_NOT_FOUND', free]}>
         {(data) => (
           <>
             <Summary lease={data} readAt={lease.requestedAt} spans={spans} nowMs={nowMs} />
@@ -171,9 +172,10 @@ const LABELS = {
 } as const
 
 function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; nowMs: number }): JSX.Element {
-  const { holder, token, state, ttlMs, remainingMs, waiters, holderCount } = props.lease
+  const { name, holder, token, state, ttlMs, remainingMs, waiters, holderCount } = props.lease
   const startMs = props.spans.findLast((span) => span.token === token)?.startMs ?? null
   const labels = LABELS[state]
+  const whyUnknown = useMay()('history:read', name) ? 'Not in the loaded history' : 'Needs history:read'
   return (
     <Stats>
       <Stat label={holderCount > 1 ? 'Oldest holder' : labels.holder} note={`Token ${token}`}>
@@ -181,7 +183,7 @@ function Summary(props: { lease: Lease; readAt: number; spans: readonly Span[]; 
           <Text>{holder}</Text>
         </span>
       </Stat>
-      <Stat label={labels.since} note={startMs === null ? 'Not in the loaded history' : `Since ${formatTime(startMs)}`}>
+      <Stat label={labels.since} note={startMs === null ? whyUnknown : `Since ${formatTime(startMs)}`}>
         {startMs === null ? 'Unknown' : formatDuration(props.nowMs - startMs)}
       </Stat>
       <Stat label={labels.left} note={state === 'held' ? `TTL ${formatDuration(ttlMs)}` : undefined}>

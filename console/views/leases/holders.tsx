@@ -174,7 +174,7 @@ export function Waiters({ lease, params }: { lease: Lease } & ViewProps): JSX.El
       {count === 0 ? (
         nobody
       ) : (
-        <Loaded poll={poll} missing={nobody}>
+        <Loaded poll={poll} missing={['LEASE_NOT_FOUND', nobody]}>
           {({ waiters }) => (waiters.length === 0 ? nobody : table(waiters))}
         </Loaded>
       )}

@@ -32,9 +32,9 @@ const are = (members: readonly Member[]): string => `${names(members)} ${members
 const sentence = (text: string): string => `${text.replace(/\.$/, '')}.`
 
 function allIsWell({ leader, members }: Cluster): Finding {
-  const summary = 'All is well.'
+  const summary = "All is well with the cluster's members."
   if (members.length === 1) return { tone: 'good', summary, advice: `${leader} is serving as the only member.` }
-  return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} members are reachable.` }
+  return { tone: 'good', summary, advice: `${leader} leads, and all ${members.length} are reachable.` }
 }
 
 function* availability({ leader, members, etcd }: Cluster): Iterable<Finding> {

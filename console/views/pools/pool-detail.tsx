@@ -25,6 +25,7 @@ const WARNINGS: Readonly<Record<string, readonly [title: string, advice: string]
 export function PoolDetail({ name, params }: ViewProps & { name: string }): JSX.Element {
   const poll = usePool(name)
   const pool = poll.data?.pool
+  const missing = <Empty title="There is no such pool">It may have been deleted.</Empty>
   const badges = pool !== undefined && (
     <>
       <Badge>{pool.class}</Badge>
@@ -34,7 +35,7 @@ export function PoolDetail({ name, params }: ViewProps & { name: string }): JSX.
   )
   return (
     <Page title={name} parent={{ title: 'Pools', href: href('pools') }} badges={badges}>
-      <Loaded poll={poll} missing={<Empty title="There is no such pool">It may have been deleted.</Empty>}>
+      <Loaded poll={poll} missing={['POOL_NOT_FOUND', missing]}>
         {(state) => <Content {...state} params={params} />}
       </Loaded>
     </Page>

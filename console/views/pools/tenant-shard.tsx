@@ -36,7 +36,7 @@ export function TenantShard({ pool, workers, tenant, explanation }: Props): JSX.
       {tenant === null ? (
         <p class="muted">Type a tenant to see which workers serve it.</p>
       ) : (
-        <Loaded poll={explanation} missing={unassigned}>
+        <Loaded poll={explanation} missing={['SHARD_NOT_FOUND', unassigned]}>
           {(data) => <Shard pool={pool} workers={workers} explanation={data} />}
         </Loaded>
       )}

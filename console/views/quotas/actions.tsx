@@ -3,9 +3,10 @@ import type { JSX } from 'preact'
 import { path, request } from '../../api/request.js'
 import { useMay } from '../../app/identity.js'
 import { Action, type ActionProps } from '../../ui/action.js'
+import { formatDuration } from '../../ui/format.js'
 import { fitsInPath, type Quota } from './model.js'
 
-const DURATIONS_MS = [300_000, 60_000, 3_600_000, 86_400_000, 604_800_000]
+const DURATIONS = { choicesMs: [60_000, 300_000, 3_600_000, 86_400_000, 604_800_000], defaultMs: 300_000 }
 
 /** Only a PUT, which starts a pause or block, has a duration. */
 const send =
@@ -21,19 +22,31 @@ export function useMayControl(name: string): boolean {
   return may('quota:control', name) || may('quota:set', name)
 }
 
-export function PauseAction({ quota: { name, parent, pausedMs } }: { quota: Quota }): JSX.Element | null {
+interface PauseProps {
+  readonly quota: Quota
+  /** See `usePausedAncestor`. */
+  readonly pausedAncestor: string | null | undefined
+}
+
+export function PauseAction({ quota: { name, pausedMs }, pausedAncestor }: PauseProps): JSX.Element | null {
   const resource = path`quotas/${name}/pause`
   if (!useMayControl(name)) return null
   if (pausedMs === undefined)
     return (
-      <Action label="Pause" name={name} done="Paused the quota." durationsMs={DURATIONS_MS} run={send('PUT', resource)}>
+      <Action label="Pause" name={name} done="Paused the quota." durations={DURATIONS} run={send('PUT', resource)}>
         Every take from this quota and its descendants is rejected until the pause ends.
       </Action>
     )
-  const caveat = parent === null ? '' : ' It stays paused while an ancestor is paused.'
+  const ancestor = pausedAncestor ? `its ancestor ${pausedAncestor}` : 'an ancestor'
+  const warning = (response: unknown): string | null => {
+    const leftMs = (response as { pausedMs: number }).pausedMs
+    return leftMs > 0 ? `The quota is still paused for ${formatDuration(leftMs)}. Resume ${ancestor}.` : null
+  }
   return (
-    <Action label="Resume" name={name} done={`Ended the quota's pause.${caveat}`} run={send('DELETE', resource)}>
-      Takes are admitted again, and a full burst may follow.{caveat}
+    <Action label="Resume" name={name} done="Resumed the quota." warning={warning} run={send('DELETE', resource)}>
+      {pausedAncestor === null
+        ? 'Takes are admitted again, and a full burst may follow.'
+        : `This ends only the quota's own pause, if it has one. Takes are rejected while ${ancestor} is paused.`}
     </Action>
   )
 }
@@ -48,10 +61,10 @@ export function BlockAction({ name, quotaKey: key, isBlocked }: KeyProps & { isB
   if (!useMayControl(name) || !fitsInPath(key)) return null
   return isBlocked ? (
     <Action label="Unblock" name={key} done="Unblocked the key." run={send('DELETE', resource)}>
-      Takes for this key are admitted again, within its limit.
+      Takes for this key are admitted again, within its limit, unless the quota is paused.
     </Action>
   ) : (
-    <Action label="Block" name={key} done="Blocked the key." durationsMs={DURATIONS_MS} run={send('PUT', resource)}>
+    <Action label="Block" name={key} done="Blocked the key." durations={DURATIONS} run={send('PUT', resource)}>
       Every take for this key is rejected until the block ends. Other keys are not affected.
     </Action>
   )

@@ -22,7 +22,15 @@ interface KeyState {
   readonly pausedMs?: number
 }
 
-export function KeyLookup({ quota, quotaKey }: { quota: Quota; quotaKey: string | undefined }): JSX.Element {
+export function KeyLookup({
+  quota,
+  quotaKey,
+  isTopKey,
+}: {
+  quota: Quota
+  quotaKey: string | undefined
+  isTopKey: boolean
+}): JSX.Element {
   return (
     <Card title="Look up a key">
       <div class="quota-lookup">
@@ -30,7 +38,8 @@ export function KeyLookup({ quota, quotaKey }: { quota: Quota; quotaKey: string 
         {!quotaKey && (
           <Empty title="Is a customer being limited?">Type their key, or select one of the top keys.</Empty>
         )}
-        {quotaKey && (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
+        {quotaKey &&
+          (fitsInPath(quotaKey) ? <Key {...{ quota, quotaKey, isTopKey }} /> : <DotKey {...{ quota, quotaKey }} />)}
       </div>
     </Card>
   )
@@ -41,10 +50,13 @@ interface Props {
   readonly quotaKey: string
 }
 
-function Key({ quota, quotaKey }: Props): JSX.Element {
+function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.Element {
   const { name } = quota
   const poll = usePoll<KeyState>(path`quotas/${name}/keys/${quotaKey}`)
   const redirect = quota.keys.find(([key]) => key === quotaKey)?.[1]
+  // Every string is a valid key with a full bucket, so a typo would look like a healthy customer.
+  const isUnused =
+    !isTopKey && redirect === undefined && poll.data?.plan === null && poll.data.remaining >= poll.data.limit
   return (
     <Loaded poll={poll}>
       {({ remaining, limit, resetMs, plan, blockedMs, pausedMs }) => (
@@ -54,7 +66,13 @@ function Key({ quota, quotaKey }: Props): JSX.Element {
             <dd>
               {blockedMs !== undefined && <Badge tone="bad">Blocked for {formatDuration(blockedMs)}</Badge>}
               {pausedMs !== undefined && <Badge tone="bad">Paused</Badge>}
-              {(blockedMs ?? pausedMs) === undefined && (
+              {(blockedMs ?? pausedMs) === undefined && isUnused && (
+                <>
+                  <Badge>No sign of use</Badge>
+                  <span class="muted">Its bucket is full, and it is not a top key. Check the spelling.</span>
+                </>
+              )}
+              {(blockedMs ?? pausedMs) === undefined && !isUnused && (
                 <>
                   <Level tokens={remaining} burst={limit} />
                   {resetMs > 0 && <span class="muted">full in {formatDuration(resetMs)}</span>}

@@ -25,9 +25,9 @@ export function QuotaBadges({ quota }: { quota: Quota }): JSX.Element | null {
   return badges.some(Boolean) ? <span class="quota-badges">{badges}</span> : null
 }
 
-export function Level({ tokens, burst }: { tokens: number; burst: number }): JSX.Element {
+export function Level({ tokens, burst, isPaused }: { tokens: number; burst: number; isPaused?: boolean }): JSX.Element {
   return (
-    <Meter fraction={tokens / burst} tone={tokens / burst < 0.2 ? 'warn' : 'good'}>
+    <Meter fraction={tokens / burst} tone={isPaused || tokens / burst < 0.2 ? 'warn' : 'good'}>
       {formatNumber(tokens)} <span class="muted">of {formatNumber(burst)}</span>
     </Meter>
   )
@@ -36,5 +36,5 @@ export function Level({ tokens, burst }: { tokens: number; burst: number }): JSX
 export function QuotaLevel({ quota }: { quota: Quota }): JSX.Element {
   const burst = burstOf(quota.bandwidths)
   if (quota.perKey) return <span class="muted">Up to {formatNumber(burst)} per key</span>
-  return <Level tokens={quota.available} burst={burst} />
+  return <Level tokens={quota.available} burst={burst} isPaused={quota.pausedMs !== undefined} />
 }

@@ -57,7 +57,11 @@ export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JS
             ]}
           />
         </Card>
-        <KeyLookup quota={quota} quotaKey={params.key} />
+        <KeyLookup
+          quota={quota}
+          quotaKey={params.key}
+          isTopKey={top.data?.keys.some(({ key }) => key === params.key) ?? false}
+        />
       </div>
       <div class="columns">
         <Plans quota={quota} />
@@ -123,6 +127,7 @@ function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }
 
 function KeyBadge({ quota, row }: { quota: Quota; row: TopKey }): JSX.Element {
   if (row.blockedMs !== undefined) return <Badge tone="bad">Blocked</Badge>
+  if (quota.pausedMs !== undefined) return <Badge tone="bad">Paused</Badge>
   if (!isOverLimit(quota, row)) return <Badge tone="good">Within limit</Badge>
   // The takes of a key without an assigned plan may name one, which the API does not report.
   const isCertain = row.plan !== undefined || Object.keys(quota.plans ?? {}).length === 0
