@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import { type Rule, VERBS } from '@leasehold/protocol'
 import { SignJWT } from 'jose'
-import type { Browser, Page } from 'playwright-core'
+import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import { accessibilityFindings, launchBrowser, painted, recordFaults } from './browser.js'
@@ -16,8 +16,16 @@ export const DESKTOP = { width: 1280, height: 800 }
 export const PHONE = { width: 390, height: 844 }
 /** How long to wait for a condition. Generous, for a loaded machine. */
 const WAIT_MS = 60_000
+/** A document of the console's origin that runs no script. */
+const PARKING = '/console/icon.svg'
+const CREDENTIAL = 'leasehold.credential'
+/** The rules of axe-core whose result depends on the theme or the width. */
+const VISUAL_RULES = ['color-contrast', 'link-in-text-block', 'scrollable-region-focusable']
 const JWT = { issuer: 'https://issuer.test', audience: 'leasehold' }
 const READ_ONLY: readonly Rule[] = [{ prefix: '', verbs: VERBS.filter((verb) => verb.endsWith(':read')) }]
+
+const NARROW_SEARCHES = `[...document.querySelectorAll('.actions > .search')]
+  .filter((box) => box.offsetWidth < box.parentElement.parentElement.offsetWidth).length`
 
 /** `none` has no credential. A list of rules becomes a new role. */
 export type Role = 'admin' | 'read-only' | 'none' | readonly Rule[]
@@ -25,26 +33,22 @@ export type Role = 'admin' | 'read-only' | 'none' | readonly Rule[]
 export interface OpenOptions {
   /** Default: `admin`, or `none` with `url`. */
   readonly role?: Role
-  /** Overrides `role`. */
-  readonly credential?: string
   /** The server that serves the page. Default: `fixture.url`. */
   readonly url?: string
-  readonly viewport?: { readonly width: number; readonly height: number }
-  readonly colorScheme?: 'light' | 'dark'
-  readonly deviceScaleFactor?: number
+  readonly inNewTab?: boolean
 }
 
 export class ConsoleFixture {
   readonly cluster: TestCluster
-  readonly browser: Browser
   readonly adminKey = randomBytes(32).toString('hex')
+  readonly #page: Page
   readonly #issuerKeys = generateKeyPairSync('ec', { namedCurve: 'P-256' })
   readonly #faults = new Map<Page, string[]>()
   #client: Client | null = null
   #roles = 0
 
-  private constructor(t: Test, browser: Browser) {
-    this.browser = browser
+  private constructor(t: Test, page: Page) {
+    this.#page = page
     const flags = ['--jwt-issuer', JWT.issuer, '--jwt-audience', JWT.audience]
     this.cluster = new TestCluster(t, () => flags)
     this.cluster.headers = { authorization: `Bearer ${this.adminKey}` }
@@ -58,8 +62,11 @@ export class ConsoleFixture {
 
   /** Everything is stopped when `t` ends. */
   static async start(t: Test): Promise<ConsoleFixture> {
-    const fixture = new ConsoleFixture(t, await launchBrowser())
-    t.teardown(() => fixture.browser.close())
+    const browser = await launchBrowser()
+    t.teardown(() => browser.close())
+    const context = await browser.newContext({ viewport: DESKTOP, locale: 'en-US', timezoneId: 'UTC' })
+    context.setDefaultTimeout(WAIT_MS)
+    const fixture = new ConsoleFixture(t, await context.newPage())
     await fixture.cluster.plan(...MEMBERS)
     for (const name of MEMBERS) fixture.cluster.start(name)
     await fixture.cluster.settled(...MEMBERS)
@@ -112,40 +119,50 @@ export class ConsoleFixture {
       .sign(this.#issuerKeys.privateKey)
   }
 
-  /** Opens the console at a fragment such as `#/leases`, signed in. The page is closed after the scenario. */
+  /**
+   * Opens the console at a fragment such as `#/leases`, signed in. Every call loads it into the same tab, because a new
+   * one costs Chromium over a second of CPU.
+   */
   async open(hash: string, options: OpenOptions = {}): Promise<Page> {
-    const { url = this.url, viewport = DESKTOP, colorScheme = 'light', deviceScaleFactor = 1 } = options
-    const credential = options.credential ?? (await this.#keyOf(options.role ?? (options.url ? 'none' : 'admin')))
-    const page = await this.browser.newPage({ viewport, colorScheme, deviceScaleFactor, locale: 'en-US' })
-    page.setDefaultTimeout(WAIT_MS)
-    this.#faults.set(page, recordFaults(page, url))
+    const { url = this.url, role = options.url ? 'none' : 'admin' } = options
+    const page = options.inNewTab ? await this.#page.context().newPage() : this.#page
+    const credential = await this.#keyOf(role)
+    if (page.url() !== url + PARKING) await page.goto(url + PARKING)
+    await page.evaluate(
+      credential === null ? 'sessionStorage.clear()' : `sessionStorage['${CREDENTIAL}'] = '${credential}'`,
+    )
+    if (!this.#faults.has(page)) this.#faults.set(page, recordFaults(page, url))
     await page.goto(`${url}/console/${hash}`)
-    if (credential !== null) await signIn(page, credential)
     await page.locator(credential === null ? 'h1' : '.shell h1').waitFor()
     return page
   }
 
   /** Checks the page as it is now: accessibility in both themes, the width on a phone, and that it had no faults. */
   async audit(t: Test, page: Page): Promise<void> {
-    const viewport = page.viewportSize()!
-    const wasDark = await page.evaluate<boolean>('matchMedia("(prefers-color-scheme: dark)").matches')
     t.strictSame(await accessibilityFindings(page), [], 'axe-core has no serious finding')
-    await page.emulateMedia({ colorScheme: wasDark ? 'light' : 'dark' })
+    await page.emulateMedia({ colorScheme: 'dark' })
     await page.setViewportSize(PHONE)
     await painted(page)
-    t.strictSame(await accessibilityFindings(page), [], 'nor on a phone in the other theme')
+    t.strictSame(await accessibilityFindings(page, VISUAL_RULES), [], 'nor on a phone in dark mode')
     t.equal(await page.evaluate('document.documentElement.scrollWidth'), PHONE.width, 'the page fits a phone')
-    await page.emulateMedia({ colorScheme: wasDark ? 'dark' : 'light' })
-    await page.setViewportSize(viewport)
+    t.equal(await page.evaluate(NARROW_SEARCHES), 0, 'each search box fills its row')
+    await page.emulateMedia({ colorScheme: 'light' })
+    await page.setViewportSize(DESKTOP)
     await painted(page)
     t.strictSame(this.#faults.get(page)!.splice(0), [], 'no exception, CSP violation or request to another origin')
   }
 
-  /** Closes a scenario's pages and client, and returns the faults that no audit has reported. */
+  /** Undoes what a scenario did to the tab, closes its client, and returns the faults that no audit has reported. */
   async reset(): Promise<string[]> {
     const faults = [...this.#faults.values()].flat()
     this.#faults.clear()
-    await Promise.all(this.browser.contexts().map((context) => context.close()))
+    for (const page of this.#page.context().pages()) if (page !== this.#page) await page.close()
+    for (const event of ['pageerror', 'console', 'dialog', 'request', 'framenavigated', 'load'])
+      this.#page.removeAllListeners(event)
+    await this.#page.unrouteAll({ behavior: 'ignoreErrors' })
+    await this.#page.emulateMedia({ colorScheme: 'light' })
+    await this.#page.setViewportSize(DESKTOP)
+    await this.#page.goto(this.url + PARKING)
     await this.#client?.close()
     this.#client = null
     return faults
@@ -160,6 +177,11 @@ export class ConsoleFixture {
 export async function signIn(page: Page, credential: string): Promise<void> {
   await page.getByLabel('API key or JWT').fill(credential)
   await page.keyboard.press('Enter')
+}
+
+/** Makes the page poll now, as it does when its tab is shown. */
+export async function pollNow(page: Page): Promise<void> {
+  await page.evaluate('document.dispatchEvent(new Event("visibilitychange"))')
 }
 
 /** Clicks the action `label` of `name`, confirms it by typing the name, and waits until the dialog has closed. */

@@ -32,7 +32,10 @@ const textOf = (cluster: Cluster, activity = IDLE): string =>
     .join('\n')
 
 const CASES: Record<string, readonly [Cluster, RegExp]> = {
-  'a single server': [clusterOf([{}]), /^good: All is well. n1 is serving as the only member.$/],
+  'a single server': [
+    clusterOf([{}]),
+    /^good: All is well with the cluster's members. n1 is serving as the only member.$/,
+  ],
   'two voters': [clusterOf([{}, {}]), /^warn: One failure loses the quorum.*$/],
   'one of three down': [clusterOf([{}, {}, DOWN]), /^warn: n3 is unreachable. One more failure loses the quorum.$/],
   'one of five down': [clusterOf([{}, {}, {}, {}, DOWN]), /^warn: n5 is unreachable. Check.*$/],

@@ -1,4 +1,5 @@
 /** What the quotas view derives from the API's responses. */
+import { formatTick } from '@leasehold/console/ui/format.js'
 import * as model from '@leasehold/console/views/quotas/model.js'
 import { QUOTA_DEFAULTS } from '@leasehold/protocol'
 import t from 'tap'
@@ -29,6 +30,11 @@ t.test('a key is over its limit if even its lowest possible rate exceeds the slo
   t.equal(model.formatLimit(bandwidths), '100/s, 600/min, 500/10 s')
   t.strictSame([over(10), over(11), over(11, { errorPerS: 2 })], [false, true, false])
   t.strictSame([over(11, { plan: 'pro' }), over(11, { plan: 'constructor' })], [false, true])
+})
+
+t.test('the ticks of a chart show seconds if they are less than a minute apart', async (t) => {
+  const time = new Date(2026, 0, 1, 9, 5, 30).getTime()
+  t.strictSame([formatTick(time, 30_000), formatTick(time, 60_000)], ['09:05:30', '09:05'])
 })
 
 t.test('a quota is not exhausted while its tokens are only prefetched', async (t) => {

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { painted } from '../browser.js'
-import { type ConsoleFixture, MEMBERS, signIn } from '../fixture.js'
+import { type ConsoleFixture, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
 const QUIET_MS = 2_500
@@ -46,6 +46,7 @@ export async function credentials(t: Test, fixture: ConsoleFixture): Promise<voi
   await page.getByRole('banner').getByText(principal).waitFor()
   await assertNotLeaked(key)
   await fixture.api('DELETE', `access/keys/${id}`)
+  await pollNow(page)
   await signInForm(page).waitFor()
   t.equal(await page.getByRole('table').count(), 0, 'once the key is revoked, the data is gone')
   t.equal(await page.getByRole('alert').count(), 1, 'and the form shows why')
@@ -72,6 +73,15 @@ export async function navigation(t: Test, fixture: ConsoleFixture): Promise<void
   await page.keyboard.press('Escape')
   await dialog.waitFor({ state: 'detached' })
   t.equal(await button.and(page.locator(':focus')).count(), 1, 'the focus returns to the button')
+
+  await button.press('Enter')
+  await dialog.waitFor()
+  await page.goBack()
+  await dialog.waitFor({ state: 'detached' })
+  await page.locator('main:focus').waitFor()
+  t.equal(await page.locator('h1').innerText(), 'Page not found', 'Back closes the dialog')
+  await page.goForward()
+  t.equal(await page.getByText('Times in UTC').count(), 1)
 
   const transfer = new Promise<() => Promise<void>>((resolve) => {
     void page.route('**/v1/cluster/transfer', (route) => resolve(() => route.abort()))
@@ -104,6 +114,7 @@ export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {
   let loads = 0
   page.on('load', () => loads++)
   const expectStale = async (cause: string): Promise<void> => {
+    await pollNow(page)
     await banner(page).waitFor()
     await allIsWell(page).waitFor({ state: 'detached' })
     await page.getByText('Was reachable').first().waitFor()
@@ -135,11 +146,9 @@ export async function outages(t: Test, fixture: ConsoleFixture): Promise<void> {
   t.equal(await page.getByRole('button', { name: 'Make leader n3' }).count(), 0, 'an unreachable member cannot lead')
   await cluster.kill('n2')
   await page.getByText('reaches 1 of 3 voters').waitFor()
-  const newcomer = await fixture.open('#/overview')
-  t.match(await newcomer.getByText('reaches 1 of 3 voters').innerText(), /no leader/, 'sign-in needs no quorum')
-  await fixture.audit(t, newcomer)
-  await newcomer.close()
+  t.equal(loads, 0, 'the page recovered without a reload')
+  await page.reload()
+  t.match(await page.getByText('reaches 1 of 3 voters').innerText(), /no leader/, 'sign-in needs no quorum')
   for (const name of ['n2', 'n3']) cluster.start(name)
   await expectLive()
-  t.equal(loads, 0, 'the page was never reloaded')
 }

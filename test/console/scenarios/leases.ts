@@ -1,10 +1,11 @@
 /** The Leases view: the list, a lease's holders, waiters and timeline, Revoke, and the check of the hash chain. */
 import { createClient } from '@leasehold/client'
-import type { HistoryBody } from '@leasehold/protocol'
+import { type HistoryBody, OK } from '@leasehold/protocol'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
+import { RawSession } from '#bench/raw/session.js'
 import { TestCluster } from '../../cli/support/cluster.js'
-import { type ConsoleFixture, confirmAction } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
 
 const HOUR_MS = 3_600_000
 const STALL_MS = 500
@@ -66,14 +67,20 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
   await page.goto(`${fixture.url}/console/${detail('list/never')}`)
   await page.getByText('No history').waitFor()
 
-  const limited = await fixture.open(detail('list/shared'), { role: [{ prefix: 'list/', verbs: ['lease:read'] }] })
-  await card(limited, 'Timeline').getByText('Your roles do not allow this').waitFor()
-  await card(limited, 'Holders').getByText('r2').waitFor()
-  t.strictSame(
-    await column(limited, 'Holders', 'Slot'),
-    ['0', '1'],
-    'without history:read, the holders are still shown',
-  )
+  await fixture.open(detail('list/shared'), { role: [{ prefix: 'list/', verbs: ['lease:read'] }] })
+  await page.locator('.stat', { hasText: 'Held for' }).getByText('Needs history:read').waitFor()
+  await card(page, 'Timeline').getByText('Your roles do not allow this').waitFor()
+  await card(page, 'Holders').getByText('r2').waitFor()
+  t.strictSame(await column(page, 'Holders', 'Slot'), ['0', '1'], 'without history:read, the holders are still shown')
+
+  // A misconfigured proxy decodes the name.
+  await page.route(/\/v1\/.*%2F/, (route) => route.continue({ url: route.request().url().replaceAll('%2F', '/') }))
+  for (const view of ['leases', 'quotas', 'pools']) {
+    await page.evaluate(`location.hash = '#/${view}?name=list%2Fshared'`)
+    await pollNow(page)
+    await page.getByText(`/v1/${view}/list%2Fshared. A proxy probably decoded`).waitFor()
+    t.notMatch(await page.getByRole('main').innerText(), /Free|Nobody|no such/, `${view}: that is not absence`)
+  }
 }
 
 export async function leaseDetail(t: Test, fixture: ConsoleFixture): Promise<void> {
@@ -157,11 +164,9 @@ export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<
   await page.getByText(`The chain is broken at event ${seq}`).waitFor()
   await page.unrouteAll({ behavior: 'ignoreErrors' })
 
-  const limited = await fixture.open(detail(name), {
-    role: [{ prefix: 'chain/', verbs: ['lease:read', 'history:read'] }],
-  })
-  await limited.getByText('requires history:read on all names').waitFor()
-  t.equal(await limited.getByRole('button', { name: 'Verify' }).count(), 0)
+  await fixture.open(detail(name), { role: [{ prefix: 'chain/', verbs: ['lease:read', 'history:read'] }] })
+  await page.getByText('requires history:read on all names').waitFor()
+  t.equal(await page.getByRole('button', { name: 'Verify' }).count(), 0)
 }
 
 /** Uses its own server, so that the other scenarios keep a short history. */
@@ -176,9 +181,16 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   const options = { ttl: HOUR_MS, wait: 120_000 }
   const nameOf = (index: number): string => `many/${String(index).padStart(6, '0')}`
   await (await client.acquire('quiet', options)).release()
+  const raw = await RawSession.open(url, 'many')
+  t.teardown(() => raw.close())
   let created = 0
   const create = async (): Promise<void> => {
-    while (created < 100_000) await client.acquire(nameOf(created++), options)
+    while (created < 100_000) {
+      const name = nameOf(created++)
+      // The client library costs more, so it only repeats what a loaded server rejects.
+      const code = await new Promise((resolve) => raw.acquire(name, 'holder', HOUR_MS, resolve))
+      if (code !== OK) await client.acquire(name, options)
+    }
   }
   await Promise.all(Array.from({ length: 500 }, create))
   const churn = async (_: unknown, index: number): Promise<void> => {
@@ -202,7 +214,8 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   // All tasks together, in CPU time, so that a loaded machine does not count.
   const usedMs = Math.round((await cpuMs()) - startMs)
   t.ok(usedMs < STALL_MS, `showing 100,000 leases takes ${usedMs} ms of the main thread`)
-  await page.getByRole('button', { name: 'Next page' }).click()
+  await session.detach()
+  await page.locator('button', { hasText: 'Next page' }).click()
   await page.locator('a', { hasText: nameOf(99) }).waitFor()
   t.ok((await elements()) < 1_000, 'the page holds only one page of leases')
   await page.getByRole('searchbox').fill(nameOf(99_999))
@@ -212,12 +225,12 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
 
   await page.goto(`${url}/console/${detail('quiet')}`)
   await page.locator('.span.span-released').waitFor()
-  const poll = await page.waitForResponse(/quiet\/history\?after=/)
+  const [poll] = await Promise.all([page.waitForResponse(/quiet\/history\?after=/), pollNow(page)])
   const { events, head } = (await poll.json()) as HistoryBody
   t.strictSame([events, new URL(poll.url()).searchParams.get('after')], [[], head], 'a poll starts at the head')
 
   await page.goto(`${url}/console/${detail('busy')}&range=all`)
-  await page.getByRole('button', { name: 'Load older events' }).waitFor()
+  await page.locator('button', { hasText: 'Load older events' }).waitFor()
   for (const loaded of ['2,000', '3,000', '4,000', '4,050']) {
     await page.locator('button', { hasText: 'Load older events' }).click()
     await page.getByText(`Every loaded event (${loaded})`).waitFor()

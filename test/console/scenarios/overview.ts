@@ -1,9 +1,9 @@
-/** The overview on Raft, on etcd and on a single server, and for roles with fewer permissions. */
+/** The overview on Raft, on a single server with etcd and no authentication, and for roles with fewer permissions. */
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { TestCluster } from '../../cli/support/cluster.js'
-import { type ConsoleFixture, confirmAction, MEMBERS } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, MEMBERS, pollNow } from '../fixture.js'
 
 const HOSTILE = `<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום`.padEnd(249, 'W')
 
@@ -13,7 +13,7 @@ const card = (page: Page, name: string): Locator => page.getByRole('region', { n
 
 export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<void> {
   const page = await fixture.open('')
-  await card(page, 'Health').getByText('all 3 members are reachable').waitFor()
+  await card(page, 'Health').getByText('all 3 are reachable').waitFor()
   t.equal(await stat(page, 'Engine').innerText(), 'Raft')
   for (const name of MEMBERS)
     t.match(await page.getByRole('row', { name: fixture.cluster.url(name) }).innerText(), /Reachable/, name)
@@ -27,6 +27,7 @@ export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<
     clusterId: (await fixture.cluster.body('n1')).clusterId,
     takenAtMs: Date.now(),
   })
+  await pollNow(page)
   await stat(page, 'Last backup').getByText('ago').waitFor()
   t.not(await stat(page, 'Leases').innerText(), '0')
   await page.getByRole('img', { name: /Over quota: now [^ ]+ peak (?!0\/s|no data)/ }).waitFor()
@@ -49,32 +50,18 @@ export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<
 }
 
 export async function limitedRoles(t: Test, fixture: ConsoleFixture): Promise<void> {
-  const reader = await fixture.open('#/overview', { role: 'read-only' })
-  await card(reader, 'Members').waitFor()
-  t.equal(await reader.getByRole('main').getByRole('button').count(), 0, 'a read-only role has no action')
-  await reader.close()
+  const page = await fixture.open('#/overview', { role: 'read-only' })
+  await card(page, 'Members').waitFor()
+  t.equal(await page.getByRole('main').getByRole('button').count(), 0, 'a read-only role has no action')
 
-  const { key } = await fixture.createKey([{ prefix: 'overview/team/', verbs: ['lease:read', 'history:read'] }])
   for (const name of ['team%2Fjob', 'secret'])
     await fixture.api('PUT', `leases/overview%2F${name}`, { holder: 'host-1', ttlMs: 600_000 })
-  const page = await fixture.open('#/overview', { credential: key })
+  await fixture.open('#/overview', { role: [{ prefix: 'overview/team/', verbs: ['lease:read', 'history:read'] }] })
   await card(page, 'Recent events').getByRole('link', { name: 'overview/team/job' }).waitFor()
   t.notMatch(await page.getByRole('main').innerText(), /secret|do not allow/)
   const link = card(page, 'Your permissions').getByRole('link')
   t.equal(await link.getAttribute('href'), '#/leases?prefix=overview%2Fteam%2F', 'it links to what the role may read')
   await fixture.audit(t, page)
-}
-
-export async function singleServerWithoutAuthentication(t: Test, fixture: ConsoleFixture): Promise<void> {
-  const single = new TestCluster(t)
-  await single.plan('solo')
-  single.startAlone('solo')
-  await single.settled('solo')
-  const page = await fixture.open('', { url: single.url('solo') })
-  await page.getByText('solo is serving as the only member').waitFor()
-  await page.getByText('No recent events').waitFor()
-  t.ok(await page.getByText('Authentication is disabled', { exact: true }).isVisible())
-  t.equal(await page.getByRole('button', { name: /Sign out|Make leader/ }).count(), 0)
 }
 
 export async function onEtcd(t: Test, fixture: ConsoleFixture): Promise<void> {
@@ -87,7 +74,10 @@ export async function onEtcd(t: Test, fixture: ConsoleFixture): Promise<void> {
     members.startAlone('e1', '--etcd', etcd.endpoints.join(), '--peer-listen', members.peerAddress('e1'))
     await members.settled('e1')
     const page = await fixture.open('', { url: members.url('e1') })
-    await page.getByText('All is well').waitFor()
+    await page.getByText('e1 is serving as the only member').waitFor()
+    await page.getByText('No recent events').waitFor()
+    t.ok(await page.getByText('Authentication is disabled', { exact: true }).isVisible())
+    t.equal(await page.getByRole('button', { name: /Sign out|Make leader/ }).count(), 0)
     t.equal(await stat(page, 'Engine').innerText(), 'etcd')
     await etcd.nodes[0]!.kill()
     await card(page, 'Health').getByText('etcd has a problem').waitFor()

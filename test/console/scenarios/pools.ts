@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { type ConsoleFixture, confirmAction } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow } from '../fixture.js'
 
 const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום'.padEnd(249, 'x')
 const SHOWN = HOSTILE.replace('\u202e', '\\u202e')
@@ -67,6 +67,11 @@ export async function statelessPool(t: Test, fixture: ConsoleFixture): Promise<v
   await page.keyboard.press('ArrowRight')
   await page.keyboard.press('Space')
   await page.waitForURL(/workers=w4/)
+  await page.setViewportSize(PHONE)
+  await page.evaluate('scrollTo(0, 0)')
+  const result = (await blast.getByRole('status').boundingBox())!
+  t.ok(result.y + result.height <= PHONE.height + 1, 'on a phone, the blast radius is on the screen')
+  await page.setViewportSize(DESKTOP)
   await confirmAction(page, 'Cordon', 'w4')
   t.equal((await fixture.api('GET', url)).cordoned, 1)
   await tile(page, 'w4').getByText('cordoned').waitFor()
@@ -80,12 +85,14 @@ export async function statelessPool(t: Test, fixture: ConsoleFixture): Promise<v
 
   await fixture.api('PUT', `${url}/workers/w4`, { zone: 'zone-b', meta: HOSTILE, takeover: true, ttlMs: 600_000 })
   for (const index of [0, 1, 3, 5, 8, 11]) await takeDown(index)
+  await pollNow(page)
   await page.getByRole('alert').filter({ hasText: 'This pool is frozen. 7 of 12 workers are down' }).waitFor()
   await blast.getByText('of 8 workers').waitFor()
   await card(page, 'Selected workers').getByText(SHOWN).waitFor()
   await fixture.audit(t, page)
 
   await fixture.api('DELETE', url)
+  await pollNow(page)
   await page.getByText('There is no such pool').waitFor()
 }
 
@@ -129,7 +136,7 @@ export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<voi
   const expensive: string[] = []
   page.on('request', (request) => void (/blast-radius|explain/.test(request.url()) && expensive.push(request.url())))
   await page.waitForResponse(/pools\.large$/)
-  await page.getByRole('listbox', { name: 'Workers in zone-a' }).focus()
+  await page.locator('[role=listbox]').first().focus()
   await page.keyboard.press('End')
   await page.getByText('w1998, up').waitFor()
   await page.keyboard.press('Space')
@@ -137,11 +144,13 @@ export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<voi
   t.match(page.url(), /zone=zone-a$/, 'a list that does not fit leaves the selection as it was')
   t.same(expensive, [], 'a poll does not repeat the expensive reads')
 
-  await page.getByRole('button', { name: 'Clear' }).click()
-  await card(page, 'Selected workers').waitFor({ state: 'hidden' })
-  await page.getByRole('button', { name: 'All that are down' }).click()
+  // Queries by role take long among 2,000 elements.
+  await page.locator('button', { hasText: 'Clear' }).click()
+  await page.locator('section[aria-label="Selected workers"]').waitFor({ state: 'hidden' })
+  await page.locator('button', { hasText: 'All that are down' }).click()
   await page.getByText('of 40 workers').waitFor()
-  await card(page, 'Blast radius')
+  await page
+    .locator('.blast-headline')
     .getByText(/^About [\d.]+% of tenants/)
     .waitFor()
   await page.getByLabel('Filter by ID').fill('w19')

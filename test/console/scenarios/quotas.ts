@@ -1,7 +1,7 @@
 /** The quotas view: the tree, a shared quota, a per-key quota, and their actions. */
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { type ConsoleFixture, confirmAction } from '../fixture.js'
+import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
 
 const HOSTILE = `<img src=x onerror=alert(1)><script>alert(1)</script> שלום/?#%&+`
 const LONGEST = 'k'.repeat(255)
@@ -36,21 +36,39 @@ export async function sharedQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await row(page, 'Children', 'q.child').getByText('Exhausted').waitFor()
   t.match(await row(page, 'Children', 'q.child').innerText(), /30%\s+7/)
   await client.admit('q.root', null, 200)
+  await pollNow(page)
   await page.locator('.stat', { hasText: /^Spent[1-9]/ }).waitFor()
 
   await confirmAction(page, 'Pause', 'q.root')
   t.ok((await client.getQuota('q.child'))!.pausedMs > 0, 'the pause reaches the child')
   await page.getByText('every take is rejected').waitFor()
   await fixture.audit(t, page)
+  await row(page, 'Children', 'q.child').getByRole('link').click()
+  await page.getByText('Its ancestor q.root is paused').waitFor()
+  await confirmAction(page, 'Resume', 'q.child')
+  t.match(await page.locator('.toast .warn').innerText(), /still paused for .* Resume its ancestor q\.root/)
+  await page.goBack()
   await confirmAction(page, 'Resume', 'q.root')
   t.equal((await client.getQuota('q.root'))!.pausedMs, 0)
 
-  const tenant = await fixture.open('#/quotas', { role: [{ prefix: 'q.child', verbs: ['quota:read'] }] })
-  t.match(await row(tenant, 'Quotas', 'q.child').innerText(), 'child of q.root', 'an unreadable parent is named')
-  await tenant.getByRole('link', { name: 'q.root' }).click()
-  await tenant.getByText('Your roles do not allow this').waitFor()
   await page.evaluate('location.hash = "#/quotas?name=q.none"')
   await page.getByText('There is no such quota').waitFor()
+
+  const names = Array.from({ length: 51 }, (_, index) => `qp.${100 + index}`)
+  await Promise.all(names.map((name) => client.setQuota(name, perDay(1))))
+  await page.evaluate('location.hash = "#/quotas?prefix=qp."')
+  await page.locator('td a', { hasText: names[0]! }).waitFor()
+  t.strictSame(await page.locator('td a').allTextContents(), names.slice(0, 50))
+  await page.locator('button', { hasText: 'Next page' }).click()
+  await page.locator('td a', { hasText: names[50]! }).waitFor()
+  t.strictSame(await page.locator('td a').allTextContents(), names.slice(50), 'the next page has the rest')
+  await page.goBack()
+  await page.locator('td a', { hasText: names[0]! }).waitFor()
+
+  await fixture.open('#/quotas', { role: [{ prefix: 'q.child', verbs: ['quota:read'] }] })
+  t.match(await row(page, 'Quotas', 'q.child').innerText(), 'child of q.root', 'an unreadable parent is named')
+  await page.getByRole('link', { name: 'q.root' }).click()
+  await page.getByText('Your roles do not allow this').waitFor()
 }
 
 export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<void> {
@@ -61,10 +79,13 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await page.getByText('No recent takes').waitFor()
   for (const key of [HOSTILE, LONGEST, 'paying']) await client.admit('qk/api', key, 10)
   await client.admit('qk/api', '..', 3)
+  await pollNow(page)
   await row(page, 'Top keys', HOSTILE).getByText('Over default limit').waitFor()
   await row(page, 'Top keys', 'paying').getByText('Within limit').waitFor()
 
   const lookup = card(page, 'Look up a key')
+  await lookup.getByRole('searchbox').fill('payign')
+  await lookup.getByText('No sign of use').waitFor()
   await page.getByRole('link', { name: HOSTILE }).press('Enter')
   await lookup.getByText(/^0 of 10$/).waitFor()
   t.equal(new URLSearchParams(page.url().split('?')[1]).get('key'), HOSTILE, 'the key is in the URL')
@@ -76,16 +97,28 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await row(page, 'Top keys', LONGEST).getByText('Blocked').waitFor()
   await fixture.audit(t, page)
 
-  const reader = await fixture.open(`#/quotas?name=qk%2Fapi&key=${LONGEST}`, { role: 'read-only' })
-  await reader.getByText('Blocked for').waitFor()
-  await row(reader, 'Blocked keys', LONGEST).waitFor()
-  t.equal(await reader.locator('main button').count(), 0, 'a read-only role has no actions')
-  await reader.getByRole('searchbox').fill('..')
-  await reader.getByText('7 of 10 tokens remain').waitFor()
+  await page.getByRole('button', { name: 'Pause qk/api' }).click()
+  t.strictSame(await page.locator('option').allTextContents(), ['1 min', '5 min', '1 h', '1 d', '7 d'])
+  t.equal(await page.locator('select').inputValue(), '300000')
+  await page.getByRole('dialog').getByRole('textbox').fill('qk/api')
+  await page.keyboard.press('Enter')
+  await row(page, 'Top keys', 'paying').getByText('Paused').waitFor()
+  await confirmAction(page, 'Resume', 'qk/api')
 
+  const hash = `#/quotas?name=qk%2Fapi&key=${LONGEST}`
+  await fixture.open(hash, { role: 'read-only' })
+  await page.getByText('Blocked for').waitFor()
+  await row(page, 'Blocked keys', LONGEST).waitFor()
+  t.equal(await page.locator('main button').count(), 0, 'a read-only role has no actions')
+  await page.getByRole('searchbox').fill('..')
+  await page.getByText('7 of 10 tokens remain').waitFor()
+
+  await fixture.open(hash, { role: 'admin' })
   await card(page, 'Blocked keys').getByRole('button').click()
   await page.getByRole('dialog').getByRole('textbox').fill(LONGEST)
   await page.keyboard.press('Enter')
   await page.getByText('No blocked keys').waitFor()
+  await page.getByRole('dialog').waitFor({ state: 'detached' })
+  t.equal(await page.locator('main:focus, main :focus').count(), 1, 'the focus outlives the button')
   t.equal((await client.getKey('qk/api', LONGEST)).blockedMs, 0)
 }

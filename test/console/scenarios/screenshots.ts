@@ -26,12 +26,13 @@ export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
   const warm = sleep(DIRECTORY === undefined ? 0 : WARM_UP_MS)
   try {
     const pages = new Map<string, Page>()
+    const page = await fixture.open('#/pools?name=databases&workers=db-a1')
+    await page.getByRole('list', { name: 'Affected tenants' }).waitFor()
     for (const [view, [hash, text]] of Object.entries(VIEWS)) {
-      const page = await fixture.open(hash)
+      await page.evaluate(`location.hash = '${hash}'`)
       await page.locator('main').getByText(text).filter({ visible: true }).first().waitFor()
       t.pass(`the ${view} view shows ${text}`)
-      if (DIRECTORY === undefined) await page.close()
-      else pages.set(view, page)
+      if (DIRECTORY !== undefined) pages.set(view, await fixture.open(hash, { inNewTab: true }))
     }
     await warm
     for (const [view, page] of pages) await save(page, DIRECTORY!, view)
