@@ -46,7 +46,7 @@ const CASES: Record<string, readonly [Cluster, RegExp]> = {
   ],
   'an election': [clusterOf([{}, {}, {}], { leader: null }), /^bad: There is no leader.*An election.*$/],
   'an unknown state': [clusterOf([{}, {}, { reached: null }]), /^warn: The state of n3 is not known yet. $/],
-  'lag at the threshold': [clusterOf([{}, {}, { appliedIndex: APPLIED - LAG_MAX }]), /^good.*all 3 members.*$/],
+  'lag at the threshold': [clusterOf([{}, {}, { appliedIndex: APPLIED - LAG_MAX }]), /^good.*all 3 are reachable.*$/],
   'lag above it': [clusterOf([{}, {}, { appliedIndex: APPLIED - LAG_MAX - 1 }]), /^warn: n3 is more than 100,000.*$/],
   'the responding member behind': [clusterOf([{ appliedIndex: 1 }, {}, {}], { commitIndex: 1 }), /^warn: n1 is more/],
   'a learner': [clusterOf([{}, {}, DOWN, { voter: false }]), /One more failure.*\nwarn: n4 is a learner.*promote n4/],

@@ -6,7 +6,7 @@ import { type ConsoleFixture, confirmAction, DESKTOP, PHONE, pollNow } from '../
 
 const HOSTILE = '<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום'.padEnd(249, 'x')
 const SHOWN = HOSTILE.replace('\u202e', '\\u202e')
-const BATCH = 50
+const BATCH = 250
 
 const card = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
 const tile = (page: Page, id: string): Locator => page.locator(`[data-worker="${id}"]`)
@@ -25,8 +25,9 @@ async function createPool(
   const tokens: unknown[] = []
   const join = async (index: number): Promise<void> => {
     const meta = 'metaBytesMax' in spec ? { meta: `10.0.0.${index}:8080` } : {}
-    const body = { zone: `zone-${'abc'[index % 3]}`, ttlMs: 600_000, ...meta }
-    tokens[index] = (await fixture.api('PUT', `${url}/workers/w${index}`, body)).token
+    // The client library sends a batch in one frame, which costs much less than an HTTP request each.
+    const options = { zone: `zone-${'abc'[index % 3]}`, ttl: 600_000, ...meta }
+    tokens[index] = (await fixture.client.pool(name).join(`w${index}`, options)).token
   }
   for (let from = 0; from < count; from += BATCH)
     await Promise.all(Array.from({ length: Math.min(BATCH, count - from) }, (_, at) => join(from + at)))
@@ -129,7 +130,10 @@ export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<voi
   const takeDown = await createPool(fixture, 'pools.large', 2_000, {})
   await Promise.all(Array.from({ length: 40 }, (_, index) => takeDown(index * 49)))
   const page = await fixture.open('#/pools?name=pools.large&tenant=acme&zone=zone-a')
-  await page.getByText('100% of tenants would lose a worker. None would lose every worker.').waitFor()
+  await page
+    .locator('.blast-headline')
+    .getByText('100% of tenants would lose a worker. None would lose every worker.')
+    .waitFor()
   t.equal(await page.locator('[role=option]').count(), 2_000)
   t.equal(await page.locator('main [tabindex="0"]').count(), 3, 'each zone is one tab stop')
 
@@ -138,9 +142,9 @@ export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<voi
   await page.waitForResponse(/pools\.large$/)
   await page.locator('[role=listbox]').first().focus()
   await page.keyboard.press('End')
-  await page.getByText('w1998, up').waitFor()
+  await page.locator('.worker-caption').getByText('w1998, up').waitFor()
   await page.keyboard.press('Space')
-  await page.getByText('too many workers to list in a URL').waitFor()
+  await page.locator('.notice').getByText('too many workers to list in a URL').waitFor()
   t.match(page.url(), /zone=zone-a$/, 'a list that does not fit leaves the selection as it was')
   t.same(expensive, [], 'a poll does not repeat the expensive reads')
 
@@ -148,12 +152,12 @@ export async function largestPool(t: Test, fixture: ConsoleFixture): Promise<voi
   await page.locator('button', { hasText: 'Clear' }).click()
   await page.locator('section[aria-label="Selected workers"]').waitFor({ state: 'hidden' })
   await page.locator('button', { hasText: 'All that are down' }).click()
-  await page.getByText('of 40 workers').waitFor()
+  await page.locator('.card-head').getByText('of 40 workers').waitFor()
   await page
     .locator('.blast-headline')
     .getByText(/^About [\d.]+% of tenants/)
     .waitFor()
-  await page.getByLabel('Filter by ID').fill('w19')
+  await page.locator('[aria-label^="Filter by ID"]').fill('w19')
   await tile(page, 'w0').waitFor({ state: 'hidden' })
   await fixture.audit(t, page)
   await fixture.api('DELETE', 'pools/pools.large')
