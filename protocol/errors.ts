@@ -114,6 +114,7 @@ export const ERRORS = {
   KEY_NOT_FOUND: row(44, 404, false, 'No such key', 'List the key IDs with GET /v1/access/keys.'),
   ACCESS_CONFLICT: row(45, 409, false, 'Access conflict', 'Nothing was changed. See the error detail.'),
   WORKER_NOT_FOUND: row(46, 404, false, 'No such worker', 'List the workers with GET /v1/pools/{name}/workers.'),
+  STILL_WAITING: row(47, 409, true, 'Still waiting', 'Repeat the request now, with the same Idempotency-Key.'),
   ABORTED: row(0, 0, false, 'Aborted by the caller', "The call's AbortSignal was aborted."),
   UNREACHABLE: row(
     0,
@@ -123,8 +124,8 @@ export const ERRORS = {
     'Check the endpoints and the network. The executed field shows whether the request may have taken effect.',
   ),
   WRONG_CLUSTER: row(
-    0,
-    0,
+    48,
+    421,
     false,
     'Wrong cluster',
     'No endpoint belongs to the cluster that this client first connected to. Fix the endpoints or create a new client.',

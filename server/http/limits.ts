@@ -40,6 +40,12 @@ export const HTTP_LIMITS = {
   /** Time after which a write fails with OUTCOME_UNKNOWN. It does not apply while waiting for a lease. */
   answerMs: 30_000,
 
+  // Long polling of queued acquires
+  /** How long a waiter counts as connected after a poll ends. */
+  pollGapMs: 1_000,
+  /** How often open polls check that their waiter is still attached to this member. */
+  pollCheckMs: 250,
+
   // Server-sent events
   heartbeatMs: 15_000,
   streamBufferBytes: 1_048_576,
@@ -62,6 +68,7 @@ function assertHttpLimits(l: HttpLimits): void {
     [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'notices must repeat before a queued client times out'],
     [l.headersMs <= l.requestMs, 'the request timeout must include the header timeout'],
     [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
+    [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reclaim its waiter before a stale attempt disconnects it'],
     [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
     [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
   ]

@@ -222,6 +222,12 @@ export class Machine {
     return waiterViews(this.#state, name, limit)
   }
 
+  /** The member that a waiter is connected to. Null if it is disconnected or has left the queue. */
+  memberOfWaiter(id: number): string | null {
+    const waiter = this.#state.waiters.get(id)
+    return waiter === undefined || waiter.lostMs >= 0 ? null : waiter.member
+  }
+
   /** Every holder of the lease, oldest first, including offers and lock-delays. */
   holders(name: string): readonly HolderView[] {
     return holderViews(this.#state, name, Number.POSITIVE_INFINITY).holders

@@ -17,7 +17,11 @@ t.test('the lease API works end to end against a real replica', async (t) => {
 
   const granted = await api('PUT', URL, { holder: 'host-1', ttlMs: 10_000, waitMs: 0, priority: 0 })
   t.equal(granted.status, 200)
+  const { clusterMs } = granted.body
+  t.ok(Number(clusterMs) <= served.replica.status.clusterMs)
   t.same(granted.body, {
+    clusterId: 'c0ffee',
+    clusterMs,
     name: 'billing/leader',
     holder: 'host-1',
     token: 1,
@@ -254,7 +258,8 @@ t.test('the OpenAPI response checker detects undocumented responses', async (t) 
   const served = await serve({ replica: new FakeReplica() })
   t.teardown(() => served.close())
   const check = createChecker(await fetchDocument(served))
-  const granted = { name: 'a', holder: 'h', token: 7, slot: 0, slots: 1, ttlMs: 1, remainingMs: 1, replayed: false }
+  const grant = { name: 'a', holder: 'h', token: 7, slot: 0, slots: 1, ttlMs: 1, remainingMs: 1, replayed: false }
+  const granted = { ...grant, clusterId: 'c1', clusterMs: 0 }
   t.equal(check('PUT', '/v1/leases/a', 200, 'application/json', granted), null)
   t.match(check('PUT', '/v1/leases/a', 200, 'application/json', { ...granted, token: '7' }), /not as described/)
   t.match(check('PUT', '/v1/leases/a', 204, 'application/json', granted), /not described/)

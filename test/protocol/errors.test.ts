@@ -27,6 +27,7 @@ t.test('the statuses are those of the HTTP contract', async (t) => {
       [
         'LEASE_HELD',
         'NO_SUCH_WAITER',
+        'STILL_WAITING',
         'MEMBERSHIP_CONFLICT',
         'QUOTA_CONFLICT',
         'POOL_CONFLICT',
@@ -38,12 +39,13 @@ t.test('the statuses are those of the HTTP contract', async (t) => {
     [412, ['VERSION_CHANGED']],
     [413, ['TOO_LARGE']],
     [415, ['UNSUPPORTED_MEDIA_TYPE']],
+    [421, ['WRONG_CLUSTER']],
     [422, ['IDEMPOTENCY_MISMATCH']],
     [429, ['QUOTA_EXCEEDED']],
     [500, ['AUDIT_CORRUPT', 'INTERNAL']],
     [503, ['LIMIT_REACHED', 'OVERLOADED', 'NO_QUORUM', 'SHUTTING_DOWN', 'UPGRADE_PENDING']],
     [504, ['OUTCOME_UNKNOWN']],
-    [0, ['ABORTED', 'UNREACHABLE', 'WRONG_CLUSTER', 'SHARD_UNAVAILABLE', 'CLOSED']],
+    [0, ['ABORTED', 'UNREACHABLE', 'SHARD_UNAVAILABLE', 'CLOSED']],
   ]
   for (const [status, codes] of contract) for (const code of codes) t.equal(ERRORS[code].status, status, code)
   t.same(contract.flatMap(([, codes]) => codes).sort(), Object.keys(ERRORS).sort(), 'none is left out')

@@ -11,6 +11,7 @@ export class EmptyState implements AppliedState {
   access = new Machine().access
   leaseCount = 0
   holders: AppliedState['holders'] = () => []
+  memberOfWaiter: AppliedState['memberOfWaiter'] = () => null
   waiters: AppliedState['waiters'] = () => ({ waiters: [], count: 0 })
   waiterCount = 0
   recordCount = 0

@@ -9,11 +9,13 @@ import {
   errorOfWire,
   type GrantedFields,
   type HeldFields,
+  LIMITS,
   type LostFields,
   OFFERED,
   type OfferedFields,
   OK,
   OP,
+  ProtocolError,
   type QuotaChangedFields,
   type QuotaSpec,
   type ReleasedFields,
@@ -25,7 +27,9 @@ import {
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
+import { checkClusterId } from '../request/cluster-id.js'
 import { sendBody } from '../request/content-negotiation.js'
+import { parseInteger } from '../request/load-shedding-headers.js'
 import { etagOf } from '../request/preconditions.js'
 import type { CommandResult, Operation, Requester } from './pending-requests.js'
 import { poolResultBody } from './pool-responses.js'
@@ -38,11 +42,20 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
+/** The Leasehold-Poll-Ms header of an acquire, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
+function parsePollMs({ headers }: FastifyRequest): number | null {
+  const header = headers['leasehold-poll-ms']
+  if (header === undefined) return null
+  if (headers['idempotency-key'] !== undefined) return parseInteger(header, 'Leasehold-Poll-Ms', 1, LIMITS.waitMsMax)
+  throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Poll-Ms: also send an Idempotency-Key, to keep your place')
+}
+
 /** Submits an operation, and records its timing and outcome in the span. Resolves to null if the client disconnects. */
 export async function dispatch(context: Context, request: FastifyRequest, operation: Operation) {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
-  const result = await context.pending.submit(operation, requesterOf(request))
+  const pollMs = operation.op === OP.acquire ? parsePollMs(request) : null
+  const result = await context.pending.submit(operation, requesterOf(request), pollMs)
   span.answeredMs = context.clock.monotonicMs()
   if (result === null) return null
   span.waited = result.waited
@@ -63,13 +76,14 @@ export async function submitCommand(
   reply: FastifyReply,
   command: ClientCommand,
 ): Promise<FastifyReply> {
+  checkClusterId(context, request)
   const result = await dispatch(context, request, command)
   if (result === null) return reply.hijack()
   const { code, fields } = result
   if (code === OK || code === OFFERED) {
     if (command.op === OP.quotaSet || command.op === OP.poolSet)
       reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
-    sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(command, code, fields))
+    sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(context, command, code, fields))
     return reply
   }
   const error = errorOfWire(code)
@@ -110,17 +124,18 @@ function heldDetail(command: ClientCommand, holder: string): string {
   return `all slots are taken, a holder's slots is smaller, or a waiter is ahead; one slot is held by ${holder}`
 }
 
-function resultBody(command: ClientCommand, code: number, fields: readonly unknown[]): object {
+function resultBody(context: Context, command: ClientCommand, code: number, fields: readonly unknown[]): object {
   switch (command.op) {
     case OP.acquire:
       if (code === OFFERED) {
         const [token, claimWithinMs, ttlMs, replayed, slot = 0, slots = 1] = fields as OfferedFields
         const { name, holder } = command
-        return { name, holder, offered: true, token, slot, slots, ttlMs, claimWithinMs, replayed }
+        const { clusterId, clusterMs } = context.replica.status
+        return { name, holder, offered: true, token, slot, slots, ttlMs, claimWithinMs, replayed, clusterId, clusterMs }
       }
-      return grantBody(command.name, fields as GrantedFields)
+      return grantBody(context, command.name, fields as GrantedFields)
     case OP.renew:
-      return grantBody(command.name, fields as GrantedFields)
+      return grantBody(context, command.name, fields as GrantedFields)
     case OP.release:
       return { released: true, replayed: (fields as ReleasedFields)[0] }
     case OP.transfer:
@@ -159,9 +174,10 @@ function resultBody(command: ClientCommand, code: number, fields: readonly unkno
   }
 }
 
-function grantBody(name: string, fields: GrantedFields): object {
-  const [token, ttlMs, remainingMs, replayed, holder, , slot = 0, slots = 1] = fields
-  return { name, holder, token, slot, slots, ttlMs, remainingMs, replayed }
+function grantBody({ replica }: Context, name: string, fields: GrantedFields): object {
+  const [token, ttlMs, remainingMs, replayed, holder, clusterMs, slot = 0, slots = 1] = fields
+  const { clusterId } = replica.status
+  return { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs }
 }
 
 /** A quota spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */

@@ -21,6 +21,7 @@ import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { DEFAULT_LOAD_SHEDDING, type LoadSheddingHeaders } from '../request/load-shedding-headers.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
+import { Polls } from './polls.js'
 
 export interface CommandResult {
   readonly code: number
@@ -53,7 +54,10 @@ interface KeyAdjustment {
 
 export type Operation = ClientCommand | Take | KeyAdjustment
 
+type Resolve = (result: CommandResult | null) => void
+
 export class PendingRequests {
+  readonly polls: Polls<PendingRequest>
   readonly #intake: Intake
   readonly #limits: HttpLimits
   readonly #open = new Set<PendingRequest>()
@@ -64,6 +68,7 @@ export class PendingRequests {
   constructor(intake: Intake, random: Random, limits: HttpLimits) {
     this.#intake = intake
     this.#limits = limits
+    this.polls = new Polls(intake.clock, limits)
     this.#generatedIds = new GeneratedRequestIds(intake, random, limits.deadlineMs)
     this.#stopTimer = intake.clock.every(1_000, () => this.#tick())
   }
@@ -72,14 +77,19 @@ export class PendingRequests {
    * Submits a validated operation. Resolves with the final result, or with null if the connection closes first. In that
    * case a waiting acquire is canceled, unless it has an Idempotency-Key: then its place is kept briefly for a retry. A
    * take that is still unanswered takes nothing, but a key adjustment may still be executed.
+   *
+   * With `pollMs`, a queued acquire resolves with STILL_WAITING after that time. It must have a request token.
    */
-  submit(operation: Operation, requester: Requester): Promise<CommandResult | null> {
+  submit(operation: Operation, requester: Requester, pollMs: number | null = null): Promise<CommandResult | null> {
     return new Promise((resolve) => {
+      const parked = pollMs === null ? undefined : this.polls.findParked(operation as Acquire)
+      if (parked?.resume(requester, resolve, pollMs!)) return
       const needsToken = operation.op === OP.acquire && operation.waitMs > 0 && operation.request === null
       const pending = needsToken
         ? new PendingRequest(this, this.#intake, this.#withGeneratedToken(operation), this.#generatedIds, resolve)
         : new PendingRequest(this, this.#intake, operation, null, resolve)
       this.#open.add(pending)
+      if (pollMs !== null) pending.startPoll(pollMs)
       pending.begin(requester, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
     })
   }
@@ -157,13 +167,21 @@ class PendingRequest implements ReplySink {
   readonly #operation: Operation
   /** The source of its request token, or null if the client supplied the token or there is none. */
   readonly #generatedIds: GeneratedRequestIds | null
-  readonly #resolve: (result: CommandResult | null) => void
+  #resolve: Resolve
   #dispatcher: RequestDispatcher | null = null
   #auth: AuthContext | null = null
   #waiter: WaiterId | null = null
   #done = false
   #header: Header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: 0 }
   #stopListening = (): void => {}
+  /** Null without Leasehold-Poll-Ms. `over`: the poll has timed out or lost its connection. */
+  #poll: 'open' | 'over' | 'parked' | null = null
+  /** Ends the open poll's timer, or the parking. */
+  #cancelTimer: (() => void) | null = null
+  /** This poll has taken its waiter back from another member. */
+  #reclaimed = false
+  /** An attempt is on its way through the log. */
+  #submitting = false
   /** When the request fails with OUTCOME_UNKNOWN. Infinity while it waits in a lease's queue. */
   timeoutAtMs = Number.POSITIVE_INFINITY
 
@@ -172,7 +190,7 @@ class PendingRequest implements ReplySink {
     intake: Intake,
     operation: Operation,
     generatedIds: GeneratedRequestIds | null,
-    resolve: (result: CommandResult | null) => void,
+    resolve: Resolve,
   ) {
     this.#registry = registry
     this.#intake = intake
@@ -195,10 +213,59 @@ class PendingRequest implements ReplySink {
     this.dispatch()
   }
 
+  startPoll(pollMs: number): void {
+    this.#poll = 'open'
+    this.#reclaimed = false
+    this.#cancelTimer = this.#intake.clock.after(pollMs, () => this.#endPoll())
+  }
+
+  /** Continues a parked request with the next poll. Returns false if that poll must go through the log instead. */
+  resume({ auth, onDisconnect }: Requester, resolve: Resolve, pollMs: number): boolean {
+    const { replica } = this.#intake
+    if (!replica.ready || replica.state.memberOfWaiter(this.#waiter!) !== replica.status.memberId) return false
+    if (auth.groups !== this.#auth!.groups || !auth.may('lease:hold', (this.#operation as Acquire).name)) return false
+    this.#cancelTimer!()
+    this.#auth = auth
+    this.#resolve = resolve
+    this.#stopListening = onDisconnect(() => this.#onDisconnect())
+    this.startPoll(pollMs)
+    this.#registry.polls.activate(this)
+    return true
+  }
+
+  /**
+   * A member that thaws may submit an attempt that the client abandoned long ago, and so take over the waiter. A poll
+   * takes it back only once, so that two open polls on different members do not alternate, unless it is disconnected.
+   */
+  reclaim(): void {
+    if (this.#submitting || this.#registry.isSuperseded(this, this.#waiter)) return
+    const { state, status } = this.#intake.replica
+    const member = state.memberOfWaiter(this.#waiter!)
+    if (member === status.memberId || (member !== null && this.#reclaimed)) return
+    this.#reclaimed = true
+    this.dispatch()
+  }
+
+  /** Responds with STILL_WAITING and parks the request, as soon as it is known to be queued. */
+  #endPoll(): void {
+    this.#cancelTimer!()
+    this.#poll = 'over'
+    if (this.#waiter === null) return
+    this.#stopListening()
+    this.#resolve({ code: ERRORS.STILL_WAITING.wire, fields: ['', 0], waited: true })
+    if (this.#registry.isSuperseded(this, this.#waiter)) {
+      this.#leave()
+      return
+    }
+    this.#poll = 'parked'
+    this.#cancelTimer = this.#registry.polls.park(this, this.#operation as Acquire, () => this.#leave())
+  }
+
   /** Submits or resubmits the operation through a new dispatcher. */
   dispatch(): void {
     if (this.#done) return
     this.#dispatcher?.close()
+    this.#submitting = true
     const { principal } = this.#operation
     this.#dispatcher = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, {
       quiet: true,
@@ -216,7 +283,10 @@ class PendingRequest implements ReplySink {
     if (code === QUEUED) {
       this.#waiter = fields[0] as WaiterId
       this.timeoutAtMs = Number.POSITIVE_INFINITY
+      this.#submitting = false
       this.#registry.addToGroup(this, this.#waiter)
+      if (this.#poll === 'open') this.#registry.polls.activate(this)
+      else if (this.#poll === 'over') this.#endPoll()
       return
     }
     // The permission may have been revoked since the last check.
@@ -274,6 +344,15 @@ class PendingRequest implements ReplySink {
 
   #onDisconnect(): void {
     if (this.#done) return
+    // A poll that is abandoned before it is queued may be stale, with the client now at another member. Parking it gives
+    // that member time to reclaim the waiter, which is then never reported lost.
+    if (this.#poll !== null && this.#waiter === null) {
+      this.#resolve(null)
+      this.#endPoll()
+    } else this.#leave()
+  }
+
+  #leave(): void {
     this.#finish(null)
     this.#registry.leaveGroup(this, this.#waiter)
   }
@@ -281,6 +360,10 @@ class PendingRequest implements ReplySink {
   #finish(result: CommandResult | null): void {
     this.#done = true
     this.#stopListening()
+    if (this.#poll !== null) {
+      this.#cancelTimer!()
+      this.#registry.polls.deactivate(this)
+    }
     if (this.#generatedIds !== null) this.#releaseGeneratedToken(this.#generatedIds, result)
     this.#dispatcher?.close()
     this.#resolve(result)

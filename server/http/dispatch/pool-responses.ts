@@ -1,7 +1,9 @@
 /** Response bodies for pools, workers and shards. */
 import {
   type FreedFields,
+  NO_HISTORY,
   OP,
+  type Peak,
   type PoolChangedFields,
   type PoolCommand,
   type PoolMap,
@@ -69,6 +71,43 @@ export function policyBody(spec: PoolSpec): object {
 /** Omits sizes that were removed, which the map keeps for lookback. */
 export const sizesBody = ({ sizes = new Map() }: PoolMap): object[] =>
   [...sizes].filter(([, { size }]) => size > 0).map(([tenant, { size }]) => ({ tenant, size }))
+
+const peakBody = ({ value, untilMs }: Peak): Peak => ({ value, untilMs })
+
+/** The complete map. Members in the same state return the same JSON text, from which the ETag is computed. */
+export function mapBody(map: PoolMap, clusterId: string): object {
+  const { name, epoch, version, clusterMs, workers, spec, history = NO_HISTORY, sizes = [] } = map
+  return {
+    name,
+    epoch,
+    version,
+    clusterId,
+    clusterMs,
+    workers: workers.map(
+      ({ id, zone, weight, state, place, sinceMs, weightBefore, meta = null, cordoned = false }) => ({
+        id,
+        zone,
+        weight,
+        state: stateName(state),
+        place: place < 0 ? null : place,
+        sinceMs,
+        weightBefore,
+        meta,
+        cordoned,
+      }),
+    ),
+    sizes: sizesBody(map),
+    policy: policyBody(spec),
+    history: {
+      shardSize: peakBody(history.shardSize),
+      spares: peakBody(history.spares),
+      departures: history.departures.map(({ id, zone, weight, untilMs }) => ({ id, zone, weight, untilMs })),
+      sizes: [...sizes]
+        .filter(([, { earlier }]) => earlier.value > 0)
+        .map(([tenant, { earlier }]) => ({ tenant, ...peakBody(earlier) })),
+    },
+  }
+}
 
 export const poolNotFoundDetail = (name: string): string => `there is no pool ${name}`
 

@@ -3,6 +3,7 @@ import { type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { authorizeRoute } from '../request/authenticate.js'
+import { checkClusterId } from '../request/cluster-id.js'
 
 /** Throws ProtocolError OVERLOADED or SHUTTING_DOWN if the read is not admitted. */
 export function admitRead({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
@@ -23,6 +24,7 @@ export async function readState<T>(
   const { intake, replica, clock } = context
   const { span } = request
   span.readMs = clock.monotonicMs()
+  checkClusterId(context, request)
   admitRead(context, request, 'the read was not admitted; retry later')
   intake.inFlight++
   try {

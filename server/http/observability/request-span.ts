@@ -158,6 +158,7 @@ export function finishSpan(context: Context, request: FastifyRequest, status: nu
   if (span.op !== null && !isPoll) requestLog.activity.count(outcome, reason)
   // A tab that shows a free lease would otherwise log a 404 on every poll.
   if (isPoll && status === 404) return
+  if (reason === 'STILL_WAITING') return
   const total = context.clock.monotonicMs() - span.startMs
   if (!requestLog.shouldLog(outcome, span.waited ? 0 : total, reason)) return
   requestLog.emit({

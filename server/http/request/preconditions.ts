@@ -1,8 +1,9 @@
-/** Optimistic concurrency control for quotas and pools, through ETag, If-Match and If-None-Match. */
+/** Conditional requests: optimistic concurrency control for quotas and pools, and revalidation of pool maps. */
+import { createHash } from 'node:crypto'
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { Type } from '../schemas/builder.js'
-import { IdempotentHeaders } from '../schemas/common.js'
+import { Headers, IdempotentHeaders } from '../schemas/common.js'
 
 export const ConditionalHeaders = Type.Object({
   ...IdempotentHeaders.properties,
@@ -11,6 +12,22 @@ export const ConditionalHeaders = Type.Object({
   ),
   'if-none-match': Type.Optional(Type.String({ description: '`*`: apply the change only if the name is not in use' })),
 })
+
+export const RevalidationHeaders = Type.Object({
+  ...Headers.properties,
+  'if-none-match': Type.Optional(Type.String({ description: 'Respond with 304 if this is still the ETag' })),
+})
+
+/** An ETag that depends only on `content`, so that it is the same on every member. */
+export const weakEtagOf = (content: object): string =>
+  `W/"${createHash('sha256').update(JSON.stringify(content)).digest('hex').slice(0, 32)}"`
+
+/** Whether If-None-Match lists the ETag, by weak comparison (RFC 9110). */
+export function isNotModified({ headers }: FastifyRequest, etag: string): boolean {
+  const opaque = (tag: string): string => tag.trim().replace(/^W\//, '')
+  const tags = headers['if-none-match']?.split(',').map(opaque) ?? []
+  return tags.includes('*') || tags.includes(opaque(etag))
+}
 
 export const etagOf = (version: number): string => `"${version}"`
 

@@ -9,6 +9,7 @@ import { sendProblem } from '../observability/request-span.js'
 import { sendOk } from '../request/content-negotiation.js'
 import {
   AcquireBody,
+  AcquireHeaders,
   BODY_ERRORS,
   Canceled,
   Granted,
@@ -50,12 +51,13 @@ function acquireRoutes(app: App, context: Context): void {
         description: 'A request that had to wait gets an offer (202). Claim it by renewing within claimWithinMs.',
         params: NameParams,
         querystring: NoQuery,
-        headers: IdempotentHeaders,
+        headers: AcquireHeaders,
         body: AcquireBody,
         response: responses({ 200: Granted, 202: Offered }, [
           ...WRITE_ERRORS,
           ...IDEMPOTENCY_ERRORS,
           'LEASE_HELD',
+          'STILL_WAITING',
           'LEASE_LOST',
           'UPGRADE_PENDING',
         ]),

@@ -6,10 +6,17 @@ import { poolWarnings } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
-import { policyBody, poolNotFoundDetail, sizesBody, stateName } from '../dispatch/pool-responses.js'
+import { mapBody, policyBody, poolNotFoundDetail } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
 import { sendOk } from '../request/content-negotiation.js'
-import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
+import {
+  ConditionalHeaders,
+  etagOf,
+  isNotModified,
+  parsePrecondition,
+  RevalidationHeaders,
+  weakEtagOf,
+} from '../request/preconditions.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, PoolSummary } from '../schemas/pool.js'
 import { listRoute } from './list.js'
@@ -101,12 +108,20 @@ function readRoutes(app: App, context: Context): void {
         summary: "Get a pool's map: the workers and settings from which shards are computed",
         params: NameParams,
         querystring: NoQuery,
-        response: responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+        headers: RevalidationHeaders,
+        response: {
+          ...responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+          304: { description: 'Nothing but clusterMs has changed', type: 'null' },
+        },
       },
     },
     async (request, reply) => {
       const { map } = await readPool(context, request, request.params.name)
-      return sendOk(request, reply, mapBody(map))
+      const body = mapBody(map, context.replica.status.clusterId)
+      // Cluster time advances with every log entry, so the ETag leaves it out.
+      const etag = weakEtagOf({ ...body, clusterMs: 0 })
+      reply.header('etag', etag)
+      return isNotModified(request, etag) ? reply.code(304).send(null) : sendOk(request, reply, body)
     },
   )
 }
@@ -140,27 +155,5 @@ function viewBody(view: PoolView): object {
     cordoned: view.cordoned,
     sizedTenants: view.sizedTenants,
     largestShardSize: view.largestShardSize,
-  }
-}
-
-function mapBody(map: PoolMap): object {
-  const { name, epoch, version, clusterMs, workers, spec } = map
-  return {
-    name,
-    epoch,
-    version,
-    clusterMs,
-    workers: workers.map(({ id, zone, weight, state, place, sinceMs, meta = null, cordoned = false }) => ({
-      id,
-      zone,
-      weight,
-      state: stateName(state),
-      place: place < 0 ? null : place,
-      sinceMs,
-      meta,
-      cordoned,
-    })),
-    sizes: sizesBody(map),
-    policy: policyBody(spec),
   }
 }

@@ -87,6 +87,8 @@ export const EventsQuery = Exact({
 export const AllEventsQuery = Exact({ prefix: Prefix, ...EventsQuery.properties })
 export const WatchQuery = Exact({ prefix: Prefix, after: After })
 
+export const ClusterId = Type.String({ description: 'Unique ID of the cluster. A restore creates a new one' })
+
 export const Granted = Type.Object({
   name: Name,
   holder: Name,
@@ -96,6 +98,8 @@ export const Granted = Type.Object({
   ttlMs: Ttl,
   remainingMs: Ms('Time left on the lease; count it from the moment you sent the request'),
   replayed: Replayed,
+  clusterId: ClusterId,
+  clusterMs: Ms('Cluster time of execution. If it advances faster than your clock, shorten the validity to match'),
 })
 export const Offered = Type.Object({
   name: Name,
@@ -107,6 +111,8 @@ export const Offered = Type.Object({
   ttlMs: Ms('Time to live of the lease, starting when the offer is claimed'),
   claimWithinMs: Ms('Claim the offer by renewing within this time'),
   replayed: Replayed,
+  clusterId: ClusterId,
+  clusterMs: Ms('Cluster time of the response'),
 })
 export const Canceled = Type.Object({ canceled: Type.Literal(true) })
 export const Released = Type.Object({ released: Type.Literal(true), replayed: Replayed })
@@ -235,7 +241,7 @@ export const BackupRecordBody = Exact({
 })
 export const BackupRecorded = Type.Object({})
 export const Cluster = Type.Object({
-  clusterId: Type.String({ description: 'Unique ID of the cluster' }),
+  clusterId: ClusterId,
   leader: Nullable(Type.String({ description: 'Member ID of the leader; null if none is known' })),
   term: Count('Current term; it increases with each new leader'),
   commitIndex: Count('Index of the last committed log entry'),
@@ -298,6 +304,7 @@ const COMMON_ERRORS = [
   'FORBIDDEN',
   'NO_QUORUM',
   'NOT_ACCEPTABLE',
+  'WRONG_CLUSTER',
   'OVERLOADED',
   'SHUTTING_DOWN',
   'INTERNAL',
@@ -308,6 +315,7 @@ const Header = (description: string) => Type.Optional(Type.String({ description 
 /** Headers that any operation accepts. */
 export const Headers = Type.Object({
   'leasehold-client': Header("The principal while authentication is disabled; default: the client's IP address"),
+  'leasehold-cluster-id': Header('Lease and pool routes fail with WRONG_CLUSTER unless this is the clusterId'),
   'leasehold-remaining-ms': Header('Reject the request unless it starts within this time; default and cap: 10000'),
   'leasehold-attempt': Header('Attempt number, starting at 1; under overload, retries are served first'),
   'leasehold-criticality': Header('critical, default or sheddable; under overload, sheddable is rejected first'),
@@ -315,6 +323,10 @@ export const Headers = Type.Object({
 export const IdempotentHeaders = Type.Object({
   ...Headers.properties,
   'idempotency-key': Header('Identifies the request across retries: 1 to 255 visible ASCII characters'),
+})
+export const AcquireHeaders = Type.Object({
+  ...IdempotentHeaders.properties,
+  'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
 })
 
 const body = (schema: TSchema, type: string) => ({ description: 'Success', content: { [type]: { schema } } })

@@ -1,7 +1,21 @@
 /** Schemas for pools, workers and shards. Rules that span several fields are checked by `checkPoolSpec`. */
 import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
 import { Type } from './builder.js'
-import { Count, Enum, Exact, IntegerField, Limit, Ms, Name, Next, Nullable, Replayed, Token, Ttl } from './common.js'
+import {
+  ClusterId,
+  Count,
+  Enum,
+  Exact,
+  IntegerField,
+  Limit,
+  Ms,
+  Name,
+  Next,
+  Nullable,
+  Replayed,
+  Token,
+  Ttl,
+} from './common.js'
 
 const Version = Type.Integer({
   minimum: 1,
@@ -89,11 +103,26 @@ const StoredSizes = Type.Array(Type.Object({ tenant: Tenant, size: Size("The ten
 })
 export const WORKER_DEFAULTS = { zone: 'default', weight: 1, ttlMs: 15_000 } as const
 
+const UntilMs = Ms('Cluster time at which this ended')
+const Peak = (description: string) => Type.Object({ value: Count(description), untilMs: UntilMs })
+const History = Type.Object(
+  {
+    shardSize: Peak('An earlier, larger shardSize; 0 if there was none'),
+    spares: Peak('The replacementsMax while a worker was down or forgotten; 0 if none was'),
+    departures: Type.Array(Type.Object({ id: Name, zone: Zone, weight: Weight, untilMs: UntilMs }), {
+      description: 'Workers that left, were replaced or changed zone, with their largest weight',
+    }),
+    sizes: Type.Array(Type.Object({ tenant: Tenant, ...Peak('An earlier, larger size of the tenant').properties })),
+  },
+  { description: 'What lookback needs from earlier maps' },
+)
+
 export const PoolMapResponse = Type.Object({
   name: Name,
   epoch: summary.epoch,
   version: Version,
-  clusterMs: Ms('Cluster time at which the worker states were read'),
+  clusterId: ClusterId,
+  clusterMs: Ms('Cluster time at which the worker states were read. The ETag covers every other field'),
   workers: Type.Array(
     Type.Object({
       id: Name,
@@ -102,13 +131,15 @@ export const PoolMapResponse = Type.Object({
       state: State,
       place: Nullable(Count('In an isolated pool, the slot by which shards refer to the worker; otherwise null')),
       sinceMs: Ms('Cluster time since which the worker has been in the map with this weight'),
+      weightBefore: Count('The weight before sinceMs; 0 if the worker was not in the map'),
       meta: Nullable(Meta),
       cordoned: Cordoned,
     }),
-    { description: 'The workers that shards are computed from. A cordoned worker is never up here' },
+    { description: 'Sorted by ID, including forgotten ones. A cordoned worker is never up here' },
   ),
   sizes: StoredSizes,
   policy: Type.Object(spec),
+  history: History,
 })
 
 export const WorkerParams = Type.Object({ name: Name, worker: Name })

@@ -195,9 +195,9 @@ export class FakeReplica implements Replica {
 export function grantEverything(command: ClientCommand): Reply {
   switch (command.op) {
     case OP.acquire:
-      return { code: OK, fields: [fencingToken(7), command.ttlMs, command.ttlMs, false, command.holder] }
+      return { code: OK, fields: [fencingToken(7), command.ttlMs, command.ttlMs, false, command.holder, 5_000] }
     case OP.renew:
-      return { code: OK, fields: [command.token, 10_000, 10_000, false, 'h'] }
+      return { code: OK, fields: [command.token, 10_000, 10_000, false, 'h', 5_000] }
     case OP.revoke:
       return { code: OK, fields: [fencingToken(7), false] }
     case OP.cancelWait:
