@@ -9,7 +9,7 @@ const LANE_A = 0x01000193
 const LANE_B = 0x5bd1e995
 
 /** Hashes a string's UTF-16 code units into two 32-bit lanes, stored at `at` and `at + 1`. */
-function hashInto(text: string, lanes: Int32Array, at: number): void {
+export function hashInto(text: string, lanes: Int32Array, at: number): void {
   let a = 0x811c9dc5 | 0
   let b = 0x2545f491 | 0
   for (let i = 0; i < text.length; i++) {
@@ -32,7 +32,7 @@ function mix(lane: number): number {
 
 const KNOTS = 4_096
 /** Interpolation table of -log2(1 - i / KNOTS). The last entry is a finite substitute for infinity. */
-const SURVIVAL = Float64Array.from({ length: KNOTS + 1 }, (_, i) => (i < KNOTS ? 12 - log2(KNOTS - i) : 14))
+export const SURVIVAL = Float64Array.from({ length: KNOTS + 1 }, (_, i) => (i < KNOTS ? 12 - log2(KNOTS - i) : 14))
 
 /** Computes log2 bit by bit, using only arithmetic that IEEE 754 defines exactly. */
 function log2(integer: number): number {
