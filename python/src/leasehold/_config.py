@@ -1,0 +1,169 @@
+"""Argument checks, endpoints, and the credential and TLS files. No message or repr contains a secret."""
+
+from __future__ import annotations
+
+import ipaddress
+import logging
+import math
+import os
+import re
+import socket
+import ssl
+import time
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+from ._runtime import Runtime
+from .errors import InvalidArgumentError
+
+FilePath = str | os.PathLike[str]
+log = logging.getLogger("leasehold")
+
+_NAME = re.compile(r"[A-Za-z0-9._:@/-]{1,255}")
+_CREDENTIAL = re.compile(r"(?![\"'{])[!-~]{32,16384}")
+_TRUNCATED = re.compile(r"lh_[\w-]{0,42}|eyJ[^.]*(\.[^.]*\.?)?")
+_DNS_CACHE = 5.0
+
+
+def check_name(value: str, what: str = "name") -> str:
+    if not isinstance(value, str) or not _NAME.fullmatch(value) or {"", ".", ".."} & set(value.split("/")):
+        raise InvalidArgumentError(
+            f"{what} must be 1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, "
+            f"with no empty, . or .. segment; got {value!r:.80}"
+        )
+    return value
+
+
+def check_seconds(value: float, what: str, low: float = 0.0, high: float = math.inf) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not low <= value <= high:
+        raise InvalidArgumentError(f"{what} must be a number of seconds from {low:g} to {high:g}; got {value!r:.80}")
+    return value
+
+
+def path_of(collection: str, name: str) -> str:
+    return f"/v1/{collection}/{quote(check_name(name), safe='')}"
+
+
+class Endpoint:
+    """The origin of one member, and its cached addresses."""
+
+    def __init__(self, url: str) -> None:
+        try:
+            parts = urlsplit(url)
+            self.tls = parts.scheme == "https"
+            self.host, self.port = parts.hostname or "", parts.port or (443 if self.tls else 80)
+            self.authority, self.url = parts.netloc, f"{parts.scheme}://{parts.netloc}"
+            valid = self.host.encode("idna") and re.fullmatch(r"https?://[\w.:\[\]%-]+/?", url, re.ASCII)
+        except (ValueError, TypeError, AttributeError):
+            valid = None
+        if not valid:  # The URL may contain a password, so it is not shown.
+            raise InvalidArgumentError("each endpoint must be http://HOST:PORT or https://HOST:PORT, and nothing more")
+        self.addresses: list[tuple[socket.AddressFamily, Any]] = []
+        self._resolved_until = -math.inf
+        try:
+            family = socket.AF_INET if ipaddress.ip_address(self.host).version == 4 else socket.AF_INET6
+            self.addresses, self._resolved_until = [(family, (self.host, self.port))], math.inf
+        except ValueError:
+            pass
+
+    async def resolve(self, runtime: Runtime, timeout: float) -> None:
+        """Refreshes `addresses`. Known addresses stay in use during a lookup, and if it fails."""
+        if time.monotonic() < self._resolved_until:
+            return
+        if self.addresses:
+            self._resolved_until = time.monotonic() + _DNS_CACHE
+        try:
+            await runtime.blocking(self._look_up, timeout)
+        except OSError:
+            if not self.addresses:
+                raise
+
+    def skip(self, address: tuple[socket.AddressFamily, Any]) -> None:
+        """Moves an address that failed to the end."""
+        self.addresses = sorted(self.addresses, key=lambda one: one == address)
+
+    def _look_up(self) -> None:
+        found = [(row[0], row[4]) for row in socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)]
+        if set(found) != set(self.addresses):
+            self.addresses = found
+        self._resolved_until = time.monotonic() + _DNS_CACHE
+
+
+class Secrets:
+    """The credential and the TLS context. Files are reread on use, at most once a second; a bad file is ignored."""
+
+    def __init__(
+        self,
+        credential: str | None,
+        credential_file: FilePath | None,
+        tls: bool,
+        tls_files: tuple[FilePath | None, FilePath | None, FilePath | None],
+    ) -> None:
+        if credential is not None and credential_file is not None:
+            raise InvalidArgumentError("pass credential or credential_file, not both")
+        if any(tls_files) and not tls:
+            raise InvalidArgumentError("ca, cert and key need https:// endpoints")
+        if tls_files[2] and not tls_files[1]:
+            raise InvalidArgumentError("key needs cert")
+        self.credential = None if credential is None else _check_credential(credential, "credential")
+        self.context: ssl.SSLContext | None = None
+        self._credential_file, self._tls, self._tls_files = credential_file, tls, tls_files
+        self._stamps: list[tuple[int, int, int]] | None = None
+        self._loaded = not tls and credential_file is None
+        self._fresh_until = math.inf if self._loaded else -math.inf
+        self._warned = ""
+        self._retryable_until: float | None = -math.inf
+
+    def accepted(self) -> None:
+        self._retryable_until = None
+
+    def rejection_is_retryable(self) -> bool:
+        """A JWT's file is often replaced just after it expires, so a credential that worked gets a minute of grace."""
+        until = self._retryable_until = self._retryable_until or time.monotonic() + 60
+        return self._credential_file is not None and time.monotonic() < until
+
+    async def refresh(self, runtime: Runtime, timeout: float, force: bool = False) -> None:
+        if time.monotonic() < self._fresh_until and not (force and self._credential_file):
+            return
+        loaded = self._loaded
+        if loaded:
+            self._fresh_until = time.monotonic() + 1
+        try:
+            await runtime.blocking(self.load, timeout)
+            self._warned = ""
+        except (InvalidArgumentError, TimeoutError) as error:
+            if not loaded:
+                raise
+            if str(error) != self._warned:
+                log.warning("%s; keeping the previous credential and certificates", error)
+            self._warned = str(error)
+
+    def load(self) -> None:
+        # Paths are left out of errors, because a secret is sometimes passed in place of its path.
+        what = "credential_file"
+        try:
+            if self._credential_file is not None:
+                with open(self._credential_file, encoding="utf-8-sig", errors="replace") as file:
+                    self.credential = _check_credential(file.read(32768).strip(), what)
+            what = "ca, cert or key"
+            stats = [os.stat(path) for path in self._tls_files if path]
+            stamps = [(stat.st_ino, stat.st_size, stat.st_mtime_ns) for stat in stats]
+            if self._tls and stamps != self._stamps:
+                ca, cert, key = self._tls_files
+                context = ssl.create_default_context(cafile=ca)
+                # Python 3.13 would reject a CA without keyUsage, which `openssl req -x509` makes and members accept.
+                context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+                if cert:
+                    context.load_cert_chain(cert, key, password="")  # Never prompt on the terminal.
+                self.context, self._stamps = context, stamps
+            self._loaded = True
+            return
+        except OSError as error:
+            reason = error.strerror
+        raise InvalidArgumentError(f"cannot load {what}: {reason}; pass the path of a readable, valid file")
+
+
+def _check_credential(text: str, what: str) -> str:
+    if not isinstance(text, str) or not _CREDENTIAL.fullmatch(text) or _TRUNCATED.fullmatch(text):
+        raise InvalidArgumentError(f"{what} must contain one complete API key or JWT, and nothing else")
+    return text

@@ -1,0 +1,160 @@
+"""A minimal HTTP/1.1 client connection on a non-blocking socket, for both runtimes.
+
+One deadline bounds a whole exchange, and responses are bounded in size. It uses no proxy and follows no redirect.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import socket
+import ssl
+import time
+import weakref
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from ._config import Endpoint
+from ._runtime import Runtime
+
+T = TypeVar("T")
+
+_HEAD_MAX = 64 * 1024
+_BODY_MAX = 8 * 1024 * 1024
+_IDLE_MAX = 30.0  # Members close idle connections after 65 s, and most proxies after 60 s.
+_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+
+
+def _close_inherited() -> None:
+    """Closes a forked child's copies of the sockets. This sends nothing, so the parent's connections are unaffected."""
+    for connection in list(_connections):
+        connection.close()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited)
+
+
+class Connection:
+    """Used by one call at a time. Every failure is an OSError, after which the connection must be closed."""
+
+    def __init__(self, runtime: Runtime, address: tuple[socket.AddressFamily, Any]) -> None:
+        self._runtime = runtime
+        self._socket = socket.socket(address[0])
+        self._socket.setblocking(False)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._buffer = bytearray()
+        self._deadline = 0.0
+        self._idle_until = 0.0
+        self.address: tuple[socket.AddressFamily, Any] = address
+        self.verified = False
+        """Whether a response on this connection carried the ID of the client's cluster."""
+        _connections.add(self)
+
+    @classmethod
+    async def open(
+        cls, runtime: Runtime, endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None, deadline: float
+    ) -> Connection:
+        await endpoint.resolve(runtime, (deadline - time.monotonic()) / 2)
+        addresses = endpoint.addresses
+        for index, address in enumerate(addresses):
+            connection = None
+            try:
+                connection = cls(runtime, address)
+                connection._deadline = deadline
+                await connection._connect(context if endpoint.tls else None, name or endpoint.host)
+                return connection
+            except BaseException as error:
+                if connection is not None:
+                    connection.close()
+                endpoint.skip(address)
+                if not isinstance(error, OSError) or index == len(addresses) - 1 or time.monotonic() >= deadline:
+                    raise
+        raise OSError("the name has no address")
+
+    def close(self) -> None:
+        self._idle_until = 0.0
+        self._socket.close()
+
+    def reusable(self) -> bool:
+        """Whether it was used recently, and the peer has neither closed it nor sent anything since."""
+        try:
+            if time.monotonic() < self._idle_until:
+                self._socket.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
+
+    async def exchange(self, request: bytes, deadline: float) -> tuple[int, dict[str, str], bytes]:
+        """Sends a request, and returns the status, headers (in lower case) and body of the response."""
+        self._deadline, self._idle_until = deadline, 0.0
+        while request:
+            request = request[await self._when_ready(self._socket.send, request, write=True) :]
+        first, *lines = (await self._read_until(b"\r\n\r\n")).split("\r\n")
+        status = int(_match(r"HTTP/1\.[01] ([2-5]\d\d)(?: .*)?", first))
+        headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        body = bytearray()
+        if status in (204, 304):
+            pass
+        elif "transfer-encoding" in headers:
+            while size := int(_match(r"([0-9a-fA-F]{1,8})(?:;.*)?", await self._read_until(b"\r\n")), 16):
+                body += (await self._read(size + 2, _BODY_MAX - len(body)))[:-2]
+            await self._read_until(b"\r\n")
+        else:
+            body = await self._read(int(_match(r"([0-9]{1,15})", headers.get("content-length", ""))), _BODY_MAX)
+        if first.startswith("HTTP/1.1") and headers.get("connection", "").lower() != "close" and not self._buffer:
+            self._idle_until = time.monotonic() + _IDLE_MAX
+        return status, headers, bytes(body)
+
+    async def _connect(self, context: ssl.SSLContext | None, name: str) -> None:
+        def connect(address: tuple[str, int]) -> None:
+            code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) or self._socket.connect_ex(address)
+            if code not in (0, errno.EISCONN):
+                raise OSError(code, os.strerror(code))  # A BlockingIOError while it is in progress.
+
+        await self._when_ready(connect, self.address[1], write=True)
+        if context is not None:
+            self._socket = context.wrap_socket(self._socket, server_hostname=name, do_handshake_on_connect=False)
+            await self._when_ready(self._socket.do_handshake, False)
+
+    async def _when_ready(self, operation: Callable[..., T], argument: object, write: bool = False) -> T:
+        """Tries before it checks the deadline, so a response that arrived while this process was stalled counts."""
+        while True:
+            try:
+                return operation(argument)
+            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
+                writing = write if isinstance(error, BlockingIOError) else isinstance(error, ssl.SSLWantWriteError)
+            left = self._deadline - time.monotonic()
+            if left <= 0:
+                raise TimeoutError("no response in time")
+            await self._runtime.ready(self._socket, writing, left)
+
+    async def _receive(self) -> None:
+        data = await self._when_ready(self._socket.recv, 65536)
+        if not data:
+            raise ConnectionError("the connection was closed before the response was complete")
+        self._buffer += data
+
+    async def _read_until(self, separator: bytes) -> str:
+        while (end := self._buffer.find(separator)) < 0:
+            if len(self._buffer) > _HEAD_MAX:
+                raise OSError("the response headers are too large")
+            await self._receive()
+        return (await self._read(end + len(separator), _HEAD_MAX))[:end].decode("latin-1")
+
+    async def _read(self, size: int, limit: int) -> bytearray:
+        if size > limit:
+            raise OSError("the response is too large")
+        while len(self._buffer) < size:
+            await self._receive()
+        data = self._buffer[:size]
+        del self._buffer[:size]
+        return data
+
+
+def _match(pattern: str, text: str) -> str:
+    match = re.fullmatch(pattern, text)
+    if match is None:
+        raise OSError("the response is not HTTP/1.1 with a length; check the endpoint's scheme and port")
+    return match[1]

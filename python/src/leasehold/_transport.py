@@ -1,0 +1,305 @@
+"""Sends a call to the cluster: connection reuse, failover, and retries with jitter within a budget."""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import random
+import socket
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._clock import Clock
+from ._config import Endpoint, Secrets
+from ._http import Connection
+from ._runtime import Runtime, lock
+from .errors import InvalidArgumentError, LeaseholdError
+
+jitter = random.SystemRandom()  # It has no state for a forked child to share.
+
+POLL = 1.0
+"""A member answers a waiting acquire this often. One that does not is left well within the 5 s that keep its place."""
+_CLEANUP_TIMEOUT = 2.0
+_IDLE_CONNECTIONS_MAX = 64
+_CLEANUPS_MAX = 1024
+_FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
+
+
+@dataclass
+class Call:
+    """One request, with all its attempts."""
+
+    method: str
+    path: str
+    body: dict[str, Any] | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    expect: tuple[str, ...] = ()
+    """The integer fields that a successful response must have."""
+    repeatable: bool = True
+    """False if it must not be sent again once it may have been executed."""
+    persistent: bool = False
+    """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
+    patience: float = 1.0
+    """How long the first attempt waits. It doubles after each round of the endpoints, up to 4x."""
+    probe: Call | None = None
+    """Sent first on a connection that is not known to lead to the client's cluster."""
+    undo: Call | None = None
+    """Sent if a different cluster executed this call."""
+    maybe_executed: bool = False
+
+
+@dataclass
+class Reply:
+    status: int
+    headers: dict[str, str]
+    body: dict[str, Any]
+    sent: float
+    """`Clock.now()` from before the attempt was sent."""
+
+    @property
+    def code(self) -> str | None:
+        return None if self.status < 400 else str(self.body["code"])
+
+    def error(self) -> LeaseholdError:
+        body, header = self.body, self.headers.get("retry-after", "")
+        detail = f"{body.get('detail')!s:.1000}"
+        if self.code == "INVALID_ARGUMENT":
+            return InvalidArgumentError(detail)
+        after = body.get("retryAfterMs")
+        seconds = after / 1000 if isinstance(after, int) else int(header[:9]) if header.isdecimal() else 0
+        unknown = self.status >= 500 and body.get("executed") is not False
+        return LeaseholdError(
+            str(self.code), detail, bool(body.get("retryable")), "unknown" if unknown else "no", seconds
+        )
+
+
+class _ProcessState:
+    """What a forked child must not share with its parent."""
+
+    def __init__(self, runtime: Runtime, endpoints: list[Endpoint]) -> None:
+        self.pid = os.getpid()
+        self.runtime = runtime
+        self.endpoints = jitter.sample(endpoints, len(endpoints))  # The first is in use; failed ones go last.
+        self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
+        self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
+        self.budget = 10.0
+        self.last_retry = -math.inf
+
+
+class Transport:
+    def __init__(
+        self,
+        new_runtime: Callable[[], Runtime],
+        endpoints: list[Endpoint],
+        secrets: Secrets,
+        server_name: str | None,
+        name: str | None,
+        timeout: float,
+        clock: Clock,
+    ) -> None:
+        self._new_runtime, self._endpoints, self._secrets = new_runtime, endpoints, secrets
+        self._server_name, self._name = server_name, name
+        self.timeout, self.clock = timeout, clock
+        self._process = _ProcessState(new_runtime(), endpoints)
+        self._cluster_id: str | None = None
+        self._closed = False
+
+    @property
+    def _state(self) -> _ProcessState:
+        with lock():
+            if self._process.pid != os.getpid():
+                self._process = _ProcessState(self._new_runtime(), self._endpoints)
+            return self._process
+
+    @property
+    def runtime(self) -> Runtime:
+        return self._state.runtime
+
+    @property
+    def holder(self) -> str:
+        return self._name or f"{socket.gethostname()}:{os.getpid()}"
+
+    async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
+        """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
+        state, deadline = self._state, time.monotonic() + (self.timeout if timeout is None else timeout)
+        failed: dict[Endpoint, str] = {}
+        attempt = backoffs = 0
+        while True:
+            if self._closed and not cleanup:
+                raise LeaseholdError("CLOSED", "the client is closed; create a new one")
+            attempt += 1
+            endpoint, credential = state.endpoints[0], self._secrets.credential
+            patience = call.patience * 2 ** min(backoffs, 2)
+            try:
+                reply = await self._attempt(call, endpoint, attempt, patience, deadline)
+                if reply.status == 401 and attempt == 1:
+                    await self._secrets.refresh(state.runtime, patience, force=True)
+                    if self._secrets.credential != credential:
+                        continue
+                if reply.status == 401:
+                    reply.body["retryable"] = self._secrets.rejection_is_retryable()
+                elif reply.status < 500:
+                    self._secrets.accepted()
+                if reply.status < 500:
+                    state.budget = min(50.0, state.budget + 0.1)
+                    return reply
+                error = reply.error()
+            except LeaseholdError as failure:
+                error = failure
+            if error.code in _FAILOVER:
+                failed[endpoint] = error.code
+                with lock():
+                    state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
+            error.executed = "unknown" if call.maybe_executed else "no"
+            some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
+            retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours)
+            if not retry or (call.maybe_executed and not call.repeatable):
+                raise error
+            # Trying each member once is free and immediate. Anything more is a retry.
+            delay = 0.0
+            if error.code not in _FAILOVER or state.endpoints[0] in failed:
+                delay = error.retry_after + jitter.uniform(0, min(1.0, 0.05 * 2 ** min(backoffs, 5)))
+                backoffs += 1
+            if time.monotonic() + delay >= deadline or not (delay == 0 or call.persistent or self._spend()):
+                raise error
+            await state.runtime.sleep(delay)
+
+    async def clean_up(self, call: Call, timeout: float = _CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
+        """Sends a release or a cancel, even if the caller is canceled or the client closed. `flush` repeats failures."""
+
+        async def send() -> Reply | LeaseholdError:
+            try:
+                return await self.send(call, timeout, cleanup=True)
+            except LeaseholdError as error:
+                if error.retryable:
+                    self._state.cleanups.append(call)
+                return error
+
+        return await self.runtime.shielded(send())
+
+    async def flush(self) -> None:
+        """Repeats the cleanups that failed, until one fails again."""
+        cleanups = self._state.cleanups
+        while True:
+            with lock():
+                call = cleanups.popleft() if cleanups else None
+            if call is None or isinstance(await self.clean_up(call), LeaseholdError):
+                return
+
+    async def close(self) -> None:
+        try:
+            await self.runtime.close()
+            await self.flush()
+        finally:
+            with lock():
+                self._closed = True
+                for idle in self._state.idle.values():
+                    while idle:
+                        idle.pop().close()
+
+    def _spend(self) -> bool:
+        """Pays for a retry. An empty budget still allows one per second."""
+        with lock():
+            state, now = self._state, time.monotonic()
+            if state.budget < 1 and now - state.last_retry < 1:
+                return False
+            state.budget, state.last_retry = max(0.0, state.budget - 1), now
+            return True
+
+    async def _attempt(self, call: Call, endpoint: Endpoint, attempt: int, patience: float, deadline: float) -> Reply:
+        state, connection, reply = self._state, None, None
+        idle = state.idle[endpoint]
+        try:
+            await self._secrets.refresh(state.runtime, min(patience, deadline - time.monotonic()))
+            with lock():
+                while idle and connection is None:
+                    connection = idle.pop()
+                    if not connection.reusable():
+                        connection.close()
+                        connection = None
+            until = min(deadline, time.monotonic() + patience)
+            if connection is None:
+                context = self._secrets.context
+                connection = await Connection.open(state.runtime, endpoint, context, self._server_name, until)
+            # A call that cannot be repeated gains nothing by giving up early.
+            until = min(deadline, time.monotonic() + patience) if call.repeatable else deadline
+            if call.probe and self._cluster_id is not None and not connection.verified:
+                probed = await self._exchange(connection, endpoint, call.probe, attempt, until)
+                if probed.code is not None:
+                    return (reply := probed)
+            return (reply := await self._exchange(connection, endpoint, call, attempt, until))
+        except OSError as error:
+            if connection is not None:
+                endpoint.skip(connection.address)
+            raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
+        finally:
+            with lock():
+                if connection is not None and reply and not self._closed and len(idle) < _IDLE_CONNECTIONS_MAX:
+                    idle.append(connection)
+                elif connection is not None:
+                    connection.close()
+
+    async def _exchange(
+        self, connection: Connection, endpoint: Endpoint, call: Call, attempt: int, until: float
+    ) -> Reply:
+        request = self._encode(endpoint, call, attempt, until)
+        earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
+        status, headers, content = await connection.exchange(request, until)
+        reply = Reply(status, headers, _decode(call, status, content), sent)
+        if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
+            call.maybe_executed = earlier
+        cluster_id = reply.body.get("clusterId")
+        if cluster_id is not None:
+            with lock():
+                self._cluster_id = self._cluster_id or cluster_id
+            connection.verified = cluster_id == self._cluster_id
+            if not connection.verified:
+                if call.undo:
+                    await connection.exchange(self._encode(endpoint, call.undo, 1, until), until)
+                    call.maybe_executed = earlier
+                detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {self._cluster_id}"
+                raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
+        return reply
+
+    def _encode(self, endpoint: Endpoint, call: Call, attempt: int, until: float) -> bytes:
+        fields = {name: value for name, value in (call.body or {}).items() if value is not None}
+        try:
+            body = b"" if call.body is None else json.dumps(fields, allow_nan=False).encode()
+        except (TypeError, ValueError) as error:
+            raise InvalidArgumentError(f"an argument is not text or a finite number: {error}") from None
+        credential = self._secrets.credential
+        headers = {
+            "Host": endpoint.authority,
+            "Accept": "application/json",
+            "Content-Type": body and "application/json",
+            "Content-Length": call.method != "GET" and str(len(body)),
+            "Authorization": credential and f"Bearer {credential}",
+            "Leasehold-Client": self._name,
+            "Leasehold-Attempt": min(attempt, 255),
+            "Leasehold-Remaining-Ms": max(1, min(10_000, int((until - time.monotonic()) * 1000))),
+            **call.headers,
+        }
+        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items() if value)
+        return f"{call.method} {call.path} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body
+
+
+def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:
+    """Parses a body. A response that no member would send, such as a proxy's error page, counts as no response."""
+    if status == 304 and "If-None-Match" in call.headers:
+        return {}
+    try:
+        body = json.loads(content)
+    except (ValueError, RecursionError):
+        body = None
+    if isinstance(body, dict):
+        if status >= 400 and isinstance(body.get("code"), str):
+            return body
+        if status == 202 and isinstance(body.get("token"), int) and isinstance(body.get("claimWithinMs"), int):
+            return body
+        if status == 200 and all(isinstance(body.get(name), int) for name in call.expect):
+            return body
+    raise OSError(f"the response with status {status} is not from a Leasehold member")

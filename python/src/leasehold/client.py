@@ -1,0 +1,160 @@
+"""The blocking and asyncio clients. Both are thin wrappers around the same coroutines."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
+from typing import TYPE_CHECKING
+
+from ._clock import DRIFT_MIN, Clock
+from ._config import Endpoint, FilePath, Secrets, check_name, check_seconds
+from ._runtime import AsyncioRuntime, Runtime, run
+from ._transport import Transport
+from .errors import InvalidArgumentError
+from .lease import AsyncLease, Decision, Grant, Lease, LeaseOptions, Request, acquire, lead
+from .quota import AsyncQuota, Quota
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class _ClientBase:
+    _runtime: type[Runtime]
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str],
+        *,
+        name: str | None = None,
+        credential: str | None = None,
+        credential_file: FilePath | None = None,
+        ca: FilePath | None = None,
+        cert: FilePath | None = None,
+        key: FilePath | None = None,
+        server_name: str | None = None,
+        timeout: float = 5.0,
+        drift: float = DRIFT_MIN,
+    ) -> None:
+        """Connects on first use.
+
+        Args:
+            endpoints: The members' URLs, as a list or separated by commas.
+            name: The default holder name, and the principal if authentication is off.
+            credential: An API key or JWT.
+            credential_file: A file that contains one. It is reread when it changes, like the next three.
+            ca: A PEM file of the CAs to trust instead of the system's.
+            cert: A PEM file with a client certificate.
+            key: Its private key, unless `cert` contains it.
+            server_name: The name to verify in the members' certificates instead of their host names.
+            timeout: Seconds for a call with all its retries, in addition to any `wait`.
+            drift: The fraction of each grant's validity that is given up for clock error.
+        """
+        urls = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+        members = [Endpoint(url) for url in dict.fromkeys(str(url).strip() for url in urls)]
+        if len({member.tls for member in members}) != 1:
+            raise InvalidArgumentError("endpoints must be one or more URLs, either all http:// or all https://")
+        if not DRIFT_MIN <= drift < 0.5:
+            raise InvalidArgumentError(f"drift must be at least {DRIFT_MIN} and below 0.5; got {drift!r}")
+        check_seconds(timeout, "timeout", 0.001, 3600)
+        secrets = Secrets(credential, credential_file, members[0].tls, (ca, cert, key))
+        if self._runtime is Runtime:  # On an event loop, the first call loads them in a thread.
+            secrets.load()
+        name = None if name is None else check_name(name)
+        self._transport = Transport(self._runtime, members, secrets, server_name, name, timeout, Clock(drift))
+        self._urls = [member.url for member in members]
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self._urls})"
+
+
+class Client(_ClientBase):
+    """A blocking client. Share one among threads, and keep using it after `fork`. Durations are in seconds."""
+
+    _runtime = Runtime
+
+    def acquire(self, name: str, **options: Unpack[LeaseOptions]) -> Lease:
+        """Acquires a lease, or raises `LeaseHeldError` after `wait`. If interrupted, it leaves the queue."""
+        return Lease(run(acquire(self._transport, Request(name, **options))))
+
+    @contextmanager
+    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> Iterator[Lease]:
+        """Holds a lease for a `with` block. Leaving it raises `LeaseLostError` if the lease ended first."""
+        with self.acquire(name, **options) as lease:
+            yield lease
+
+    def lead(
+        self,
+        name: str,
+        work: Callable[[Lease], Decision],
+        *,
+        ensure: float | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> None:
+        """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or raises.
+
+        Each call starts with `ensure` seconds of validity, by default a quarter of the TTL. If the lease is lost, it
+        campaigns again.
+        """
+
+        async def call(grant: Grant) -> Decision:
+            return work(Lease(grant))
+
+        options.setdefault("wait", math.inf)
+        run(lead(self._transport, Request(name, **options), ensure, call))
+
+    def quota(self, name: str) -> Quota:
+        """Returns a handle to an existing quota, without a request."""
+        return Quota(self._transport, name)
+
+    def close(self) -> None:
+        """Closes the connections. Leases that are still held can be released, but no longer renewed."""
+        run(self._transport.close())
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class AsyncClient(_ClientBase):
+    """`Client` for asyncio. Canceling a task cancels its acquire, or releases the lease of its `async with` block."""
+
+    _runtime = AsyncioRuntime
+
+    async def acquire(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncLease:
+        """See `Client.acquire`."""
+        return AsyncLease(await acquire(self._transport, Request(name, **options)))
+
+    @asynccontextmanager
+    async def lease(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncIterator[AsyncLease]:
+        """See `Client.lease`."""
+        async with await self.acquire(name, **options) as lease:
+            yield lease
+
+    async def lead(
+        self,
+        name: str,
+        work: Callable[[AsyncLease], Awaitable[Decision]],
+        *,
+        ensure: float | None = None,
+        **options: Unpack[LeaseOptions],
+    ) -> None:
+        """See `Client.lead`."""
+        options.setdefault("wait", math.inf)
+        await lead(self._transport, Request(name, **options), ensure, lambda grant: work(AsyncLease(grant)))
+
+    def quota(self, name: str) -> AsyncQuota:
+        """See `Client.quota`."""
+        return AsyncQuota(self._transport, name)
+
+    async def close(self) -> None:
+        """See `Client.close`."""
+        await self._transport.close()
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

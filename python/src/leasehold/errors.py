@@ -1,0 +1,58 @@
+"""The exceptions. Each has a stable `code`, listed in the manual's error reference."""
+
+from __future__ import annotations
+
+from typing import Any, Literal
+
+Executed = Literal["no", "unknown"]
+
+
+class LeaseholdError(Exception):
+    """A failed call. `executed` is "unknown" if the request may have taken effect. `retry_after` is in seconds."""
+
+    def __init__(
+        self, code: str, detail: str, retryable: bool = False, executed: Executed = "no", retry_after: float = 0.0
+    ) -> None:
+        super().__init__(f"{code}: {detail}")
+        self.code = code
+        self.retryable = retryable
+        self.executed = executed
+        self.retry_after = retry_after
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Process pools pickle exceptions. The default would call `__init__` with the message alone.
+        return Exception.__new__, (type(self), *self.args), self.__dict__
+
+
+class InvalidArgumentError(LeaseholdError, ValueError):
+    """An argument was rejected, by this library or by the cluster."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__("INVALID_ARGUMENT", detail)
+
+
+class LeaseHeldError(LeaseholdError):
+    """The lease was not granted within `wait`. `holder` is None if the cluster did not name one."""
+
+    def __init__(self, detail: str, holder: str | None = None, meta: str | None = None) -> None:
+        super().__init__("LEASE_HELD", detail, retryable=True)
+        self.holder = holder
+        self.meta = meta
+
+
+class LeaseLostError(LeaseholdError):
+    """The grant with this fencing `token` has ended, for this `reason`."""
+
+    def __init__(self, name: str, token: int, reason: str) -> None:
+        super().__init__("LEASE_LOST", f"lease {name} with token {token} has ended ({reason}); acquire it again")
+        self.token = token
+        self.reason = reason
+
+
+class QuotaExceededError(LeaseholdError):
+    """Too few tokens; none were taken. `reason` is "paused", "blocked" or None."""
+
+    def __init__(self, quota: str, retry_after: float, reason: str | None) -> None:
+        detail = f"quota {quota} is {reason or 'exhausted'}; retry in {retry_after:g} s"
+        super().__init__("QUOTA_EXCEEDED", detail, retryable=True, retry_after=retry_after)
+        self.reason = reason
