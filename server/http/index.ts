@@ -5,3 +5,4 @@ export { type MetricsSource, REDACTED, ServerTelemetry } from './observability/t
 export { createTraceparent, parseTraceparent } from './observability/traceparent.js'
 export type { ActivityWindow, AskPeers, MemberActivity } from './routes/activity.js'
 export type { ConsoleAsset } from './routes/console.js'
+export { describeRoutes } from './routes/openapi.js'

@@ -263,5 +263,17 @@ t.test('the OpenAPI response checker detects undocumented responses', async (t) 
   t.equal(check('PUT', '/v1/leases/a', 200, 'application/json', granted), null)
   t.match(check('PUT', '/v1/leases/a', 200, 'application/json', { ...granted, token: '7' }), /not as described/)
   t.match(check('PUT', '/v1/leases/a', 204, 'application/json', granted), /not described/)
+  const etag = new Headers({ etag: '"1"' })
+  t.match(check('PUT', '/v1/leases/a', 200, 'application/json', granted, etag), /header ETag/)
+  const conflict = (code: string) =>
+    check('PUT', '/v1/leases/a', 409, 'application/problem+json', {
+      code,
+      title: '',
+      status: 409,
+      detail: '',
+      retryable: true,
+    })
+  t.equal(conflict('STILL_WAITING'), null)
+  for (const code of ['POOL_FULL', 'LEASE_HELD']) t.match(conflict(code), /not as described/, code)
   t.match(check('PUT', '/v1/leases', 200, 'application/json', granted), /not described/)
 })

@@ -1,5 +1,7 @@
-/** Checks the route table in docs/reference/http.md against the OpenAPI document. */
+/** Checks the route table in docs/reference/http.md against the OpenAPI document, and what a route needs to be in it. */
 import { readFileSync } from 'node:fs'
+import { describeRoutes } from '@leasehold/server/http'
+import { fastify } from 'fastify'
 import t from 'tap'
 import { serve } from '../support/member.js'
 import { FakeReplica } from './support/fake-replica.js'
@@ -28,4 +30,15 @@ t.test('docs/reference/http.md lists every route, and no other', async (t) => {
     [],
     'listed, and not described',
   )
+})
+
+t.test('a route cannot be registered without a unique operationId and a tag', async (t) => {
+  const app = fastify()
+  describeRoutes(app, { version: '0' })
+  const add = (url: string, schema: object) => () => app.get(url, { schema }, () => '')
+  t.doesNotThrow(add('/v1/leases/a', { operationId: 'a' }))
+  t.doesNotThrow(add('/hidden', { hide: true }))
+  t.throws(add('/v1/leases/b', {}), /GET \/v1\/leases\/b must have a unique schema.operationId/)
+  t.throws(add('/v1/leases/c', { operationId: 'a' }), /unique/)
+  t.throws(add('/v1/other', { operationId: 'd' }), /has no tag/)
 })

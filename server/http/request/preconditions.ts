@@ -1,7 +1,7 @@
 /** Conditional requests: optimistic concurrency control for quotas and pools, and revalidation of pool maps. */
-import { createHash } from 'node:crypto'
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
-import type { FastifyRequest } from 'fastify'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { hashKey as sha256Hex } from '../../access/index.js'
 import { Type } from '../schemas/builder.js'
 import { Headers, IdempotentHeaders } from '../schemas/common.js'
 
@@ -19,8 +19,7 @@ export const RevalidationHeaders = Type.Object({
 })
 
 /** An ETag that depends only on `content`, so that it is the same on every member. */
-export const weakEtagOf = (content: object): string =>
-  `W/"${createHash('sha256').update(JSON.stringify(content)).digest('hex').slice(0, 32)}"`
+export const weakEtagOf = (content: object): string => `W/"${sha256Hex(JSON.stringify(content)).slice(0, 32)}"`
 
 /** Whether If-None-Match lists the ETag, by weak comparison (RFC 9110). */
 export function isNotModified({ headers }: FastifyRequest, etag: string): boolean {
@@ -28,6 +27,8 @@ export function isNotModified({ headers }: FastifyRequest, etag: string): boolea
   const tags = headers['if-none-match']?.split(',').map(opaque) ?? []
   return tags.includes('*') || tags.includes(opaque(etag))
 }
+
+export const sendNotModified = (reply: FastifyReply): FastifyReply => reply.code(304).send()
 
 export const etagOf = (version: number): string => `"${version}"`
 

@@ -68,6 +68,7 @@ function initRoute(app: App, context: Context): void {
       config: { ...WRITE_CONFIG, enablesAuth: true },
       preValidation: defaultToEmptyBody,
       schema: {
+        operationId: 'initAccess',
         summary: 'Enable authentication and create an API key for admin',
         description: 'Authentication cannot be disabled afterwards. The body is optional.',
         querystring: NoQuery,
@@ -92,6 +93,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
+        operationId: 'createApiKey',
         summary: 'Create an API key for a principal',
         querystring: NoQuery,
         body: KeyBody,
@@ -112,6 +114,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: READ_CONFIG,
       schema: {
+        operationId: 'listApiKeys',
         summary: 'List API keys, oldest first',
         querystring: KeysQuery,
         response: responses({ 200: Keys }, ['NO_QUORUM']),
@@ -129,6 +132,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
+        operationId: 'revokeApiKey',
         summary: 'Revoke an API key and close its sessions',
         params: KeyIdParams,
         querystring: NoQuery,
@@ -148,6 +152,7 @@ function roleRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
+        operationId: 'setRole',
         summary: 'Create or update a role',
         ...named,
         body: RoleBody,
@@ -165,7 +170,12 @@ function roleRoutes(app: App, context: Context): void {
     '/v1/access/roles/:name',
     {
       config: READ_CONFIG,
-      schema: { summary: 'Get a role', ...named, response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']) },
+      schema: {
+        operationId: 'getRole',
+        summary: 'Get a role',
+        ...named,
+        response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']),
+      },
     },
     (request, reply) =>
       sendState(context, request, reply, (access) => {
@@ -178,7 +188,12 @@ function roleRoutes(app: App, context: Context): void {
     '/v1/access/roles',
     {
       config: READ_CONFIG,
-      schema: { summary: 'List roles', querystring: NoQuery, response: responses({ 200: Roles }, ['NO_QUORUM']) },
+      schema: {
+        operationId: 'listRoles',
+        summary: 'List roles',
+        querystring: NoQuery,
+        response: responses({ 200: Roles }, ['NO_QUORUM']),
+      },
     },
     (request, reply) => sendState(context, request, reply, (access) => ({ roles: access.roles() })),
   )
@@ -187,6 +202,7 @@ function roleRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
+        operationId: 'deleteRole',
         summary: 'Delete a role',
         ...named,
         response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
@@ -209,6 +225,7 @@ function introspectionRoutes(app: App, context: Context): void {
     {
       config: SELF_CONFIG,
       schema: {
+        operationId: 'whoAmI',
         summary: 'Get your own principal, roles and rules',
         querystring: NoQuery,
         response: responses({ 200: WhoAmI }),
@@ -233,6 +250,7 @@ function introspectionRoutes(app: App, context: Context): void {
     {
       config: SELF_CONFIG,
       schema: {
+        operationId: 'checkPermission',
         summary: 'Check whether a principal has a permission',
         description: 'Checking a principal other than the caller requires access:manage, and ignores its groups.',
         querystring: CheckQuery,

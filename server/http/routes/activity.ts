@@ -68,6 +68,7 @@ export function activityRoute(app: App, context: Context, askPeers: AskPeers = a
     {
       config: { op: 'cluster', needs: 'cluster:read' },
       schema: {
+        operationId: 'getClusterActivity',
         summary: "Get the cluster's request rates over the last 5 minutes, and its current problems",
         querystring: NoQuery,
         response: responses({ 200: Activity }),

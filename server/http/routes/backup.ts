@@ -26,6 +26,7 @@ export function backupRoute(app: App, context: Context): void {
       exposeHeadRoute: false,
       config: { ignoresAccept: true, needs: 'cluster:operate' },
       schema: {
+        operationId: 'downloadBackup',
         summary: "Download a backup of the cluster's current state and history",
         querystring: NoQuery,
         response: responses({ 200: Backup }, ['NO_QUORUM', 'OVERLOADED'], 'application/octet-stream'),
@@ -63,6 +64,7 @@ function recordRoute(app: App, context: Context): void {
     {
       config: { op: OP.backupRecord, needs: 'cluster:operate' },
       schema: {
+        operationId: 'recordBackup',
         summary: 'Record that a backup was stored and verified',
         querystring: NoQuery,
         body: BackupRecordBody,

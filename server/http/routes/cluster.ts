@@ -43,6 +43,7 @@ export function clusterRoutes(app: App, context: Context): void {
     {
       config: { op: 'cluster', needs: 'cluster:read' },
       schema: {
+        operationId: 'getCluster',
         summary: "Get this member's view of the cluster: members, leader, term and cluster time",
         querystring: NoQuery,
         response: responses({ 200: Cluster }),
@@ -58,6 +59,7 @@ export function clusterRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
+        operationId: 'transferLeadership',
         summary: 'Transfer leadership to another voter',
         querystring: NoQuery,
         body: TransferLeadershipBody,
@@ -74,6 +76,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
+        operationId: 'addMember',
         summary: 'Add a member as a learner',
         querystring: NoQuery,
         body: AddBody,
@@ -90,6 +93,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
+        operationId: 'promoteMember',
         summary: 'Promote a learner to a voter',
         params: IdParams,
         querystring: NoQuery,
@@ -103,6 +107,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
+        operationId: 'removeMember',
         summary: 'Remove a member',
         params: IdParams,
         querystring: NoQuery,
@@ -116,6 +121,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
+        operationId: 'replaceMember',
         summary: 'Replace a member whose data directory is lost',
         description: 'Repeat the request while it returns 202.',
         params: IdParams,

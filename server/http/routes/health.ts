@@ -72,6 +72,7 @@ export function healthRoutes(app: App, context: Context): void {
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
       schema: {
+        operationId: 'checkHealth',
         summary: 'Check that the process is alive',
         querystring: NoQuery,
         response: responses({ 200: Healthy }),
@@ -86,6 +87,7 @@ export function healthRoutes(app: App, context: Context): void {
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
       schema: {
+        operationId: 'checkReadiness',
         summary: 'Check that this member is ready to serve clients',
         querystring: NoQuery,
         response: responses({ 200: Ready }, ['NO_QUORUM']),

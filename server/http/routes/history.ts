@@ -15,6 +15,7 @@ export function historyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.history },
       schema: {
+        operationId: 'listLeaseHistory',
         summary: 'List the history events of a lease',
         params: NameParams,
         querystring: EventsQuery,
@@ -31,6 +32,7 @@ export function historyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.history, needs: 'by name' },
       schema: {
+        operationId: 'listHistory',
         summary: 'List history events, optionally by name prefix',
         querystring: AllEventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),

@@ -47,6 +47,7 @@ function acquireRoutes(app: App, context: Context): void {
     {
       config: { op: OP.acquire },
       schema: {
+        operationId: 'acquireLease',
         summary: 'Acquire a lease, optionally waiting for it',
         description: 'A request that had to wait gets an offer (202). Claim it by renewing within claimWithinMs.',
         params: NameParams,
@@ -85,6 +86,7 @@ function acquireRoutes(app: App, context: Context): void {
     {
       config: { op: OP.cancelWait },
       schema: {
+        operationId: 'cancelAcquire',
         summary: 'Cancel the acquire that has this Idempotency-Key',
         description: 'Removes the request from the queue, or releases the grant or offer that it already received.',
         params: NameParams,
@@ -112,6 +114,7 @@ function holderRoutes(app: App, context: Context): void {
     {
       config: { op: OP.renew },
       schema: {
+        operationId: 'renewLease',
         summary: 'Renew a lease, or claim an offer',
         params: NameParams,
         querystring: NoQuery,
@@ -131,6 +134,7 @@ function holderRoutes(app: App, context: Context): void {
     {
       config: { op: OP.release },
       schema: {
+        operationId: 'releaseLease',
         summary: 'Release a lease',
         params: NameParams,
         querystring: NoQuery,
@@ -153,6 +157,7 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.transfer },
       schema: {
+        operationId: 'transferLease',
         summary: 'Transfer a lease to a holder that is waiting for it',
         params: NameParams,
         querystring: NoQuery,
@@ -174,6 +179,7 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.revoke },
       schema: {
+        operationId: 'revokeLease',
         summary: 'Revoke every grant of a lease, or one of them',
         params: NameParams,
         querystring: HolderQuery,
@@ -202,6 +208,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.get },
       schema: {
+        operationId: 'getLease',
         summary: 'Get a lease and its holders',
         params: NameParams,
         querystring: HolderQuery,
@@ -221,6 +228,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.get, needs: 'by name' },
       schema: {
+        operationId: 'listWaiters',
         summary: 'List the first waiters of a lease',
         params: NameParams,
         querystring: WaitersQuery,

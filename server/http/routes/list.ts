@@ -25,6 +25,7 @@ export function listRoute<Row>(app: App, context: Context, { name, op, rowSchema
     {
       config: { op, needs: 'by name' },
       schema: {
+        operationId: `list${name[0]!.toUpperCase()}${name.slice(1)}`,
         summary: `List ${name} in name order`,
         querystring: ListQuery,
         response: responses({ 200: Type.Object({ [name]: Type.Array(rowSchema), next: Next }) }, ['NO_QUORUM']),

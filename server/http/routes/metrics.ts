@@ -17,6 +17,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, needs: 'cluster:read' },
       schema: {
+        operationId: 'getMetrics',
         summary: 'Get Prometheus metrics',
         querystring: NoQuery,
         response: responses({ 200: Exposition }, [], 'text/plain'),

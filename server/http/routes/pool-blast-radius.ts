@@ -31,6 +31,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
+        operationId: 'getBlastRadius',
         summary: 'Estimate how many tenants the loss of some workers would affect',
         description: 'Give at least one of workers, zone, tenant and down. Their workers are combined.',
         params: NameParams,

@@ -50,6 +50,7 @@ function getRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardGet },
       schema: {
+        operationId: 'getShard',
         summary: "Get a tenant's shard",
         description:
           'Workers that are up come first, and cordoned ones last. In a stateless pool, spares take over if the whole shard is down.',
@@ -80,6 +81,7 @@ function getRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardGet },
       schema: {
+        operationId: 'explainShard',
         summary: "Explain how a tenant's workers were chosen",
         description: 'In an isolated pool, shards are stored rather than computed, so zones and deal are empty.',
         params: ShardParams,
@@ -94,6 +96,7 @@ function getRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardGet },
       schema: {
+        operationId: 'explainShardByQuery',
         summary: "Explain how a tenant's workers were chosen, with the tenant in the query",
         description: 'For the tenants . and .., which URL parsers remove from a path.',
         params: NameParams,
@@ -179,6 +182,7 @@ function listRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolList },
       schema: {
+        operationId: 'listShards',
         summary: 'List the assigned shards of an isolated pool in tenant order',
         params: NameParams,
         querystring: ShardsQuery,
@@ -211,6 +215,7 @@ function writeRoutes(app: App, context: Context): void {
       config: { op: OP.shardAssign },
       preValidation: defaultToEmptyBody,
       schema: {
+        operationId: 'assignShard',
         summary: 'Assign a shard to a tenant of an isolated pool',
         description: 'It shares at most overlapMax workers with any other shard. A tenant that has a shard keeps it.',
         params: ShardParams,
@@ -232,6 +237,7 @@ function writeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardFree },
       schema: {
+        operationId: 'freeShard',
         summary: "Free a tenant's shard in an isolated pool",
         params: ShardParams,
         querystring: NoQuery,

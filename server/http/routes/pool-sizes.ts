@@ -30,12 +30,22 @@ export function shardSizeRoutes(app: App, context: Context): void {
     })
   app.put(
     '/v1/pools/:name/sizes/:tenant',
-    { config, schema: { summary: "Store a tenant's own shard size", ...schema, body: SizeBody } },
+    {
+      config,
+      schema: { operationId: 'setShardSize', summary: "Store a tenant's own shard size", ...schema, body: SizeBody },
+    },
     (request, reply) => submit(request, reply, request.body.size),
   )
   app.delete(
     '/v1/pools/:name/sizes/:tenant',
-    { config, schema: { summary: "Remove a tenant's stored shard size, if it has one", ...schema } },
+    {
+      config,
+      schema: {
+        operationId: 'deleteShardSize',
+        summary: "Remove a tenant's stored shard size, if it has one",
+        ...schema,
+      },
+    },
     (request, reply) => submit(request, reply, null),
   )
   app.get(
@@ -43,6 +53,7 @@ export function shardSizeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
+        operationId: 'listShardSizes',
         summary: 'List the stored shard sizes of a pool',
         params: NameParams,
         querystring: NoQuery,

@@ -42,6 +42,7 @@ function putRoute(app: App, context: Context): void {
       config: { op: OP.workerJoin },
       preValidation: defaultToEmptyBody,
       schema: {
+        operationId: 'joinOrCheckIn',
         summary: 'Join a pool as a worker, or check in',
         description: 'Without a token, the worker joins. With its fencing token, it checks in. The body is optional.',
         params: WorkerParams,
@@ -104,6 +105,7 @@ function deleteRoute(app: App, context: Context): void {
     {
       config: { op: OP.workerLeave },
       schema: {
+        operationId: 'removeWorker',
         summary: 'Remove a worker from a pool immediately',
         description: 'A worker leaves by sending its fencing token. Without one, the worker is removed by force.',
         params: WorkerParams,
@@ -143,6 +145,7 @@ function cordonRoute(app: App, context: Context, cordoned: boolean): void {
     config: { op: OP.workerCordon },
     ...(cordoned && { preValidation: defaultToEmptyBody }),
     schema: {
+      operationId: cordoned ? 'cordonWorker' : 'uncordonWorker',
       summary: cordoned ? 'Stop new requests to a worker, without moving its tenants' : "End a worker's cordon",
       params: WorkerParams,
       querystring: NoQuery,
@@ -168,6 +171,7 @@ function listRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
+        operationId: 'listWorkers',
         summary: 'List the workers of a pool in ID order',
         params: NameParams,
         querystring: NoQuery,

@@ -15,6 +15,7 @@ import {
   isNotModified,
   parsePrecondition,
   RevalidationHeaders,
+  sendNotModified,
   weakEtagOf,
 } from '../request/preconditions.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
@@ -43,6 +44,8 @@ function writeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolSet },
       schema: {
+        operationId: 'setPool',
+        responseHeaders: ['ETag'],
         summary: 'Create a pool or replace its settings',
         description: 'Omitted fields take their defaults.',
         params: NameParams,
@@ -65,6 +68,7 @@ function writeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolDelete },
       schema: {
+        operationId: 'deletePool',
         summary: 'Delete a pool, with its workers and shards',
         params: NameParams,
         querystring: NoQuery,
@@ -87,6 +91,8 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
+        operationId: 'getPool',
+        responseHeaders: ['ETag'],
         summary: 'Get a pool with its worker counts and warnings',
         params: NameParams,
         querystring: NoQuery,
@@ -105,13 +111,15 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
+        operationId: 'getPoolMap',
+        responseHeaders: ['ETag'],
         summary: "Get a pool's map: the workers and settings from which shards are computed",
         params: NameParams,
         querystring: NoQuery,
         headers: RevalidationHeaders,
         response: {
           ...responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
-          304: { description: 'Nothing but clusterMs has changed', type: 'null' },
+          304: { description: 'Nothing but clusterMs has changed' },
         },
       },
     },
@@ -121,7 +129,7 @@ function readRoutes(app: App, context: Context): void {
       // Cluster time advances with every log entry, so the ETag leaves it out.
       const etag = weakEtagOf({ ...body, clusterMs: 0 })
       reply.header('etag', etag)
-      return isNotModified(request, etag) ? reply.code(304).send(null) : sendOk(request, reply, body)
+      return isNotModified(request, etag) ? sendNotModified(reply) : sendOk(request, reply, body)
     },
   )
 }

@@ -35,23 +35,32 @@ export function controlRoutes(app: App, context: Context): void {
     '/v1/quotas/:name/pause',
     {
       config: { op: OP.quotaPause },
-      schema: { summary: 'Pause a quota and its descendants', ...PAUSE, body: DurationBody },
+      schema: { operationId: 'pauseQuota', summary: 'Pause a quota and its descendants', ...PAUSE, body: DurationBody },
     },
     (request, reply) => submitCommand(context, request, reply, pause(request, request.body.durationMs)),
   )
   app.delete(
     '/v1/quotas/:name/pause',
-    { config: { op: OP.quotaPause }, schema: { summary: 'Resume a paused quota', ...PAUSE } },
+    {
+      config: { op: OP.quotaPause },
+      schema: { operationId: 'resumeQuota', summary: 'Resume a paused quota', ...PAUSE },
+    },
     (request, reply) => submitCommand(context, request, reply, pause(request, 0)),
   )
   app.put(
     '/v1/quotas/:name/blocks/:key',
-    { config: { op: OP.keyBlock }, schema: { summary: 'Block a rate-limit key', ...BLOCK, body: DurationBody } },
+    {
+      config: { op: OP.keyBlock },
+      schema: { operationId: 'blockKey', summary: 'Block a rate-limit key', ...BLOCK, body: DurationBody },
+    },
     (request, reply) => submitCommand(context, request, reply, block(request, request.body.durationMs)),
   )
   app.delete(
     '/v1/quotas/:name/blocks/:key',
-    { config: { op: OP.keyBlock }, schema: { summary: 'Unblock a rate-limit key', ...BLOCK } },
+    {
+      config: { op: OP.keyBlock },
+      schema: { operationId: 'unblockKey', summary: 'Unblock a rate-limit key', ...BLOCK },
+    },
     (request, reply) => submitCommand(context, request, reply, block(request, 0)),
   )
   app.get(
@@ -59,6 +68,7 @@ export function controlRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaList },
       schema: {
+        operationId: 'listBlockedKeys',
         summary: 'List the blocked keys of a quota in key order',
         params: NameParams,
         querystring: BlocksQuery,

@@ -36,6 +36,7 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.take },
       schema: {
+        operationId: 'getQuotaKey',
         summary: 'Get the remaining tokens of a rate-limit key',
         params: KeyParams,
         querystring: KeyQuery,
@@ -65,6 +66,7 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyChange },
       schema: {
+        operationId: 'resetQuotaKey',
         summary: "Reset a rate-limit key's bucket to full",
         params: KeyParams,
         querystring: NoQuery,
@@ -82,6 +84,7 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyChange },
       schema: {
+        operationId: 'settleQuotaKey',
         summary: 'Settle the tokens reserved for a rate-limit key against the actual cost',
         description: 'Refunds or charges the difference, which can leave the key in debt.',
         params: NameParams,
@@ -113,6 +116,7 @@ function planRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyPlanSet },
       schema: {
+        operationId: 'setKeyPlan',
         summary: 'Assign a plan to a rate-limit key',
         params: KeyParams,
         querystring: NoQuery,
@@ -129,6 +133,7 @@ function planRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyPlanSet },
       schema: {
+        operationId: 'deleteKeyPlan',
         summary: 'Remove the plan assigned to a rate-limit key',
         params: KeyParams,
         querystring: NoQuery,

@@ -43,6 +43,8 @@ export function takeRoutes(app: App, context: Context): void {
       config: { op: OP.take },
       preValidation: defaultToEmptyBody,
       schema: {
+        operationId: 'takeTokens',
+        responseHeaders: ['RateLimit', 'RateLimit-Policy'],
         summary: 'Take tokens from a quota',
         description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
         params: NameParams,
@@ -63,7 +65,10 @@ export function takeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.take, needs: 'by name' },
       schema: {
+        operationId: 'takeTokensFromMany',
+        responseHeaders: ['RateLimit', 'RateLimit-Policy'],
         summary: 'Take tokens from several quotas, all or nothing',
+        description: 'Sets the RateLimit headers only if there is one item.',
         querystring: NoQuery,
         headers: Headers,
         body: TakeManyBody,

@@ -43,6 +43,8 @@ function writeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaSet },
       schema: {
+        operationId: 'setQuota',
+        responseHeaders: ['ETag'],
         summary: 'Create a quota or replace its settings',
         description: 'Omitted fields take their defaults.',
         params: NameParams,
@@ -71,6 +73,7 @@ function writeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaDelete },
       schema: {
+        operationId: 'deleteQuota',
         summary: 'Delete a quota',
         params: NameParams,
         querystring: NoQuery,
@@ -98,6 +101,8 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaGet },
       schema: {
+        operationId: 'getQuota',
+        responseHeaders: ['ETag'],
         summary: 'Get a quota and its available tokens',
         params: NameParams,
         querystring: NoQuery,
@@ -118,6 +123,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaTop },
       schema: {
+        operationId: 'listTopKeys',
         summary: 'List the keys of a per-key quota that request the most tokens',
         params: NameParams,
         querystring: TopQuery,
@@ -140,6 +146,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.quotaGet },
       schema: {
+        operationId: 'getQuotaUsage',
         summary: 'Get the rate at which the tokens of a shared quota are spent',
         params: NameParams,
         querystring: NoQuery,

@@ -36,6 +36,7 @@ export function watchRoutes(app: App, context: Context): void {
       exposeHeadRoute: false,
       config: { op: OP.watch, needs: 'by name', ignoresAccept: true },
       schema: {
+        operationId: 'watchHistory',
         summary: 'Stream history events as server-sent events',
         description: 'Resumes after the cursor in Last-Event-ID, or else in `after`. Without either, it starts now.',
         querystring: WatchQuery,

@@ -156,7 +156,7 @@ export const Waiters = Type.Object({
   count: Count('Length of the whole queue'),
 })
 
-const Event = Type.Object({
+export const HistoryEvent = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
   cursor: Type.String({ description: 'Pass as `after` to continue after this event' }),
   type: Enum(AUDIT_TYPES, 'The kind of change'),
@@ -184,7 +184,7 @@ const Event = Type.Object({
   hash: Type.String({ description: "Hex SHA-256 over previousHash and the event's canonical bytes" }),
 })
 export const Events = Type.Object({
-  events: Type.Array(Event),
+  events: Type.Array(HistoryEvent),
   next: Next,
   head: Type.Optional(Type.String({ description: 'After the last page, pass as `after` to poll for newer events' })),
 })
@@ -195,7 +195,7 @@ export const Exposition = Type.String({ description: 'Metrics in the Prometheus 
 
 const MemberId = Type.String({ description: 'Member ID: a name without @' })
 const Format = (description: string) => Type.Integer({ minimum: 1, description })
-const Member = Type.Object({
+export const Member = Type.Object({
   id: MemberId,
   role: Enum(['leader', 'follower', 'learner'], 'Role in the cluster'),
   url: Nullable(Type.String({ description: 'URL for clients; null if the member has not published one' })),
@@ -264,36 +264,45 @@ export const ReplacementPending = Type.Object({
 export const Healthy = Type.Object({ ok: Type.Literal(true) })
 export const Ready = Type.Object({ ready: Type.Literal(true) })
 
-const problemFields = {
-  title: Type.String({ description: 'Short summary of the error code' }),
-  status: Type.Integer({ description: 'HTTP status code' }),
-  detail: Type.String({ description: 'Explanation for humans; programs should use code' }),
-  retryable: Type.Boolean({ description: 'Whether the same request may succeed later' }),
-  executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
-  retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
-  requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
-}
-
 export const bucketState = {
   remaining: Count('Whole tokens left, as far as the responding member knows'),
   limit: Count('The most tokens that can be taken at once'),
   resetMs: Ms('Time until the bucket is full again if nothing more is taken'),
 }
 
-const extras: Partial<Record<ErrorCode, TProperties>> = {
-  LEASE_HELD: { holder: Name, remainingMs: Ms('Time until the lease may be free'), meta: Meta, replayed: Replayed },
-  LEASE_LOST: {
-    token: Token,
-    reason: Enum(
-      ['expired', 'released', 'revoked', 'transferred', 'superseded', 'deleted', 'unknown'],
-      'Why the grant ended',
+/** A field that only problems with this code have. */
+const Only = (code: ErrorCode, schema: TSchema, description: string) =>
+  Type.Optional({ ...schema, description: `${code}: ${description}` })
+
+export const Problem = Type.Object(
+  {
+    // Not an enum: a generated client would then fail on a code that a later version adds.
+    code: Type.String({ description: 'Stable error code, such as LEASE_HELD. Each response lists its codes' }),
+    title: Type.String({ description: 'Short summary of the error code' }),
+    status: Type.Integer({ description: 'HTTP status code' }),
+    detail: Type.String({ description: 'Explanation for humans; programs should use code' }),
+    retryable: Type.Boolean({ description: 'Whether the same request may succeed later' }),
+    executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
+    retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
+    requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
+    holder: Only('LEASE_HELD', Name, 'the current holder'),
+    remainingMs: Only('LEASE_HELD', Ms(''), 'time until the lease may be free'),
+    meta: Only('LEASE_HELD', Meta, "the holder's meta"),
+    replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),
+    token: Only('LEASE_LOST', Token, 'the fencing token'),
+    reason: Type.Optional(
+      Enum(
+        ['expired', 'released', 'revoked', 'transferred', 'superseded', 'deleted', 'unknown', 'paused', 'blocked'],
+        'LEASE_LOST: why the grant ended. QUOTA_EXCEEDED: paused or blocked; absent if there are too few tokens',
+      ),
     ),
+    quota: Only('QUOTA_EXCEEDED', Name, 'the quota that denied the take'),
+    remaining: Only('QUOTA_EXCEEDED', bucketState.remaining, 'whole tokens left'),
+    limit: Only('QUOTA_EXCEEDED', bucketState.limit, 'the most tokens that can be taken at once'),
+    resetMs: Only('QUOTA_EXCEEDED', bucketState.resetMs, 'time until the bucket is full again'),
   },
-  QUOTA_EXCEEDED: {
-    ...bucketState,
-    reason: Type.Optional(Enum(['paused', 'blocked'], 'Absent if the bucket has too few tokens')),
-  },
-}
+  { description: 'An error, as a problem document (RFC 9457)' },
+)
 
 /** Errors of any route that can have a request body. */
 export const BODY_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
@@ -337,17 +346,16 @@ export function responses(
   codes: readonly ErrorCode[] = [],
   type = 'application/json',
 ): Record<number, object> {
-  const byStatus = new Map<number, TSchema[]>()
+  const byStatus = new Map<number, ErrorCode[]>()
   for (const code of new Set([...codes, ...COMMON_ERRORS])) {
-    const { status, title } = ERRORS[code]
-    const schema = Type.Object({ code: Type.Literal(code), ...problemFields, ...extras[code] }, { title })
-    byStatus.set(status, [...(byStatus.get(status) ?? []), schema])
+    const { status } = ERRORS[code]
+    byStatus.set(status, [...(byStatus.get(status) ?? []), code])
   }
   const all: Record<number, object> = {}
   for (const [status, schema] of Object.entries(own)) all[Number(status)] = body(schema, type)
-  for (const [status, schemas] of byStatus) {
-    const schema = schemas.length === 1 ? schemas[0] : Type.Union(schemas)
-    all[status] = { description: 'Error, as a problem document', content: { 'application/problem+json': { schema } } }
+  for (const [status, errors] of byStatus) {
+    const content = { 'application/problem+json': { schema: Problem } }
+    all[status] = { description: errors.join(', '), content, 'x-error-codes': errors }
   }
   return all
 }

@@ -141,6 +141,68 @@ t.test('a shard matches what a client computes from the map', async (t) => {
   t.match(await api('GET', '/v1/pools/ingest/shards'), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
 })
 
+t.test('the map has everything that lookback needs', async (t) => {
+  const { served, api, createPool } = await poolFixture(t)
+  const spec = { lookbackMs: 3_600_000, sizedTenantsMax: 2, metaBytesMax: 8 }
+  await createPool('p', 6, spec, ['a', 'b'])
+  await api('PUT', '/v1/pools/p/workers/w0', { ...WORKER, zone: 'a', weight: 3, meta: 'm', takeover: true })
+  await api('DELETE', '/v1/pools/p/workers/w1')
+  await api('PUT', '/v1/pools/p/workers/w2/cordon')
+  for (const tenant of ['kept', 'removed']) await api('PUT', `/v1/pools/p/sizes/${tenant}`, { size: 5 })
+  await api('DELETE', '/v1/pools/p/sizes/removed')
+  await api('PUT', '/v1/pools/p', { ...POOL, ...spec, shardSize: 2 })
+  const { body } = await api('GET', '/v1/pools/p/map')
+  const { workers, history, sizes } = served.replica.state.poolMap('p')!
+  t.match(body, {
+    clusterId: 'c0ffee',
+    workers: [
+      { weight: 3, weightBefore: 1, meta: 'm' },
+      { cordoned: true, state: 'down' },
+    ],
+    history: { shardSize: { value: 4 }, departures: [{ id: 'w1' }] },
+  })
+  t.hasStrict(
+    body.workers,
+    workers.map(({ state, place, ...rest }) => rest),
+  )
+  t.same(body.sizes, [{ tenant: 'kept', size: 5 }])
+  t.same(body.history, { ...history, sizes: [{ tenant: 'removed', ...sizes!.get('removed')!.earlier }] })
+})
+
+t.test("the map's ETag changes with everything but cluster time", async (t) => {
+  const { served, api, createPool } = await poolFixture(t)
+  const get = (tags = '""') => served.app.inject({ url: '/v1/pools/p/map', headers: { 'if-none-match': tags } })
+  const etags: string[] = []
+  const assertChanged = async (what: string) => {
+    const { statusCode, headers } = await get(etags.join(', '))
+    t.equal(statusCode, 200, what)
+    etags.push(headers.etag as string)
+  }
+  await createPool('p', 0)
+  await assertChanged('created')
+  await api('DELETE', '/v1/pools/p')
+  t.equal((await get('*')).statusCode, 404)
+  await createPool('p', 0)
+  await assertChanged('created again')
+  const { token } = (await api('PUT', '/v1/pools/p/workers/w', WORKER)).body
+  await assertChanged('joined')
+  await api('PUT', '/v1/pools/p/workers/w', { token })
+  const etag = etags.at(-1)!
+  for (const tags of [etag, etag.slice(2), `"other", ${etag}`, '*']) {
+    const { statusCode, headers, body } = await get(tags)
+    t.same([statusCode, headers.etag, body], [304, etag, ''], tags)
+  }
+  await api('DELETE', `/v1/pools/p/workers/w?token=${token}&keepPlace=true`)
+  await assertChanged('down')
+  await api('PUT', '/v1/pools/p/workers/w/cordon')
+  await assertChanged('cordoned')
+  const restored = { ...served.replica.status, clusterId: 'restored' }
+  t.intercept(served.replica, 'status', { value: restored })
+  await assertChanged('the same state in another cluster')
+  const elsewhere = await api('GET', '/v1/pools/p/map', undefined, { 'leasehold-cluster-id': 'c0ffee' })
+  t.equal(elsewhere.body.code, 'WRONG_CLUSTER')
+})
+
 t.test('shards of an isolated pool are assigned until it is full, listed and freed', async (t) => {
   const { api, createPool } = await poolFixture(t)
   await createPool('state', 6, { class: 'isolated' })
