@@ -101,7 +101,7 @@ for (const { name, ttlMs, waitMs, steps } of validity.scenarios) {
 
 t.test('every error that a server can send is classified, with its status', async (t) => {
   const sent = Object.entries(ERRORS).filter(([, { status }]) => status > 0)
-  const listed = retries.responses.filter(({ code }) => code !== null && code in ERRORS)
+  const listed = retries.responses.filter(({ code }) => code !== null)
   t.same(
     Object.fromEntries(listed.map(({ code, status }) => [code, status])),
     Object.fromEntries(sent.map(([code, { status }]) => [code, status])),
@@ -127,8 +127,8 @@ async function acquireAfter(code: ErrorCode | null, options: { retries?: false }
 
 t.test('responses are returned, retried or failed over as listed', async (t) => {
   for (const { status, code, action, executed } of retries.responses) {
-    // Only HTTP has polls, and responses from a proxy.
-    if (action === 'repeat' || (code === null && status !== null)) continue
+    // Only HTTP has polls and proxy responses. A session checks the cluster once, in its handshake.
+    if (action === 'repeat' || code === 'WRONG_CLUSTER' || (code === null && status !== null)) continue
     t.equal((await acquireAfter(code, {})).action, action, `${code}`)
     t.equal((await acquireAfter(code, { retries: false })).executed, executed, `${code}`)
   }
