@@ -41,7 +41,7 @@ export function checkChaos(
   return { violations, lines, operations }
 }
 
-function checkModel(
+export function checkModel(
   model: 'lease' | 'register',
   text: string,
   now: () => number,
