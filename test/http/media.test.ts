@@ -17,6 +17,8 @@ t.test('Content-Type and Accept select JSON or MessagePack', async (t) => {
     ttlMs: 10_000,
     remainingMs: 10_000,
     replayed: false,
+    clusterId: 'c1',
+    clusterMs: 5_000,
   }
   const json = { 'content-type': 'application/json' }
   const packed = encode({ holder: 'h' })
