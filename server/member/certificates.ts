@@ -1,4 +1,4 @@
-/** Loads the TLS credentials of the client port and the peer port, and validates the member's own certificate. */
+/** Loads the TLS credentials of the client, peer and gateway ports, and validates the member's own certificate. */
 import { chainsTo, isValidAt } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import {
@@ -29,14 +29,15 @@ interface TlsOptions {
   readonly memberId: string
   readonly tls?: TlsPaths
   readonly peerTls?: PeerTls
+  readonly gateway?: { readonly tls: TlsPaths | undefined }
   readonly telemetry: Telemetry
 }
 
 /** Members both dial and accept, so their certificates need both usages. */
 const PEER_USES = ['server', 'client'] as const
 
-/** Loads the credentials of both ports; null for a port without TLS. Throws TlsFileError. */
-export async function loadCredentials({ memberId, tls, peerTls, telemetry }: TlsOptions, onClose: OnClose) {
+/** Loads the credentials of each port; null for a port without TLS. Throws TlsFileError. */
+export async function loadCredentials({ memberId, tls, peerTls, gateway, telemetry }: TlsOptions, onClose: OnClose) {
   const all: Credentials[] = []
   const gauge = () =>
     telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ expiryMs }) => expiryMs)) / 1_000)
@@ -57,7 +58,9 @@ export async function loadCredentials({ memberId, tls, peerTls, telemetry }: Tls
     uses: PEER_USES,
     check: (own: Identity) => checkMemberCertificate(memberId, own, members!.authorities, peerTls?.wildcard),
   }
-  return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] }) }
+  const readServer = (paths?: TlsPaths) =>
+    read(paths, paths?.cert === peerTls?.cert ? sharedChecks : { uses: ['server'] })
+  return { members, clients: await readServer(tls), gateways: await readServer(gateway?.tls) }
 }
 
 /** Throws TlsFileError if the other members would reject this certificate. */

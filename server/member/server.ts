@@ -8,9 +8,18 @@ import type { AddressInfo } from 'node:net'
 import { GROUP_FORMAT } from '@leasehold/protocol'
 import { installBootstrapKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
+import { createIntake, type Intake } from '../intake/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { Machine } from '../machine/index.js'
-import { type Address, formatAddress, isWildcard, PeerListener, type Sockets, tlsSockets } from '../peers/index.js'
+import {
+  type Address,
+  formatAddress,
+  isWildcard,
+  listenOptions,
+  PeerListener,
+  type Sockets,
+  tlsSockets,
+} from '../peers/index.js'
 import type { Random } from '../ports/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
@@ -29,6 +38,7 @@ import type { Engine, EngineOptions, LifecycleSettings } from './engine.js'
 import { checkEtcdCredentials } from './etcd-credentials.js'
 import type { EtcdSettings } from './etcd-engine.js'
 import { monitorEventLoop } from './event-loop-stall.js'
+import { type GatewayConfig, type GatewayPort, loadGatewayPort } from './gateway-port.js'
 import { oldGenerationBytes } from './heap-limit.js'
 import { type Peering, PeeringError, STANDALONE, withBoundPort } from './peering.js'
 import { RaftEngine } from './raft-engine.js'
@@ -51,6 +61,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly peering?: Peering
   /** If omitted, the engine is built-in Raft. It needs a peer port. */
   readonly etcd?: EtcdSettings
+  /** If omitted, there is no gateway port. */
+  readonly gateway?: GatewayConfig
   readonly version: string
   readonly telemetry: ServerTelemetry
   /** Maximum age of the history. Defaults to the replica's. */
@@ -74,6 +86,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
 export interface RunningServer {
   /** The URL of the client port. */
   readonly url: string
+  /** The URL of the gateway port, if there is one. */
+  readonly gatewayUrl?: string
   /** Why `/readyz` would return 503, or null. */
   unreadyReason(): string | null
   /** Stops accepting work, then finishes and persists what was accepted. Idempotent. */
@@ -109,10 +123,7 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 async function openComponents(config: ServerConfig, onClose: OnClose): Promise<Omit<RunningServer, 'close'>> {
   const { memberId, telemetry, fatal, auditAgeMs, auditBytes, holdFormat } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
-  const { clients, members } = await loadCredentials(config, onClose)
-  if (config.etcd !== undefined) await checkEtcdCredentials(config.etcd, realClock.wallMs())
-  const port = clients && new TlsClientPort(clients, realClock)
-  const sockets = members && tlsSockets(members, realClock, config.peerTls?.wildcard)
+  const { port, sockets, gateway, limits } = await loadPorts(config, onClose)
   const { bootstrapKey, auth, originRules } = await loadAuthConfig(config, telemetry, onClose)
   const responder = new StartupResponder(config.address, port)
   const openResponder = () => responder.open().catch(cannotListen(responder.address, '--listen'))
@@ -169,9 +180,10 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(() => quotas.close(realClock.monotonicMs() + QUOTA_RETURN_TIMEOUT_MS))
   const publisher = createPublisher({ replica, ...shared })
   onClose(async () => publisher.close())
+  const intake = createIntake({ replica, quotas, ...shared })
   const http = await createHttp({
     replica,
-    quotas,
+    intake,
     publisher,
     auth,
     originRules,
@@ -179,7 +191,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     metrics: telemetry,
     ...(config.console !== false && { loadConsole: loadConsoleAssets }),
     ...(port !== null && { port }),
-    limits: connectionLimits(openFilesMax()),
+    limits,
     backup: async (takenAtMs) => backupStream(await log.currentSnapshot(), takenAtMs),
     ...(peers !== null && { peers }),
     ...(peerListener !== null && { askPeers: activityAsker(peerListener, replica) }),
@@ -195,10 +207,36 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   onClose(async () => stopBootstrapKey?.())
   warnAboutSecurityGaps(config, replica.state.access.enabled, peerListener !== null)
   await engine.awaitReady?.(replica)
+  const gatewayUrl = gateway && (await openGateway(gateway, intake, config, onClose))
   await responder.close()
   await http.listen({ ...responder.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   const bound = http.server.address() as AddressInfo
-  return { url: urlOf(config, { host: bound.address, port: bound.port }), unreadyReason: http.unreadyReason }
+  const url = urlOf(config, { host: bound.address, port: bound.port })
+  return { url, ...(gatewayUrl !== undefined && { gatewayUrl }), unreadyReason: http.unreadyReason }
+}
+
+/** Loads the credentials of all ports, and divides the connection limit between clients and gateways. */
+async function loadPorts(config: ServerConfig, onClose: OnClose) {
+  const { clients, members, gateways } = await loadCredentials(config, onClose)
+  if (config.etcd !== undefined) await checkEtcdCredentials(config.etcd, realClock.wallMs())
+  const limits = connectionLimits(openFilesMax())
+  const gateway = config.gateway && (await loadGatewayPort(config.gateway, gateways, limits.connectionsMax))
+  return {
+    port: clients && new TlsClientPort(clients, realClock),
+    sockets: members && tlsSockets(members, realClock, config.peerTls?.wildcard),
+    gateway,
+    limits: { ...limits, connectionsMax: limits.connectionsMax - (gateway?.connectionsMax ?? 0) },
+  }
+}
+
+/** Returns the port's URL. The port closes before admission control drains, so its last checks are still decided. */
+async function openGateway(port: GatewayPort, intake: Intake, config: ServerConfig, onClose: OnClose): Promise<string> {
+  const gateway = port.create({ intake, awaitsAuthentication: awaitedInitializer(config) !== undefined })
+  onClose(() => gateway.close())
+  const bound = await gateway
+    .listen({ ...listenOptions(port.address), backlog: BACKLOG })
+    .catch(cannotListen(port.address, '--gateway-listen'))
+  return `${port.scheme}://${formatAddress({ host: bound.address, port: bound.port })}`
 }
 
 async function createEngine(etcd: EtcdSettings | undefined, options: EngineOptions): Promise<Engine> {

@@ -19,6 +19,7 @@ export type GaugeName =
   | 'applied_index'
   | 'quota_admitted_shadow'
   | 'quota_admitted_unavailable'
+  | 'gateway_admitted_unavailable'
   | 'quota_key_buckets'
   | 'quota_keys_evicted'
   | 'pool_watches'

@@ -34,8 +34,10 @@ const BELOW_MEMBER = [
   'replica',
   'quota',
   'publish',
+  'intake',
   'access',
   'http',
+  'gateway',
 ].map((name) => `server/${name}`)
 const CLIENT_PACKAGES = ['@leasehold/protocol', 'ws', '@msgpack/msgpack', 'lru-cache', 'node:*']
 
@@ -70,6 +72,8 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
     ['server/ports', 'server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),
+  // Shares the middleware's key functions, so that both charge the same buckets.
+  'server/gateway': policy(['server/intake', 'server/tls'], [], ['@leasehold/client/ratelimit', 'node:*']),
   'server/member': { ...policy(BELOW_MEMBER, [], ['@leasehold/protocol', 'level', 'node:*']), deepImports: true },
   'server/cli': ANY,
   'server/bin': ANY,

@@ -8,6 +8,7 @@ import { parseAddress } from '../../peers/index.js'
 import type { Telemetry } from '../../ports/index.js'
 import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
 import { etcdFlags, toEtcdSettings, validateEtcdSettings } from '../flags/etcd.js'
+import { gatewayFlags, toGatewayConfig, validateGatewaySettings } from '../flags/gateway.js'
 import { lifecycleFlags, logLevelFlag, memberFlags, peerAdvertiseFlag, peerListenFlag } from '../flags/member.js'
 import { fileFlag, tlsFlags, toTlsOptions, validateTlsSettings } from '../flags/tls.js'
 import { CliError, command, EXIT, type Io, type Settings } from '../framework/command.js'
@@ -66,6 +67,7 @@ const flags = {
   },
   ...tlsFlags,
   ...accessFlags,
+  ...gatewayFlags,
   'no-console': { type: 'boolean', env: 'LEASEHOLD_NO_CONSOLE', help: 'do not serve the web console at /console/' },
   'audit-age': {
     type: 'string',
@@ -138,6 +140,7 @@ export const serve = command({
     ...validateTlsSettings(settings),
     ...validateAccessSettings(settings),
     ...validateEtcdSettings(settings),
+    ...validateGatewaySettings(settings),
     ...validatePeering(settings),
   ],
   notes: [
@@ -166,7 +169,8 @@ export const serve = command({
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
     tuneHeapGrowth()
     const link = !settings['no-console'] && { console: consoleUrl(settings.advertise ?? server.url) }
-    telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid, ...link })
+    const gateway = server.gatewayUrl !== undefined && { gateway: server.gatewayUrl }
+    telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid, ...link, ...gateway })
     void reportToParent(server)
     return new Promise<never>(() => undefined)
   },
@@ -197,6 +201,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       peering: parsePeering(settings),
       ...toEtcdSettings(settings),
       ...toTlsOptions(settings),
+      ...toGatewayConfig(settings),
       ...(await toAuthOptions(settings)),
       insecure: settings.insecure,
       mayBootstrap: settings.bootstrap !== 'never',

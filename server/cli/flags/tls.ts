@@ -39,7 +39,7 @@ export function toTlsOptions(settings: TlsSettings): { readonly tls?: TlsPaths; 
   }
 }
 
-function toPaths(cert?: string, key?: string, ca?: string): TlsPaths | null {
+export function toPaths(cert?: string, key?: string, ca?: string): TlsPaths | null {
   return cert === undefined || key === undefined ? null : { cert, key, ...(ca !== undefined && { ca }) }
 }
 

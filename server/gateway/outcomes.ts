@@ -1,0 +1,62 @@
+/** Turns the result of a check into its response: decides when to fail open, and logs what an operator must see. */
+import type { ServerResponse } from 'node:http'
+import {
+  ERRORS,
+  type ErrorCode,
+  type ExceededFields,
+  errorOfWire,
+  OK,
+  retryAfter,
+  type TakenFields,
+} from '@leasehold/protocol'
+import type { Intake } from '../intake/index.js'
+import { sendAdmitted, sendDenied, sendProblem, sendRejection } from './responses.js'
+import type { Rule } from './rule.js'
+
+export class Outcomes {
+  readonly #intake: Intake
+  #admittedUnavailable = 0
+
+  constructor(intake: Intake) {
+    this.#intake = intake
+  }
+
+  /** Responds with the reply to a take. */
+  reply(response: ServerResponse, rule: Rule, wire: number, fields: readonly unknown[]): void {
+    if (wire === OK) {
+      const taken = fields as TakenFields
+      if (taken[4] === 'unavailable') this.undecided(response, rule)
+      else sendAdmitted(response, rule.quota, taken)
+      return
+    }
+    const code = errorOfWire(wire)
+    const [detail, , costAboveLimit] = fields as readonly [string, number, number?]
+    if (code === 'QUOTA_EXCEEDED') sendDenied(response, rule.quota, fields as ExceededFields)
+    else if (code === 'NO_QUORUM') this.undecided(response, rule)
+    // The key's plan can never admit this cost, so there is no Retry-After.
+    else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
+    // Overload never fails open, or a flood could lift the limit.
+    else this.fail(response, code, detail)
+  }
+
+  /** Responds when the cluster cannot decide. Only a quota that exists fails open, so a typo cannot disable a limit. */
+  undecided(response: ServerResponse, { quota, whenUnavailable }: Rule): void {
+    const { replica, telemetry, requestLog } = this.#intake
+    const spec = replica.state.quota(quota)?.spec
+    if (spec === undefined || (!spec.shadow && (whenUnavailable ?? spec.whenUnavailable) === 'deny')) {
+      this.fail(response, 'NO_QUORUM', `cannot check ${quota} in time`)
+      return
+    }
+    telemetry.gauge('gateway_admitted_unavailable', ++this.#admittedUnavailable)
+    if (requestLog.shouldLog('failed', 0, 'gateway')) telemetry.log('warn', 'gateway check failed open', { quota })
+    response.writeHead(204).end()
+  }
+
+  fail(response: ServerResponse, code: ErrorCode, detail: string): void {
+    const { telemetry, requestLog } = this.#intake
+    if (requestLog.shouldLog('failed', 0, 'gateway'))
+      telemetry.log('warn', 'gateway check failed', { code, detail, address: response.req.socket.remoteAddress })
+    if (ERRORS[code].status !== 503) sendProblem(response, code, detail)
+    else sendRejection(response, code, { 'Retry-After': retryAfter(this.#intake.retryAfterMs()) })
+  }
+}

@@ -1,0 +1,45 @@
+/**
+ * Writes the responses to checks. Only configuration errors have a body: nginx and Caddy close a connection whose body
+ * they do not read, so a flood of denials would cost a connection each.
+ */
+import type { ServerResponse } from 'node:http'
+import {
+  ERRORS,
+  type ErrorCode,
+  type ExceededFields,
+  rateLimit,
+  rateLimitPolicy,
+  retryAfter,
+  type TakenFields,
+} from '@leasehold/protocol'
+
+const policyOf = (quota: string, limit: number, windowMs: number | undefined): string =>
+  rateLimitPolicy(quota, limit, windowMs === undefined ? null : limit / windowMs)
+
+export function sendAdmitted(response: ServerResponse, quota: string, fields: TakenFields): void {
+  const [, remaining, limit, resetMs, , nextMs, windowMs] = fields
+  const state = rateLimit(quota, { remaining, resetMs, nextMs })
+  response.writeHead(204, ['RateLimit', state, 'RateLimit-Policy', policyOf(quota, limit, windowMs)]).end()
+}
+
+export function sendDenied(response: ServerResponse, quota: string, fields: ExceededFields): void {
+  const [, retryAfterMs, remaining, limit, resetMs, , windowMs, reason] = fields
+  sendRejection(response, 'QUOTA_EXCEEDED', {
+    'Retry-After': retryAfter(retryAfterMs),
+    RateLimit: rateLimit(quota, { remaining, resetMs, nextMs: Math.max(1, retryAfterMs) }),
+    'RateLimit-Policy': policyOf(quota, limit, windowMs),
+    ...(reason !== undefined && { 'Leasehold-Reason': reason }),
+  })
+}
+
+/** Sends an error that the gateway's operator must fix, as a problem document. */
+export function sendProblem(response: ServerResponse, code: ErrorCode, detail: string): void {
+  const { title, status, retryable } = ERRORS[code]
+  const headers = { 'Content-Type': 'application/problem+json', ...(status === 405 && { Allow: 'GET' }) }
+  sendRejection(response, code, headers, JSON.stringify({ title, status, detail, code, retryable }))
+}
+
+export function sendRejection(response: ServerResponse, code: ErrorCode, headers: object = {}, body = ''): void {
+  const common = { 'Leasehold-Error': code, 'Cache-Control': 'no-store', 'Content-Length': Buffer.byteLength(body) }
+  response.writeHead(ERRORS[code].status, { ...headers, ...common }).end(body)
+}

@@ -1,0 +1,77 @@
+/**
+ * Parses the URL of a check into a rule: the quota, cost, plan and source of the key. An unknown or repeated parameter
+ * is an error, so that a typo cannot disable a limit. Pure.
+ */
+import { checkInteger, describe, LIMITS, ProtocolError, takeItem, type WhenUnavailable } from '@leasehold/protocol'
+import { GATEWAY_LIMITS as L } from './limits.js'
+import { SECRET_HEADER } from './secrets.js'
+
+export type KeySource =
+  /** The value of a `header` comes from the end user, and that of a `trustedHeader` from the gateway. */
+  | { readonly kind: 'header' | 'trustedHeader'; readonly name: string }
+  | { readonly kind: 'address'; readonly v6: number }
+
+export interface Rule {
+  readonly quota: string
+  readonly cost: number
+  readonly plan: string | undefined
+  /** Null for a shared quota. */
+  readonly source: KeySource | null
+  readonly timeoutMs: number
+  /** If null, the quota's own setting applies. */
+  readonly whenUnavailable: WhenUnavailable | null
+}
+
+const PATH = '/v1/check/'
+const SOURCES = ['header', 'trustedHeader', 'by'] as const
+const PARAMETERS: readonly string[] = [...SOURCES, 'v6', 'cost', 'plan', 'timeoutMs', 'whenUnavailable']
+
+const invalid = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
+
+/** Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
+export function parseRule(url: string): Rule {
+  if (!url.startsWith(PATH)) throw new ProtocolError('ROUTE_NOT_FOUND', `this port serves only GET ${PATH}{quota}`)
+  if (url.length > L.urlBytesMax) throw new ProtocolError('TOO_LARGE', `the URL is over ${L.urlBytesMax} bytes long`)
+  const queryAt = url.includes('?') ? url.indexOf('?') : url.length
+  const query = new URLSearchParams(url.slice(queryAt))
+  for (const name of query.keys()) {
+    if (!PARAMETERS.includes(name)) throw invalid(`unknown parameter ${describe(name)}: use ${PARAMETERS.join(', ')}`)
+    if (query.getAll(name).length > 1) throw invalid(`${name} is repeated: do not forward the user's query string`)
+  }
+  const tokens = integer(query, 'cost', 1, LIMITS.quotaTokensMax)
+  const { quota, cost, plan } = takeItem(decode(url.slice(PATH.length, queryAt)), tokens, null, query.get('plan'))
+  const whenUnavailable = query.get('whenUnavailable')
+  if (whenUnavailable !== null && whenUnavailable !== 'allow' && whenUnavailable !== 'deny')
+    throw invalid(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
+  const timeoutMs = integer(query, 'timeoutMs', L.timeoutMs, L.timeoutMsMax)
+  return { quota, cost, plan, source: parseSource(query), timeoutMs, whenUnavailable }
+}
+
+function parseSource(query: URLSearchParams): KeySource | null {
+  const [kind, other] = SOURCES.filter((name) => query.has(name))
+  if (other !== undefined) throw invalid(`${kind} and ${other} both choose the key: remove one`)
+  if (query.has('v6') && kind !== 'by') throw invalid('v6 needs by=address')
+  if (kind === undefined) return null
+  const value = query.get(kind)!
+  if (kind === 'by') {
+    if (value !== 'address') throw invalid(`by must be address, not ${describe(value)}`)
+    return { kind: 'address', v6: integer(query, 'v6', 64, 128) }
+  }
+  const name = value.toLowerCase()
+  if (!/^[\w-]+$/.test(name) || name === SECRET_HEADER)
+    throw invalid(`${kind} must name the header that holds the key, not ${describe(value)}`)
+  return { kind, name }
+}
+
+function integer(query: URLSearchParams, name: string, fallback: number, max: number): number {
+  const text = query.get(name)
+  return text === null ? fallback : checkInteger(/^\d+$/.test(text) ? Number(text) : text, name, 1, max)
+}
+
+function decode(name: string): string {
+  try {
+    return decodeURIComponent(name)
+  } catch {
+    throw invalid(`the quota's name ${describe(name)} has an invalid percent escape`)
+  }
+}

@@ -1,0 +1,49 @@
+/** Loads the credentials of the gateway port, and opens it. */
+import type { Gateway, GatewayOptions } from '../gateway/index.js'
+import { GATEWAY_LIMITS } from '../gateway/limits.js'
+import { readSecrets } from '../gateway/secrets.js'
+import { TrustedProxies } from '../gateway/trusted-proxies.js'
+import type { Address } from '../peers/index.js'
+import { type Credentials, TlsClientPort, type TlsPaths } from '../tls/index.js'
+import { realClock } from './clock.js'
+
+export interface GatewayConfig {
+  readonly address: Address
+  readonly principal: string
+  readonly secretFile: string | undefined
+  /** With a CA, gateways must present a client certificate. */
+  readonly tls: TlsPaths | undefined
+  /** Addresses and CIDR ranges, separated by commas. */
+  readonly trustedProxies: string | undefined
+}
+
+export interface GatewayPort {
+  readonly address: Address
+  readonly scheme: 'http' | 'https'
+  /** The port's share of the member's connections. */
+  readonly connectionsMax: number
+  create(member: Pick<GatewayOptions, 'intake' | 'awaitsAuthentication'>): Gateway
+}
+
+/** `memberConnectionsMax` is the limit for the client and gateway ports together. Throws TlsFileError. */
+export async function loadGatewayPort(
+  { address, principal, secretFile, trustedProxies }: GatewayConfig,
+  credentials: Credentials | null,
+  memberConnectionsMax: number,
+): Promise<GatewayPort> {
+  // Imported lazily, because it loads part of the client library.
+  const { Gateway } = await import('../gateway/index.js')
+  const options = {
+    principal,
+    secrets: secretFile === undefined ? null : await readSecrets(secretFile),
+    port: credentials && new TlsClientPort(credentials, realClock),
+    proxies: new TrustedProxies(trustedProxies),
+    connectionsMax: Math.min(GATEWAY_LIMITS.connectionsMax, Math.ceil(memberConnectionsMax / 4)),
+  }
+  return {
+    address,
+    scheme: credentials === null ? 'http' : 'https',
+    connectionsMax: options.connectionsMax,
+    create: (member) => new Gateway({ ...options, ...member }),
+  }
+}

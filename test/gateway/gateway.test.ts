@@ -1,0 +1,239 @@
+/** The gateway port of an in-memory member: keys, responses, authentication, outages, shutdown and flags. */
+import { createHash } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
+import { Agent, type OutgoingHttpHeaders } from 'node:http'
+import { ERRORS, OK } from '@leasehold/protocol'
+import { Gateway, type GatewayOptions, TrustedProxies } from '@leasehold/server/gateway'
+import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
+import { createQuotas } from '@leasehold/server/quota'
+import { Credentials, TlsClientPort } from '@leasehold/server/tls'
+import t, { type Test } from 'tap'
+import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
+import { requestKey } from '#server/gateway/request-key.js'
+import { parseRule } from '#server/gateway/rule.js'
+import { readSecrets } from '#server/gateway/secrets.js'
+import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { FakeQuotaService } from '../http/support/fake-quota-service.js'
+import { CertificateFiles } from '../support/certificate-files.js'
+import { memoryReplica, serve } from '../support/member.js'
+import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
+import { until } from '../support/until.js'
+import { send } from './send.js'
+
+const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000, burst: tokens }] })
+const keyOf = (secret: string) => `sha256:${createHash('sha256').update(secret).digest('hex')}`
+const failure = (status: number, code: string) => ({ status, headers: { 'leasehold-error': code } })
+const SLOW = 'timeoutMs=10000'
+
+async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
+  const telemetry = new RecordingTelemetry()
+  const replica = await memoryReplica({ bootstrapped: true })
+  const shared = { replica, clock: realClock, random: realRandom, telemetry }
+  const quotas = createQuotas(shared)
+  await quotas.load()
+  const served = await serve({ replica, quotas })
+  const intake = createIntake({ ...shared, quotas, ...overrides })
+  const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
+  const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
+  const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 })
+  t.teardown(async () => {
+    await gateway.close()
+    intake.close()
+    await quotas.close(0)
+    await served.close()
+  })
+  const api = async (method: string, path: string, body?: object, key?: string) => {
+    const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) }
+    const response = await send(served.port, `/v1/${path}`, headers, { method, body: body ? JSON.stringify(body) : '' })
+    if (response.status >= 300) throw new Error(response.body)
+    return JSON.parse(response.body)
+  }
+  await api('PUT', 'quotas/api%2Fkeys', { ...perDay(2), perKey: true, plans: { pro: perDay(100) } })
+  const check = (rule: string, headers: OutgoingHttpHeaders = {}, more: Parameters<typeof send>[3] = {}) =>
+    send(port, `/v1/check/${rule}`, headers, more)
+  return { gateway, port, intake, telemetry, api, check }
+}
+
+t.test('a URL that could disable or change a limit is rejected', async (t) => {
+  const queries = [
+    ...['heder=k', 'cost=1&cost=1', 'cost=0', 'cost=1.5', 'cost=', 'plan=', 'header=', 'header=a b', 'by=header'],
+    ...['header=k&by=address', 'v6=56', 'by=address&v6=129', 'timeoutMs=0', 'timeoutMs=10001', 'whenUnavailable=yes'],
+    'trustedHeader=Leasehold-Gateway-Secret',
+  ]
+  for (const rest of ['', '%', 'a/../b', ...queries.map((query) => `q?${query}`)])
+    t.throws(() => parseRule(`/v1/check/${rest}`), { code: 'INVALID_ARGUMENT' }, rest)
+  t.throws(() => parseRule(`/v1/check/q?plan=${'p'.repeat(2_048)}`), { code: 'TOO_LARGE' })
+  t.match(parseRule('/v1/check/a%2Fb/c?'), { quota: 'a/b/c', cost: 1, source: null, timeoutMs: 250 })
+})
+
+t.test('keys', async (t) => {
+  const proxies = new TrustedProxies('10.0.0.0/8, fd00::/8')
+  const key = (query: string, ...raw: string[]) => requestKey(parseRule(`/v1/check/q?${query}`).source!, raw, proxies)
+  const addresses = {
+    '203.0.113.7': '203.0.113.7',
+    '198.51.100.1, 203.0.113.7:80, 10.0.0.1:443, [fd00::1], ::ffff:10.1.1.1': '203.0.113.7',
+    '10.0.0.2, 10.0.0.1': '10.0.0.2',
+    '::ffff:203.0.113.7': '203.0.113.7',
+    '2001:db8:1:2:3:4:5:6': '2001:db8:1:2::/64',
+    '203.0.113.7, unknown': '(no key)',
+    ',10.0.0.1': '(no key)',
+    [`203.0.113.7${',10.0.0.1'.repeat(16)}`]: '(no key)',
+  }
+  for (const [header, expected] of Object.entries(addresses))
+    t.equal(key('by=address', 'X-Forwarded-For', header), expected, header)
+  t.equal(key('by=address', 'X-Forwarded-For', '198.51.100.1', 'x-forwarded-for', '203.0.113.7'), '203.0.113.7')
+  t.equal(key('by=address&v6=32', 'X-Forwarded-For', '2001:db8:1::1'), '2001:db8::/32')
+  for (const chosen of ['203.0.113.7', '(no key)', keyOf('other'), 'x'.repeat(10_000)])
+    t.equal(key('header=K', 'k', chosen), keyOf(chosen), "a user's value never names a bucket")
+  t.equal(key('header=authorization', 'Authorization', 'bEarer   abc'), keyOf('abc'))
+  t.equal(key('trustedHeader=k', 'K', Buffer.from('zoë').toString('latin1')), 'zoë')
+  t.match(key('trustedHeader=k', 'K', 'x'.repeat(256)), /^sha256:/)
+  for (const query of ['header=k', 'trustedHeader=k', 'by=address'])
+    t.same([key(query), key(query, 'k', '')], ['(no key)', '(no key)'])
+  t.throws(() => key('header=authorization', 'Authorization', 'a', 'authorization', ''), { code: 'INVALID_ARGUMENT' })
+})
+
+t.test('decisions', async (t) => {
+  const { check, api, port, telemetry } = await fixture(t)
+  const byKey = (k: string, more = '') => check(`api/keys?header=k${more}`, { k })
+  t.match(await byKey('a'), {
+    status: 204,
+    headers: { ratelimit: /^"api\/keys";r=1;t=43200$/, 'ratelimit-policy': '"api/keys";q=2;w=86400' },
+  })
+  const denied = { status: 429, headers: { 'retry-after': /^4\d{4}$/, 'content-length': '0' } }
+  t.match(await byKey('a', '&cost=2'), denied)
+  t.match(await byKey('b', '&plan=pro&cost=10'), { status: 204, headers: { ratelimit: ';r=90;' } })
+  t.match(await byKey('c', '&cost=3'), { status: 429, headers: { 'retry-after': undefined } }, 'never admitted')
+  t.match((await api('GET', 'quotas/api%2Fkeys/top')).keys, [{ key: keyOf('b') }], 'top keys show no secret')
+  const padding = Object.fromEntries(Array.from({ length: 2_100 }, (_, at) => [`h${at}`, '']))
+  t.match(await check('api/keys?header=k&cost=2', { ...padding, k: 'a' }), denied, 'padding cannot hide the key')
+  await api('PUT', `quotas/api%2Fkeys/blocks/${keyOf('d')}`, { durationMs: 60_000 })
+  t.match(await byKey('d'), { status: 429, headers: { 'leasehold-reason': 'blocked' } })
+  await api('PUT', 'quotas/shared', perDay(1))
+  t.same([(await check(`shared?${SLOW}`)).status, (await check(`shared?${SLOW}`)).status], [204, 429])
+  await api('PUT', 'quotas/shared/pause', { durationMs: 60_000 })
+  t.match(await check('shared'), { status: 429, headers: { 'leasehold-reason': 'paused' } })
+
+  t.match(await check(`typo?whenUnavailable=allow&${SLOW}`), failure(404, 'QUOTA_NOT_FOUND'))
+  for (const rule of ['api/keys?', 'shared?header=k&', 'api/keys?header=k&plan=typo&'])
+    t.match(await check(rule + SLOW), failure(400, 'INVALID_ARGUMENT'), rule)
+  const untrusted = await check('api/keys?by=address', { 'x-forwarded-for': '1.2.3.4' }, { localAddress: '127.0.0.2' })
+  t.match(untrusted, { status: 403, body: '127.0.0.2, in --trusted-proxies' })
+  t.match(await check('shared', {}, { method: 'POST' }), { status: 405, headers: { allow: 'GET' } })
+  t.match(await send(port, '/v1/quotas'), failure(404, 'ROUTE_NOT_FOUND'))
+  t.equal(telemetry.requests.length, telemetry.receivedCount, 'every request is counted once')
+  t.ok(
+    telemetry.logs.some(({ event, fields }) => event === 'gateway check failed' && fields.code === 'QUOTA_NOT_FOUND'),
+  )
+})
+
+t.test('secrets and roles', async (t) => {
+  const secrets = ['a'.repeat(32), 'b'.repeat(32)]
+  const { check, api, port } = await fixture(t, { secrets })
+  t.match(await send(port, '/readyz'), { status: 200 }, 'readiness needs no secret')
+  const agent = new Agent({ keepAlive: true })
+  const withSecret = (secret: string) => check('api/keys?header=k', { 'leasehold-gateway-secret': secret }, { agent })
+  for (const wrong of ['', 'a'.repeat(31), 'a'.repeat(33), `${'a'.repeat(31)}b`, `b${'a'.repeat(31)}`])
+    t.match(await withSecret(wrong), failure(401, 'UNAUTHENTICATED'))
+  t.match(await withSecret(secrets[0]!), { status: 204 })
+  const { key } = await api('POST', 'access/init', {})
+  t.match(await withSecret(secrets[1]!), { status: 403, body: 'gateway lacks quota take on api/keys' })
+  await api(
+    'PUT',
+    'access/roles/r',
+    { rules: [{ prefix: 'api/', verbs: ['quota:take'] }], principals: ['gateway'] },
+    key,
+  )
+  t.match(await withSecret(secrets[1]!), { status: 204 }, 'roles apply to an open connection')
+
+  const file = new CertificateFiles(t).path('secret')
+  writeFileSync(file, `${secrets.join('\r\n')}\n`)
+  t.same(await readSecrets(file), secrets)
+  for (const text of ['', 'a'.repeat(31), `${secrets[0]} x`, [...secrets, secrets[0]].join('\n')]) {
+    writeFileSync(file, text)
+    await t.rejects(readSecrets(file), /must contain one or two lines/)
+  }
+  const locked = await fixture(t, { awaitsAuthentication: true })
+  t.match(await locked.check('api/keys?header=k&whenUnavailable=allow'), { status: 503 }, 'a locked member')
+  t.match(await send(locked.port, '/readyz'), { status: 503 })
+})
+
+t.test('client certificates', async (t) => {
+  const ca = new CertificateAuthority('ca')
+  const paths = new CertificateFiles(t).write('member', ca.issue('member'), [ca])
+  const telemetry = new RecordingTelemetry()
+  const credentials = await Credentials.read({ paths, uses: ['server'], clock: realClock, telemetry })
+  t.teardown(() => credentials.close())
+  const { check } = await fixture(t, { port: new TlsClientPort(credentials, realClock) })
+  const statusWith = async (own: object) => (await check('api/keys?header=k', {}, { ca: ca.cert, ...own })).status
+  t.equal(await statusWith(ca.issue('nginx')), 204)
+  t.equal(await statusWith({}), 401)
+  t.equal(await statusWith(new CertificateAuthority('other').issue('nginx')), 401)
+})
+
+t.test('when the cluster does not decide', async (t) => {
+  const quotas = new FakeQuotaService()
+  const { check, api, telemetry } = await fixture(t, {}, { quotas })
+  await api('PUT', 'quotas/open', { ...perDay(1), whenUnavailable: 'allow' })
+  await api('PUT', 'quotas/closed', perDay(1))
+  const outages = {
+    silence: null,
+    'no leader': { code: ERRORS.NO_QUORUM.wire, fields: ['', 1] },
+    deadline: { code: ERRORS.OVERLOADED.wire, fields: ['', 1] },
+    'admitted without tokens': { code: OK, fields: [1, 0, 1, 0, 'unavailable'] },
+  }
+  const rules = [
+    'open?',
+    'closed?whenUnavailable=allow&',
+    'closed?',
+    'open?whenUnavailable=deny&',
+    'typo?whenUnavailable=allow&',
+  ]
+  for (const [name, reply] of Object.entries(outages)) {
+    quotas.decide = () => reply
+    const responses = await Promise.all(rules.map((rule) => check(rule + (reply === null ? 'timeoutMs=1' : SLOW))))
+    const closed = { status: 503, headers: { 'retry-after': '1', 'leasehold-error': 'NO_QUORUM' } }
+    t.match(responses, [{ status: 204 }, { status: 204 }, closed, closed, closed], name)
+  }
+  t.equal(telemetry.gauges.get('gateway_admitted_unavailable'), 8)
+  const full = await fixture(t, {}, { limits: { inFlightMax: 0 } })
+  t.match(await full.check('api/keys?header=k&whenUnavailable=allow'), failure(503, 'OVERLOADED'), 'never fails open')
+})
+
+t.test('shutdown answers the checks in flight, and does not wait for one that hangs', async (t) => {
+  const quotas = new FakeQuotaService()
+  quotas.decide = () => null
+  const { check, gateway, intake } = await fixture(t, {}, { quotas })
+  const answered = check(`q?${SLOW}`, {}, { agent: new Agent({ keepAlive: true }) })
+  await until(() => quotas.takes.length === 1)
+  const hung = t.rejects(check(`q?${SLOW}`), { code: 'ECONNRESET' })
+  await until(() => quotas.takes.length === 2)
+  const closed = gateway.close()
+  const { to, id, attempt } = quotas.takes[0]!
+  to.reply(id, attempt, OK, [1, 1, 2, 10, 'exact'])
+  t.match(await answered, { status: 204, headers: { connection: 'close' } })
+  await Promise.all([closed, hung])
+  await until(() => intake.inFlight === 0)
+})
+
+t.test('flags', async (t) => {
+  const unset = Object.fromEntries(Object.keys(gatewayFlags).map((name) => [name, undefined]))
+  const problems = (settings: object) => validateGatewaySettings({ ...unset, insecure: false, ...settings } as never)
+  const [local, exposed] = [{ 'gateway-listen': '127.0.0.1:1' }, { 'gateway-listen': '[::]:1' }]
+  const tls = { 'gateway-tls-cert': 'c', 'gateway-tls-key': 'k' }
+  const secret = { 'gateway-secret-file': 's' }
+  for (const valid of [
+    {},
+    local,
+    { ...exposed, ...tls, 'gateway-tls-ca': 'a' },
+    { ...exposed, ...secret, insecure: true },
+  ])
+    t.same(problems(valid), [])
+  t.match(problems({ ...exposed, ...tls, insecure: true }), [/could drain any key/])
+  t.match(problems({ ...exposed, ...secret }), [/set --gateway-tls-cert/])
+  t.match(problems(secret), [/no effect without --gateway-listen/])
+  t.match(problems({ ...local, 'gateway-tls-ca': 'a' }), [/tls-cert is missing/, /tls-key is missing/])
+  t.match(problems({ ...local, 'gateway-principal': 'a b' }), [/^--gateway-principal/])
+  for (const list of ['', 'proxy', '10.0.0.0/33', '10.0.0.1,', '0.0.0.0/0', '::/0'])
+    t.match(problems({ ...local, 'trusted-proxies': list }), [/^--trusted-proxies/], list)
+})
