@@ -12,6 +12,7 @@ import { onEtcd } from './etcd.js'
 import { expire } from './expire.js'
 import { etcdFailover, failover } from './failover.js'
 import { fairness } from './fairness.js'
+import { gateway } from './gateway.js'
 import { heavy } from './heavy.js'
 import { idle } from './idle.js'
 import { keyed } from './keyed.js'
@@ -55,6 +56,7 @@ export const SCENARIOS: readonly Scenario[] = [
   keyed,
   customers,
   heavy,
+  gateway,
   shards,
   push,
   storm,

@@ -110,6 +110,15 @@ export class ServerProcess {
     throw new Error(`the server did not become ready:\n${this.lastOutput}`)
   }
 
+  /** The port that `--gateway-listen` got, from the log. Call it soon after the start. */
+  async gatewayPort(): Promise<number> {
+    for (const untilMs = performance.now() + BENCH.readyMsMax; performance.now() < untilMs; await sleep(20)) {
+      const found = /"gateway":"[^"]+:(\d+)"/.exec(this.#output)
+      if (found !== null) return Number(found[1])
+    }
+    throw new Error(`the server logged no gateway port:\n${this.lastOutput}`)
+  }
+
   async #isReady(): Promise<boolean> {
     const cert = this.#cert
     if (cert === undefined) {

@@ -27,6 +27,10 @@ t.test('console runs, and produces a figure for each target', async (t) => {
   assertHasTargets(t, await runTiny(t, 'console'))
 })
 
+t.test('gateway runs, and produces a figure for each target', async (t) => {
+  assertHasTargets(t, await runTiny(t, 'gateway', { members: 3 }))
+})
+
 t.test('access runs, and every figure is a number', async (t) => {
   await runTiny(t, 'access')
 })
