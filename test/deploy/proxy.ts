@@ -6,6 +6,7 @@ import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { join } from 'node:path'
 import type { Test } from 'tap'
+import { nginxTempPaths } from '#bench/system/nginx.js'
 import { freePorts } from '#bench/system/ports.js'
 import type { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { scratch } from '../cli/support/process.js'
@@ -39,8 +40,7 @@ export async function startProxy(
     '/etc/leasehold': folder,
     '/var/log/nginx': folder,
     '/run/': `${folder}/`,
-    // The built-in temporary directories belong to root.
-    'http {': `http { ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path ${folder}/${kind};`).join(' ')}`,
+    'http {': `http { ${nginxTempPaths(folder)}`,
   })
   const files = { config, 'ca.crt': ca.cert, 'proxy.crt': cert, 'proxy.key': key }
   for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text)

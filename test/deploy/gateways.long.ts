@@ -1,0 +1,182 @@
+/** Enforces limits through the shipped nginx, Traefik and Caddy configurations, while the cluster loses its members. */
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
+import t, { type Test } from 'tap'
+import { freePorts } from '#bench/system/ports.js'
+import { inProcess, scratch, startLeasehold } from '../cli/support/process.js'
+import { type Received, send } from '../gateway/send.js'
+import { GATEWAYS, type GatewayName, startGateway } from './gateway.js'
+import { programsMissing } from './programs.js'
+import { eventually } from './shipped-file.js'
+
+const SECRET = 's'.repeat(32)
+const LIMIT = ['--per-key', '--rate', '2/day', '--plan', 'pro=1000/day']
+t.setTimeout(600_000)
+
+async function startCluster(t: Test) {
+  const folder = scratch(t)
+  const ports = await freePorts(9)
+  writeFileSync(join(folder, 'secret'), SECRET)
+  const members = [0, 1, 2].map((at) =>
+    startLeasehold(['serve', '--name', `n${at + 1}`, '--data', join(folder, `n${at + 1}`)], {
+      LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
+      LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
+      LEASEHOLD_GATEWAY_LISTEN: `127.0.0.1:${ports[6 + at]}`,
+      LEASEHOLD_GATEWAY_SECRET_FILE: join(folder, 'secret'),
+      LEASEHOLD_TRUSTED_PROXIES: '127.0.0.1',
+    }),
+  )
+  const stop = (at: number, signal: NodeJS.Signals) => {
+    members[at]!.child.kill(signal)
+    return members[at]!.done
+  }
+  t.teardown(() => Promise.all([0, 1, 2].map((at) => stop(at, 'SIGKILL'))))
+  for (const at of [0, 1, 2]) await eventually(async () => (await send(ports[at]!, '/readyz')).status === 200)
+  const cli = (...args: string[]) => inProcess(args, { LEASEHOLD_URL: `http://127.0.0.1:${ports[0]}` })
+  const leader = async () => Number(JSON.parse((await send(ports[0]!, '/v1/cluster')).body).leader.slice(1)) - 1
+  return { memberPorts: ports.slice(6), stop, cli, leader }
+}
+
+/** Responds with the headers and body that it received. */
+async function startEcho(t: Test, status: number): Promise<number> {
+  const server = createServer(async (request, response) => {
+    response.writeHead(status).end(JSON.stringify({ headers: request.headers, body: await text(request) }))
+  }).listen(0, '127.0.0.1')
+  t.teardown(() => void server.close().closeAllConnections())
+  await once(server, 'listening')
+  return (server.address() as AddressInfo).port
+}
+
+let users = 1
+const newUser = () => ({ key: `key-${++users}`, localAddress: `127.0.${1 + (users >> 7)}.${1 + (users & 127)}` })
+
+/**
+ * Sends four requests as a new user. On a loaded machine a check can time out, so a user with an undecided check is
+ * replaced. `undecided` must be false for every response that a wrong limit could cause.
+ */
+async function fourRequests(
+  request: (user: ReturnType<typeof newUser>, at: number) => Promise<Received>,
+  undecided = ({ status }: Received) => status > 500,
+): Promise<Received[]> {
+  for (;;) {
+    const user = newUser()
+    const responses: Received[] = []
+    for (let at = 0; at < 4; at++) responses.push(await request(user, at))
+    if (!responses.some(undecided)) return responses
+    await sleep(50)
+  }
+}
+
+const statuses = (responses: readonly Received[]) => responses.map(({ status }) => status)
+const LIMITED = [200, 200, 429, 429]
+
+async function checkLimits(t: Test, name: GatewayName, port: number, failedOpen: () => Promise<number>) {
+  const byKey = await fourRequests(({ key }, at) =>
+    send(port, `/api/x?cost=2&plan=pro&header=x-other&key=${at}`, {
+      'x-api-key': key,
+      'x-other': `${at}`,
+      authorization: 'Bearer of-the-user',
+      origin: 'https://other.test',
+      'leasehold-gateway-secret': 'forged',
+      'x-forwarded-uri': '/v1/check/other',
+    }),
+  )
+  t.same(statuses(byKey), LIMITED, "by API key, whatever the user's query string and headers")
+  t.match(byKey[2]!.headers, { 'retry-after': /^4\d{4}$/, ratelimit: /^"api\/by-key";r=0;t=\d+$/ }, 'a denial')
+  if (name !== 'traefik') t.match(byKey[0]!.headers, { ratelimit: ';r=1;', 'ratelimit-policy': ';q=2;w=86400' })
+  t.notMatch(byKey[0]!.body, SECRET, 'the backend does not get the secret')
+  const repeated = await fourRequests(({ key }, at) => send(port, '/api/', { 'x-api-key': [key, `${at}`] }))
+  t.notMatch(statuses(repeated), [200, 200, 200], 'a second key header does not buy a new bucket')
+  for (;;) {
+    const before = await failedOpen()
+    const byAddress = await fourRequests(({ localAddress }, at) => {
+      const forged = `203.0.113.${at}`
+      // Proxies remove the headers that `Connection` names.
+      const connection = at === 3 ? 'close, x-forwarded-for' : 'close'
+      const headers = { 'x-forwarded-for': forged, 'x-real-ip': forged, connection }
+      return send(port, '/?by=address&cost=2', headers, { localAddress, method: 'POST', body: 'b' })
+    })
+    if ((await failedOpen()) > before) continue
+    t.same(statuses(byAddress), LIMITED, 'by address, despite a forged X-Forwarded-For')
+    t.match(JSON.parse(byAddress[0]!.body), { body: 'b' }, 'the body reaches the backend')
+    const other = await send(port, '/', {}, { localAddress: newUser().localAddress })
+    t.equal(other.status, 200, 'another address has its own bucket')
+    return
+  }
+}
+
+async function checkOutage(t: Test, port: number, closedStatuses: readonly number[]): Promise<void> {
+  const { key, localAddress } = newUser()
+  for (let at = 0; at < 3; at++) {
+    const [open, closed] = await Promise.all([
+      send(port, '/', {}, { localAddress, method: 'POST', body: 'b' }),
+      send(port, '/api/?whenUnavailable=allow', { 'x-api-key': key }),
+    ])
+    t.match(open, { status: 200, body: '"body":"b"', headers: { ratelimit: undefined } }, 'fails open')
+    t.ok(closedStatuses.includes(closed.status), `fails closed with ${closed.status}`)
+  }
+}
+
+const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
+for (const name of GATEWAYS)
+  t.test(`${name} is installed`, { skip: installed.includes(name) ? false : programsMissing(name) }, async () => {})
+
+t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
+  const { memberPorts, stop, cli, leader } = await startCluster(t)
+  const upstreams = { memberPorts, backendPort: await startEcho(t, 200), secret: SECRET }
+  const ports = new Map<GatewayName, number>()
+  for (const name of installed) ports.set(name, await startGateway(t, name, upstreams))
+  const each = async (title: string, run: (t: Test, name: GatewayName, port: number) => Promise<void>) => {
+    for (const [name, port] of ports) await t.test(`${name}: ${title}`, { timeout: 120_000 }, (t) => run(t, name, port))
+  }
+  const failedOpen = async () => {
+    const pages = await Promise.all(memberPorts.map((port) => send(port - 6, '/metrics')))
+    return pages.reduce((sum, { body }) => sum + Number(/^leasehold_gateway_admitted\w+ (\d+)/m.exec(body)![1]), 0)
+  }
+
+  await each('a missing quota is an error, even when failing open', async (t, name, port) => {
+    const status = name === 'traefik' ? 404 : 500
+    t.same(statuses(await fourRequests(() => send(port, '/'))), Array(4).fill(status))
+  })
+  for (const quota of ['api/by-key', 'api/by-address']) t.match(await cli('quota', 'set', quota, ...LIMIT), { code: 0 })
+  await each('a wrong secret is an error, even when failing open', async (t, name) => {
+    const port = await startGateway(t, name, { ...upstreams, secret: 'w'.repeat(32) })
+    t.equal((await send(port, '/')).status, name === 'traefik' ? 401 : 500)
+  })
+  await each('limits', (t, name, port) => checkLimits(t, name, port, failedOpen))
+  await each('a member without quorum is skipped', async (t, name) => {
+    const port = await startGateway(t, name, {
+      ...upstreams,
+      memberPorts: memberPorts.with(0, await startEcho(t, 503)),
+    })
+    // Round robin would reach that member with every third request, and this would never return.
+    const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }))
+    t.same(statuses(responses), LIMITED)
+  })
+
+  const first = await leader()
+  const [second, third] = [0, 1, 2].filter((at) => at !== first) as [number, number]
+  await stop(first, 'SIGKILL')
+  await each('the leader was killed', async (t, _, port) => {
+    // A 502 would mean that the gateway did not try another member.
+    const undecided = ({ status }: Received) => status === 503
+    const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }), undecided)
+    t.same(statuses(responses), LIMITED)
+  })
+  t.match(await stop(second, 'SIGTERM'), { code: 0 }, 'a member stops while gateways keep connections to it')
+  // A leader decides from memory until it notices that it has lost its quorum.
+  await eventually(async () => {
+    const headers = { 'leasehold-gateway-secret': SECRET, k: newUser().key }
+    const { status } = await send(memberPorts[third]!, '/v1/check/api/by-key?header=k', headers)
+    return status === 503 && (await send(memberPorts[third]! - 6, '/readyz')).status === 503
+  })
+  // Concurrent requests share Traefik's rotation, so all attempts of one can go to dead members.
+  await each('no quorum', (t, name, port) => checkOutage(t, port, name === 'traefik' ? [502, 503] : [503]))
+  await stop(third, 'SIGKILL')
+  await each('no member', (t, name, port) => checkOutage(t, port, [name === 'traefik' ? 502 : 503]))
+})
