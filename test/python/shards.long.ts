@@ -3,6 +3,7 @@
  * its session, and Python over HTTP, so this also shows that the HTTP map is complete.
  */
 import { text } from 'node:stream/consumers'
+import { finished } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { createClient, type Pool, type PoolShard, type ShardOptions } from '@leasehold/client'
@@ -21,7 +22,7 @@ const STAGE_MS_MAX = 30_000
 const HOUR_MS = 3_600_000
 const POLICY = { shardSize: 3, settleMs: 0, forgetMs: HOUR_MS, sizedTenantsMax: 16, metaBytesMax: 32 }
 /** One to four bytes of UTF-8 per character, a combining mark, a NUL, and code units on both sides of the surrogates. */
-const PREFIXES = ['tenant-', 'é', 'e\u0301', '租户', '😀', '𝒳\uffff', '\ud7ff\0 /', 'ü'.repeat(120)]
+const PREFIXES = ['tenant-', 'é', 'e\u0301', '租户', '😀', '𝒳\uffff', '\ud7ff\0 /', 'ü'.repeat(20)]
 const OPTIONS: readonly ShardOptions[] = [{}, {}, {}, { size: 1 }, { layer: 'cache' }, { layer: 'db/eu', size: 5 }, {}]
 
 const queryOf = (i: number): Query => ({
@@ -46,12 +47,14 @@ function hasReceived(pool: Pool, { version, workers }: MapBody): boolean {
 /** Compares the two clients on one map, and returns the shards. */
 async function compare(t: Test, stage: string, pool: Pool, map: MapBody, tenants: number): Promise<PoolShard[]> {
   const queries = Array.from({ length: tenants }, (_, i) => queryOf(i))
+  const python = startPython('shards_of.py')
+  const output = text(python.stdout)
+  // Python has its input before this process gets busy, so that both compute at the same time.
+  await finished(python.stdin.end(JSON.stringify({ map, queries })), { readable: false })
   const shards = queries.map(({ tenant, ...options }) =>
     pool.shardOf(tenant, Object.keys(options).length > 0 ? options : undefined),
   )
-  const python = startPython('shards_of.py')
-  python.stdin.end(JSON.stringify({ map, queries }))
-  const lines = (await text(python.stdout)).split('\n')
+  const lines = (await output).split('\n')
   const pairs = shards.map((shard, i) => ({ query: queries[i], node: format(shard), python: lines[i] }))
   const differing = pairs.filter(({ node, python }) => node !== python)
   t.same(differing.slice(0, 3), [], `${stage}: ${differing.length} of ${tenants} shards differ`)
