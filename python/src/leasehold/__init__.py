@@ -3,12 +3,15 @@
 from .client import AsyncClient, Client
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError, QuotaExceededError
 from .lease import AsyncLease, Decision, Lease, LeaseOptions
+from .pool import AsyncPool, Pool
 from .quota import Admission, AsyncQuota, AsyncReservation, Quota, Reservation
+from .shards import Shard, ShardWorker
 
 __all__ = [
     "Admission",
     "AsyncClient",
     "AsyncLease",
+    "AsyncPool",
     "AsyncQuota",
     "AsyncReservation",
     "Client",
@@ -19,7 +22,10 @@ __all__ = [
     "LeaseLostError",
     "LeaseOptions",
     "LeaseholdError",
+    "Pool",
     "Quota",
     "QuotaExceededError",
     "Reservation",
+    "Shard",
+    "ShardWorker",
 ]

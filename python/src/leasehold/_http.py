@@ -48,8 +48,6 @@ class Connection:
         self._deadline = 0.0
         self._idle_until = 0.0
         self.address: tuple[socket.AddressFamily, Any] = address
-        self.verified = False
-        """Whether a response on this connection carried the ID of the client's cluster."""
         _connections.add(self)
 
     @classmethod

@@ -21,12 +21,17 @@ from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
-POLL = 1.0
-"""A member answers a waiting acquire this often. One that does not is left well within the 5 s that keep its place."""
+_POLLS_PER_SECOND = 50
+_POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
 _CLEANUP_TIMEOUT = 2.0
 _IDLE_CONNECTIONS_MAX = 64
 _CLEANUPS_MAX = 1024
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
+
+
+def backoff_max(failures: int, persistent: bool) -> float:
+    """No lease expires for 1 s after an election, so persistent calls retry at least that often."""
+    return min(1.0 if persistent else 2.0, 0.05 * 2.0 ** min(failures - 1, 16))
 
 
 @dataclass
@@ -44,11 +49,9 @@ class Call:
     persistent: bool = False
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     patience: float = 1.0
-    """How long the first attempt waits. It doubles after each round of the endpoints, up to 4x."""
-    probe: Call | None = None
-    """Sent first on a connection that is not known to lead to the client's cluster."""
-    undo: Call | None = None
-    """Sent if a different cluster executed this call."""
+    """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
+    waiting: bool = False
+    """A queued acquire, which the member answers periodically to show that it is not frozen."""
     maybe_executed: bool = False
 
 
@@ -86,6 +89,7 @@ class _ProcessState:
         self.endpoints = jitter.sample(endpoints, len(endpoints))  # The first is in use; failed ones go last.
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
         self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
+        self.waiting: set[int] = set()  # The IDs of the waiting calls in flight.
         self.budget = 10.0
         self.last_retry = -math.inf
 
@@ -133,7 +137,7 @@ class Transport:
                 raise LeaseholdError("CLOSED", "the client is closed; create a new one")
             attempt += 1
             endpoint, credential = state.endpoints[0], self._secrets.credential
-            patience = call.patience * 2 ** min(backoffs, 2)
+            patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             try:
                 reply = await self._attempt(call, endpoint, attempt, patience, deadline)
                 if reply.status == 401 and attempt == 1:
@@ -144,7 +148,7 @@ class Transport:
                     reply.body["retryable"] = self._secrets.rejection_is_retryable()
                 elif reply.status < 500:
                     self._secrets.accepted()
-                if reply.status < 500:
+                if reply.status < 500 and reply.code != "WRONG_CLUSTER":
                     state.budget = min(50.0, state.budget + 0.1)
                     return reply
                 error = reply.error()
@@ -162,14 +166,14 @@ class Transport:
             # Trying each member once is free and immediate. Anything more is a retry.
             delay = 0.0
             if error.code not in _FAILOVER or state.endpoints[0] in failed:
-                delay = error.retry_after + jitter.uniform(0, min(1.0, 0.05 * 2 ** min(backoffs, 5)))
                 backoffs += 1
+                delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
             if time.monotonic() + delay >= deadline or not (delay == 0 or call.persistent or self._spend()):
                 raise error
             await state.runtime.sleep(delay)
 
     async def clean_up(self, call: Call, timeout: float = _CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
-        """Sends a release or a cancel, even if the caller is canceled or the client closed. `flush` repeats failures."""
+        """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
 
         async def send() -> Reply | LeaseholdError:
             try:
@@ -181,10 +185,10 @@ class Transport:
 
         return await self.runtime.shielded(send())
 
-    async def flush(self) -> None:
+    async def flush(self, limit: int = _CLEANUPS_MAX) -> None:
         """Repeats the cleanups that failed, until one fails again."""
         cleanups = self._state.cleanups
-        while True:
+        for _ in range(limit):
             with lock():
                 call = cleanups.popleft() if cleanups else None
             if call is None or isinstance(await self.clean_up(call), LeaseholdError):
@@ -214,23 +218,27 @@ class Transport:
         state, connection, reply = self._state, None, None
         idle = state.idle[endpoint]
         try:
+            if call.waiting:
+                # At 1 s, a waiter leaves a frozen member in time to claim an offer. Many waiters poll less often,
+                # or they would overload the member, time out, and overload it further.
+                state.waiting.add(id(call))
+                poll = min(_POLL_MAX, max(1.0, len(state.waiting) / _POLLS_PER_SECOND))
+                call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
+                patience += 2 * poll - 1
             await self._secrets.refresh(state.runtime, min(patience, deadline - time.monotonic()))
             with lock():
-                while idle and connection is None:
+                # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
+                while len(idle) > int(call.waiting) and connection is None:
                     connection = idle.pop()
                     if not connection.reusable():
                         connection.close()
                         connection = None
-            until = min(deadline, time.monotonic() + patience)
             if connection is None:
+                until = min(deadline, time.monotonic() + (max(1.0, patience - 1) if call.waiting else patience))
                 context = self._secrets.context
                 connection = await Connection.open(state.runtime, endpoint, context, self._server_name, until)
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, time.monotonic() + patience) if call.repeatable else deadline
-            if call.probe and self._cluster_id is not None and not connection.verified:
-                probed = await self._exchange(connection, endpoint, call.probe, attempt, until)
-                if probed.code is not None:
-                    return (reply := probed)
             return (reply := await self._exchange(connection, endpoint, call, attempt, until))
         except OSError as error:
             if connection is not None:
@@ -238,6 +246,7 @@ class Transport:
             raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
         finally:
             with lock():
+                state.waiting.discard(id(call))
                 if connection is not None and reply and not self._closed and len(idle) < _IDLE_CONNECTIONS_MAX:
                     idle.append(connection)
                 elif connection is not None:
@@ -256,11 +265,7 @@ class Transport:
         if cluster_id is not None:
             with lock():
                 self._cluster_id = self._cluster_id or cluster_id
-            connection.verified = cluster_id == self._cluster_id
-            if not connection.verified:
-                if call.undo:
-                    await connection.exchange(self._encode(endpoint, call.undo, 1, until), until)
-                    call.maybe_executed = earlier
+            if cluster_id != self._cluster_id:
                 detail = f"{endpoint.url} is in cluster {cluster_id}, but this client first used {self._cluster_id}"
                 raise LeaseholdError("WRONG_CLUSTER", f"{detail}; fix the endpoints or create a new client")
         return reply
@@ -279,6 +284,8 @@ class Transport:
             "Content-Length": call.method != "GET" and str(len(body)),
             "Authorization": credential and f"Bearer {credential}",
             "Leasehold-Client": self._name,
+            # Another cluster may have issued the same fencing token to someone else.
+            "Leasehold-Cluster-Id": self._cluster_id,
             "Leasehold-Attempt": min(attempt, 255),
             "Leasehold-Remaining-Ms": max(1, min(10_000, int((until - time.monotonic()) * 1000))),
             **call.headers,

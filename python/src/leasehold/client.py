@@ -13,6 +13,7 @@ from ._runtime import AsyncioRuntime, Runtime, run
 from ._transport import Transport
 from .errors import InvalidArgumentError
 from .lease import AsyncLease, Decision, Grant, Lease, LeaseOptions, Request, acquire, lead
+from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota
 
 if TYPE_CHECKING:
@@ -107,6 +108,10 @@ class Client(_ClientBase):
         """Returns a handle to an existing quota, without a request."""
         return Quota(self._transport, name)
 
+    def pool(self, name: str, *, max_age: float = 1.0) -> Pool:
+        """Returns a handle that caches the map of a stateless pool for `max_age` seconds. Keep and reuse it."""
+        return Pool(self._transport, name, max_age)
+
     def close(self) -> None:
         """Closes the connections. Leases that are still held can be released, but no longer renewed."""
         run(self._transport.close())
@@ -148,6 +153,10 @@ class AsyncClient(_ClientBase):
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""
         return AsyncQuota(self._transport, name)
+
+    def pool(self, name: str, *, max_age: float = 1.0) -> AsyncPool:
+        """See `Client.pool`."""
+        return AsyncPool(self._transport, name, max_age)
 
     async def close(self) -> None:
         """See `Client.close`."""

@@ -17,7 +17,7 @@ from typing import Literal, NoReturn, TypedDict
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import check_name, check_seconds, log, path_of
 from ._runtime import lock, run
-from ._transport import POLL, Call, Reply, Transport, jitter
+from ._transport import Call, Reply, Transport, jitter
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
@@ -72,7 +72,7 @@ class Grant:
             left = self._expiry - self.transport.clock.now()
             if self._pid != os.getpid():
                 self._reason = "forked"
-            elif left < 0.001:
+            elif left < 0.0005:  # It rounds to 0 ms.
                 self._reason = self._reason or ("unreachable" if self.renewal_error else "expired")
             return 0.0 if self._reason else left
 
@@ -153,10 +153,7 @@ class Grant:
             self._kept = valid if self._kept is None else self._kept
             if self._ended_on_cluster:
                 return self._kept
-        # Another cluster may have issued the same token to someone else. A renewal's response shows which one this is.
-        call = self._call("release")
-        call.probe = self._call("renew", _GRANT)
-        reply = await self.transport.clean_up(call, self.transport.timeout)
+        reply = await self.transport.clean_up(self._call("release"), self.transport.timeout)
         if isinstance(reply, LeaseholdError):
             raise reply
         if reply.code not in (None, "LEASE_LOST"):
@@ -188,15 +185,13 @@ async def acquire(transport: Transport, request: Request) -> Grant:
         "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
     }
     wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
-    await transport.flush()
+    await transport.flush(limit=8)
     while True:
         wait = max(0.0, min(_WAIT_MAX, wait_end - time.monotonic()))
         key = {"Idempotency-Key": uuid.uuid4().hex}
         cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
-        call = Call("PUT", path, {**body, "waitMs": math.ceil(wait * 1000)}, dict(key), _GRANT, undo=cancel)
-        if wait > 0:
-            call.headers["Leasehold-Poll-Ms"] = str(round(POLL * 1000))
-            call.persistent, call.patience = True, min(wait, POLL) + 1
+        call = Call("PUT", path, {**body, "waitMs": math.ceil(wait * 1000)}, dict(key), _GRANT)
+        call.waiting = call.persistent = wait > 0
         try:
             return await _acquire_once(transport, request.name, call, time.monotonic() + wait)
         except BaseException as error:
@@ -231,7 +226,11 @@ async def _acquire_once(transport: Transport, name: str, call: Call, wait_end: f
     # An offer needs a claim. So does a grant whose reply took so long that no validity is left.
     if reply.status == 202 or not grant.extend(reply):
         within = reply.body["claimWithinMs"] / 1000 if reply.status == 202 else grant.ttl
-        grant.extend(await grant.send_renewal(min(within, transport.timeout)))
+        try:
+            grant.extend(await grant.send_renewal(min(within, transport.timeout)))
+        except LeaseLostError:
+            call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
+            raise
     grant.check()
     return grant
 

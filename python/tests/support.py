@@ -1,0 +1,166 @@
+"""Real members, and a scripted server for responses that members do not send on demand."""
+
+import atexit
+import functools
+import json
+import shutil
+import socket
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+import urllib.error
+import urllib.request
+import uuid
+from pathlib import Path
+
+from leasehold import Client, LeaseholdError
+
+ROOT = Path(__file__).parents[2]
+GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
+
+
+def until(condition, timeout=60):
+    deadline = time.monotonic() + timeout
+    while not (result := condition()):
+        if time.monotonic() > deadline:
+            raise AssertionError("the condition did not become true")
+        time.sleep(0.02)
+    return result
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as sock:
+        return sock.getsockname()[1]
+
+
+def temporary_directory():
+    path = tempfile.mkdtemp(prefix="leasehold-python-")
+    atexit.register(shutil.rmtree, path, ignore_errors=True)
+    return Path(path)
+
+
+class Member:
+    def __init__(self, *flags, context=None):
+        self.port = free_port()
+        self.url = f"{'https' if context else 'http'}://127.0.0.1:{self.port}"
+        handlers = urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+        self.opener = urllib.request.build_opener(*handlers)
+        self.headers = {}
+        serve = ["node", ROOT / "server/dist/cli/main.js", "serve", "--listen", f"127.0.0.1:{self.port}"]
+        self.process = subprocess.Popen([*serve, "--data", temporary_directory(), *flags], stdout=subprocess.DEVNULL)
+        atexit.register(self.kill)
+
+    def ready(self):
+        def probe():
+            assert self.process.poll() is None, "the member exited"
+            try:
+                return self.api("GET", "/readyz").get("ready")
+            except OSError:
+                return False
+
+        until(probe)
+        return self
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def api(self, method, path, **body):
+        data = json.dumps(body).encode() if body else None
+        headers = {**self.headers, **({"content-type": "application/json"} if body else {})}
+        try:
+            response = self.opener.open(
+                urllib.request.Request(self.url + path, data, headers, method=method), timeout=30
+            )
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            return json.load(response)
+
+    def lease(self, name):
+        return self.api("GET", f"/v1/leases/{name}")
+
+    def waiters(self, name):
+        return self.lease(name).get("waiters", 0)
+
+    def fill_pool(self, name, count):
+        self.api("PUT", f"/v1/pools/{name}", shardSize=2, settleMs=0)
+        for i in range(count):
+            self.api("PUT", f"/v1/pools/{name}/workers/w{i}", zone=f"z{i % 2}", ttlMs=300_000)
+        until(lambda: len(self.api("GET", f"/v1/pools/{name}/map")["workers"]) == count)
+
+
+@functools.cache
+def shared_member():
+    return Member().ready()
+
+
+def response(status, body, headers=""):
+    content = json.dumps(body).encode()
+    return f"HTTP/1.1 {status} X\r\nContent-Length: {len(content)}\r\n{headers}\r\n".encode() + content
+
+
+def problem(status, code, headers="", **fields):
+    body = {"code": code, "retryable": status in (503, 504), **({"executed": False} if status == 503 else {}), **fields}
+    return response(status, body, headers)
+
+
+class Stub:
+    """Answers each request with `handle(request)`: bytes to send, or None to close the connection."""
+
+    def __init__(self, test, handle, close_after_response=False):
+        self.handle, self.close_after_response = handle, close_after_response
+        self.requests, self.connections, self.closed = [], 0, 0
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        test.addCleanup(self.listener.close)
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self):
+        try:
+            while True:
+                sock, _ = self.listener.accept()
+                self.connections += 1
+                threading.Thread(target=self._serve, args=(sock,), daemon=True).start()
+        except OSError:
+            pass
+
+    def _serve(self, sock):
+        try:
+            with sock:
+                while request := sock.recv(65536):
+                    self.requests.append(request)
+                    if (reply := self.handle(request)) is None:
+                        break
+                    sock.sendall(reply)
+                    if self.close_after_response:
+                        break
+        except OSError:
+            pass
+        self.closed += 1
+
+
+def forward(member, request):
+    with socket.create_connection(("127.0.0.1", member.port)) as sock:
+        sock.sendall(request.replace(b"\r\n", b"\r\nConnection: close\r\n", 1))
+        return b"".join(iter(lambda: sock.recv(65536), b""))
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        self.name = uuid.uuid4().hex
+
+    def connect(self, endpoints, **options):
+        """A client that tries the endpoints in the given order."""
+        client = Client(endpoints, **{"timeout": 30, **options})
+        client._transport._state.endpoints = list(client._transport._endpoints)
+        self.addCleanup(client.close)
+        return client
+
+    def fails(self, code, function, *args, **options):
+        with self.assertRaises(LeaseholdError) as caught:
+            function(*args, **options)
+        self.assertEqual(caught.exception.code, code, caught.exception)
+        return caught.exception

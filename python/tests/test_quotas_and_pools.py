@@ -1,0 +1,119 @@
+"""Quotas, pools and the README's examples, against a real member."""
+
+import contextlib
+import io
+import json
+import re
+import time
+from unittest import mock
+
+from support import ROOT, Case, Stub, forward, free_port, response, shared_member
+
+
+def daily(tokens):
+    return [{"tokens": tokens, "perMs": 86400000}]
+
+
+class QuotaTest(Case):
+    def setUp(self):
+        super().setUp()
+        self.member = shared_member()
+        self.path = f"/v1/quotas/{self.name}"
+        self.member.api("PUT", self.path, perKey=True, bandwidths=daily(10), plans={"pro": {"bandwidths": daily(99)}})
+        self.quota = self.connect(self.member.url).quota(self.name)
+
+    def remaining(self):
+        return self.member.api("GET", f"{self.path}/keys/a")["remaining"]
+
+    def test_keys_plans_and_denials(self):
+        self.assertEqual(self.quota.try_take(10, key="ü/😀").remaining, 0)
+        denied = self.quota.try_take(key="ü/😀")
+        self.assertFalse(denied)
+        self.assertGreater(denied.retry_after, 8000)
+        self.assertGreater(self.fails("QUOTA_EXCEEDED", self.quota.take, key="ü/😀", wait=3600).retry_after, 8000)
+        self.assertEqual(self.quota.try_take(key="b", plan="pro").limit, 99)
+        self.fails("INVALID_ARGUMENT", self.quota.take, 11, key="c")
+        self.fails("INVALID_ARGUMENT", self.quota.take)
+        self.member.api("PUT", f"{self.path}/blocks/d", durationMs=600000)
+        self.assertEqual(self.fails("QUOTA_EXCEEDED", self.quota.reserve, 1, key="d").reason, "blocked")
+
+    def test_a_take_waits_for_the_refill(self):
+        self.member.api("PUT", f"{self.path}-shared", bandwidths=[{"tokens": 1, "perMs": 100}])
+        quota, start = self.connect(self.member.url).quota(f"{self.name}-shared"), time.monotonic()
+        self.assertTrue(all(quota.take() for _ in range(4)))
+        self.assertGreater(time.monotonic() - start, 0.2)
+
+    def test_a_lost_reply_repeats_a_settle_but_not_a_take(self):
+        def drop_first_and_third(request):
+            reply = forward(self.member, request)
+            return None if len(stub.requests) in (1, 3) else reply
+
+        stub = Stub(self, drop_first_and_third)
+        quota = self.connect([f"http://127.0.0.1:{free_port()}", stub.url]).quota(self.name)
+        self.assertEqual(self.fails("UNREACHABLE", quota.take, key="a").executed, "unknown")
+        self.assertEqual(self.remaining(), 9)
+        reservation = quota.reserve(5, key="a")
+        reservation.settle(3)
+        reservation.settle(3)
+        self.assertEqual(self.remaining(), 6)
+
+    def test_a_shadow_admission_reserves_nothing(self):
+        self.member.api("PUT", self.path, perKey=True, bandwidths=daily(10), shadow=True)
+        self.assertEqual([self.quota.reserve(10, key="a").tokens for _ in range(2)], [10, 0])
+
+
+class PoolTest(Case):
+    def test_the_map_is_cached_revalidated_and_never_lost(self):
+        member = shared_member()
+        member.fill_pool(self.name, 6)
+        replies = []
+        stub = Stub(self, lambda request: replies.append(forward(member, request)) or replies[-1])
+        client = self.connect(stub.url)
+        cached, pool = client.pool(self.name, max_age=600), client.pool(self.name, max_age=0)
+        for tenant in "abcdef":
+            expected = member.api("GET", f"/v1/pools/{self.name}/shards/{tenant}")["workers"]
+            self.assertEqual([worker.id for worker in cached.shard_of(tenant).workers], expected)
+        self.assertEqual(len(replies), 1)
+        before = pool.shard_of("a")
+        self.assertEqual(pool.shard_of("a"), before)
+        self.assertTrue(replies[-1].startswith(b"HTTP/1.1 304"))
+        member.api("PUT", f"/v1/pools/{self.name}/workers/{before.workers[0].id}/cordon")
+        after = pool.shard_of("a")
+        self.assertEqual(after.workers[-1].state, "cordoned")
+        self.assertFalse(pool.stale)
+
+        old = json.loads(replies[0].partition(b"\r\n\r\n")[2])
+        empty = {**old, "version": 999, "workers": []}
+        monotonic = time.monotonic
+        with self.assertLogs("leasehold"):
+            for step, reply in enumerate((response(200, old), response(200, empty), None), 1):
+                stub.handle, count = lambda request, reply=reply: reply, len(stub.requests)
+                with mock.patch("time.monotonic", lambda step=step: monotonic() + 10 * step):
+                    self.assertEqual(pool.shard_of("a"), after)
+                    self.assertTrue(pool.stale)
+                self.assertGreater(len(stub.requests), count)
+
+    def test_unusable_pools(self):
+        member = shared_member()
+        pool = self.connect(member.url).pool(self.name)
+        self.fails("POOL_NOT_FOUND", pool.shard_of, "a")
+        member.fill_pool(self.name, 0)
+        self.fails("SHARD_UNAVAILABLE", pool.shard_of, "a")
+        member.fill_pool(self.name, 1)
+        self.assertTrue(pool.shard_of("a").short)
+        self.fails("INVALID_ARGUMENT", pool.shard_of, "")
+
+
+class ReadmeTest(Case):
+    def test_examples(self):
+        member = shared_member()
+        member.api(
+            "PUT", "/v1/quotas/api", perKey=True, bandwidths=daily(100), plans={"pro": {"bandwidths": daily(999)}}
+        )
+        member.fill_pool("ingest", 3)
+        blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
+        scope = {}
+        with contextlib.redirect_stdout(io.StringIO()) as output:
+            exec("".join(blocks).replace("http://127.0.0.1:7420", member.url), scope)
+        scope["client"].close()
+        self.assertRegex(output.getvalue(), r"^(writing .*\n){3}leading .*\n\['w\d', 'w\d'\]\n$")

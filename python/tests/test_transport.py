@@ -1,0 +1,150 @@
+"""Retries, connections, malformed responses, TLS and credentials."""
+
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import time
+import traceback
+import unittest
+from unittest import mock
+
+from support import GRANT, Case, Member, Stub, free_port, problem, response, temporary_directory, until
+
+from leasehold import Client, LeaseholdError
+
+TAKEN = response(200, {"taken": 1})
+
+
+class TransportTest(Case):
+    def take(self, endpoints, **options):
+        return self.connect(endpoints, **options).quota("q").try_take
+
+    def test_retries_honor_retry_after_and_keep_the_idempotency_key(self):
+        replies = [problem(503, "OVERLOADED", "Retry-After: 3\r\n"), problem(503, "OVERLOADED", retryAfterMs=5000)]
+        stub = Stub(self, lambda request: replies.pop(0) if replies else response(200, GRANT))
+        with mock.patch("time.sleep") as sleep:
+            self.connect(stub.url).acquire("a")
+        self.assertEqual([int(call.args[0]) for call in sleep.call_args_list], [3, 5])
+        self.assertEqual(len({re.search(rb"Idempotency-Key: (.*)", one)[1] for one in stub.requests}), 1)
+
+    def test_the_budget_bounds_retries(self):
+        stub = Stub(self, lambda request: problem(503, "OVERLOADED"))
+        take, start = self.take(stub.url), time.monotonic()
+        with mock.patch("time.sleep"):
+            for _ in range(50):
+                self.assertEqual(self.fails("OVERLOADED", take).executed, "no")
+        self.assertTrue(60 <= len(stub.requests) <= 60 + time.monotonic() - start)
+
+    def test_connections_are_reused_unless_the_peer_closed_them(self):
+        for close, connections in ((False, 1), (True, 3)):
+            stub = Stub(self, lambda request: TAKEN, close_after_response=close)
+            take = self.take(stub.url)
+            for count in range(1, 4):
+                self.assertTrue(take())
+                until(lambda close=close, stub=stub, count=count: not close or stub.closed == count)
+            self.assertEqual(stub.connections, connections)
+
+    def test_proxy_variables_are_ignored(self):
+        proxy, stub = Stub(self, lambda request: None), Stub(self, lambda request: TAKEN)
+        with mock.patch.dict(os.environ, http_proxy=proxy.url, HTTP_PROXY=proxy.url, no_proxy="", NO_PROXY=""):
+            self.assertTrue(self.take(stub.url)())
+        self.assertEqual(proxy.connections, 0)
+
+    def test_chunked_responses(self):
+        chunked = b'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{"t\r\n8;x\r\naken":1}\r\n0\r\n\r\n'
+        self.assertTrue(self.take(Stub(self, lambda request: chunked).url)())
+
+    def test_malformed_and_oversized_responses_are_failures(self):
+        ok = b"HTTP/1.1 200 OK\r\n"
+        for reply, detail in (
+            (ok + b"Content-Length: 99999999999\r\n\r\n", "too large"),
+            (ok + b"Transfer-Encoding: chunked\r\n\r\n" + (b"100000\r\n" + b"x" * 2**20 + b"\r\n") * 9, "too large"),
+            (ok + b"x" * 200_000, "too large"),
+            (ok + b"Content-Length: -1\r\n\r\n", "not HTTP"),
+            (b"SSH-2.0\r\n\r\n", "not HTTP"),
+            (ok + b"Content-Length: 100000\r\n\r\n" + b"[" * 100_000, "not from a Leasehold member"),
+            (response(200, {}), "not from a Leasehold member"),
+            (response(502, "Bad Gateway"), "not from a Leasehold member"),
+            (response(307, {}, "Location: /elsewhere\r\n"), "not from a Leasehold member"),
+        ):
+            self.assertIn(detail, str(self.fails("UNREACHABLE", self.take(Stub(self, lambda _, r=reply: r).url))))
+
+    def test_a_response_that_never_ends_times_out(self):
+        self.fails("UNREACHABLE", self.take(Stub(self, lambda request: TAKEN[:-1]).url, timeout=0.2))
+
+    def test_a_closed_client_rejects_calls(self):
+        with Client(Stub(self, lambda request: TAKEN).url) as client:
+            client.quota("q").take()
+        self.fails("CLOSED", client.acquire, "a", wait=60)
+
+    def test_invalid_options_never_show_a_secret(self):
+        secret, url = "s3cret" * 8, f"http://127.0.0.1:{free_port()}"
+        for endpoints, options in (
+            ([], {}),
+            (url[7:], {}),
+            (f"{url}/v1", {}),
+            (url.replace("//", f"//user:{secret}@"), {}),
+            ([url, url.replace("http", "https")], {}),
+            (url, {"credential": f"{secret}\r\nX: y"}),
+            (url, {"credential_file": secret}),
+            (url, {"ca": "ca.crt"}),
+            (url.replace("http", "https"), {"cert": secret}),
+            (url, {"drift": 0.01}),
+            (url, {"timeout": 0}),
+        ):
+            error = self.fails("INVALID_ARGUMENT", Client, endpoints, **options)
+            self.assertNotIn(secret, "".join(traceback.format_exception(error)))
+        client = Client(url, credential=secret)
+        self.assertNotIn(secret, repr([client, vars(client), vars(client._transport)]))
+
+
+@unittest.skipUnless(shutil.which("openssl"), "needs openssl")
+class SecureTest(Case):
+    def test_tls_certificates_and_credentials(self):
+        files = temporary_directory()
+        ca, admin, key_file = files / "ca.crt", "a" * 64, files / "admin.key"
+        key_file.touch(0o600)
+        key_file.write_text(f"{admin}\n")
+        for name in ("ca", "n1", "search"):
+            flags = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}"
+            flags += f" -keyout {name}.key -out {name}.crt"
+            if name != "ca":
+                flags += " -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE"
+                flags += f" -addext subjectAltName=DNS:{name},IP:127.0.0.1"
+            subprocess.run(["openssl", "req", "-x509", *flags.split()], cwd=files, check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(ca)
+        tls = ["--tls-cert", files / "n1.crt", "--tls-key", files / "n1.key", "--tls-ca", ca]
+        member = Member(*tls, "--access-init-file", key_file, context=context).ready()
+        self.addCleanup(member.kill)
+
+        def use(client):
+            with client.lease(self.name, ttl=60) as lease:
+                lease.renew()
+
+        def connect(**options):
+            return self.connect(member.url, **options)
+
+        use(connect(ca=ca, credential=admin, server_name="n1"))
+        for options in ({}, {"ca": ca, "server_name": "n2"}):
+            with mock.patch("time.sleep"):
+                error = self.fails("UNREACHABLE", use, connect(credential=admin, **options))
+            self.assertIn("certificate verify failed", str(error))
+        self.assertFalse(self.fails("UNAUTHENTICATED", use, connect(ca=ca)).retryable)
+        self.fails("FORBIDDEN", use, connect(ca=ca, cert=files / "search.crt", key=files / "search.key"))
+
+        rotated = files / "rotated.key"
+        rotated.write_text("b" * 64)
+        client = connect(ca=ca, credential_file=rotated)
+        self.assertFalse(self.fails("UNAUTHENTICATED", use, client).retryable)
+        rotated.write_text(admin)
+        use(client)
+        rotated.write_text("")
+        with self.assertLogs("leasehold") as logs:
+            until(lambda: use(client) or logs.output)
+        rotated.write_text("c" * 64)
+        with self.assertRaises(LeaseholdError) as caught:
+            until(lambda: client.acquire(self.name, slots=10000, ttl=60) is None)
+        self.assertEqual((caught.exception.code, caught.exception.retryable), ("UNAUTHENTICATED", True))

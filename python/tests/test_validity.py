@@ -1,0 +1,128 @@
+"""Validity and retries on simulated clocks, against the vectors that the Node client also passes."""
+
+import json
+import sys
+import time
+import unittest
+from unittest import mock
+
+from support import GRANT, ROOT, Case
+
+from leasehold import LeaseholdError, _clock, _transport
+
+VALIDITY, RETRIES = (
+    json.loads((ROOT / f"protocol/vectors/{name}.json").read_text()) for name in ("validity", "retries")
+)
+ENDPOINTS = ["http://a.invalid", "http://b.invalid"]
+
+
+class SimulatedTest(Case):
+    def setUp(self):
+        self.now, self.wall_step, self.exchanges, self.sent = 0.0, 0.0, [], []
+        for target, replacement in {
+            "leasehold._clock.uptime": lambda: self.now,
+            "time.monotonic": lambda: self.now,
+            "time.time": lambda: self.now + self.wall_step,
+            "time.sleep": self.sleep,
+            "leasehold._http.Connection.open": self.open,
+        }.items():
+            patch = mock.patch(target, replacement)
+            patch.start()
+            self.addCleanup(patch.stop)
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+    async def open(self, *_):
+        return mock.Mock(exchange=self.exchange)
+
+    async def exchange(self, request, deadline):
+        self.sent.append(request)
+        step = self.exchanges.pop(0)
+        method, path, _ = request.decode().split(" ", 2)
+        self.assertEqual("acquire" if method == "PUT" else path.split("/")[-1], step["request"])
+        self.sleep(step.get("latencyMs", 0) / 1000)
+        if step["status"] is None:
+            raise ConnectionResetError
+        body = step["body"] and {"retryable": step["status"] > 500, **step["body"]}
+        return step["status"], {}, json.dumps(body).encode()
+
+    def grant(self, request, **fields):
+        self.exchanges.append({"request": request, "status": 200, "body": {**GRANT, **fields}})
+
+    def acquire(self, **fields):
+        self.grant("acquire", **fields)
+        return self.connect(ENDPOINTS).acquire("a")
+
+    def test_margins_and_backoff(self):
+        for case in VALIDITY["margins"]:
+            self.assertEqual(_clock.validity_ms(case["remainingMs"], case["drift"]), case["validityMs"])
+        for case in RETRIES["backoff"]:
+            bounds = [round(1000 * _transport.backoff_max(case["attempt"], renewal)) for renewal in (False, True)]
+            self.assertEqual(bounds, [case["maxMs"], case["renewalMaxMs"]])
+
+    def test_scenarios(self):
+        for scenario in VALIDITY["scenarios"]:
+            with self.subTest(scenario["name"]):
+                client = self.connect(ENDPOINTS)
+                for step in scenario["steps"]:
+                    self.exchanges = list(step.get("exchanges", ()))
+                    self.sleep(step.get("sleepMs", 0) / 1000)
+                    if step.get("call") == "acquire":
+                        lease = client.acquire("a", ttl=scenario["ttlMs"] / 1000, wait=scenario["waitMs"] / 1000)
+                    elif step.get("call") and step["remainingMs"]:
+                        lease.renew()
+                    elif step.get("call"):
+                        self.fails("LEASE_LOST", lease.renew)
+                    self.assertEqual((round(lease.remaining * 1000), self.exchanges), (step["remainingMs"], []))
+
+    def test_responses(self):
+        for case in RETRIES["responses"]:
+            status, code, action = case["status"], case["code"], case["action"]
+            if status == 409 and action == "retry":
+                continue  # Only membership changes get it.
+            with self.subTest(**case):
+                body = code and {"code": code, **({"executed": False} if status == 503 else {})}
+                self.exchanges, self.sent = [{"request": "acquire", "status": status, "body": body}], []
+                client = self.connect(ENDPOINTS)
+                if action == "fail":
+                    self.exchanges.append({"request": "cancel", "status": 200, "body": {"canceled": True}})
+                    self.assertRaises(LeaseholdError, client.acquire, "a")
+                    self.assertEqual(len(self.sent), 2 if case["executed"] == "unknown" or status == 500 else 1)
+                    continue
+                self.grant("acquire")
+                client.acquire("a", wait=5)
+                if code != "OUTCOME_UNKNOWN":  # It may go either way.
+                    self.assertEqual(b"Host: b.invalid" in self.sent[1], action == "failover")
+
+    def test_a_wall_clock_step_shortens_a_lease_but_never_extends_it(self):
+        lease = self.acquire()
+        for step, remaining in ((-3600, 9.848), (-3597, 6.848), (-7200, 6.848), (-7190, 0), (-9000, 0)):
+            self.wall_step = step
+            self.assertAlmostEqual(lease.remaining, remaining)
+
+    def test_cluster_time_reveals_a_pause_that_no_local_clock_shows(self):
+        client = self.connect(ENDPOINTS)
+        self.grant("acquire", clusterMs=1000)
+        before = client.acquire("a")
+        self.grant("acquire", clusterMs=61_000)
+        self.grant("renew", clusterMs=61_001)
+        self.assertAlmostEqual(client.acquire("b").remaining, 9.848)
+        self.assertFalse(before.valid)
+
+    def test_a_slow_clock_shortens_later_grants_and_a_lagging_cluster_does_not_extend_them(self):
+        for rate, low, high in ((1.08, 8.9, 9.15), (1, 9.847, 9.849), (0.5, 9.847, 9.849)):
+            lease = self.acquire(clusterMs=0)
+            for second in range(1, 30):
+                self.sleep(1)
+                self.grant("renew", clusterMs=int(second * 1000 * rate))
+                lease.renew()
+            self.assertTrue(low < lease.remaining < high, (rate, lease.remaining))
+
+
+class UptimeTest(unittest.TestCase):
+    @unittest.skipUnless(sys.platform == "linux", "needs Linux")
+    def test_it_counts_suspend(self):
+        with mock.patch("time.clock_gettime") as read:
+            _clock.uptime()
+        read.assert_called_once_with(time.CLOCK_BOOTTIME)
