@@ -31,28 +31,33 @@ const noSetuptools = missing(
   'pip and setuptools 77',
   'python3',
   '-c',
-  'import pip, setuptools; assert int(setuptools.__version__.split(".")[0]) >= 77',
+  'import setuptools, pip; assert int(setuptools.__version__.split(".")[0]) >= 77',
 )
 const timeout = 300_000
 t.setTimeout(3 * timeout)
 
-await t.test('the unit tests pass against real members', { skip: noPython, timeout }, async (t) => {
+let skip = noPython
+await t.test('the unit tests pass against real members', { skip, timeout }, async (t) => {
   const env = { PYTHONPATH: join(PROJECT, 'src') }
   const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-s', 'tests'], PROJECT, env)
   t.match(output, /^Ran [1-9]\d+ tests/m)
-  if (output.includes('skipped=')) t.pass('every test ran', { skip: 'some need openssl or Linux' })
+  const skip = output.includes('skipped=') && 'some need openssl or Linux'
+  await t.test('none was skipped', { skip }, async (t) => t.match(output, /^OK$/m))
 })
 
-await t.test('ruff', { skip: missing('ruff', 'ruff', '--version'), timeout }, async (t) => {
+skip = missing('ruff', 'ruff', '--version')
+await t.test('ruff', { skip, timeout }, async (t) => {
   await run(t, ['ruff', 'check', '--no-cache'])
   await run(t, ['ruff', 'format', '--check', '--no-cache'])
 })
 
-await t.test('mypy', { skip: missing('mypy', 'mypy', '--version'), timeout }, async (t) => {
+skip = missing('mypy', 'mypy', '--version')
+await t.test('mypy', { skip, timeout }, async (t) => {
   await run(t, ['mypy', '--strict'])
 })
 
-await t.test('pip installs a wheel and a Git URL, offline', { skip: noPython || noSetuptools, timeout }, async (t) => {
+skip = noPython || noSetuptools
+await t.test('pip installs a wheel and a Git URL, offline', { skip, timeout }, async (t) => {
   const work = mkdtempSync(join(tmpdir(), 'leasehold-python-'))
   t.teardown(() => rmSync(work, { recursive: true, force: true }))
   // A repository of the working tree, so that uncommitted changes are tested too.
