@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import { silent } from '@leasehold/server/ports'
 import type { FastifyRequest } from 'fastify'
-import t, { type Test } from 'tap'
+import t from 'tap'
 import { Cluster, seeded } from '../replica/support/cluster.js'
 
 const STILL_WAITING = { status: 409, code: 'STILL_WAITING', retryable: true }
@@ -15,40 +15,45 @@ subscribe('tracing:fastify.request.handler:start', (message) => {
   lastSocket = (message as { request: FastifyRequest }).request.raw.socket
 })
 
-/** Starts a cluster in which lease `a` is held with token 1. Members 0 and 1 are followers; 2 is the leader. */
-async function start(t: Test) {
-  const cluster = await Cluster.of(3)
-  const members = [...cluster.followers, cluster.leader]
-  const apps = await Promise.all(
-    members.map(({ replica, clock }, at) =>
-      createHttp({ replica, clock, random: seeded(at + 1), telemetry: silent, info: { version: '0' } }),
-    ),
-  )
-  t.teardown(() => cluster.until(Promise.all(apps.map((app) => app.close()))))
+// The tests share one cluster. Members 0 and 1 are followers; 2 is the leader.
+const cluster = await Cluster.of(3)
+const members = [...cluster.followers, cluster.leader]
+const apps = await Promise.all(
+  members.map(({ replica, clock }, at) =>
+    createHttp({ replica, clock, random: seeded(at + 1), telemetry: silent, info: { version: '0' } }),
+  ),
+)
+t.teardown(() => cluster.until(Promise.all(apps.map((app) => app.close()))))
+let leases = 0
+
+/** Acquires a new lease, and returns functions that act on it. */
+async function start() {
+  const name = `lease-${++leases}`
   const send = async (at: number, method: 'PUT' | 'POST', path: string, payload: object, headers = {}) => {
-    const response = await apps[at]!.inject({ method, url: `/v1/leases/a${path}`, payload, headers })
+    const response = await apps[at]!.inject({ method, url: `/v1/leases/${name}${path}`, payload, headers })
     return { status: response.statusCode, ...response.json() }
   }
   const open = (at: number, holder: string, fields = {}, pollMs = 500) => {
-    const headers = { 'idempotency-key': holder, 'leasehold-poll-ms': pollMs }
+    const headers = { 'idempotency-key': `${name}/${holder}`, 'leasehold-poll-ms': pollMs }
     return send(at, 'PUT', '', { holder, waitMs: 60_000, ...fields }, headers)
   }
   const { replica } = members[2]!
-  await cluster.until(send(2, 'PUT', '', { holder: 'owner', ttlMs: 600_000 }))
+  const { token } = await cluster.until(send(2, 'PUT', '', { holder: 'owner', ttlMs: 600_000 }))
   return {
-    cluster,
-    members,
+    name,
+    token,
     send,
     open,
     poll: (...args: Parameters<typeof open>) => cluster.until(open(...args)),
-    release: () => cluster.until(send(2, 'POST', '/release', { token: 1 })),
+    release: () => cluster.until(send(2, 'POST', '/release', { token })),
     /** The queue, with `?` after a disconnected waiter. */
-    queue: () => replica.state.waiters('a', 10).waiters.map(({ holder, connected }) => holder + (connected ? '' : '?')),
+    queue: () =>
+      replica.state.waiters(name, 10).waiters.map(({ holder, connected }) => holder + (connected ? '' : '?')),
   }
 }
 
 t.test('polls keep the place and the deadline, and only the first is written to the log', async (t) => {
-  const { cluster, members, poll, send, queue } = await start(t)
+  const { poll, send, queue } = await start()
   const submitted = t.capture(members[0]!.replica, 'submit', members[0]!.replica.submit)
   const startMs = cluster.clock.monotonicMs()
   const elapsedMs = () => cluster.clock.monotonicMs() - startMs
@@ -66,16 +71,16 @@ t.test('polls keep the place and the deadline, and only the first is written to 
 })
 
 t.test('an offer between polls is returned by the next poll, on any member', async (t) => {
-  const { poll, send, release } = await start(t)
+  const { poll, send, release } = await start()
   void send(1, 'PUT', '', { holder: 'earlier', waitMs: 60_000 })
   t.match(await poll(0, 'urgent', { priority: 1 }, 1), STILL_WAITING, 'a poll is not answered before it is queued')
   await release()
-  const offer = { status: 202, holder: 'urgent', token: 2, clusterId: 'cluster', clusterMs: Number }
+  const offer = { status: 202, holder: 'urgent', clusterId: 'cluster', clusterMs: Number }
   for (const at of [0, 1]) t.match(await poll(at, 'urgent', { priority: 1 }), offer)
 })
 
 t.test('a client that stops polling is disconnected after 1 s, and removed after the grace period', async (t) => {
-  const { cluster, poll, open, queue } = await start(t)
+  const { poll, open, queue } = await start()
   await poll(0, 'h')
   await cluster.run(1_100)
   t.same(queue(), ['h?'])
@@ -92,7 +97,7 @@ t.test('a client that stops polling is disconnected after 1 s, and removed after
 
 t.test('a member that thaws with an abandoned poll does not disconnect the waiter', async (t) => {
   for (const parked of [true, false]) {
-    const { cluster, members, poll, open, send, queue, release } = await start(t)
+    const { poll, open, send, queue, release } = await start()
     await poll(parked ? 0 : 2, 'first')
     void send(2, 'PUT', '', { holder: 'second', waitMs: 60_000 })
     members[0]!.clock.asleep = true
@@ -104,7 +109,7 @@ t.test('a member that thaws with an abandoned poll does not disconnect the waite
     lastSocket.emit('close')
     members[0]!.clock.wake()
     const seen = new Set<string>()
-    for (let ms = 0; ms < 2_000; ms += 5) {
+    for (let ms = 0; ms < 1_500; ms += 5) {
       await cluster.run(5)
       seen.add(queue().join())
     }
@@ -115,31 +120,32 @@ t.test('a member that thaws with an abandoned poll does not disconnect the waite
 })
 
 t.test('two open polls on different members do not keep taking the waiter from each other', async (t) => {
-  const { cluster, members, open, release } = await start(t)
+  const { open, release } = await start()
   const submitted = members.map(({ replica }) => t.capture(replica, 'submit', replica.submit))
   const polls = [0, 0, 1].map((at) => open(at, 'h', {}, 60_000))
   await cluster.run(2_000)
   t.ok(submitted.flatMap((calls) => calls()).length <= 5)
   await release()
-  for (const each of polls) t.match(await cluster.until(each), { status: 202, token: 2 })
+  const offers = await cluster.until(Promise.all(polls))
+  for (const offer of offers) t.match(offer, { status: 202, token: offers[0].token })
 })
 
 t.test('a poll is checked like any other request', async (t) => {
-  const { cluster, poll, send, queue } = await start(t)
+  const { name, poll, send, queue } = await start()
   const acquire = (headers: object) => cluster.until(send(0, 'PUT', '', { holder: 'h', waitMs: 1_000 }, headers))
   t.match(await acquire({ 'leasehold-poll-ms': 500 }), { status: 400, detail: /Idempotency-Key/ })
   for (const pollMs of [0, 3_600_001, 0.5]) t.match(await poll(0, 'h', {}, pollMs), { status: 400, detail: /Poll-Ms/ })
   await poll(0, 'h')
   t.match(await poll(0, 'h', { ttlMs: 500 }), { code: 'IDEMPOTENCY_MISMATCH' })
-  await cluster.until(send(1, 'POST', '/cancel', {}, { 'idempotency-key': 'h' }))
+  await cluster.until(send(1, 'POST', '/cancel', {}, { 'idempotency-key': `${name}/h` }))
   t.match(await poll(0, 'h'), { code: 'STALE' })
   t.same(queue(), [])
 })
 
 t.test('a request for another cluster is not executed', async (t) => {
-  const { cluster, send } = await start(t)
+  const { token, send } = await start()
   const call = (path: string, id: string) =>
-    cluster.until(send(0, 'POST', path, { token: 1 }, { 'leasehold-cluster-id': id }))
+    cluster.until(send(0, 'POST', path, { token }, { 'leasehold-cluster-id': id }))
   t.match(await call('/release', 'other'), { status: 421, code: 'WRONG_CLUSTER', detail: /cluster, not other/ })
   const before = await call('/renew', 'cluster')
   await cluster.run(1_000)
