@@ -47,8 +47,9 @@ await t.test('the unit tests pass against real members', { skip, timeout }, asyn
 
 skip = missing('ruff', 'ruff', '--version')
 await t.test('ruff', { skip, timeout }, async (t) => {
-  await run(t, ['ruff', 'check', '--no-cache'])
-  await run(t, ['ruff', 'format', '--check', '--no-cache'])
+  const files = ['--no-cache', '--config', 'pyproject.toml', '.', join(ROOT, 'test', 'python')]
+  await run(t, ['ruff', 'check', ...files])
+  await run(t, ['ruff', 'format', '--check', ...files])
 })
 
 skip = missing('mypy', 'mypy', '--version')
