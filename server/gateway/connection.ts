@@ -42,7 +42,7 @@ export class GatewayConnection implements ReplySink {
     this.#dispatcher.beginFrame()
     this.#dispatcher.takeTokens({ mode: TAKE.all, items: [item] }, header)
     this.#dispatcher.endFrame()
-    if (response.writableEnded) return
+    if (!this.#checks.has(id)) return
     const { clock } = this.#intake
     // After a stall of this process, the decision may already be in a socket's buffer.
     check.cancelTimer = clock.after(timeoutMs, () => clock.soon(() => this.#timeOut(id)))

@@ -15,6 +15,8 @@ import type { Rule } from './rule.js'
 
 export class Outcomes {
   readonly #intake: Intake
+  /** Sent together after this iteration's I/O: a system call between two decisions would evict their code and data. */
+  readonly #admitted: [response: ServerResponse, quota: string, fields: TakenFields][] = []
   #admittedUnavailable = 0
 
   constructor(intake: Intake) {
@@ -26,7 +28,7 @@ export class Outcomes {
     if (wire === OK) {
       const taken = fields as TakenFields
       if (taken[4] === 'unavailable') this.undecided(response, rule)
-      else sendAdmitted(response, rule.quota, taken)
+      else if (this.#admitted.push([response, rule.quota, taken]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
       return
     }
     const code = errorOfWire(wire)
@@ -37,6 +39,10 @@ export class Outcomes {
     else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
     // Overload never fails open, or a flood could lift the limit.
     else this.fail(response, code, detail)
+  }
+
+  readonly #sendAdmitted = (): void => {
+    for (const [response, quota, fields] of this.#admitted.splice(0)) sendAdmitted(response, quota, fields)
   }
 
   /** Responds when the cluster cannot decide. Only a quota that exists fails open, so a typo cannot disable a limit. */
