@@ -13,6 +13,9 @@ import type { TlsClientPort } from '../tls/index.js'
 
 const RETRY_AFTER_MS = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
+/** A `Refresh` header would not do: at a URL with a fragment, which every view has, browsers send no new request. */
+const RELOADING_PAGE = `<!doctype html><html lang="en"><title>Leasehold</title><p>This member is starting. Retrying.</p>
+<script>setTimeout(() => location.reload(), ${RETRY_AFTER_MS})</script>`
 
 export class StartupResponder {
   /** A wildcard becomes the one that was bound: `::` is `0.0.0.0` if the kernel has no IPv6. */
@@ -88,6 +91,10 @@ export class StartupResponder {
       response.writeHead(200, { ...HEADERS, 'content-type': 'application/json' }).end('{"ok":true}')
       return
     }
+    if ((path === '/console' || path === '/console/') && request.headers.accept?.includes('text/html')) {
+      response.writeHead(503, { ...HEADERS, 'content-type': 'text/html; charset=utf-8' }).end(RELOADING_PAGE)
+      return
+    }
     // Keys cannot be checked yet, so the error is always retryable. Over TLS, only a caller with a valid certificate
     // gets the part after the colon, which names other members.
     const trusted = this.#tlsPort === null || this.#tlsPort.peerOf(request.socket)?.error === null
@@ -108,8 +115,6 @@ export class StartupResponder {
       ...HEADERS,
       'content-type': 'application/problem+json',
       'retry-after': String(RETRY_AFTER_MS / 1_000),
-      // Browsers ignore Retry-After.
-      ...(/^\/console\/?$/.test(path ?? '') && { refresh: String(RETRY_AFTER_MS / 1_000) }),
     }
     response.writeHead(503, headers).end(body)
   }

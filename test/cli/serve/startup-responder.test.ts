@@ -20,8 +20,10 @@ t.test('a starting member is live but not ready, and reports why', async (t) => 
   t.same([alive.status, await alive.text()], [200, '{"ok":true}'])
   t.equal((await fetch(`${urlOf(responder)}/healthz`, { method: 'HEAD' })).status, 200)
   t.equal((await fetch(`${urlOf(responder)}/healthz`, { method: 'POST', body: 'x' })).status, 503)
-  for (const [path, refresh] of Object.entries({ '/console': '1', '/console/': '1', '/v1/cluster': null }))
-    t.equal((await fetch(urlOf(responder) + path)).headers.get('refresh'), refresh, `a browser at ${path}`)
+  for (const [path, reloads] of Object.entries({ '/console': true, '/console/': true, '/v1/cluster': false })) {
+    const page = await fetch(urlOf(responder) + path, { headers: { accept: 'text/html' } })
+    t.same([page.status, (await page.text()).includes('location.reload()')], [503, reloads], `a browser at ${path}`)
+  }
   for (const why of ['forming: waiting for n2', 'starting']) {
     responder.setStatus(why)
     const ready = await fetch(`${urlOf(responder)}/readyz`)
