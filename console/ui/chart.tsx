@@ -91,7 +91,13 @@ function plotOptions(
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
     hooks: { setCursor: [({ cursor }) => onHover(cursor.idx ?? null)] },
     scales: {
-      x: { range: (_, min, max) => [Math.min(min, max - Math.max(spanMs, 1_000)), max] },
+      x: {
+        range: ({ data }, min, max) => {
+          // With one sample, uPlot's maximum is in the future.
+          const end = Math.ceil(data[0]?.[data[0].length - 1] ?? max)
+          return [Math.floor(Math.min(min, end - Math.max(spanMs, 1_000))), end]
+        },
+      },
       y: { range: (_, min, max) => [Math.min(0, min), Math.max(1, uPlot.rangeNum(0, max || 1, 0.1, true)[1] ?? 1)] },
     },
     axes: [

@@ -26,7 +26,7 @@ export async function demo(t: Test, fixture: ConsoleFixture): Promise<void> {
   const warm = sleep(DIRECTORY === undefined ? 0 : WARM_UP_MS)
   try {
     const pages = new Map<string, Page>()
-    const page = await fixture.open('#/pools?name=databases&workers=db-a1')
+    const page = await fixture.open('#/pools?name=databases&workers=db-a1,db-a2,db-b1,db-b2')
     await page.getByRole('list', { name: 'Affected tenants' }).waitFor()
     for (const [view, [hash, text]] of Object.entries(VIEWS)) {
       await page.evaluate(`location.hash = '${hash}'`)
