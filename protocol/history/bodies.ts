@@ -29,6 +29,7 @@ export function chainedEvent(body: EventBody): ChainedEvent {
     reason: body.reason,
     cause: body.cause,
     principal: body.principal,
+    // biome-ignore lint/style/noRestrictedGlobals: parsing a timestamp reads no clock.
     wallMs: wallMs(Date.parse(body.at)),
     clusterMs: clusterMs(body.clusterMs),
     member: body.member,

@@ -20,7 +20,7 @@ const LONG = [
   '--exclude=none',
   '--jobs=2',
   // Tests that depend on real time run serially.
-  ...['bench', 'chaos', 'cli', 'deploy', 'etcd', 'kill'].map((folder) => `--serial=test/dist/${folder}`),
+  ...['bench', 'chaos', 'cli', 'console', 'deploy', 'etcd', 'kill'].map((folder) => `--serial=test/dist/${folder}`),
   '--timeout=1500',
 ]
 
