@@ -2,10 +2,12 @@
 
 import asyncio
 import contextlib
+import pickle
 import resource
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from support import Case, Stub, forward, shared_member, until
 
@@ -84,3 +86,17 @@ class AsyncioTest(Case, unittest.IsolatedAsyncioTestCase):
         await (await quota.reserve(5, key="a")).settle(2)
         self.assertEqual((await quota.take(key="a")).remaining, 6)
         self.assertEqual(len((await self.client.pool(self.name).shard_of("a")).workers), 2)
+
+    async def test_misuse_is_explained(self):
+        with self.assertRaisesRegex(ValueError, "must be an async function"):
+            await self.client.lead(self.name, lambda _: "stop")
+        with self.assertRaisesRegex(TypeError, "a client cannot be copied"):
+            pickle.dumps(self.client)
+
+    async def test_an_exception_waits_only_briefly_for_the_release(self):
+        lease = await self.client.acquire(self.name)
+        transport = self.client._transport
+        with mock.patch.object(transport, "send", wraps=transport.send) as send, self.assertRaises(KeyError):
+            async with lease:
+                raise KeyError
+        self.assertEqual(send.call_args.args[1], 2)

@@ -23,7 +23,7 @@ jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
 _POLLS_PER_SECOND = 50
 _POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
-_CLEANUP_TIMEOUT = 2.0
+CLEANUP_TIMEOUT = 2.0
 _IDLE_CONNECTIONS_MAX = 64
 _CLEANUPS_MAX = 1024
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
@@ -172,7 +172,7 @@ class Transport:
                 raise error
             await state.runtime.sleep(delay)
 
-    async def clean_up(self, call: Call, timeout: float = _CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
+    async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
         """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
 
         async def send() -> Reply | LeaseholdError:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from ._clock import DRIFT_MIN, Clock
 from ._config import Endpoint, FilePath, Secrets, check_name, check_seconds
@@ -67,6 +67,9 @@ class _ClientBase:
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._urls})"
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a client cannot be copied or sent to another process; create one there, or inherit it by fork")
 
 
 class Client(_ClientBase):
@@ -147,8 +150,14 @@ class AsyncClient(_ClientBase):
         **options: Unpack[LeaseOptions],
     ) -> None:
         """See `Client.lead`."""
+
+        def call(grant: Grant) -> Awaitable[Decision]:
+            if not isinstance(result := work(AsyncLease(grant)), Awaitable):
+                raise InvalidArgumentError("the work of AsyncClient.lead must be an async function")
+            return result
+
         options.setdefault("wait", math.inf)
-        await lead(self._transport, Request(name, **options), ensure, lambda grant: work(AsyncLease(grant)))
+        await lead(self._transport, Request(name, **options), ensure, call)
 
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""

@@ -17,7 +17,7 @@ from typing import Literal, NoReturn, TypedDict
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import check_name, check_seconds, log, path_of
 from ._runtime import lock, run
-from ._transport import Call, Reply, Transport, jitter
+from ._transport import CLEANUP_TIMEOUT, Call, Reply, Transport, jitter
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
@@ -143,7 +143,7 @@ class Grant:
         if (left := self.check()) < seconds:
             raise InvalidArgumentError(f"ensure({seconds:g}): renewals leave only {left:.3f} s; use a longer ttl")
 
-    async def release(self) -> bool:
+    async def release(self, timeout: float = math.inf) -> bool:
         with lock():
             valid = self.remaining() > 0
             if self._pid != os.getpid():
@@ -153,7 +153,7 @@ class Grant:
             self._kept = valid if self._kept is None else self._kept
             if self._ended_on_cluster:
                 return self._kept
-        reply = await self.transport.clean_up(self._call("release"), self.transport.timeout)
+        reply = await self.transport.clean_up(self._call("release"), min(timeout, self.transport.timeout))
         if isinstance(reply, LeaseholdError):
             raise reply
         if reply.code not in (None, "LEASE_LOST"):
@@ -167,7 +167,8 @@ class Grant:
     async def finish(self, report_loss: bool) -> None:
         """Releases after the work. With `report_loss`, raises if the lease ended before the work did."""
         try:
-            await self.release()
+            # An exception, such as a cancellation, is not held up for a whole timeout.
+            await self.release(math.inf if report_loss else CLEANUP_TIMEOUT)
         except LeaseholdError as failure:
             log.warning("could not release %s, which may stay held until it expires: %s", self.name, failure)
         if report_loss and (not self._kept or self._pid != os.getpid()):
