@@ -1,5 +1,5 @@
 # Rate limits in Traefik: /api/ by API key, failing closed, and everything else by address, failing open.
-# Replace the addresses, and set LEASEHOLD_GATEWAY_SECRET in Traefik's environment.
+# Replace the addresses, and set GATEWAY_SECRET in Traefik's environment.
 # For TLS to the members, use https:// and add rootCAs to the transport.
 http:
   routers:
@@ -39,7 +39,7 @@ http:
     secret:
       headers:
         customRequestHeaders:
-          Leasehold-Gateway-Secret: '{{ env "LEASEHOLD_GATEWAY_SECRET" }}'
+          Leasehold-Gateway-Secret: '{{ env "GATEWAY_SECRET" }}'
     next-member:
       retry:
         attempts: 3

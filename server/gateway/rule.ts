@@ -35,7 +35,8 @@ export function parseRule(url: string): Rule {
   const queryAt = url.includes('?') ? url.indexOf('?') : url.length
   const query = new URLSearchParams(url.slice(queryAt))
   for (const name of query.keys()) {
-    if (!PARAMETERS.includes(name)) throw invalid(`unknown parameter ${describe(name)}: use ${PARAMETERS.join(', ')}`)
+    if (!PARAMETERS.includes(name))
+      throw invalid(`unknown parameter ${JSON.stringify(name)}: use ${PARAMETERS.join(', ')}`)
     if (query.getAll(name).length > 1) throw invalid(`${name} is repeated: do not forward the user's query string`)
   }
   const tokens = integer(query, 'cost', 1, LIMITS.quotaTokensMax)

@@ -59,7 +59,7 @@ export class QuotaValidator {
       const { quota, cost, key, plan } = item
       const view = this.#replica.state.quota(quota)
       if (view === null) return { code: 'QUOTA_NOT_FOUND', message: `there is no quota ${quota}` }
-      if (key !== null && !view.spec.perKey) return invalid(`${quota} takes no key`)
+      if (key !== null && !view.spec.perKey) return invalid(`${quota} takes no key, because it is not a per-key quota`)
       if (key === null && view.spec.perKey) return invalid(`${quota} is a per-key quota: specify a key`)
       if (plan !== undefined && planOf(view.spec, plan) === undefined) return invalid(`${quota} has no plan ${plan}`)
       const resolved = resolveKeyOverride(this.#replica, item)

@@ -41,7 +41,7 @@ export async function startGateway(t: Test, name: GatewayName, upstreams: Upstre
   }
   for (const file of FILES[name]) writeFileSync(join(folder, file), shippedFile(`gateways/${file}`, replacements))
   writeFileSync(join(folder, 'secret.conf'), `proxy_set_header Leasehold-Gateway-Secret "${secret}";`)
-  const env = { PATH: process.env.PATH, HOME: folder, LEASEHOLD_GATEWAY_SECRET: secret }
+  const env = { PATH: process.env.PATH, HOME: folder, GATEWAY_SECRET: secret }
   const child = spawn(name, [...ARGS[name], join(folder, FILES[name][0]!)], { env, cwd: folder })
   let output = ''
   for (const stream of [child.stdout, child.stderr])

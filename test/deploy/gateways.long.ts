@@ -92,6 +92,10 @@ async function checkLimits(t: Test, name: GatewayName, port: number, failedOpen:
   t.notMatch(byKey[0]!.body, SECRET, 'the backend does not get the secret')
   const repeated = await fourRequests(({ key }, at) => send(port, '/api/', { 'x-api-key': [key, `${at}`] }))
   t.notMatch(statuses(repeated), [200, 200, 200], 'a second key header does not buy a new bucket')
+  t.equal((await send(port, '/api/', { 'x-api-key': 'a,b' })).status, 400, 'an ambiguous key')
+  const upgrade = { connection: 'upgrade', upgrade: 'websocket', host: 'app.test' }
+  const upgraded = await fourRequests(({ key }) => send(port, '/api/', { ...upgrade, 'x-api-key': key }))
+  t.match(JSON.parse(upgraded[0]!.body).headers, { upgrade: 'websocket', host: 'app.test' }, 'an upgrade is passed on')
   for (;;) {
     const before = await failedOpen()
     const byAddress = await fourRequests(({ localAddress }, at) => {
