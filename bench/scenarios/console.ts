@@ -19,7 +19,7 @@ const QUOTAS = 50
 const KEYS = 100
 const WORKERS = 100
 const TTL_MS = 3_600_000
-const POLL_MS = 2_000
+const POLL_MS = 3_000
 /** Multiplies --seconds, so that a measurement covers several polls. */
 const DURATION_FACTOR = 2
 const CORE_PERCENT_MAX = 10
@@ -43,7 +43,7 @@ const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => (
   // The blast radius is read again only if the selection or the pool changes.
   'one pool': [['pools/p'], ['pools/p/workers'], ['pools/p/blast-radius?zone=zone-0', 60_000]],
 })
-const EVERY_VIEW: readonly Poll[] = [['access/whoami', 30_000]]
+const EVERY_VIEW: readonly Poll[] = [['access/whoami', 10_000]]
 
 /** Returns the cursor of the newest event. */
 async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<string> {

@@ -2,7 +2,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { ApiError, get } from './request.js'
 
-const INTERVAL_MS = 2_000
+/** A view sends up to three requests per poll, and a hundred tabs must stay cheap for one member. */
+const INTERVAL_MS = 3_000
 
 export interface Poll<T> {
   /** The latest result. It is kept through temporary errors, so that the page stays readable during an outage. */

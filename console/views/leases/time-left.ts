@@ -3,7 +3,7 @@
 /** The countdown pauses here until the next poll, because the holder has probably renewed meanwhile. */
 const FLOOR_MS = 1_000
 /** A reading this old has missed at least two polls. */
-const STALE_MS = 6_000
+const STALE_MS = 8_000
 
 /** What to show `elapsedMs` after the server reported `remainingMs`. Null if that time has passed with no update. */
 export function timeLeftMs(remainingMs: number, elapsedMs: number): number | null {

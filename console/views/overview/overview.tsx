@@ -81,7 +81,7 @@ function Figures({ cluster }: { cluster: Cluster }): JSX.Element {
         {formatNumber(waiters)}
       </Stat>
       {takenAtMs === null ? (
-        <Stat label="Last backup" note={backup ? 'see leasehold backup' : 'needs format 4'}>
+        <Stat label="Last backup" note={backup ? 'recorded so far' : 'needs format 4'}>
           {backup ? 'None' : 'Unknown'}
         </Stat>
       ) : (

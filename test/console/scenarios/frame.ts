@@ -6,7 +6,7 @@ import { painted } from '../browser.js'
 import { type ConsoleFixture, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
-const QUIET_MS = 2_500
+const QUIET_MS = 3_500
 
 const banner = (page: Page): Locator => page.getByRole('alert').getByText('may be out of date')
 const signInForm = (page: Page): Locator => page.getByRole('heading', { name: 'Sign in to Leasehold' })
