@@ -8,6 +8,8 @@ const run = (command, args) => execFileSync(command, args, { stdio: 'inherit', s
 const outputs = existsSync('test/dist') ? readdirSync('test/dist', { recursive: true }) : []
 if (outputs.some((file) => file.endsWith('.js') && !existsSync(`test/${file.replace(/\.js$/, '.ts')}`)))
   rmSync('test/dist', { recursive: true, force: true })
-run('npm', ['run', '--silent', 'build'])
+// `npm cit` has just built everything.
+if (process.env.npm_command === 'install-ci-test' && existsSync('test/dist')) run('npx', ['tsc', '-b'])
+else run('npm', ['run', '--silent', 'build'])
 const built = 'node_modules/@tapjs/test/test-built/dist/esm/index.js'
 if (!existsSync(built) || readFileSync(built, 'utf8').includes('@tapjs/typescript')) run('npx', ['tap', 'build'])

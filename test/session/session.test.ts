@@ -36,7 +36,7 @@ t.test('a session completes the handshake and gets replies to a frame of request
     .addRequest(OP.release, 3, ['a', 7])
     .sendFrame()
   await turn()
-  t.same(peer.replyTo(1), [1, 1, OK, [7, 10_000, 10_000, false, 'host-1']])
+  t.same(peer.replyTo(1), [1, 1, OK, [7, 10_000, 10_000, false, 'host-1', 5_000]])
   t.same(peer.replyTo(2)?.[2], OK)
   t.same(peer.replyTo(3), [3, 1, OK, [false]])
   t.same(replica.submitted[0]?.command, {

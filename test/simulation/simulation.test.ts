@@ -1,4 +1,4 @@
-/** Tests of the simulator's own checkers and summary. fixed-seeds.test.ts runs the simulations. */
+/** Tests of the simulator's own checkers and summary. The long tests run the simulations. */
 import t from 'tap'
 import { ExpiryChecker } from './checkers/expiry.js'
 import { checkHistory } from './checkers/history.js'

@@ -1,5 +1,5 @@
 /**
- * Runs simulations as tests. `npm test` uses fixed seeds. `npm run test:long` derives seeds from the commit and splits
+ * Runs simulations as tests. `npm run test:long` derives seeds from the commit and splits
  * them over several files, which run in parallel. Use `npm run sim` for more seeds.
  */
 import t from 'tap'

@@ -2,8 +2,7 @@
 import type { Test } from 'tap'
 import { type Outcome, runScenario, SCENARIOS } from './clock-faults.js'
 
-const replay = (seed: number) =>
-  `SEED=${seed} node --enable-source-maps test/dist/simulation/clock/clock-faults.test.js`
+const replay = (seed: number) => `SEED=${seed} node --enable-source-maps test/dist/simulation/clock/fixed-seeds.long.js`
 
 async function runSeed(seed: number): Promise<Outcome> {
   try {

@@ -1,4 +1,4 @@
-/** `leasehold run` with real processes. The slow tests are in run.long.ts. */
+/** `leasehold run` with real processes. Expiry and job control are tested in run.long.ts. */
 import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'

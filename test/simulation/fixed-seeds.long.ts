@@ -1,4 +1,4 @@
-/** Two short runs with three members. The long tests run many more. */
+/** Two short runs with three members, on seeds that never change. */
 import { testSeeds } from './slice.js'
 
 testSeeds('raft', { first: 43, count: 1, twice: 1 })

@@ -1,9 +1,0 @@
-import t from 'tap'
-import { runScenario } from './clock-faults.js'
-import { checkClockFaults } from './run-clock-faults.js'
-
-t.test('a lease expires locally before another client can acquire it', (t) => checkClockFaults(t, 1, 60))
-
-t.test('the same seed gives the same outcome', async (t) => {
-  for (const seed of [5, 6, 7, 8]) t.same(await runScenario(seed), await runScenario(seed))
-})
