@@ -29,7 +29,7 @@ type Poll = readonly [resource: string, intervalMs?: number]
 
 /** Keep in step with the `usePoll` calls in console/. */
 const viewsOf = (cursor: string): Readonly<Record<string, readonly Poll[]>> => ({
-  overview: [['cluster'], ['cluster/activity'], ['history?order=newest&limit=16', 5_000]],
+  overview: [['cluster'], ['cluster/activity', 6_000], ['history?order=newest&limit=16', 15_000]],
   leases: [['leases?limit=50']],
   'one lease': [
     ['leases/job-0'],

@@ -13,6 +13,9 @@ import { Members } from './members.js'
 import { Permissions } from './permissions.js'
 import { RecentEvents } from './recent-events.js'
 
+/** The charts span minutes, so they need fewer updates than the members' states. */
+const ACTIVITY_INTERVAL_MS = 6_000
+
 const CHART = { unit: '/s', spanMs: 300_000, height: 140 }
 
 export function Overview(): JSX.Element {
@@ -26,7 +29,7 @@ export function Overview(): JSX.Element {
 
 function Status(): JSX.Element {
   const status = usePoll<Cluster>('cluster')
-  const activity = usePoll<Activity>('cluster/activity')
+  const activity = usePoll<Activity>('cluster/activity', { intervalMs: ACTIVITY_INTERVAL_MS })
   // Old data stays visible during an outage, but it is no evidence that all is well.
   const isCurrent = status.error === undefined && activity.error === undefined
   return (

@@ -17,7 +17,7 @@ const SHOWN = 8
 /** The server removes the events that a role may not read after it has filled the page. */
 const LIMIT_IF_FILTERED = 100
 /** History is read from disk, so it is polled less often. */
-const INTERVAL_MS = 5_000
+const INTERVAL_MS = 15_000
 
 export function RecentEvents(): JSX.Element | null {
   const readsAll = useMay()('history:read')
