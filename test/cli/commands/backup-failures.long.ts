@@ -99,7 +99,9 @@ t.test('a file that cannot be written to its end is removed', async (t) => {
   const folder = scratch(t)
   writeFileSync(join(folder, nameOf(0)), '')
   const args = [MAIN, 'backup', folder, '--keep', '1', ...(await serving(t, (response) => response.end(WHOLE)))]
-  const child = spawn('/bin/sh', ['-c', 'ulimit -f 100; exec "$@"', 'sh', process.execPath, ...args], { env: {} })
+  // The runner's preloaded hooks would turn SIGXFSZ, which Node ignores, into an exit.
+  const script = 'unset NODE_OPTIONS; ulimit -f 100; exec "$@"'
+  const child = spawn('/bin/sh', ['-c', script, 'sh', process.execPath, ...args], { env: {} })
   t.same(await once(child, 'exit'), [1, null])
   t.same(readdirSync(folder), [nameOf(0)], 'and no older backup is deleted')
 })
