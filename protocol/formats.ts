@@ -11,7 +11,7 @@ export interface Formats {
 }
 
 /** The formats that this release supports. */
-export const FORMATS: Formats = { min: 1, max: 4 }
+export const FORMATS: Formats = { min: 1, max: 5 }
 
 /** Adds quotas. */
 export const QUOTA_FORMAT = 2

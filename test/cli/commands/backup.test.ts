@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { FORMATS } from '@leasehold/protocol'
 import t from 'tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../support/process.js'
 
@@ -103,7 +104,7 @@ t.test('a backup states its own time, and counts only once it is stored', async 
   })
   t.equal(await last(), recordedMs)
   const verified = await leasehold(['backup', '--verify', file, '--max-age', '1h', '--record', '--json', ...at])
-  t.match(JSON.parse(verified.out), { format: 4, bytes: readFileSync(file).length, takenAtMs: await last() })
+  t.match(JSON.parse(verified.out), { format: FORMATS.max, bytes: readFileSync(file).length, takenAtMs: await last() })
   t.ok((await last()) > recordedMs)
 })
 
