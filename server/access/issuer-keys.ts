@@ -8,9 +8,23 @@ export interface IssuerKey {
   readonly key: KeyObject
   /** The key id. If undefined, the key is tried for every JWT. */
   readonly kid: unknown
+  /** The only algorithm that the key verifies. If undefined, any that fits its type. */
+  readonly alg: string | undefined
   /** The key in base64 SPKI form, which identifies it across files and formats. */
   readonly fingerprint: string
 }
+
+/** Asymmetric algorithms only. */
+export const ALGORITHMS = ['RS', 'PS', 'ES']
+  .flatMap((kind) => [256, 384, 512].map((bits) => kind + bits))
+  .concat('EdDSA', 'Ed25519')
+
+/** Whether the key may verify a JWT with this `alg`. */
+export const allows = (key: IssuerKey, alg: unknown): boolean =>
+  key.alg === undefined || algorithmOf(key.alg) === algorithmOf(alg)
+
+/** Ed25519 is the newer name of EdDSA on the only curve that is supported. */
+const algorithmOf = (alg: unknown): unknown => (alg === 'Ed25519' ? 'EdDSA' : alg)
 
 /** Throws TlsFileError. */
 export function parseIssuerKeys(file: PemFile): readonly IssuerKey[] {
@@ -35,18 +49,19 @@ function parseJwks(text: string): IssuerKey[] {
   const parsed = JSON.parse(text) as JsonWebKey & { keys?: JsonWebKey[] }
   return (parsed.keys ?? [parsed]).flatMap((jwk) => {
     try {
-      return verifiesTokens(jwk) ? [issuerKey(createPublicKey({ key: jwk, format: 'jwk' }), jwk.kid)] : []
+      if (!verifiesTokens(jwk)) return []
+      return [issuerKey(createPublicKey({ key: jwk, format: 'jwk' }), jwk.kid, (jwk.alg as string) || undefined)]
     } catch {
       return []
     }
   })
 }
 
-/** A SPIFFE bundle marks its token keys with `jwt-svid`. */
+/** A SPIFFE bundle marks its token keys with `jwt-svid`. Some issuers write an absent `alg` as null or ''. */
 function verifiesTokens({ use = 'sig', key_ops: operations, alg, crv = '' }: JsonWebKey): boolean {
   if (use !== 'sig' && use !== 'jwt-svid') return false
   if (operations !== undefined && !(Array.isArray(operations) && operations.includes('verify'))) return false
-  return !/^(RSA-OAEP|RSA1_5|ECDH)/.test(String(alg)) && !/^X(25519|448)$/.test(crv)
+  return (!alg || ALGORITHMS.includes(alg as string)) && !/^X(25519|448)$/.test(crv)
 }
 
 function parsePem(file: PemFile): IssuerKey[] {
@@ -56,9 +71,9 @@ function parsePem(file: PemFile): IssuerKey[] {
     .map((block) =>
       block.label.endsWith('KEY') ? createPublicKey(pemText(block)) : new X509Certificate(pemText(block)).publicKey,
     )
-    .map((key) => issuerKey(key, undefined))
+    .map((key) => issuerKey(key, undefined, undefined))
 }
 
-function issuerKey(key: KeyObject, kid: unknown): IssuerKey {
-  return { key, kid, fingerprint: key.export({ type: 'spki', format: 'der' }).toString('base64') }
+function issuerKey(key: KeyObject, kid: unknown, alg: string | undefined): IssuerKey {
+  return { key, kid, alg, fingerprint: key.export({ type: 'spki', format: 'der' }).toString('base64') }
 }

@@ -5,6 +5,8 @@ export interface IssuerOptions {
   readonly name?: string | undefined
   readonly issuer: string
   readonly audience: string
+  /** The claim that must contain `audience`, instead of `aud`. */
+  readonly audienceClaim?: string | undefined
   /** A file path, a URL, or DISCOVER. */
   readonly keys: string
   /** File with the CAs that verify the key endpoint. If omitted, Node's default CAs do. */
@@ -16,6 +18,8 @@ export interface IssuerOptions {
   /** The claim that lists the caller's groups. */
   readonly groupsClaim?: string | undefined
 }
+
+export const audienceClaimOf = ({ audienceClaim = 'aud' }: IssuerOptions): string => audienceClaim
 
 /** The value of `keys` that selects OpenID Connect discovery. */
 export const DISCOVER = 'discover'

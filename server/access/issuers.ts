@@ -1,5 +1,5 @@
 /** The JWT issuers that a member trusts. Routes each JWT to the one issuer that may verify it, and caches the result. */
-import { decodeJwt, decodeProtectedHeader } from 'jose'
+import { decodeJwt, decodeProtectedHeader, type JWTPayload, type ProtectedHeaderParameters } from 'jose'
 import { LRUCache } from 'lru-cache'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { Issuer, type VerifiedToken } from './issuer.js'
@@ -52,22 +52,22 @@ export class Issuers {
 
   /** Rejects with ProtocolError UNAUTHENTICATED, or NO_QUORUM if the JWT's key cannot be fetched. */
   async verify(token: string): Promise<VerifiedToken> {
-    const { iss, aud, kid } = decodeUnverified(token)
+    const { claims, header } = decodeUnverified(token)
+    const { iss } = claims
     // Issuers may share an `iss`, as Kubernetes clusters do by default. Their audiences then differ.
     const named = this.#issuers.filter(({ options }) => options.issuer === iss)
-    const issuer = named.find(({ options }) => [aud].flat().includes(options.audience)) ?? named[0]
+    const issuer = named.find((one) => one.isAudienceOf(claims)) ?? named[0]
     if (issuer === undefined)
       throw unauthenticated(`the token was not issued by a trusted issuer: its iss claim is ${quoteClaim(iss)}`)
-    const verified = await issuer.verify(token, kid)
+    const verified = await issuer.verify(token, header)
     this.#verified.set(hashKey(token), verified)
     return verified
   }
 }
 
-function decodeUnverified(token: string): { iss: unknown; aud: unknown; kid: unknown } {
+function decodeUnverified(token: string): { claims: JWTPayload; header: ProtectedHeaderParameters } {
   try {
-    const { iss, aud } = decodeJwt(token)
-    return { iss, aud, kid: decodeProtectedHeader(token).kid }
+    return { claims: decodeJwt(token), header: decodeProtectedHeader(token) }
   } catch {
     throw unauthenticated('the token is malformed')
   }

@@ -1,11 +1,13 @@
 /** JWT keys from the network, several issuers, and roles by group. */
 
+import { generateKeyPairSync } from 'node:crypto'
 import type { ServerResponse } from 'node:http'
 import t, { type Test } from 'tap'
 import type { IssuerOptions } from '#server/access/index.js'
 import { Issuers } from '#server/access/issuers.js'
 import { fetchKeySet } from '#server/access/key-fetch.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
+import { toAuthOptions } from '#server/cli/flags/access.js'
 import { addIssuersOfFile } from '#server/cli/flags/issuers-file.js'
 import { AuthContext } from '#server/intake/index.js'
 import { realClock } from '#server/member/clock.js'
@@ -14,7 +16,7 @@ import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import { inProcess } from '../cli/support/process.js'
 import { RecordingTelemetry } from '../support/real.js'
 import { AccessFixture, eventually, QUOTA } from './fixture.js'
-import { MockIssuer, signingKey } from './mock-issuer.js'
+import { MockIssuer, type SigningKey, signingKey } from './mock-issuer.js'
 
 const { issuerCooldownMs, issuerFetchTimeoutMs, issuerRefetchMs, issuerReloadMs, issuerWaitersMax } = ACCESS_LIMITS
 
@@ -228,6 +230,62 @@ t.test('each issuer has its own keys, audience, principals and groups', async (t
     advance(issuerCooldownMs)
     t.equal(await outcome(crossed), 'UNAUTHENTICATED')
   }
+})
+
+t.test('the audience may be in another claim, which then replaces aud', async (t) => {
+  const mock = await MockIssuer.start(t)
+  const access = mock.options({ name: 'access', audienceClaim: 'client_id' })
+  const [plain, other, both] = [
+    await start(t, mock.options()),
+    await start(t, access),
+    await start(t, mock.options(), access),
+  ]
+  const refused = 'UNAUTHENTICATED'
+  const cases: [claims: object, plain: string, other: string][] = [
+    [{ aud: undefined, client_id: 'leasehold' }, refused, 'jwt~access:alice'],
+    [{ aud: undefined, client_id: ['a', 'leasehold'] }, refused, 'jwt~access:alice'],
+    [{ aud: undefined, client_id: 'leasehold2' }, refused, refused],
+    [{ aud: undefined, client_id: [['leasehold']] }, refused, refused],
+    [{ aud: undefined }, refused, refused],
+    [{ client_id: 'another' }, 'jwt:alice', refused],
+    [{}, 'jwt:alice', refused],
+  ]
+  for (const [claims, byAud, byClientId] of cases) {
+    const outcomes = await Promise.all([plain, other, both].map(({ outcome }) => outcome(mock.token(claims))))
+    t.strictSame(outcomes, [byAud, byClientId, byAud === refused ? byClientId : byAud], JSON.stringify(claims))
+  }
+  await t.rejects(plain.issuers.verify(await mock.token(cases[0]![0])), /"client_id" instead, set --jwt-audience-claim/)
+
+  const file = new AccessFixture(t).file('issuers', '[{name: b, issuer: i, audience: a, audienceClaim: azp, keys: k}]')
+  const flags = { 'jwt-keys': 'k', 'jwt-issuer': 'i', 'jwt-audience': 'a', 'jwt-audience-claim': 'client_id' }
+  const { issuers } = await toAuthOptions({ ...flags, 'jwt-issuers': file } as never)
+  t.strictSame(
+    issuers?.map(({ audienceClaim }) => audienceClaim),
+    ['client_id', 'azp'],
+  )
+})
+
+t.test('a JWK with an alg verifies only that algorithm', async (t) => {
+  const mock = await MockIssuer.start(t)
+  const rsa = { kid: 'rsa', ...generateKeyPairSync('rsa', { modulusLength: 2048 }) }
+  const ed = { kid: 'ed', ...generateKeyPairSync('ed25519') }
+  const { issuers, advance } = await start(t, mock.options())
+  const verify = async (key: SigningKey, published: unknown[], alg: string) => {
+    const keys = published.map((alg) => ({ ...key.publicKey.export({ format: 'jwk' }), kid: key.kid, alg }))
+    mock.respond = (response) => response.end(JSON.stringify({ keys: [...keys, ...JSON.parse(mock.keySet).keys] }))
+    await issuers.refresh()
+    advance(issuerCooldownMs)
+    return issuers.verify(await mock.token({}, key, { alg }))
+  }
+  await t.rejects(verify(rsa, ['RS256'], 'PS256'), /alg is "PS256", but the issuer's key allows only RS256/)
+  await t.rejects(verify(rsa, ['PS512'], 'PS256'), { code: 'UNAUTHENTICATED' })
+  await t.rejects(verify(rsa, ['HS256'], 'RS256'), { code: 'UNAUTHENTICATED' })
+  for (const published of [[undefined], [null], [''], ['PS256'], ['RS256', 'PS256']])
+    t.equal((await verify(rsa, published, 'PS256')).principal, 'jwt:alice')
+  t.equal((await verify(ed, ['EdDSA'], 'Ed25519')).principal, 'jwt:alice')
+  const earlier = await verify(rsa, [undefined], 'RS256')
+  await verify(rsa, ['PS256'], 'PS256')
+  t.equal(earlier.invalidReason(), 'the key that signed the token was removed')
 })
 
 t.test('the groups claim may be nested, a URL, a single name, or long', async (t) => {

@@ -68,8 +68,8 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'access: a JWT for another audience is accepted',
     claim: 'a JWT needs the right issuer, audience, time and signature',
-    find: '{ issuer, audience, algorithms:',
-    replace: "{ issuer, audience: [audience, 'another'], algorithms:",
+    find: 'if (!this.isAudienceOf(payload))',
+    replace: "if (!this.isAudienceOf(payload) && payload.aud !== 'another')",
     tests: ['test/access/identities.test.ts'],
   },
   {

@@ -22,7 +22,12 @@ export const accessFlags = {
     value: 'SOURCE',
   },
   'jwt-issuer': stringFlag('TEXT', 'LEASEHOLD_JWT_ISSUER', 'required iss claim of JWTs'),
-  'jwt-audience': stringFlag('TEXT', 'LEASEHOLD_JWT_AUDIENCE', 'required aud claim of JWTs'),
+  'jwt-audience': stringFlag('TEXT', 'LEASEHOLD_JWT_AUDIENCE', 'required audience of JWTs'),
+  'jwt-audience-claim': stringFlag(
+    'NAME',
+    'LEASEHOLD_JWT_AUDIENCE_CLAIM',
+    'JWT claim that must contain the audience, such as client_id for Amazon Cognito (default: aud)',
+  ),
   'jwt-claim': stringFlag('NAME', 'LEASEHOLD_JWT_CLAIM', 'JWT claim that names the principal (default: sub)'),
   'jwt-groups-claim': stringFlag(
     'NAME',
@@ -50,6 +55,7 @@ const ISSUER_FLAGS = {
   keys: 'jwt-keys',
   issuer: 'jwt-issuer',
   audience: 'jwt-audience',
+  audienceClaim: 'jwt-audience-claim',
   claim: 'jwt-claim',
   groupsClaim: 'jwt-groups-claim',
   ca: 'jwt-ca',
@@ -61,7 +67,8 @@ function issuerOfFlags(settings: AccessSettings): IssuerOptions | null {
   const [keys, issuer, audience] = JWT.map((name) => settings[name])
   if (!keys || !issuer || !audience) return null
   const { 'jwt-claim': claim = 'sub', 'jwt-groups-claim': groupsClaim, 'jwt-ca': ca } = settings
-  return { keys, issuer, audience, claim, groupsClaim, ca, fetchTokenFile: settings['jwt-fetch-token-file'] }
+  const { 'jwt-audience-claim': audienceClaim, 'jwt-fetch-token-file': fetchTokenFile } = settings
+  return { keys, issuer, audience, audienceClaim, claim, groupsClaim, ca, fetchTokenFile }
 }
 
 const allowedHosts = (settings: AccessSettings): string[] =>

@@ -1,12 +1,12 @@
 /** Reads the file of `--jwt-issuers`: a YAML or JSON list of named JWT issuers. Import it lazily: it loads `yaml`. */
 import { dirname, resolve } from 'node:path'
-import { type IssuerOptions, isFetched, issuerProblems } from '../../access/issuer-options.js'
+import { audienceClaimOf, type IssuerOptions, isFetched, issuerProblems } from '../../access/issuer-options.js'
 import { ACCESS_LIMITS } from '../../access/limits.js'
 import { TlsFileError } from '../../tls/index.js'
 import { Problems, readYamlFile, type YamlNode } from '../io/yaml-file.js'
 
 const REQUIRED = ['name', 'issuer', 'audience', 'keys'] as const
-const FIELDS = [...REQUIRED, 'ca', 'fetchTokenFile', 'claim', 'groupsClaim'] as const
+const FIELDS = [...REQUIRED, 'ca', 'fetchTokenFile', 'audienceClaim', 'claim', 'groupsClaim'] as const
 /** Without a colon, which ends the name in a principal. */
 const NAME = /^[a-z0-9][a-z0-9.-]{0,31}$/
 
@@ -21,7 +21,7 @@ export function addIssuersOfFile(path: string, others: readonly IssuerOptions[])
     const next = parseIssuer(node, dirname(path), problems)
     if (next === null) continue
     if (issuers.some(({ name }) => name === next.name)) problems.add(node.at, `the name ${next.name} is used twice`)
-    const twin = issuers.find(({ issuer, audience }) => issuer === next.issuer && audience === next.audience)
+    const twin = issuers.find((one) => acceptSameTokens(one, next))
     if (twin !== undefined)
       problems.add(node.at, `has the issuer and audience of ${twin.name ?? '--jwt-issuer'}: use another audience`)
     issuers.push(next)
@@ -29,6 +29,9 @@ export function addIssuersOfFile(path: string, others: readonly IssuerOptions[])
   if (problems.count > 0) throw new TlsFileError(problems.lines().join('\n'))
   return issuers
 }
+
+const acceptSameTokens = (a: IssuerOptions, b: IssuerOptions): boolean =>
+  a.issuer === b.issuer && a.audience === b.audience && audienceClaimOf(a) === audienceClaimOf(b)
 
 /** Paths are relative to `directory`. */
 function parseIssuer(node: YamlNode, directory: string, problems: Problems): IssuerOptions | null {
@@ -40,7 +43,7 @@ function parseIssuer(node: YamlNode, directory: string, problems: Problems): Iss
     fields[field] = problems.text(value, field)
     if (fields[field] === '') problems.add(at, `${field} must not be empty`)
   }
-  const { name, issuer, audience, keys, ca, fetchTokenFile, claim = 'sub', groupsClaim } = fields
+  const { name, issuer, audience, audienceClaim, keys, ca, fetchTokenFile, claim = 'sub', groupsClaim } = fields
   if (!name || !issuer || !audience || !keys) return null
   if (!NAME.test(name))
     problems.add(entries.get('name')!.at, `name must be up to 32 lowercase letters, digits, - or ., not "${name}"`)
@@ -48,6 +51,7 @@ function parseIssuer(node: YamlNode, directory: string, problems: Problems): Iss
     name,
     issuer,
     audience,
+    audienceClaim,
     keys: isFetched(keys) ? keys : resolve(directory, keys),
     ca: ca && resolve(directory, ca),
     fetchTokenFile: fetchTokenFile && resolve(directory, fetchTokenFile),
