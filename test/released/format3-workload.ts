@@ -1,7 +1,7 @@
 /** Writes and reads back, over HTTP, what format 3 added: pools, per-key usage and plans, API keys and roles. */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ADMIN_KEY, type Body, DAY_MS, request } from './workload.js'
+import { ADMIN_KEY, type Body, DAY_MS, request, withoutTimeLeft } from './workload.js'
 
 /** The API key of the principal `billing`, whose role covers only leases under `billing/`. */
 export const BILLING_KEY = 'billing-key-of-the-test-data-0123456789abcdef'
@@ -73,6 +73,3 @@ export async function format3StateAt(url: string): Promise<Format3State> {
   }
   return { replicated, remaining }
 }
-
-const withoutTimeLeft = (body: Body): Body =>
-  JSON.parse(JSON.stringify(body, (field, value) => (field === 'remainingMs' ? undefined : value)))

@@ -6,7 +6,8 @@ import { backupChunks } from '#server/storage/restore/backup.js'
 import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
-import { enableAccess, useKeys } from './format3-workload.js'
+import { enableAccess, runPools, useKeys } from './format3-workload.js'
+import { useControls } from './format4-workload.js'
 import { assertSameState, ReleasedData } from './released-data.js'
 import { shapesIn } from './shapes.js'
 import { ADMIN_KEY, DAY_MS, request, runWorkload } from './workload.js'
@@ -52,6 +53,19 @@ for (const format of [2, 3] as const) {
     t.same(await unreleasedShapes(t, released, [data]), [])
   })
 }
+
+t.test("a new server that holds format 4 stores the release's workload as the release did", async (t) => {
+  const released = new ReleasedData(4)
+  const [data, file] = [join(scratch(t), 'data'), join(scratch(t), 'backup')]
+  const { url, child, done } = await serving(t, data, ['--hold-format', '4'])
+  for (const step of [enableAccess, runPools, useKeys, useControls]) await step(url)
+  await runWorkload(url, 0)
+  t.equal((await cli(url, 'backup', file)).code, 0)
+  child.kill('SIGTERM')
+  await done
+  t.strictSame(await requiredParts(file), await requiredParts(released.backup))
+  t.strictSame(await unreleasedShapes(t, released, [data]), [])
+})
 
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
   const released = new ReleasedData(3)

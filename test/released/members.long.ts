@@ -2,7 +2,14 @@
 import t, { type Test } from 'tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
-import { assertSameFormat3State, assertSameState, assertUsable, ReleasedData } from './released-data.js'
+import {
+  assertSameFormat3State,
+  assertSameFormat4State,
+  assertSameState,
+  assertUsable,
+  type Format4Data,
+  ReleasedData,
+} from './released-data.js'
 import { ADMIN_KEY, type State } from './workload.js'
 
 t.setTimeout(300_000)
@@ -28,5 +35,12 @@ t.test('three members of 0.2.0 that were killed together', async (t) => {
   const released = new ReleasedData<State & Format3State>(3)
   const url = await restart(t, released)
   await assertSameFormat3State(t, url, released.seen.members)
+  await assertUsable(t, url, released.seen.members)
+})
+
+t.test('three members of 0.3.0 that were killed together', async (t) => {
+  const released = new ReleasedData<Format4Data>(4)
+  const url = await restart(t, released)
+  await assertSameFormat4State(t, url, released.seen.members)
   await assertUsable(t, url, released.seen.members)
 })

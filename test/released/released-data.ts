@@ -7,15 +7,21 @@ import { gunzipSync } from 'node:zlib'
 import type { Test } from 'tap'
 import { inProcess } from '../cli/support/process.js'
 import { BILLING_KEY, type Format3State, format3StateAt } from './format3-workload.js'
+import { type Format4State, format4StateAt } from './format4-workload.js'
 import { ADMIN_KEY, request, type State, stateAt } from './workload.js'
+
+export type Format4Data = State & Format3State & Format4State
+
+/** The tokens of each key where per-key usage is not kept: in a backup, and in etcd. */
+export const UNUSED_KEYS = { acme: 1_000, globex: 100, bücher: 100 }
 
 /** The data that one release wrote, and the state that it served at the time. */
 export class ReleasedData<S extends State = State> {
   readonly backup: string
-  readonly seen: { readonly [which in 'stopped' | 'killed' | 'members']: S }
+  readonly seen: { readonly [which in 'stopped' | 'killed' | 'members']: S } & { readonly etcd?: S }
   readonly #folder: string
 
-  constructor(format: 2 | 3) {
+  constructor(format: 2 | 3 | 4) {
     this.#folder = fileURLToPath(new URL(`../../released/format${format}/`, import.meta.url))
     this.backup = join(this.#folder, 'backup')
     this.seen = JSON.parse(gunzipSync(readFileSync(join(this.#folder, 'seen.json.gz'))).toString())
@@ -54,6 +60,14 @@ export async function assertSameFormat3State(t: Test, url: string, expected: For
   t.match(await acquire('billing/a'), { code: 1, err: /UNAUTHENTICATED/ })
   t.match(await acquire('billing/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 0 })
   t.match(await acquire('other/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 1, err: /FORBIDDEN/ })
+}
+
+/** Everything that 0.3.0 served is unchanged. */
+export async function assertSameFormat4State(t: Test, url: string, expected: Format4Data): Promise<void> {
+  await assertSameState(t, url, expected)
+  const { controls } = await format4StateAt(url)
+  t.strictSame(withoutNewFields(controls, expected.controls), expected.controls, 'slots, pauses, blocks and routing')
+  await assertSameFormat3State(t, url, expected)
 }
 
 /** Checks that old fencing tokens still renew, retries are deduplicated, new tokens are higher, and pools work. */

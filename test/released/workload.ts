@@ -80,9 +80,18 @@ export async function stateAt(url: string): Promise<State> {
   const events = await fetchAllPages(url, '/v1/history', 'events')
   return {
     leases: leases.map(({ remainingMs, waiters, holders, holderCount, ...stable }) => stable),
-    quotas: await Promise.all(quotas.map(({ name }) => request(url, 'GET', quota(String(name))))),
+    quotas: await Promise.all(quotas.map(({ name }) => request(url, 'GET', quota(String(name))).then(withoutTimeLeft))),
     events,
   }
+}
+
+/** Drops a lease's remaining time, and reduces that of a pause or a block to whether any is left. */
+export function withoutTimeLeft(body: Body): Body {
+  const stable = (field: string, value: unknown): unknown => {
+    if (field === 'remainingMs') return undefined
+    return field === 'pausedMs' || field === 'blockedMs' ? Number(value) > 0 : value
+  }
+  return JSON.parse(JSON.stringify(body, stable))
 }
 
 async function fetchAllPages(url: string, path: string, field: string): Promise<Body[]> {

@@ -1,9 +1,10 @@
 /**
- * Generates the data for format2.test.ts and format3.test.ts by running a release. Usage, with a built checkout of the
+ * Generates the data for the tests in this folder by running a release. Usage, with a built checkout of the
  * release: `node test/dist/released/write.js CHECKOUT FOLDER FORMAT`.
  *
  * FOLDER receives the data directories of a stopped server, a killed server and three members that were killed
- * together, plus a backup and the state that each of them served.
+ * together, plus a backup and the state that each of them served. From format 4, it also receives the directories of
+ * etcd (which must be on the PATH) and of two members on it, all killed together.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -11,13 +12,15 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
+import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
 import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
+import { format4StateAt, useControls } from './format4-workload.js'
 import { ADMIN_KEY, runWorkload, type State, stateAt } from './workload.js'
 
 const [checkout, folder, format] = process.argv.slice(2)
-if (checkout === undefined || folder === undefined || (format !== '2' && format !== '3'))
-  throw new Error('usage: write.js CHECKOUT FOLDER 2|3')
+if (checkout === undefined || folder === undefined || !['2', '3', '4'].includes(format ?? ''))
+  throw new Error('usage: write.js CHECKOUT FOLDER 2|3|4')
 const command = resolve(checkout, 'node_modules/.bin/leasehold')
 const target = resolve(folder)
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
@@ -50,7 +53,15 @@ async function end({ child }: Member, signal: NodeJS.Signals): Promise<void> {
 
 function pack(name: string, from = scratch): void {
   // Keep this machine's owners and timestamps out of the archive.
-  const plain = ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '--mtime=@0', '--exclude=LOG*']
+  const plain = [
+    '--sort=name',
+    '--owner=0',
+    '--group=0',
+    '--numeric-owner',
+    '--mtime=@0',
+    '--exclude=LOG*',
+    '--exclude=*.tmp',
+  ]
   execFileSync('tar', ['-czf', join(target, `${name}.tar.gz`), ...plain, '-C', from, name])
 }
 
@@ -61,11 +72,22 @@ async function fill(url: string, readUrl = url): Promise<State> {
     return stateAt(readUrl)
   }
   await enableAccess(url)
+  await runPools(url)
+  return fillRest(url, readUrl)
+}
+
+async function fillRest(url: string, readUrl: string): Promise<State> {
   // First, because per-key usage reaches the disk only every 10 s.
   await useKeys(url)
-  await runPools(url)
-  await runWorkload(url)
-  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl))
+  if (format === '4') await useControls(url)
+  await runWorkload(url, 15_000)
+  const controls = format === '4' ? await format4StateAt(readUrl) : {}
+  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl), controls)
+}
+
+function run(...args: string[]): void {
+  const env = format === '2' ? process.env : { ...process.env, LEASEHOLD_CREDENTIAL: ADMIN_KEY }
+  execFileSync(process.execPath, [command, ...args], { stdio: 'inherit', env })
 }
 
 async function writeSingleServer(name: string, signal: NodeJS.Signals): Promise<State> {
@@ -73,11 +95,7 @@ async function writeSingleServer(name: string, signal: NodeJS.Signals): Promise<
   const server = await serve(name, port!)
   await waitUntilReady(server)
   const state = await fill(server.url)
-  if (signal === 'SIGTERM')
-    execFileSync(process.execPath, [command, 'backup', join(target, 'backup'), '--url', server.url], {
-      stdio: 'inherit',
-      env: format === '2' ? process.env : { ...process.env, LEASEHOLD_CREDENTIAL: ADMIN_KEY },
-    })
+  if (signal === 'SIGTERM') run('backup', join(target, 'backup'), '--url', server.url)
   await end(server, signal)
   pack(name)
   return state
@@ -96,13 +114,42 @@ async function writeCluster(): Promise<State> {
   return state
 }
 
+/** The cluster begins as an import, so that etcd holds a snapshot as well as a log. */
+async function writeOnEtcd(): Promise<State> {
+  const ports = await freePorts(5)
+  const origin = await serve('origin', ports[4]!)
+  await waitUntilReady(origin)
+  await enableAccess(origin.url)
+  await runPools(origin.url)
+  run('backup', join(scratch, 'origin.backup'), '--url', origin.url)
+  await end(origin, 'SIGTERM')
+  run('restore', join(scratch, 'origin.backup'), '--data', join(scratch, 'm1'), '--name', 'm1')
+  const etcd = await EtcdCluster.start()
+  try {
+    const members: Member[] = []
+    for (const [at, name] of ['m1', 'm2'].entries()) {
+      const flags = ['--name', name, '--etcd', etcd.endpoints.join(), '--peer-listen', `127.0.0.1:${ports[2 + at]}`]
+      members.push(await serve(name, ports[at]!, flags))
+      await waitUntilReady(members[at]!)
+    }
+    const state = await fillRest(members[1]!.url, members[0]!.url)
+    await Promise.all([...members.map((member) => end(member, 'SIGKILL')), etcd.nodes[0]!.kill()])
+    for (const name of ['m1', 'm2']) pack(name)
+    pack('e1', etcd.folder)
+    return state
+  } finally {
+    await etcd.close()
+  }
+}
+
 try {
-  const [stopped, killed, members] = await Promise.all([
+  const [stopped, killed, members, etcd] = await Promise.all([
     writeSingleServer('stopped', 'SIGTERM'),
     writeSingleServer('killed', 'SIGKILL'),
     writeCluster(),
+    format === '4' ? writeOnEtcd() : undefined,
   ])
-  writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members })))
+  writeFileSync(join(target, 'seen.json.gz'), gzipSync(JSON.stringify({ stopped, killed, members, etcd })))
 } finally {
   rmSync(scratch, { recursive: true, force: true })
 }
