@@ -43,11 +43,25 @@ import { checkRequestKey, decodeRequestToken, encodeRequestToken } from './reque
 /** A batch is an array of flat arrays. The number of items is bounded only by the input's size. */
 const BATCH_BOUNDS = { depthMax: 2, itemsMax: Number.MAX_SAFE_INTEGER }
 
+/** The longest MessagePack header of an array or a string, and the longest number. */
+const HEADER_BYTES_MAX = 5
+const SCALAR_BYTES_MAX = 9
+/** Per UTF-16 code unit. */
+const UTF8_BYTES_MAX = 3
+
 /** One batch of commands, one byte string. */
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const batch = new Array<readonly unknown[]>(commands.length)
   for (let i = 0; i < commands.length; i++) batch[i] = commandFields(commands[i]!)
   return pack(batch)
+}
+
+/** An upper bound of the bytes that a command adds to a batch. It follows from the fields that are encoded. */
+export function commandBytesMax(command: Command): number {
+  let bytes = HEADER_BYTES_MAX
+  for (const field of commandFields(command))
+    bytes += typeof field === 'string' ? HEADER_BYTES_MAX + UTF8_BYTES_MAX * field.length : SCALAR_BYTES_MAX
+  return bytes
 }
 
 /** Decodes a batch. Throws ProtocolError if it is malformed or unknown to this version. */

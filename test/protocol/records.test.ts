@@ -6,6 +6,7 @@ import {
   chainedFromFields,
   checkQuotaSpec,
   clusterMs,
+  commandBytesMax,
   decodeCommands,
   decodeCursor,
   encodeCommands,
@@ -248,4 +249,12 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
 
 t.test('branded numbers are plain numbers at run time', async (t) => {
   t.same([term(1), logIndex(2), clusterMs(3), run(4)], [1, 2, 3, 4])
+})
+
+t.test('the size bound of a command covers its encoding', async (t) => {
+  const arrayHeaderBytes = 1
+  assertProperty(
+    t,
+    fc.property(commands, (command) => encodeCommands([command]).length - arrayHeaderBytes <= commandBytesMax(command)),
+  )
 })

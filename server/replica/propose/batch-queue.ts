@@ -3,35 +3,11 @@
  * batch is sealed next, and new commands join the last. Renewals join the first batch with room, so that other
  * clients' load cannot make a lease expire. The queue is bounded in commands and bytes, and rejects when it is full.
  */
-import { type ClientCommand, OP, type WithGroups } from '@leasehold/protocol'
+import { type ClientCommand, commandBytesMax, OP } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Recipient } from '../replica.js'
 import type { MachineRef } from '../state-machine.js'
 import { Batch, type Reject } from './batch.js'
-
-/** Estimates a command's size in the log. Only used to bound batches. */
-function estimateBytes(command: ClientCommand): number {
-  const bytes = 48 + command.principal.length + ((command as WithGroups).groups?.length ?? 0)
-  switch (command.op) {
-    case OP.acquire:
-      return bytes + 64 + command.name.length + command.holder.length + (command.meta?.length ?? 0) * 3
-    case OP.transfer:
-      return bytes + command.name.length + command.to.length
-    case OP.cancelWait:
-      return bytes + command.scope.length + 32
-    case OP.quotaSet:
-      return bytes + 256 + command.name.length + 600 * command.spec.keys.length
-    case OP.keyPlanSet:
-    case OP.keyBlock:
-      return bytes + 256 + command.name.length + 3 * command.key.length
-    case OP.accessChange:
-      return bytes + JSON.stringify(command.change).length
-    case OP.backupRecord:
-      return bytes
-    default:
-      return bytes + command.name.length
-  }
-}
 
 const MEASURED_COMMANDS_MIN = 64
 /** The moving average of the apply time covers about this many entries. */
@@ -72,7 +48,7 @@ export class BatchQueue {
 
   /** Returns false, and adds nothing, if the queue is full. */
   add(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number, nowMs: () => number) {
-    const bytes = estimateBytes(command)
+    const bytes = commandBytesMax(command)
     let batch = command.op === OP.renew ? this.#firstWithRoom(bytes) : this.#lastWithRoom(bytes)
     if (batch === null) {
       if (this.#batches.length >= this.#batchesMax) return false

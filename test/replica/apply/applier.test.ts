@@ -1,4 +1,4 @@
-import { clusterMs, ERRORS, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
+import { clusterMs, commandBytesMax, ERRORS, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
 import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
 import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
@@ -127,11 +127,11 @@ t.test('a queue that is full by count or bytes rejects at once, and accepted com
   t.equal(r.replies.length, 26)
   t.ok(machine.applied.every((entry) => entry.commands.length <= 10))
 
-  const small = await startFakeReplica({ batchBytesMax: 400, batchesMax: 2 })
+  const small = await startFakeReplica({ batchBytesMax: 8 * commandBytesMax(renewal()), batchesMax: 2 })
   small.store.held = true
   for (let id = 1; id <= 50; id++) small.replica.submit(renewal(), r, id, 1, NEVER)
   await small.clock.settle()
-  t.ok(small.replica.inFlight < 20, 'bounded in bytes')
+  t.equal(small.replica.inFlight, 16, 'bounded in bytes')
 })
 
 t.test('each recipient is flushed once per batch, replies in order', async (t) => {

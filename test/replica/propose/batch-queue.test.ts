@@ -1,7 +1,8 @@
 /** Tests which batch a command joins. */
-import type { ClientCommand } from '@leasehold/protocol'
+import { type ClientCommand, checkQuotaSpec, clusterMs, encodeCommands, LIMITS, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
+import { REPLICA_LIMITS } from '#server/replica/limits.js'
 import { BatchQueue } from '#server/replica/propose/batch-queue.js'
 import { Inbox } from '../../support/replica-fixture.js'
 import { acquire, renew } from '../support/commands.js'
@@ -33,3 +34,26 @@ t.test(
     t.same([0.002, 0.0199, 1].map(sizesAt), [1_792, 604, 384])
   },
 )
+
+t.test('an encoded batch stays within the limit, whatever its commands', async (t) => {
+  const long = (at: number) => `${at}`.padEnd(LIMITS.nameBytesMax, 'x')
+  const bandwidths = [{ tokens: 1_000, perMs: 60_000 }]
+  const plans = Object.fromEntries(Array.from({ length: LIMITS.quotaPlansMax }, (_, at) => [long(at), { bandwidths }]))
+  const spec = checkQuotaSpec({ bandwidths, perKey: true, plans })
+  const commands: Record<string, ClientCommand> = {
+    plans: { op: OP.quotaSet, principal: 'p', name: 'q', spec, request: null },
+    'groups of three bytes a character': { ...acquire('n'), groups: '語'.repeat(10_000) } as ClientCommand,
+    'a long request token': {
+      op: OP.revoke,
+      principal: long(1),
+      name: long(2),
+      request: { scope: long(3).repeat(2), key: long(4), lowest: 0, knownMs: clusterMs(0) },
+    },
+  }
+  for (const [what, command] of Object.entries(commands)) {
+    const queue = new BatchQueue({ batchesMax: 1 })
+    while (queue.add(command, new Inbox(), 0, 1, 1_000, () => 0));
+    const bytes = encodeCommands(queue.take()!.commands).length
+    t.ok(bytes <= REPLICA_LIMITS.batchBytesMax, `${what}: ${bytes} bytes`)
+  }
+})
