@@ -123,7 +123,7 @@ export class Outbox {
   requeue(call: Call, resumeMs: number): void {
     const queue = call.queue!
     this.setState(call, STATE.backoff)
-    queue.rejected()
+    queue.rejected(this.#deps.clocks.monotonicMs())
     this.add(call)
     if (queue.inFlight > 0 || queue.paused) return
     queue.paused = true

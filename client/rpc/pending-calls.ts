@@ -288,7 +288,7 @@ export class PendingCalls implements CallTable {
   #accepted(call: Call, nowMs: number): void {
     if (call.queued) return
     this.#throttle.accepted(call)
-    call.queue!.accepted(nowMs - call.sentMs)
+    call.queue!.accepted(nowMs - call.sentMs, nowMs)
     // The window prevents rejections, so a backlog behind it is the only remaining sign of overload.
     if (call.queue!.congested) this.#deps.connections.overloaded()
   }

@@ -2,9 +2,10 @@
  * A queue of calls of one kind, paced by a congestion window. A rejection shrinks the window below what the member
  * accepted, and each reply grows it a little. All operations are O(1), and a finished call leaves nothing behind.
  *
- * The order is normally FIFO. While the member is congested, later arrivals go first (adaptive LIFO), because in a
- * sustained overload FIFO would send every call just before its deadline. Calls from one event-loop iteration always
- * keep their order.
+ * The order is FIFO while the backlog drains well within a call's timeout, so that a pool of workers that keeps
+ * refilling it cannot starve the oldest calls. Otherwise, later arrivals go first (adaptive LIFO), because in a
+ * sustained overload FIFO would send every call just before its deadline. Calls from one event-loop iteration that go
+ * to the front keep their order.
  */
 
 /** A member admits about this many requests per client unless others overload it. More than that is a burst. */
@@ -16,10 +17,15 @@ const DECREASE = 0.75
 const INCREASE = 1 / 16
 /** A longer round trip was a stall of the member, and predicts nothing. */
 const ROUND_TRIP_MS_MAX = 500
+/** A call joins the back of the queue if the backlog should drain within this fraction of its timeout. */
+const WAIT_SHARE_MAX = 0.5
+/** The drain rate is measured over at least this long, because replies arrive in bursts. */
+const SAMPLE_MS = 250
 
 /** A node of the queue's intrusive list. */
 export interface QueueItem<Item> {
   readonly attempt: number
+  readonly timeoutMs: number
   readonly deadlineMs: number
   ahead: Item | null
   behind: Item | null
@@ -39,6 +45,10 @@ export class SendQueue<Item extends QueueItem<Item>> {
   #threshold = Number.POSITIVE_INFINITY
   #rejecting = false
   #roundTripMs = 0
+  /** The time per reply in the last sample of this congestion. 0 until there is one. */
+  #msPerCall = 0
+  #sampleStartMs = 0
+  #sampleCalls = 0
   #size = 0
   #first: Item | null = null
   #last: Item | null = null
@@ -61,7 +71,8 @@ export class SendQueue<Item extends QueueItem<Item>> {
   }
 
   add(call: Item): void {
-    const front = this.congested || call.attempt > 0
+    const overloaded = this.congested && this.#size * this.#msPerCall > WAIT_SHARE_MAX * call.timeoutMs
+    const front = overloaded || call.attempt > 0
     const ahead = front ? this.#cursor : this.#last
     const behind = ahead === null ? this.#first : ahead.behind
     this.#join(ahead, call)
@@ -93,7 +104,8 @@ export class SendQueue<Item extends QueueItem<Item>> {
     return null
   }
 
-  accepted(roundTripMs: number): void {
+  accepted(roundTripMs: number, nowMs: number): void {
+    if (this.congested) this.#sample(nowMs)
     this.#roundTripMs = Math.min(roundTripMs, ROUND_TRIP_MS_MAX)
     const increase = this.#window < this.#threshold ? 1 : Math.max(INCREASE, 1 / this.#window)
     this.#window = Math.min(this.#window + increase, this.#windowMax)
@@ -102,7 +114,8 @@ export class SendQueue<Item extends QueueItem<Item>> {
   }
 
   /** Call after the rejected call has left `inFlight`. */
-  rejected(): void {
+  rejected(nowMs: number): void {
+    if (!this.congested) this.#beginSample(0, nowMs)
     this.congested = true
     if (!this.#rejecting) this.#threshold = this.inFlight / 2
     this.#rejecting = true
@@ -115,6 +128,18 @@ export class SendQueue<Item extends QueueItem<Item>> {
     this.#rejecting = false
     this.congested = false
     this.paused = false
+  }
+
+  #sample(nowMs: number): void {
+    const elapsedMs = nowMs - this.#sampleStartMs
+    this.#sampleCalls++
+    if (elapsedMs >= SAMPLE_MS) this.#beginSample(elapsedMs / this.#sampleCalls, nowMs)
+  }
+
+  #beginSample(msPerCall: number, nowMs: number): void {
+    this.#msPerCall = msPerCall
+    this.#sampleStartMs = nowMs
+    this.#sampleCalls = 0
   }
 
   #join(ahead: Item | null, behind: Item | null): void {

@@ -161,3 +161,46 @@ t.test('if all members respond late, the client neither moves nor retries', asyn
   t.match(client.stats(), { retries: 0, connections: { opened: 1 } })
   await cluster.time.until(client.close({ release: false }))
 })
+
+/** Keeps `workers` acquires pending for 3 s against a member that serves 1,000 a second. Returns the latencies. */
+async function workerPool(workers: number, timeout: number): Promise<number[]> {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ timeout })
+  await cluster.time.until(client.ready())
+  admitUpTo(cluster, cluster.used, 10)
+  const latenciesMs: number[] = []
+  const endMs = cluster.time.nowMs + 3_000
+  let next = 0
+  const work = async (): Promise<void> => {
+    while (cluster.time.nowMs < endMs) {
+      const startMs = cluster.time.nowMs
+      await client.acquire(`item/${next++}`, { ttl: '1m' })
+      latenciesMs.push(cluster.time.nowMs - startMs)
+    }
+  }
+  await cluster.time.until(Promise.all(Array.from({ length: workers }, work)))
+  await cluster.time.until(client.close({ release: false }))
+  return latenciesMs.sort((a, b) => a - b)
+}
+
+t.test('a backlog that drains well within the timeout is served in order', async (t) => {
+  for (const workers of [50, 200, 800]) {
+    const latenciesMs = await workerPool(workers, 10_000)
+    const [medianMs, slowestMs] = [latenciesMs[latenciesMs.length >> 1]!, latenciesMs.at(-1)!]
+    t.ok(slowestMs < 2 * medianMs, `${workers} workers: median ${medianMs} ms, slowest ${slowestMs} ms`)
+  }
+})
+
+t.test('a call goes first if the backlog would take over half of its timeout', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ timeout: '1m' })
+  await cluster.time.until(client.ready())
+  admitUpTo(cluster, cluster.used, 10)
+  const all = Array.from({ length: 3_000 }, (_, i) => client.acquire(`item/${i}`, { ttl: '1m' }))
+  await cluster.time.until(all[500]!)
+  const order: string[] = []
+  const acquire = (timeout: '1m' | '2s') => client.acquire(timeout, { timeout }).then(() => order.push(timeout))
+  const last = all.at(-1)!.then(() => order.push('backlog'))
+  await cluster.time.until(Promise.all([acquire('1m'), acquire('2s'), last]))
+  t.strictSame(order, ['2s', 'backlog', '1m'])
+})
