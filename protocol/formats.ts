@@ -67,5 +67,8 @@ export const KEY_EXPIRY_FORMAT = 4
 /** Lets roles name JWT groups, which acquires, waiters and quota changes then carry. */
 export const GROUP_FORMAT = 4
 
+/** Lets roles name, and callers have, groups that are longer than a name. */
+export const LONG_GROUP_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

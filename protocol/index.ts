@@ -1,6 +1,7 @@
 /** What clients and members share: commands, replies, errors, limits and encodings. */
 export * from './access/access.js'
 export * from './access/groups.js'
+export * from './access/principal-names.js'
 export * from './access/records.js'
 export * from './access/rights.js'
 export * from './brands.js'

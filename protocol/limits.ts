@@ -104,6 +104,8 @@ export const LIMITS = {
   rolesMax: 1_000,
   roleRulesMax: 100,
   rolePrincipalsMax: 200,
+  /** All principals and groups of one role, percent-encoded. One group may use all of it, which no JWT can exceed. */
+  rolePrincipalsBytesMax: 51_000,
   /** Roles that can be assigned while creating a key. */
   keyRolesMax: 16,
   /** The lifetime of an API key that expires. */

@@ -8,6 +8,8 @@ import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkInteger, checkText } from '../validate/checks.js'
 import { checkName, checkPrefix } from '../validate/names.js'
 import { isOwnKey } from './credentials.js'
+import { isGroup } from './groups.js'
+import { encodePattern } from './principal-names.js'
 
 /** No verb implies another. A verb's index is its bit in the log and on disk, so new verbs must be appended. */
 export const VERBS = [
@@ -97,12 +99,22 @@ export function checkRule(rule: { readonly prefix: unknown; readonly verbs: read
   return { prefix, verbs: VERBS.filter((verb) => verbs.includes(verb)) }
 }
 
-/** Validates a principal pattern of a role: visible ASCII, with `*` allowed only as the last character. */
+/** Validates a principal pattern of a role, and returns it as stored: visible ASCII, with `*` only at the end. */
 export function checkPrincipal(value: unknown): string {
-  const text = checkText(value, 'principal')
-  if (text !== '' && text.length <= LIMITS.nameBytesMax && /^[!-)+-~]*\*?$/.test(text)) return rejectKey(text)
+  const text = encodePattern(checkText(value, 'principal'))
+  const bytesMax = isGroup(text) ? LIMITS.rolePrincipalsBytesMax : LIMITS.nameBytesMax
+  if (text !== '' && text.length <= bytesMax && /^[!-)+-~]*\*?$/.test(text)) return rejectKey(text)
   throw invalidArgument(
-    `principal must be 1 to ${LIMITS.nameBytesMax} visible ASCII characters, with * only at the end; write a space as %20`,
+    `principal must be one name of 1 to ${bytesMax} bytes when percent-encoded, with * only at the end; in a name, write * as %2A, a space as %20 and a comma as %2C`,
+  )
+}
+
+/** Validates the principal patterns of a role, and returns them as stored. */
+export function checkPrincipals(values: readonly unknown[]): string[] {
+  const principals = values.map(checkPrincipal)
+  if (principals.join('').length <= LIMITS.rolePrincipalsBytesMax) return principals
+  throw invalidArgument(
+    `principals must total at most ${LIMITS.rolePrincipalsBytesMax} bytes when percent-encoded: use several roles`,
   )
 }
 

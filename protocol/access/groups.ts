@@ -1,5 +1,5 @@
 /** Groups from a JWT, and how roles name them. Groups and principals are matched by different patterns. */
-import type { Role } from './access.js'
+import { LIMITS } from '../limits.js'
 
 /**
  * A caller's groups, separated by spaces, or '' for none. Each is `group:NAME` or `group~ISSUER:NAME`, with the name
@@ -12,6 +12,9 @@ export const GROUP_PREFIX = 'group:'
 /** Whether this is a group, or a pattern for groups. A wider pattern, such as `g*`, matches only principals. */
 export const isGroup = (name: string): boolean => name.startsWith(GROUP_PREFIX) || name.startsWith('group~')
 
+/** Whether this group, or pattern of a role, needs LONG_GROUP_FORMAT. */
+export const isLongGroup = (name: string): boolean => name.length > LIMITS.nameBytesMax
+
 export const groupList = (groups: Groups): readonly string[] => (groups === '' ? [] : groups.split(' '))
 
 /** Whether a pattern of a role matches the name. A trailing `*` matches any suffix. */
@@ -22,7 +25,10 @@ export const matchesPattern = (name: string, pattern: string): boolean =>
  * Returns a test for whether a role names one of the groups. `owners` are the owners of API keys whose names look like
  * groups, which was allowed before GROUP_FORMAT. A pattern that matches one of them still means that owner alone.
  */
-export function groupMatcher(groups: Groups, owners: readonly string[]): (role: Pick<Role, 'principals'>) => boolean {
+export function groupMatcher(
+  groups: Groups,
+  owners: readonly string[],
+): (role: { readonly principals: readonly string[] }) => boolean {
   const list = groupList(groups)
   const exact = new Set(list)
   const matches = (pattern: string): boolean =>

@@ -1,6 +1,6 @@
 /** Derives principals and groups from certificates and JWTs. Two different names never map to the same principal. */
 import type { X509Certificate } from 'node:crypto'
-import { GROUP_PREFIX, type Groups, LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
+import { encodeName, GROUP_PREFIX, type Groups, isLongGroup, LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
 import { altNamesOf } from '../tls/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
@@ -10,12 +10,11 @@ export const unauthenticated = (detail: string) => new ProtocolError('UNAUTHENTI
 export const quoteClaim = (value: unknown): string => JSON.stringify(value)?.slice(0, 200) ?? 'missing'
 
 /**
- * Percent-encodes `%`, `,`, `*` and everything outside visible ASCII, and adds the prefix. A named issuer turns `jwt:`
- * into `jwt~ISSUER:`, which no other issuer's prefix matches, and which no key's owner can contain.
+ * Percent-encodes the name, and adds the prefix. A named issuer turns `jwt:` into `jwt~ISSUER:`, which no other
+ * issuer's prefix matches, and which no key's owner can contain.
  */
 function qualify(prefix: string, name: string, issuer: string | undefined): string {
-  const encoded = name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
-  return (issuer === undefined ? prefix : prefix.replace(':', `~${issuer}:`)) + encoded
+  return (issuer === undefined ? prefix : prefix.replace(':', `~${issuer}:`)) + encodeName(name)
 }
 
 const isUsable = (name: unknown): name is string =>
@@ -29,14 +28,16 @@ export function toPrincipal(realm: keyof typeof REALM, name: unknown, issuer?: s
   throw unauthenticated(`the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
 }
 
-/** `claim` is a name or a list. Ignores entries that no role could name in full. Throws UNAUTHENTICATED. */
+/** `claim` is a name or a list. Ignores entries that are not text. Throws UNAUTHENTICATED. */
 export function toGroups(claim: unknown, issuer?: string): Groups {
   const all = [claim]
     .flat()
     .filter(isUsable)
     .map((name) => qualify(GROUP_PREFIX, name, issuer))
-  const groups = [...new Set(all)].filter((group) => group.length <= LIMITS.nameBytesMax).join(' ')
-  if (groups.length <= ACCESS_LIMITS.groupsBytesMax) return groups
+  const groups = [...new Set(all)]
+  // Long groups are counted apart, so that they do not get a JWT rejected that worked while they were ignored.
+  const bytesOf = (long: boolean) => groups.filter((group) => isLongGroup(group) === long).join(' ').length
+  if (Math.max(bytesOf(false), bytesOf(true)) <= ACCESS_LIMITS.groupsBytesMax) return groups.join(' ')
   throw unauthenticated(
     `the token's groups are over ${ACCESS_LIMITS.groupsBytesMax} bytes long: have the issuer filter them`,
   )

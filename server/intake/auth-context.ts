@@ -6,7 +6,10 @@ import {
   type AuditEvent,
   GROUP_FORMAT,
   type Groups,
+  groupList,
+  isLongGroup,
   isOfPool,
+  LONG_GROUP_FORMAT,
   ProtocolError,
   Rights,
   VERBS,
@@ -40,6 +43,7 @@ export class AuthContext {
   #rights = NO_RIGHTS
   /** The groups that `#rights` was computed with. */
   #rightsGroups: Groups = ''
+  #shortGroups: Groups | null = null
   /** Why this context is invalid. Once set, it is never cleared. */
   #invalidReason: string | null = null
 
@@ -49,10 +53,15 @@ export class AuthContext {
     this.authentication = authentication
   }
 
-  /** The groups in effect. There are none until the state machine of every member can evaluate them. */
+  /** The groups in effect. Those that some member would ignore, because of its version, are left out. */
   get groups(): Groups {
     const groups = this.authentication?.groups ?? ''
-    return groups !== '' && this.#replica.state.format >= GROUP_FORMAT ? groups : ''
+    if (groups === '' || this.#replica.state.format >= LONG_GROUP_FORMAT) return groups
+    if (this.#replica.state.format < GROUP_FORMAT) return ''
+    this.#shortGroups ??= groupList(groups)
+      .filter((group) => !isLongGroup(group))
+      .join(' ')
+    return this.#shortGroups
   }
 
   get rights(): Rights {
@@ -107,7 +116,11 @@ export class AuthContext {
     if (this.#invalidReason !== null) return new ProtocolError('UNAUTHENTICATED', this.#invalidReason)
     const on = name === '' ? '' : ` on ${name}`
     const ignoresGroups = this.groups !== (this.authentication?.groups ?? '')
-    const hint = ignoresGroups ? `; its groups grant nothing until the cluster uses format ${GROUP_FORMAT}` : ''
+    const [which, format] =
+      ignoresGroups && this.#replica.state.format < GROUP_FORMAT
+        ? ['groups', GROUP_FORMAT]
+        : ['long groups', LONG_GROUP_FORMAT]
+    const hint = ignoresGroups ? `; its ${which} grant nothing until the cluster uses format ${format}` : ''
     return new ProtocolError('FORBIDDEN', `${this.principal} lacks ${verb.replace(':', ' ')}${on}${hint}`)
   }
 

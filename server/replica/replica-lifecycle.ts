@@ -12,9 +12,11 @@ import {
   GROUP_FORMAT,
   hasPoolExtension,
   INTERNAL_OP,
+  isLongGroup,
   isPoolCommand,
   KEY_EXPIRY_FORMAT,
   KEY_FORMAT,
+  LONG_GROUP_FORMAT,
   memberOf,
   needsRoutingFormat,
   OP,
@@ -426,6 +428,7 @@ function formatOf(command: ClientCommand): number {
   if (command.op === OP.quotaPause || command.op === OP.keyBlock) return QUOTA_CONTROL_FORMAT
   if (command.op === OP.accessChange) {
     if (command.change.kind === 'keyCreate' && command.change.ttlMs !== undefined) return KEY_EXPIRY_FORMAT
+    if (command.change.kind === 'roleSet' && command.change.principals?.some(isLongGroup)) return LONG_GROUP_FORMAT
     const rules = command.change.kind === 'roleSet' ? command.change.rules : null
     return rules?.some(({ verbs }) => verbs.includes('quota:control')) ? QUOTA_CONTROL_FORMAT : ACCESS_FORMAT
   }

@@ -294,7 +294,7 @@ t.test('the groups claim may be nested, a URL, a single name, or long', async (t
     ['realm_access.roles', { realm_access: { roles: ['a', 'a', '/b c', '*'] } }, 'group:a group:/b%20c group:%2A'],
     ['https://example.com/groups', { 'https://example.com/groups': 'a,b' }, 'group:a%2Cb'],
     ['access.my.app.roles', { access: { my: null, 'my.app': { roles: ['a'] } } }, 'group:a'],
-    ['groups', { groups: [1, null, '', ['x'], '\ud800', 'x'.repeat(250), 'a'] }, 'group:a'],
+    ['groups', { groups: [1, null, '', ['x'], '\ud800', 'x'.repeat(250), 'a'] }, `group:${'x'.repeat(250)} group:a`],
     ['constructor.name', {}, ''],
   ]
   const verify = async (groupsClaim: string, claims: object) =>

@@ -21,6 +21,7 @@ import {
   durationMs,
   LIMITS,
   ProtocolError,
+  splitPrincipals,
 } from '@leasehold/protocol'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
 import { parseAddress } from '../../peers/index.js'
@@ -173,7 +174,7 @@ const TEXT_FORMATS = {
   zone: (text) => checkZone(text, 'it'),
   rule: parseRule,
   principal: checkPrincipal,
-  principals: (text) => text.split(',').map(checkPrincipal),
+  principals: (text) => splitPrincipals(text).map(checkPrincipal),
   keyId,
   keyTtl: (text) => {
     if (/^[\d.]+$/.test(text)) throw new Error(`needs a unit of time, such as ${text}d or ${text}h`)

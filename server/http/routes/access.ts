@@ -7,6 +7,7 @@ import {
   checkOwner,
   checkPrefix,
   checkPrincipal,
+  checkPrincipals,
   checkRule,
   checkVerb,
   errorOfWire,
@@ -162,7 +163,7 @@ function roleRoutes(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const rules = request.body.rules?.map(checkRule) ?? null
-      const principals = request.body.principals?.map(checkPrincipal) ?? null
+      const principals = request.body.principals ? checkPrincipals(request.body.principals) : null
       return submitChange(context, request, reply, { kind: 'roleSet', name, rules, principals }, identity)
     },
   )

@@ -5,7 +5,8 @@ import { Exact, Name, Nullable } from './common.js'
 
 const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })
 const Principal = Type.String({
-  description: 'The owner of an API key, cert:NAME or jwt:SUBJECT; in a role or a check, also group:NAME',
+  description:
+    'The owner of an API key, cert:NAME or jwt:SUBJECT; in a role or a check, also group:NAME. Names are returned percent-encoded',
 })
 const Prefix = Type.String({ description: 'Matches every name that starts with it; the empty string matches all' })
 const Rules = Type.Array(Type.Object({ prefix: Prefix, verbs: Type.Array(Verb) }))

@@ -1,5 +1,14 @@
 /** `leasehold access role ...`, `access whoami` and `access check`: roles and permissions. */
-import { hasRole, isNameless, type Role, type Rule, VERBS, type Verb } from '@leasehold/protocol'
+import {
+  checkPrincipal,
+  hasRole,
+  isNameless,
+  type Role,
+  type Rule,
+  splitPrincipals,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
 import type { ApiResponse } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { parseRule, ruleText } from '../../flags/role-rules.js'
@@ -48,6 +57,7 @@ const set = command({
   },
   notes: [
     "--allow replaces all of the role's rules, and --for replaces all of its principals. An omitted flag changes nothing.",
+    '--for splits at commas, except within an LDAP name such as group:CN=ops,DC=corp. Write any other comma as %2C.',
     'A rule without a prefix applies to all names.',
     'Verbs: lease:read,hold,operate  quota:read,take,control,set  pool:read,join,set  history:read  cluster:read,operate  access:manage',
   ],
@@ -55,7 +65,7 @@ const set = command({
     const body = {
       ...(settings.allow.length > 0 && { rules: settings.allow.map(parseRule) }),
       ...((settings.for.length > 0 || settings['for-nobody']) && {
-        principals: settings.for.flatMap((entry) => entry.split(',')),
+        principals: settings.for.flatMap(splitPrincipals).map(checkPrincipal),
       }),
     }
     const http = connect(settings, io)

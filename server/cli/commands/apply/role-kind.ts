@@ -6,7 +6,9 @@ import {
   ACCESS_FORMAT,
   checkPrincipal,
   checkRule,
+  isLongGroup,
   LIMITS,
+  LONG_GROUP_FORMAT,
   QUOTA_CONTROL_FORMAT,
   type Role,
   type Rule,
@@ -32,6 +34,8 @@ function read(node: YamlNode, reader: FieldReader): RoleSpec | undefined {
   reader.check({
     [`rules takes at most ${LIMITS.roleRulesMax} rules`]: rules.length > LIMITS.roleRulesMax,
     [`principals takes at most ${LIMITS.rolePrincipalsMax} names`]: principals.length > LIMITS.rolePrincipalsMax,
+    [`principals takes at most ${LIMITS.rolePrincipalsBytesMax} bytes`]:
+      principals.join('').length > LIMITS.rolePrincipalsBytesMax,
   })
   return { rules, principals }
 }
@@ -81,10 +85,12 @@ export const ROLES: Kind<RoleSpec> = {
     ...((before === null || !isSameValue(rulesOf(before), rulesOf(spec))) && { rules: spec.rules }),
     ...(!isSameValue(before?.principals, spec.principals) && { principals: spec.principals }),
   }),
-  formatOf: ({ rules }) =>
-    rules.some(({ verbs }) => verbs.includes('quota:control'))
+  formatOf({ rules, principals }) {
+    if (principals.some(isLongGroup)) return [LONG_GROUP_FORMAT, `a group name over ${LIMITS.nameBytesMax} bytes`]
+    return rules.some(({ verbs }) => verbs.includes('quota:control'))
       ? [QUOTA_CONTROL_FORMAT, 'quota:control']
-      : [ACCESS_FORMAT, 'a role'],
+      : [ACCESS_FORMAT, 'a role']
+  },
   fieldsOf,
   defaults: new Map([['principals', []]]),
 }
