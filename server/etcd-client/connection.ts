@@ -1,4 +1,8 @@
-/** One gRPC channel to one etcd endpoint, with its authentication token. */
+/**
+ * The connection to one etcd endpoint, with its authentication token. A DNS name or a proxy may lead to several nodes,
+ * and a frozen node keeps its sockets open. So after a silence, calls go to a new gRPC channel, while those in flight
+ * continue on the old one. The first channel to get an answer stays in use.
+ */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { isIP } from 'node:net'
@@ -18,7 +22,22 @@ export interface EtcdCredentials {
   readonly passwordFile?: string | undefined
 }
 
-const DEADLINE_MS = 5_000
+export interface ConnectionOptions extends EtcdCredentials {
+  /** How long the caller waits for a slow etcd. Calls get somewhat longer. */
+  readonly timeoutMs?: number | undefined
+}
+
+interface Channel {
+  readonly client: Client
+  /** Calls in flight. Closing the channel would fail those that are still waiting for it to connect. */
+  calls: number
+}
+
+/** A call failed on a channel that is no longer in use, which says nothing about the one that is. */
+export class ReplacedChannelError extends Error {}
+
+const DEADLINE_MS_MIN = 5_000
+const DEADLINE_MARGIN_MS = 1_000
 
 const CHANNEL_OPTIONS = {
   // A page of the log is up to 64 records of 1 MiB.
@@ -62,14 +81,31 @@ function readPassword(path: string | undefined): string {
 }
 
 export class Connection {
-  readonly #client: Client
+  readonly #endpoint: string
   readonly #credentials: EtcdCredentials
+  readonly #deadlineMs: number
+  #channel: Channel
+  /** `silent`: the next call opens a new channel. `dialed`: that one has not answered yet. */
+  #state: 'answering' | 'silent' | 'dialed' | 'closed' = 'dialed'
   #token: Promise<string | null> | null = null
 
   /** Throws if a file cannot be read or parsed. */
-  constructor(endpoint: string, given: EtcdCredentials) {
-    this.#client = createClient(endpoint, given)
+  constructor(endpoint: string, given: ConnectionOptions) {
+    this.#endpoint = endpoint
     this.#credentials = given
+    this.#deadlineMs = Math.max(DEADLINE_MS_MIN, (given.timeoutMs ?? 0) + DEADLINE_MARGIN_MS)
+    this.#channel = { client: createClient(endpoint, given), calls: 0 }
+  }
+
+  /** Whether etcd has answered on the channel in use, since the last silence. */
+  get answering(): boolean {
+    return this.#state === 'answering'
+  }
+
+  /** Makes the next call open a new channel, unless an answer comes first. */
+  onSilence(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'silent'
   }
 
   /** If the token is stale, authenticates again and repeats the request once. */
@@ -91,12 +127,42 @@ export class Connection {
 
   async stream<Response>({ path, encode, decode }: Method<Response>): Promise<ClientDuplexStream<object, Response>> {
     const token = this.#credentials.user === undefined ? null : await this.#currentToken()
-    return this.#client.makeBidiStreamRequest(path, encode, decode, metadataOf(token))
+    return this.#currentChannel().client.makeBidiStreamRequest(path, encode, decode, metadataOf(token))
   }
 
   /** Calls that have been sent continue. */
   close(): void {
-    this.#client.close()
+    this.#state = 'closed'
+    this.#channel.client.close()
+  }
+
+  #currentChannel(): Channel {
+    if (this.#state !== 'silent') return this.#channel
+    this.#state = 'dialed'
+    try {
+      this.#use({ client: createClient(this.#endpoint, this.#credentials), calls: 0 })
+    } catch {
+      // A certificate file is being replaced. The old channel may still work; if it fails, the error is reported then.
+    }
+    return this.#channel
+  }
+
+  #use(channel: Channel): void {
+    const old = this.#channel
+    this.#channel = channel
+    this.#closeIfUnused(old)
+  }
+
+  #closeIfUnused(channel: Channel): void {
+    if (channel !== this.#channel && channel.calls === 0) channel.client.close()
+  }
+
+  #onCallEnded(channel: Channel, answered: boolean): void {
+    channel.calls--
+    if (answered && (this.#state === 'silent' || this.#state === 'dialed')) {
+      this.#state = 'answering'
+      this.#use(channel)
+    } else this.#closeIfUnused(channel)
   }
 
   #currentToken(): Promise<string | null> {
@@ -125,10 +191,15 @@ export class Connection {
     token: string | null,
   ): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const options = { deadline: Date.now() + DEADLINE_MS }
-      this.#client.makeUnaryRequest(path, encode, decode, request, metadataOf(token), options, (error, response) =>
-        error ? reject(error) : resolve(response as Response),
-      )
+      const channel = this.#currentChannel()
+      const options = { deadline: Date.now() + this.#deadlineMs }
+      channel.client.makeUnaryRequest(path, encode, decode, request, metadataOf(token), options, (error, response) => {
+        this.#onCallEnded(channel, !error)
+        if (!error) resolve(response as Response)
+        else if (channel === this.#channel) reject(error)
+        else reject(Object.assign(new ReplacedChannelError(error.message), { details: error.details }))
+      })
+      channel.calls++
     })
   }
 }

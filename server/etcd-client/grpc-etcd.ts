@@ -12,7 +12,7 @@ import type {
   WatchListener,
 } from '../ports/index.js'
 import { EtcdError } from '../ports/index.js'
-import { Connection, type EtcdCredentials } from './connection.js'
+import { Connection, type ConnectionOptions, ReplacedChannelError } from './connection.js'
 import { toEtcdError } from './errors.js'
 import {
   COMPACT,
@@ -27,7 +27,7 @@ import {
   type WireHeader,
 } from './schema.js'
 
-export interface GrpcEtcdOptions extends EtcdCredentials {
+export interface GrpcEtcdOptions extends ConnectionOptions {
   /** URLs that start with http:// or https://. */
   readonly endpoints: readonly string[]
 }
@@ -110,7 +110,7 @@ export class GrpcEtcd implements Etcd {
 
   /** Watches end too: the old endpoint may be frozen, and a watch on it would just stay silent. */
   switchEndpoint(): void {
-    if (this.#options.endpoints.length === 1) return
+    this.#connections.get(this.endpoint)?.onSilence()
     this.#current = (this.#current + 1) % this.#options.endpoints.length
     for (const end of [...this.#watches]) queueMicrotask(end)
   }
@@ -139,7 +139,10 @@ export class GrpcEtcd implements Etcd {
       throw new EtcdError('denied', `cannot use --etcd-ca, --etcd-cert or --etcd-key: ${(error as Error).message}`)
     }
     try {
-      return await connection.call(method, request)
+      const response = await connection.call(method, request)
+      // etcd was only slow. Going back saves the round trips of connecting to the next endpoint.
+      if (!this.#connections.get(this.endpoint)?.answering) this.#current = this.#options.endpoints.indexOf(endpoint)
+      return response
     } catch (error) {
       const { message } = error as Error
       if (harmless?.test(message)) return undefined as Response
@@ -147,7 +150,7 @@ export class GrpcEtcd implements Etcd {
       // Most errors from etcd itself show that the connection is worth keeping. A node without a leader may be the only
       // one cut off, and behind a load balancer only a new connection can reach another.
       const usable = /etcdserver:|auth:/.test(message) && !/no leader|for learner/.test(message)
-      const isCurrent = this.#connections.get(endpoint) === connection
+      const isCurrent = this.#connections.get(endpoint) === connection && !(error instanceof ReplacedChannelError)
       if (!usable && isCurrent) {
         this.#connections.delete(endpoint)
         connection.close()

@@ -38,10 +38,11 @@ export class Candidate {
 
   /** Handles a poll. Returns whether it shows that this member's takeover has succeeded. */
   onControl(control: ClusterControl): boolean {
+    const { session, nowMs } = this.#options
     if (control.leader?.nonce !== this.#control?.leader?.nonce) {
       this.#knock = null
-      // Leave time for the new leader's first heartbeat.
-      this.#nextKnockMs = this.#options.nowMs() + this.#options.session.limits.leaderPollMs
+      // Leave time for the new leader's first heartbeat, which follows its own poll.
+      this.#nextKnockMs = nowMs() + session.extend(session.limits.leaderPollMs, this.#control === null ? 0 : 2)
     }
     this.#control = control
     if (this.#state === 'answered') this.#state = 'idle'
@@ -61,9 +62,11 @@ export class Candidate {
       this.#nextKnockMs = nowMs() + session.limits.knockIntervalMs
     }
     if (suspicion === 'none') return
+    // The leader needs two round trips to answer. The knock's reply and the takeover's request take one of them.
+    const knockMs = session.extend(session.limits.knockMs, 1)
     if (suspicion === 'takeOver') this.#takeOver(control, [])
     else if (this.#knock === null && nowMs() >= this.#nextKnockMs) this.#knockOn(control)
-    else if (this.#knock !== null && nowMs() - this.#knock.atMs >= session.limits.knockMs)
+    else if (this.#knock !== null && nowMs() - this.#knock.atMs >= knockMs)
       this.#takeOver(control, [{ key: session.keys.end, value: this.#knock.end.stored }])
   }
 

@@ -121,6 +121,7 @@ export class EtcdLog implements ReplicatedLog {
     this.#reads = new ReadBarriers({
       nowMs: () => clock.monotonicMs(),
       from: 0,
+      latencyMs: () => this.latencyMs,
       readIndex: (read) => void this.#readIndex(read).catch(this.#fail),
       applied: () => this.#started?.copy.appliedIndex ?? 0,
     })
@@ -160,9 +161,13 @@ export class EtcdLog implements ReplicatedLog {
     return this.#role.name === 'leader' && this.#state === 'live'
   }
 
-  /** A leader that loses etcd steps down. */
+  /** Unlike the decision to step down, this allows only for latency that answers have shown. */
   get quorumFresh(): boolean {
-    return this.leading
+    return this.leading && this.#unconfirmedMs < this.#session.extend(this.#session.limits.etcdSilenceMs, 2)
+  }
+
+  get latencyMs(): number {
+    return this.#peers.latencyMs
   }
 
   get ready(): boolean {
@@ -201,14 +206,16 @@ export class EtcdLog implements ReplicatedLog {
     this.#diskHung = hung
     this.#input(({ reader }) => {
       const { telemetry } = this.#session
+      this.#peers.tick()
       this.#reads.tick()
       this.#space.tick(this.#activeMs, this.leading)
       telemetry.gauge('etcd_up', Number(this.#session.problem === null))
+      telemetry.gauge('etcd_latency_seconds', this.#session.latency.measuredMs(nowMs) / 1_000)
       const cause = this.#causeToStepDown()
       if (cause !== null) telemetry.log('warn', 'stepping down', { reason: cause })
       if (cause !== null) this.#stepDown(null)
       if (this.#role.name === 'leader') this.#role.leader.tick()
-      reader.tick(this.#role.name !== 'follower')
+      reader.tick(this.#role.name !== 'follower' || this.#peers.leaderOverdue)
     })
   }
 
@@ -335,7 +342,10 @@ export class EtcdLog implements ReplicatedLog {
     const report = this.#peers.onReport(from, bytes)
     this.#input(({ reader }) => {
       reader.expect(report.index)
-      if (report.leading && report.term > this.#peers.term) reader.poll()
+      if (!report.leading || report.term <= this.#peers.term) return
+      // The peer has read its term from etcd. This member's own poll may take seconds.
+      this.#stepDown(null)
+      reader.poll()
     })
   }
 
@@ -356,14 +366,20 @@ export class EtcdLog implements ReplicatedLog {
     return this.#role.name === 'follower' && this.#registration.confirmed && reader.caughtUp && healthy
   }
 
+  /** For how long etcd has not confirmed this leadership, or not committed the append in flight. */
+  get #unconfirmedMs(): number {
+    const waitingMs = this.#role.name === 'leader' ? this.#role.leader.waitingMs : 0
+    return Math.max(waitingMs, this.#activeMs - this.#confirmedMs)
+  }
+
   #causeToStepDown(): string | null {
     if (this.#role.name === 'follower') return null
     if (this.#diskHung) return 'the disk is not responding'
     if (this.#space.level === 'full') return this.#space.problem
-    const waitingMs = this.#role.name === 'leader' ? this.#role.leader.waitingMs : 0
-    const { etcdSilenceMs } = this.#session.limits
-    if (Math.max(waitingMs, this.#activeMs - this.#confirmedMs) < etcdSilenceMs) return null
-    return this.#session.problem ?? `etcd has not answered for ${etcdSilenceMs} ms`
+    const { etcdSilenceMs, timeoutMs } = this.#session.limits
+    const unconfirmedMs = this.#unconfirmedMs
+    if (unconfirmedMs < Math.min(etcdSilenceMs + 2 * this.latencyMs, timeoutMs)) return null
+    return this.#session.problem ?? `etcd has not answered for ${Math.round(unconfirmedMs)} ms`
   }
 
   #lead(value: Stored<LeaderValue>, { listener, copy, reader }: Started): void {

@@ -50,6 +50,13 @@ export class FailureDetector {
     return report !== undefined && nowMs - report.atMs < this.#limits.statusAgeMsMax
   }
 
+  /** The latest report of a peer, aged to `nowMs`. Null if the peer is unreachable. */
+  reportOf(peer: PeerId, nowMs: number): PeerReport | null {
+    if (!this.isReachable(peer, nowMs)) return null
+    const report = this.#reports.get(peer)!
+    return { ...report, answeredAgeMs: report.answeredAgeMs + nowMs - report.atMs }
+  }
+
   hearsLeader(nowMs: number): boolean {
     const report = this.#leader === null ? undefined : this.#reports.get(this.#leader.peer)
     const hears =

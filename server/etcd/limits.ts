@@ -1,11 +1,17 @@
-/** The timeouts and size limits of the etcd engine. */
+/** The timeouts and size limits of the etcd engine. Timeouts that span requests to etcd grow with its latency. */
 
 const KIB = 1_024
 const MIB = 1_048_576
 
 export const ETCD_LIMITS = {
   // Requests
-  /** An unanswered request is sent again after this long, and then at doubling intervals. */
+  /** `--etcd-timeout`: etcd counts as slow until a request has waited this long, and then as down. */
+  timeoutMs: 4_000,
+  /** A lower latency extends no timeout. */
+  slowMs: 100,
+  /** How long a measured latency counts, in addition to twice its own length. */
+  latencyMemoryMs: 2_000,
+  /** An unanswered request is sent again at this interval, which doubles once etcd counts as down. */
   resendMs: 300,
   resendMsMax: 2_400,
   /** The first pause after a failed request. It doubles up to `retryMsMax`. */
@@ -36,7 +42,7 @@ export const ETCD_LIMITS = {
   /** A peer whose status is older counts as unreachable. */
   statusAgeMsMax: 600,
   leaderSilenceMs: 300,
-  /** A leader steps down if etcd has not answered, or not committed its append, for this long. */
+  /** Cluster time stops if etcd has not answered, or not committed an append, for this long. */
   etcdSilenceMs: 600,
   /** How long a live leader has to answer a knock. */
   knockMs: 450,

@@ -1,7 +1,17 @@
 /** The one message that members on etcd exchange about leadership. The leader's report is its heartbeat. Pure. */
 import { checkBoolean, checkNatural, checkPeerId, type PeerId, pack, unpack } from '@leasehold/protocol'
 
-export interface PeerReport {
+/** How etcd answers the sender. */
+export interface EtcdView {
+  /** The latency that the sender expects, or 0 if etcd is not slow. */
+  readonly latencyMs: number
+  /** How long ago it sent the newest request that etcd has answered. */
+  readonly answeredAgeMs: number
+  /** One of its reads is taking longer than it has measured. */
+  readonly overdue: boolean
+}
+
+export interface PeerReport extends EtcdView {
   /** The term that the sender last read from etcd. */
   readonly term: number
   readonly leading: boolean
@@ -15,18 +25,26 @@ export interface PeerReport {
 
 const BOUNDS = { depthMax: 1, itemsMax: 32 }
 
-export function encodeReport({ term, leading, hearsLeader, successor, index }: PeerReport): Uint8Array {
-  return pack([term, leading, hearsLeader, successor, index])
+export function encodeReport(report: PeerReport): Uint8Array {
+  const { term, leading, hearsLeader, successor, index, latencyMs, answeredAgeMs, overdue } = report
+  return pack([term, leading, hearsLeader, successor, index, latencyMs, answeredAgeMs, overdue])
 }
 
-/** Throws ProtocolError. Extra fields are ignored, so that later versions can add some. */
+/**
+ * Throws ProtocolError. Extra fields are ignored, so that later versions can add some. A 0.3.0 member sends no view of
+ * etcd, and counts as being answered promptly.
+ */
 export function decodeReport(bytes: Uint8Array): PeerReport {
-  const [term, leading, hearsLeader, successor, index] = unpack(bytes, 0, bytes.length, BOUNDS)
+  const fields = unpack(bytes, 0, bytes.length, BOUNDS)
+  const [term, leading, hearsLeader, successor, index, latencyMs = 0, answeredAgeMs = 0, overdue = false] = fields
   return {
     term: checkNatural(term, 'term'),
     leading: checkBoolean(leading, 'leading'),
     hearsLeader: checkBoolean(hearsLeader, 'hearsLeader'),
     successor: successor === null ? null : checkPeerId(successor),
     index: checkNatural(index, 'index'),
+    latencyMs: checkNatural(latencyMs, 'latencyMs'),
+    answeredAgeMs: checkNatural(answeredAgeMs, 'answeredAgeMs'),
+    overdue: checkBoolean(overdue, 'overdue'),
   }
 }

@@ -5,8 +5,9 @@
 import { type Configuration, memberOf, type PeerId, term } from '@leasehold/protocol'
 import type { Links, LogListener, LogStatus } from '../log/index.js'
 import type { LeaderValue } from './control.js'
+import { viewOfEtcd } from './etcd-view.js'
 import { FailureDetector, type Suspicion } from './failure-detector.js'
-import { decodeReport, encodeReport, type PeerReport } from './peer-report.js'
+import { decodeReport, type EtcdView, encodeReport, type PeerReport } from './peer-report.js'
 import type { EtcdSession } from './session.js'
 
 const NO_PEERS: Configuration = { voters: [], outgoing: [], learners: [], addresses: {} }
@@ -26,6 +27,9 @@ export class PeerView {
   #announced: { readonly term: number; readonly leader: PeerId | null } | null = null
   #lastLeaderTerm: number | null = null
   #leaderChanges = 0
+  /** This member's view of etcd and the leader's, as of the last tick. */
+  #etcd: EtcdView = { latencyMs: 0, answeredAgeMs: 0, overdue: false }
+  #leaderEtcd: EtcdView | null = null
 
   constructor(session: EtcdSession, self: PeerId, links: Links, nowMs: () => number) {
     this.#session = session
@@ -47,6 +51,25 @@ export class PeerView {
   /** The other members that have reported recently. */
   get reachable(): readonly PeerId[] {
     return this.#others.filter((peer) => this.#detector.isReachable(peer, this.#nowMs()))
+  }
+
+  /** The latency to expect of etcd, or 0 if it is not slow. Only the leader knows how long writes take. */
+  get latencyMs(): number {
+    const leaderMs = Math.min(this.#leaderEtcd?.latencyMs ?? 0, this.#session.limits.timeoutMs)
+    return Math.max(this.#etcd.latencyMs, leaderMs)
+  }
+
+  /** The leader is waiting for a read, and needs to know whether etcd answers the others. */
+  get leaderOverdue(): boolean {
+    return this.#leaderEtcd?.overdue === true
+  }
+
+  tick(): void {
+    const { latency, limits, clock } = this.#session
+    const reportOf = (peer: PeerId): PeerReport | null => this.#detector.reportOf(peer, this.#nowMs())
+    const peers = this.#others.length === 0 ? null : this.#others.flatMap((peer) => reportOf(peer) ?? [])
+    this.#etcd = viewOfEtcd(latency, peers, limits, clock.monotonicMs())
+    this.#leaderEtcd = peers?.find(({ leading, term }) => leading && term >= this.term) ?? null
   }
 
   status(leading: boolean): Pick<LogStatus, 'term' | 'leader' | 'peers' | 'leaderChanges'> {
@@ -93,8 +116,8 @@ export class PeerView {
     const hearsLeader = leading || this.#detector.hearsLeader(atMs)
     const sent = this.#sent
     const unchanged = sent?.term === this.term && sent.leading === leading && sent.hearsLeader === hearsLeader
-    if (unchanged && atMs - sent.atMs < (leading ? heartbeatMs : statusMs)) return
-    this.#sent = { term: this.term, leading, hearsLeader, successor: this.#successor, index, atMs }
+    if (unchanged && atMs - sent.atMs < (leading || this.leaderOverdue ? heartbeatMs : statusMs)) return
+    this.#sent = { ...this.#etcd, term: this.term, leading, hearsLeader, successor: this.#successor, index, atMs }
     this.#detector.onReport(this.#self, this.#sent, atMs)
     this.#links.broadcast(this.#others, encodeReport(this.#sent))
   }

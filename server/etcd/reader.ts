@@ -72,13 +72,13 @@ export class LogReader {
 
   /**
    * Polls if the watch has been silent for too long. A leader has no watch, and only a poll shows it new members, name
-   * claims and halts, so it polls at a fixed interval however busy the log is.
+   * claims and halts, so it polls `often`: at a fixed interval, however busy the log is.
    */
-  tick(leading: boolean): void {
+  tick(often: boolean): void {
     const { leaderPollMs, watchLagMs, watchSilenceMs } = this.#session.limits
     const nowMs = this.#options.nowMs()
     const silent = nowMs - this.#heardMs >= (this.caughtUp ? watchSilenceMs : watchLagMs)
-    if (!this.#polling && (silent || (leading && nowMs - this.#polledMs >= leaderPollMs))) this.poll()
+    if (!this.#polling && (silent || (often && nowMs - this.#polledMs >= leaderPollMs))) this.poll()
   }
 
   /** Starts a poll, now or after the one in flight. */
@@ -237,7 +237,8 @@ export class LogReader {
   #ensureWatch(revision: number, missed: boolean): void {
     const { etcd, keys, limits, closed } = this.#session
     const nowMs = this.#options.nowMs()
-    if (missed && this.#watch !== null && nowMs - this.#watch.deliveredMs >= limits.watchSilenceMs) this.stopWatching()
+    const silenceMs = this.#session.extend(limits.watchSilenceMs, 3)
+    if (missed && this.#watch !== null && nowMs - this.#watch.deliveredMs >= silenceMs) this.stopWatching()
     if (this.#watch !== null || closed) return
     const cancel = etcd.watch(keys.watched, revision + 1, {
       puts: (header, puts) => {

@@ -65,7 +65,8 @@ export class Registration {
       const claim = control.values.get(claimKey)
       if (claim === undefined)
         await this.#session.transact({ compare, success: [{ kind: 'put', key: claimKey, value: stored }] })
-      await this.#session.sleep(limits.claimMs)
+      // The holder may have to finish one poll, read the claim with the next, and delete it.
+      await this.#session.sleep(this.#session.extend(limits.claimMs, 3))
       compare.push({ key: claimKey, value: claim ?? stored })
     }
     const success: Operation[] = [

@@ -25,8 +25,9 @@ export async function removeMember(named: string, deps: RemovalDeps): Promise<vo
   if (member === undefined) throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${named}`)
   if (deps.running.includes(member.peer))
     throw new ProtocolError('MEMBERSHIP_CONFLICT', `${named} is still running: stop it before you remove it`)
-  const deadlineMs = session.clock.monotonicMs() + LOG_LIMITS.readMsMax
   const unregistered = await leader.unregister(member)
+  // A poll and then an append follow, each after the one in flight.
+  const deadlineMs = session.clock.monotonicMs() + session.extend(LOG_LIMITS.readMsMax, 4)
   deps.poll()
   while (unregistered && deps.leader() === leader && session.clock.monotonicMs() < deadlineMs) {
     if (!deps.isConfigured(member.peer)) return

@@ -13,6 +13,7 @@ import {
 } from '../ports/index.js'
 import { type Control, parseControl } from './control.js'
 import { Keys } from './keys.js'
+import { type Attempt, Latency } from './latency.js'
 import { ETCD_LIMITS, type EtcdLimits } from './limits.js'
 
 export interface SessionOptions {
@@ -28,6 +29,8 @@ const NONCE_BYTES = 8
 /** Reads succeed while writes are rejected, so an answer ends such a problem only if it has not recurred for this long. */
 const WRITE_PROBLEM_MS = 2_000
 const WARNING_INTERVAL_MS = 10_000
+/** The first resends go to other endpoints, so a single frozen node causes no warning. */
+const SILENCES_BEFORE_WARNING = 3
 
 export class EtcdSession {
   readonly etcd: Etcd
@@ -35,6 +38,7 @@ export class EtcdSession {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: EtcdLimits
+  readonly latency: Latency
   readonly #random: Random
   #failure: { readonly error: EtcdError; readonly atMs: number } | null = null
   #warned: { readonly kind: EtcdError['kind']; readonly atMs: number } | null = null
@@ -50,6 +54,7 @@ export class EtcdSession {
     this.clock = clock
     this.telemetry = telemetry
     this.limits = { ...ETCD_LIMITS, ...limits }
+    this.latency = new Latency(this.limits)
     this.#random = random
   }
 
@@ -60,6 +65,12 @@ export class EtcdSession {
 
   get closed(): boolean {
     return this.#closed
+  }
+
+  /** Extends a timeout by this many round trips at etcd's measured latency, if etcd is slow. */
+  extend(timeoutMs: number, roundTrips: number): number {
+    const latencyMs = this.latency.measuredMs(this.clock.monotonicMs())
+    return latencyMs < this.limits.slowMs ? timeoutMs : timeoutMs + roundTrips * latencyMs
   }
 
   nonce(): string {
@@ -75,30 +86,40 @@ export class EtcdSession {
    * another attempt is due; it may then still be executed.
    */
   transact(transaction: Transaction, wanted: () => boolean = () => true): Promise<TransactionResult | null> {
-    const { limits, clock } = this
+    const { limits, clock, latency } = this
     return new Promise((resolve, reject) => {
-      let [settled, attempts] = [false, 0]
+      const request = latency.begin(isReadOnly(transaction), clock.monotonicMs())
+      let [settled, attempts, silences] = [false, 0, 0]
       let resendMs = limits.resendMs
       let retryMs = limits.retryMsMin
       let cancelTimer = (): void => {}
       const settle = (result: TransactionResult | null): void => {
         settled = true
         cancelTimer()
+        latency.end(request)
         resolve(result)
       }
-      const onSilence = (attempt: number): void => {
-        if (settled || attempt !== attempts) return
-        this.#onSilence(resendMs)
-        resendMs = Math.min(2 * resendMs, limits.resendMsMax)
+      const setTimer = (delayMs: number, task: () => void): void => {
+        for (const attempt of request.attempts) attempt.activeMsMax += delayMs
+        cancelTimer = clock.after(delayMs, task)
+      }
+      const onSilence = (number: number, silentMs: number): void => {
+        if (settled || number !== attempts) return
+        const down = clock.monotonicMs() - request.startedMs >= limits.timeoutMs
+        // If other requests are answered, the endpoint works. Only one of several requests switches it.
+        const endpointSilent = clock.monotonicMs() - this.#progressMs >= silentMs / 2
+        if (down || (++silences >= SILENCES_BEFORE_WARNING && endpointSilent)) this.#reportSilence()
+        if (endpointSilent) this.#switchEndpoint()
+        if (down) resendMs = Math.min(2 * resendMs, limits.resendMsMax)
         send()
       }
-      const onError = (attempt: number, error: unknown): void => {
+      const onError = (number: number, error: unknown): void => {
         if (!(error instanceof EtcdError)) reject(error)
         else if (!settled) this.report(error)
-        if (settled || attempt !== attempts) return
+        if (settled || number !== attempts) return
         cancelTimer()
         attempts++
-        cancelTimer = clock.after(retryMs, send)
+        setTimer(retryMs, send)
         retryMs = Math.min(2 * retryMs, limits.retryMsMax)
       }
       const send = (): void => {
@@ -106,12 +127,22 @@ export class EtcdSession {
           settle(null)
           return
         }
-        const attempt = ++attempts
+        const number = ++attempts
+        const attempt: Attempt = { sentMs: clock.monotonicMs(), activeMsMax: 0 }
+        const silentMs = this.extend(resendMs, 1.5)
+        request.attempts.add(attempt)
         // If this process stalled, the answer may be waiting in a socket.
-        cancelTimer = clock.after(resendMs, () => clock.soon(() => onSilence(attempt)))
+        setTimer(silentMs, () => clock.soon(() => onSilence(number, silentMs)))
         this.etcd.transact(transaction).then(
-          (result) => settle(this.#onAnswer(result)),
-          (error: unknown) => onError(attempt, error),
+          (result) => {
+            // An attempt that lost to another one may have been at a frozen node, which says nothing about the rest.
+            if (!settled) latency.onAnswer(attempt, clock.monotonicMs())
+            settle(this.#onAnswer(result))
+          },
+          (error: unknown) => {
+            request.attempts.delete(attempt)
+            onError(number, error)
+          },
         )
       }
       send()
@@ -156,14 +187,16 @@ export class EtcdSession {
     return result
   }
 
-  /** Concurrent requests notice the same silence, but only one of them switches the endpoint. */
-  #onSilence(silentMs: number): void {
-    const nowMs = this.clock.monotonicMs()
+  #reportSilence(): void {
+    if (this.#failure !== null) return
     const { endpoint } = this.etcd
-    if (silentMs > this.limits.resendMs && this.#failure === null)
-      this.report(new EtcdError('unavailable', `etcd at ${endpoint} is not answering: it is slow, or has no quorum`))
-    if (nowMs - this.#progressMs < silentMs / 2) return
-    this.#progressMs = nowMs
+    this.report(new EtcdError('unavailable', `etcd at ${endpoint} is not answering: it is slow, or has no quorum`))
+  }
+
+  #switchEndpoint(): void {
+    this.#progressMs = this.clock.monotonicMs()
     this.etcd.switchEndpoint()
   }
 }
+
+const isReadOnly = ({ success }: Transaction): boolean => success.every(({ kind }) => kind === 'get')

@@ -32,7 +32,10 @@ export class Intake {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: IntakeLimits
-  readonly limiter = new ConcurrencyLimiter(() => this.clock.idleMs?.() ?? 0)
+  readonly limiter = new ConcurrencyLimiter(
+    () => this.clock.idleMs?.() ?? 0,
+    () => this.replica.latencyMs,
+  )
   readonly requestLog: RequestLog
   readonly shards: TenantShards
   readonly #random: Random

@@ -234,7 +234,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
     const slot = this.#slots.occupy(command.op, header, this.#nowMs)
     slot.key = key
     // A long-delayed write is useless whatever its deadline, unless it renews or releases a lease.
-    if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + LIMITER.queuedMsMax)
+    const queuedMsMax = LIMITER.queuedMsMax + 2 * this.#intake.replica.latencyMs
+    if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + queuedMsMax)
     this.#intake.replica.submit(withCallerGroups(this.#auth, command), this, ticketOf(slot), header.attempt, slot.dueMs)
   }
 

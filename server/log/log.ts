@@ -119,6 +119,11 @@ export interface ReplicatedLog {
   readonly leading: boolean
   /** Leader only: a quorum, of members or of etcd, has replied recently. Cluster time advances only then. */
   readonly quorumFresh: boolean
+  /**
+   * How long a round trip to the engine's shared storage takes while that is slow, and otherwise 0. Timeouts that span
+   * round trips grow by it. A write takes up to two, because it waits for the append in flight.
+   */
+  readonly latencyMs: number
   /** Resolves once this member participates in consensus, whether or not there is a leader. */
   start(listener: LogListener): Promise<void>
   /** Call on every tick. If `hung`, the disk is unresponsive: a leader stops sending, so that it is replaced. */

@@ -153,6 +153,10 @@ export class RaftLog implements ReplicatedLog, Voters {
     return this.#leadership.leading && this.#state === 'live'
   }
 
+  get latencyMs(): number {
+    return 0
+  }
+
   get quorumFresh(): boolean {
     return this.leading && this.#core.quorumFresh
   }

@@ -27,6 +27,8 @@ interface ReadBarriersDeps {
   /** Calls the core's `readIndex`. The result arrives through `onReadStates`. */
   readonly readIndex: (read: number) => void
   readonly applied: () => number
+  /** See `ReplicatedLog.latencyMs`. */
+  readonly latencyMs?: () => number
 }
 
 /** Each process numbers its reads from a random value below this. */
@@ -86,13 +88,15 @@ export class ReadBarriers {
 
   tick(): void {
     const nowMs = this.#deps.nowMs()
-    const expired = (round: Round) => nowMs - round.createdMs >= LOG_LIMITS.readMsMax
+    const latencyMs = this.#deps.latencyMs?.() ?? 0
+    // A round waits for the one in flight, for its read index, and then for up to two reads of the entries.
+    const expired = (round: Round) => nowMs - round.createdMs >= LOG_LIMITS.readMsMax + 4 * latencyMs
     while (this.#confirmed.length > 0 && expired(this.#confirmed[0]!)) this.#reject(this.#confirmed.shift()!)
     if (this.#inFlight !== null && expired(this.#inFlight)) {
       this.#reject(this.#inFlight)
       this.#startNext()
     }
-    if (this.#inFlight !== null && nowMs - this.#inFlight.requestedMs >= LOG_LIMITS.readRetryMs)
+    if (this.#inFlight !== null && nowMs - this.#inFlight.requestedMs >= LOG_LIMITS.readRetryMs + 2 * latencyMs)
       this.#request(this.#inFlight)
   }
 

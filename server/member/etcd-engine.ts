@@ -1,6 +1,6 @@
 /** Assembles the etcd engine from the real gRPC client and the peer port. Loaded only by a member that uses it. */
 import { peerIdOf } from '@leasehold/protocol'
-import { EtcdSession, type SpaceOptions } from '../etcd/index.js'
+import { ETCD_LIMITS, EtcdSession, type SpaceOptions } from '../etcd/index.js'
 import { GrpcEtcd, type GrpcEtcdOptions } from '../etcd-client/index.js'
 import type { ReplicatedLog } from '../log/index.js'
 import type { Machine } from '../machine/index.js'
@@ -32,7 +32,9 @@ export class EtcdEngine implements Engine {
   constructor(options: EngineOptions & { readonly peerListener: PeerListener }, settings: EtcdSettings) {
     const { peerListener, peering, random, responder } = options
     const { clock, telemetry } = peerListener
-    const session = new EtcdSession({ etcd: new GrpcEtcd(settings), prefix: settings.prefix, clock, random, telemetry })
+    const { prefix, timeoutMs = ETCD_LIMITS.timeoutMs } = settings
+    const etcd = new GrpcEtcd({ ...settings, timeoutMs })
+    const session = new EtcdSession({ etcd, prefix, clock, random, telemetry, limits: { timeoutMs } })
     const onWaiting = (what: string): void => {
       if (what !== this.#waitingFor) telemetry.log('info', 'waiting for a cluster in etcd', { reason: what })
       this.#waitingFor = what

@@ -75,7 +75,7 @@ export interface Etcd {
   size(): Promise<DatabaseSize>
   /** Discards all of etcd's revisions before this one, for every key. Resolves if they are already discarded. */
   compact(revision: number): Promise<void>
-  /** Sends new calls to the next endpoint. Calls in flight continue. */
+  /** Sends new calls to the next endpoint, or over a new connection to the only one. Calls in flight continue. */
   switchEndpoint(): void
   /** Idempotent. */
   close(): void

@@ -36,6 +36,7 @@ export type GaugeName =
   | 'api_key_expiry_seconds'
   | 'jwt_issuers_failing'
   | 'etcd_up'
+  | 'etcd_latency_seconds'
   | 'etcd_file_bytes'
   | 'etcd_used_bytes'
   | 'etcd_quota_bytes'

@@ -37,6 +37,8 @@ export const REPLICA_LIMITS = {
   // Forwarding
   /** Forwarded batches in flight per member: enough to fill the leader's next flush, few enough to keep them large. */
   forwardedMax: 3,
+  /** While the log is slow, a member forwards this many more batches per round trip, evenly spaced. */
+  forwardedPerRoundTrip: 8,
   /** Forwarded batches that the leader holds until its next append. */
   inboundMax: 256,
   inboundBytesMax: 16 * MIB,

@@ -184,6 +184,10 @@ export class ReplicaLifecycle implements Replica {
     return this.#applier.sealedMs
   }
 
+  get latencyMs(): number {
+    return this.#log.latencyMs
+  }
+
   get inFlight(): number {
     return this.#applier.inFlight
   }
@@ -288,7 +292,7 @@ export class ReplicaLifecycle implements Replica {
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
     const { appliedIndex, peerHealth } = this.#applier
-    this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, peerHealth.appliedMax))
+    this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, peerHealth.appliedMax), this.latencyMs)
     if (this.#stuck) this.#applier.abandon()
     const idle = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false

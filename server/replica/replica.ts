@@ -90,6 +90,8 @@ export interface Replica {
   readonly sealedMs: number
   /** When `state.timeMs` was last set by an entry or a snapshot, on the monotonic clock. */
   readonly appliedAtMs: number
+  /** See `ReplicatedLog.latencyMs`. */
+  readonly latencyMs: number
   /** Commands accepted and not yet answered, excluding queued acquires. */
   readonly inFlight: number
   /**

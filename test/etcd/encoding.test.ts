@@ -155,6 +155,9 @@ check(
       hearsLeader: flag,
       successor: fc.constantFrom(null, 'n1@d1'),
       index: natural,
+      latencyMs: natural,
+      answeredAgeMs: natural,
+      overdue: flag,
     }),
     fc.nat(),
     (report, at) => {

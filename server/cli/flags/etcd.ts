@@ -1,6 +1,7 @@
 /** The flags of `serve` that select and configure the etcd engine. */
 import type { EtcdSettings } from '../../member/etcd-engine.js'
 import type { Settings } from '../framework/command.js'
+import { parseDuration } from '../framework/value-parsers.js'
 import { parseEtcdEndpoints } from './etcd-endpoints.js'
 import { fileFlag } from './tls.js'
 
@@ -25,6 +26,13 @@ export const etcdFlags = {
   'etcd-key': fileFlag('LEASEHOLD_ETCD_KEY', 'private key for --etcd-cert'),
   'etcd-user': { type: 'string', value: 'NAME', env: 'LEASEHOLD_ETCD_USER', help: 'etcd user to authenticate as' },
   'etcd-password-file': fileFlag('LEASEHOLD_ETCD_PASSWORD_FILE', 'file with the password of --etcd-user'),
+  'etcd-timeout': {
+    type: 'string',
+    format: 'etcdTimeout',
+    value: 'DURATION',
+    env: 'LEASEHOLD_ETCD_TIMEOUT',
+    help: 'how long a slow etcd may take to answer before it counts as down, from 600ms to 10s (default: 4s)',
+  },
   'etcd-quota-bytes': {
     type: 'integer',
     min: 1_048_576,
@@ -56,6 +64,7 @@ export function toEtcdSettings(settings: EtcdFlagSettings): { readonly etcd?: Et
   const { scheme, addresses } = parseEtcdEndpoints(settings.etcd)
   const implied = TLS_FLAGS.some((name) => settings[name] !== undefined) ? 'https' : 'http'
   const quotaBytes = settings['etcd-quota-bytes']
+  const timeout = settings['etcd-timeout']
   const etcd = {
     endpoints: addresses.map((address) => `${scheme ?? implied}://${address}`),
     prefix: settings['etcd-prefix'] ?? DEFAULT_PREFIX,
@@ -65,6 +74,7 @@ export function toEtcdSettings(settings: EtcdFlagSettings): { readonly etcd?: Et
     user: settings['etcd-user'],
     passwordFile: settings['etcd-password-file'],
     compact: settings['etcd-compact'],
+    ...(timeout !== undefined && { timeoutMs: parseDuration(timeout) }),
     ...(quotaBytes !== undefined && { quotaBytes }),
   }
   return { etcd }

@@ -159,6 +159,7 @@ const TEXT_FORMATS = {
   cluster: parseCluster,
   prefix: (text) => checkPrefix(text, 'it'),
   duration: (text) => parseDuration(text),
+  etcdTimeout: (text) => checkInteger(parseDuration(text), 'the duration in ms', 600, 10_000),
   moment: (text) => parseTime(text),
   suspension: (text) => checkInteger(parseDuration(text), 'the duration in ms', 1, LIMITS.suspensionMsMax),
   ttl: (text) => checkTtlMs(parseDuration(text), 'it'),

@@ -49,6 +49,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   ready: '1 if this member is ready to serve clients (/readyz returns 200), otherwise 0',
   leading: '1 if this member is the leader, otherwise 0',
   etcd_up: "1 if this member's requests to etcd succeed, otherwise 0",
+  etcd_latency_seconds: "Longest time that etcd took to answer one of this member's recent requests",
   etcd_file_bytes: "Size of etcd's database file",
   etcd_used_bytes: "Part of etcd's database file that is in use",
   etcd_quota_bytes: "etcd's quota, as given by --etcd-quota-bytes",
@@ -89,6 +90,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
 const OPTIONAL_GAUGES: readonly GaugeName[] = [
   'backup_age_seconds',
   'etcd_up',
+  'etcd_latency_seconds',
   'etcd_file_bytes',
   'etcd_used_bytes',
   'etcd_quota_bytes',

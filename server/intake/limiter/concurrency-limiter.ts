@@ -50,6 +50,7 @@ export class ConcurrencyLimiter {
   readonly #requestRates = new RequestRates()
   readonly #heavyClientCap = new HeavyClientCap()
   readonly #idleRatio: IdleRatio
+  readonly #logLatencyMs: () => number
 
   #state: LimiterState = 'open'
   #stateSinceMs = 0
@@ -84,8 +85,9 @@ export class ConcurrencyLimiter {
   /** Floor of the limit in the state `catchingUp`; 0 in the others. */
   #catchUpLimit = 0
 
-  /** `idleMs` returns the event loop's cumulative idle time. */
-  constructor(idleMs: () => number = () => 0) {
+  /** `idleMs` returns the event loop's cumulative idle time, and `logLatencyMs` the latency of a slow etcd, or 0. */
+  constructor(idleMs: () => number = () => 0, logLatencyMs: () => number = () => 0) {
+    this.#logLatencyMs = logLatencyMs
     this.#idleRatio = new IdleRatio(idleMs)
   }
 
@@ -262,6 +264,8 @@ export class ConcurrencyLimiter {
     const elapsedMs = nowMs - this.#windowStartMs
     const fastestMs = Number.isFinite(this.#fastestQueuedMs) ? this.#fastestQueuedMs : this.#fastestMs
     if (this.#peakInFlight <= LIMITER.inFlightMin || fastestMs < this.#baselineMs) this.#baselineMs = fastestMs
+    // Admitting fewer writes would not shorten a round trip to etcd.
+    this.#baselineMs = Math.max(this.#baselineMs, Math.min(fastestMs, this.#logLatencyMs()))
     this.#transition(nowMs, fastestMs > this.#targetMs)
     if (this.#state === 'open') this.#grow(fastestMs - this.#baselineMs)
     else if (this.#state === 'overloaded') this.#holdQueueShort(fastestMs - this.#baselineMs)

@@ -12,6 +12,7 @@ export class ApplyLag {
   #target = 0
   #roundMs = 0
   #lastRoundMs = 0
+  #latencyMs = 0
 
   constructor(nowMs: number) {
     this.#tickedMs = nowMs
@@ -19,11 +20,12 @@ export class ApplyLag {
 
   /** Entries take too long to be applied here, so a renewal would too. */
   get lagging(): boolean {
-    return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax
+    return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax + 2 * this.#latencyMs
   }
 
   /** `newest` is the last entry known to exist: in this member's log, or applied by another member. */
-  tick(nowMs: number, applied: number, newest: number): void {
+  tick(nowMs: number, applied: number, newest: number, latencyMs: number): void {
+    this.#latencyMs = latencyMs
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     const waiting = applied < newest

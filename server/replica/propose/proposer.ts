@@ -96,6 +96,7 @@ export class Proposer {
   /** How long commands have been in flight with no entry applied. Ticks add bounded time, so a pause is no stall. */
   #stalledMs = 0
   #tickedMs: number
+  #forwardedMs = Number.NEGATIVE_INFINITY
   /** The leader rejected a batch that must be resent. Forwarding resumes at the next tick. */
   #backingOff = false
   /** A call of `advance` is already scheduled. */
@@ -128,7 +129,9 @@ export class Proposer {
   /** There has been no leader for longer than an election takes. */
   get leaderless(): boolean {
     if (this.#leading || this.#leader !== null) return false
-    return this.#clock.monotonicMs() - this.#leaderlessSinceMs >= REPLICA_LIMITS.leaderlessMsMax
+    // On etcd, an election is a knock, the wait for its answer, a takeover, and up to two polls.
+    const electionMs = REPLICA_LIMITS.leaderlessMsMax + 5 * this.#log.latencyMs
+    return this.#clock.monotonicMs() - this.#leaderlessSinceMs >= electionMs
   }
 
   /** Sealed batches are waiting to be sent or applied. */
@@ -231,7 +234,7 @@ export class Proposer {
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
     // No outcome will be known here soon: callers can retry on another member.
-    const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax && !this.#store.failed
+    const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax + 3 * this.#log.latencyMs && !this.#store.failed
     if (this.leaderless || stalled) this.abandon()
     this.queue.expire(nowMs, this.#rejectExpired)
     this.advance()
@@ -390,13 +393,23 @@ export class Proposer {
     const ownRun = this.incarnation.run
     if (ownRun === null) return
     const push = () =>
-      this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.authEnabled))
+      this.#pending.send((one) => {
+        if (!this.#canForward || !send(ownRun, one.number, one.body, one.authEnabled)) return false
+        this.#forwardedMs = nowMs
+        return true
+      })
     push()
     while (this.#canForward && this.#pending.allSent && this.#sealNext(nowMs, false) !== null) push()
   }
 
+  /** If a slow log left the window full, a command would wait for two round trips here and two more at the leader. */
   get #canForward(): boolean {
-    return this.#pending.sentCount < REPLICA_LIMITS.forwardedMax
+    const { forwardedMax, forwardedPerRoundTrip } = REPLICA_LIMITS
+    const { sentCount } = this.#pending
+    if (sentCount < forwardedMax) return true
+    const { latencyMs } = this.#log
+    if (latencyMs === 0 || sentCount >= forwardedMax + 2 * forwardedPerRoundTrip) return false
+    return this.#now() - this.#forwardedMs >= latencyMs / forwardedPerRoundTrip
   }
 
   #rejectBatch(batch: Batch | null, code: ErrorCode): void {

@@ -62,6 +62,7 @@ export class FakeReplica implements Replica {
   readonly events: ChainedEvent[] = []
   readonly subscribers = new Set<Subscriber>()
   readonly listeners: Set<RevokedListener> = new Set()
+  latencyMs = 0
   barriers = 0
   barrier: () => Promise<void> = () => Promise.resolve()
   ready = true
