@@ -9,6 +9,8 @@ import {
   type Authorities,
   asciiOfFile,
   CertificateReader,
+  explainInvalidTime,
+  hasExpired,
   type Identity,
   type PemFile,
   secretlessPath,
@@ -59,6 +61,7 @@ export class TlsContext {
     }
     this.#context = contextOf(this.#loaded)
     this.#reloadedMs = nowMs()
+    this.#warnOfExpired(undefined)
   }
 
   /** Replaces the endpoint's host in SNI and in the verification of the certificate. */
@@ -92,10 +95,25 @@ export class TlsContext {
     const identity = reread(this.#loaded.identity, (previous) =>
       reader.identity(file('cert'), file('key'), { uses: ['client'], nowMs, authorities, previous }),
     )
+    const before = this.#loaded
     this.#loaded = { authorities, identity }
+    this.#warnOfExpired(before)
     const message = errors.join('; ')
     if (message !== '' && message !== this.#warned) this.#warn(`${message}; keeping the previous version`)
     this.#warned = message
+  }
+
+  /** Warns once per version of a file that was accepted although it has expired certificates. */
+  #warnOfExpired(before: Loaded | undefined): void {
+    const { authorities, identity } = this.#loaded
+    const check = ({ path }: PemFile, certificates: readonly X509Certificate[]): void => {
+      const nowMs = Date.now()
+      const expired = certificates.filter((one) => hasExpired(one, nowMs)).map((one) => explainInvalidTime(one, nowMs))
+      if (expired.length > 0) this.#warn(`${path}: ${expired.join('; ')}; ignoring it: remove it from the file`)
+    }
+    if (authorities !== undefined && authorities !== before?.authorities)
+      check(authorities.file, authorities.certificates)
+    if (identity !== undefined && identity !== before?.identity) check(identity.cert, identity.chain.slice(1))
   }
 }
 

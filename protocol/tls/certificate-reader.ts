@@ -10,6 +10,7 @@ import {
   isCa,
   isSelfSigned,
   isValidAt,
+  neededPath,
   titleOf,
 } from './chain.js'
 import { type PemBlock, type PemFile, pemBlocks, pemText, TlsFileError } from './pem.js'
@@ -50,6 +51,8 @@ export interface IdentityCheck<C extends Certificate> {
   /** Unix time in milliseconds. */
   readonly nowMs: number
   readonly authorities?: Authorities<C> | undefined
+  /** Whether the other side verifies this chain with exactly these `authorities`, as members do. */
+  readonly sharesAuthorities?: boolean | undefined
   /** The identity in use. It is returned if the files are unchanged. */
   readonly previous?: Identity<C> | undefined
 }
@@ -182,12 +185,17 @@ export function trustStoreOf({ certificates, trusted }: Authorities<Certificate>
   return certificates.map((one, at) => (isValidAt(one, nowMs) ? trusted[at] : one.toString())).join('\n')
 }
 
-/** Checks the certificates that a peer will verify. Ignores unrelated ones, and roots, which peers have themselves. */
+/**
+ * Checks the certificates that a peer will verify. Ignores unrelated ones, expired ones that it does not need, and
+ * roots, which peers have themselves.
+ */
 function checkChain(path: string, chain: Identity<Certificate>['chain'], check: IdentityCheck<Certificate>): void {
   const { uses, nowMs, authorities, previous } = check
   const [leaf] = chain
   const known = authorities?.certificates ?? []
-  const issuers = buildPath(leaf, [...chain, ...known.filter(isSelfSigned)], nowMs).slice(1)
+  const trusted = check.sharesAuthorities ? known : (authorities?.anchors ?? [])
+  const whole = buildPath(leaf, [...chain, ...known.filter(isSelfSigned)], nowMs)
+  const issuers = neededPath(whole, { trusted, known }, nowMs).slice(1)
   for (const one of [leaf, ...issuers.filter((issuer) => !isSelfSigned(issuer))]) {
     checkTime(path, one, nowMs)
     for (const use of uses) {

@@ -27,10 +27,12 @@ export const expiryMsOf = ({ validTo }: Certificate): number => parseTime(validT
 export const isValidAt = (certificate: Certificate, nowMs: number): boolean =>
   parseTime(certificate.validFrom) <= nowMs && nowMs <= expiryMsOf(certificate)
 
+export const hasExpired = (certificate: Certificate, nowMs: number): boolean => nowMs > expiryMsOf(certificate)
+
 /** Explains why a certificate is not valid now. Omits the current time, so that repeats produce the same message. */
 export function explainInvalidTime(certificate: Certificate, nowMs: number): string {
   const { validFrom, validTo } = certificate
-  const what = nowMs > expiryMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
+  const what = hasExpired(certificate, nowMs) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
   return `${titleOf(certificate)} ${what}, by this machine's clock`
 }
 
@@ -51,6 +53,25 @@ export function buildPath<C extends Certificate>(certificate: C, candidates: rea
     .filter((one) => hasIssued(one, certificate))
     .sort((a, b) => Number(isValidAt(b, nowMs)) - Number(isValidAt(a, nowMs)) || expiryMsOf(b) - expiryMsOf(a))
   return issuer === undefined ? [certificate] : [certificate, ...buildPath(issuer, others, nowMs)]
+}
+
+/**
+ * The part of a path that verifiers need. They stop at the first CA that they trust, so an expired certificate is
+ * harmless above one: typically a root's cross-signature by an older root.
+ *
+ * `trusted` are the CAs that verifiers are taken to have, and `known` all those in the CA file. If neither settles it,
+ * the leaf's own issuer is needed, and an expired certificate further up is taken for a cross-signature.
+ */
+export function neededPath<C extends Certificate>(
+  path: readonly C[],
+  { trusted, known }: { readonly trusted: readonly Certificate[]; readonly known: readonly Certificate[] },
+  nowMs: number,
+): readonly C[] {
+  const at = path.findIndex((one, index) => index > 0 && hasExpired(one, nowMs))
+  if (at < 0) return path
+  const below = path.slice(0, at)
+  if (below.some((one) => trusted.some((ca) => isValidAt(ca, nowMs) && hasIssued(ca, one)))) return below
+  return at === 1 || path.slice(at).some((one) => known.some((ca) => hasIssued(ca, one))) ? path : below
 }
 
 /** Whether signatures lead from the certificate to one of the authorities, through `intermediates` in any order. */

@@ -9,7 +9,7 @@ import { type IncomingMessage, get as plainGet } from 'node:http'
 import { get as secureGet } from 'node:https'
 import { trustStoreOf } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
-import { certificateReader, type PemFile, readPem, TlsFileError } from '../tls/index.js'
+import { type CertificateNotices, certificateReader, type PemFile, readPem, TlsFileError } from '../tls/index.js'
 import { DISCOVER, discoveryUrl, fetchUrlProblem, type IssuerOptions } from './issuer-options.js'
 import { ACCESS_LIMITS } from './limits.js'
 
@@ -30,16 +30,20 @@ const REDIRECTS = [301, 302, 303, 307, 308]
 const shown = (url: URL): string => url.origin + url.pathname
 
 /** Throws TlsFileError. */
-export async function readFetchCredentials(options: IssuerOptions, clock: Clock): Promise<FetchCredentials> {
+export async function readFetchCredentials(
+  options: IssuerOptions,
+  clock: Clock,
+  notices?: CertificateNotices,
+): Promise<FetchCredentials> {
   const { ca, fetchTokenFile } = options
   const nowMs = clock.wallMs()
   const token = fetchTokenFile === undefined ? undefined : await readPem(fetchTokenFile)
   if (token !== undefined && !/^[!-~]+$/.test(token.text))
     throw new TlsFileError(`${token.path}: must contain only a bearer token`)
-  return {
-    ca: ca === undefined ? undefined : trustStoreOf(certificateReader.authorities(await readPem(ca), nowMs), nowMs),
-    token: token?.text,
-  }
+  if (ca === undefined) return { ca, token: token?.text }
+  const authorities = certificateReader.authorities(await readPem(ca), nowMs)
+  notices?.authorities(authorities, nowMs)
+  return { ca: trustStoreOf(authorities, nowMs), token: token?.text }
 }
 
 /** Returns the unparsed key set, with its URL as the path. Rejects with an error that names the URL and the cause. */

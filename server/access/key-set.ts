@@ -3,7 +3,7 @@
  * also on demand. The last valid keys stay in use for as long as refreshes fail. At most one refresh is in flight.
  */
 import type { Clock, Telemetry } from '../ports/index.js'
-import { ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
+import { CertificateNotices, ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
 import { type IssuerKey, parseIssuerKeys } from './issuer-keys.js'
 import { type IssuerOptions, isFetched } from './issuer-options.js'
 import { fetchKeySet, readFetchCredentials } from './key-fetch.js'
@@ -42,7 +42,7 @@ export class KeySet {
   /** Throws TlsFileError if a local file is unusable. Does not wait for the network. */
   async start(): Promise<void> {
     if (this.isFetched) {
-      await readFetchCredentials(this.#options, this.#clock)
+      await readFetchCredentials(this.#options, this.#clock, new CertificateNotices(this.#telemetry))
       void this.refresh()
     } else this.#use(await readPem(this.#options.keys))
     this.#stopTimer = this.#clock.every(ACCESS_LIMITS.issuerReloadMs, () => {

@@ -1,4 +1,5 @@
 /** Loads the TLS credentials of the client, peer and gateway ports, and validates the member's own certificate. */
+import type { X509Certificate } from 'node:crypto'
 import { chainsTo, isValidAt } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import {
@@ -41,7 +42,10 @@ export async function loadCredentials({ memberId, tls, peerTls, gateway, telemet
   const all: Credentials[] = []
   const gauge = () =>
     telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ expiryMs }) => expiryMs)) / 1_000)
-  const read = async (paths: TlsPaths | undefined, checks: Pick<CredentialsOptions, 'uses' | 'check'>) => {
+  const read = async (
+    paths: TlsPaths | undefined,
+    checks: Pick<CredentialsOptions, 'uses' | 'check' | 'sharesAuthorities'>,
+  ) => {
     if (paths === undefined) return null
     const credentials = await Credentials.read({ paths, ...checks, clock: realClock, telemetry, onReload: gauge })
     onClose(async () => credentials.close())
@@ -51,6 +55,7 @@ export async function loadCredentials({ memberId, tls, peerTls, gateway, telemet
   }
   const members = await read(peerTls, {
     uses: PEER_USES,
+    sharesAuthorities: true,
     check: (own, trusted) => checkMemberCertificate(memberId, own, trusted, peerTls?.wildcard),
   })
   // A certificate file that both ports share gets the same checks, so that both accept a renewal or neither does.
@@ -74,8 +79,8 @@ export function checkMemberCertificate(
   const mismatch = memberMismatch(dnsNamesOf(own), memberId, wildcard)
   if (mismatch !== null) throw new TlsFileError(`${cert.path}: ${mismatch}`)
   if (authorities === null) return
-  const valid = authorities.certificates.filter((one) => isValidAt(one, realClock.wallMs()))
-  if (!chainsTo(own, valid, others)) {
+  const isValid = (one: X509Certificate): boolean => isValidAt(one, realClock.wallMs())
+  if (!chainsTo(own, authorities.certificates.filter(isValid), others.filter(isValid))) {
     throw new TlsFileError(
       `${cert.path}: does not chain to a currently valid CA in ${authorities.file.path}, so the other members would reject it`,
     )

@@ -25,7 +25,7 @@ import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
-import { TlsClientPort } from '../tls/index.js'
+import { CertificateNotices, TlsClientPort } from '../tls/index.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
@@ -218,7 +218,8 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
 /** Loads the credentials of all ports, and divides the connection limit between clients and gateways. */
 async function loadPorts(config: ServerConfig, onClose: OnClose) {
   const { clients, members, gateways } = await loadCredentials(config, onClose)
-  if (config.etcd !== undefined) await checkEtcdCredentials(config.etcd, realClock.wallMs())
+  if (config.etcd !== undefined)
+    await checkEtcdCredentials(config.etcd, realClock.wallMs(), new CertificateNotices(config.telemetry))
   const limits = connectionLimits(openFilesMax())
   const gateway = config.gateway && (await loadGatewayPort(config.gateway, gateways, limits.connectionsMax))
   return {

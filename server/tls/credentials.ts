@@ -10,6 +10,7 @@ import {
   asciiOfFile,
   buildPath,
   expiryMsOf,
+  neededPath,
   secretlessPath,
   titleOf,
   trustStoreOf,
@@ -17,6 +18,7 @@ import {
 } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { CaUsageTracker } from './ca-usage-tracker.js'
+import { CertificateNotices } from './certificate-notices.js'
 import { ErrorDebounce } from './error-debounce.js'
 import { type Authorities, certificateReader, type Identity, type PemFile, TlsFileError } from './pem.js'
 
@@ -30,6 +32,8 @@ export interface TlsPaths {
 export interface CredentialsOptions {
   readonly paths: TlsPaths
   readonly uses: readonly Use[]
+  /** Whether the other side has the same CA file, as members do. */
+  readonly sharesAuthorities?: boolean
   readonly clock: Clock
   readonly telemetry: Telemetry
   /** An extra check. Throws TlsFileError for files that are valid but unusable on this port. */
@@ -52,6 +56,7 @@ export class Credentials {
   readonly #listeners = new Set<ChangeListener>()
   readonly #stop: () => void
   readonly #caUsage: CaUsageTracker
+  readonly #notices: CertificateNotices
   /** The `ca` option that listeners were last notified of. */
   #trustStore: string | null
   #identity: Identity
@@ -75,8 +80,10 @@ export class Credentials {
     this.#identity = identity
     this.#authorities = authorities
     this.#caUsage = new CaUsageTracker(options.clock)
+    this.#notices = new CertificateNotices(options.telemetry)
     this.#trustStore = this.#currentTrustStore()
     this.#stop = options.clock.every(options.reloadMs ?? RELOAD_MS, () => void this.reload())
+    this.#logNotices()
     this.#warnIfExpiring()
   }
 
@@ -144,6 +151,7 @@ export class Credentials {
       const reason = errors.join('; ')
       if (this.#errors.shouldReport(reason))
         this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
+      this.#logNotices()
       this.#warnIfExpiring()
       this.#options.onReload?.()
     } finally {
@@ -179,14 +187,28 @@ export class Credentials {
     return this.#authorities && trustStoreOf(this.#authorities, this.#options.clock.wallMs())
   }
 
-  #firstToExpire(): X509Certificate {
+  /** The certificates that the other side needs to verify this member's. */
+  #neededPath(): readonly X509Certificate[] {
     const { chain } = this.#identity
-    const path = buildPath(
-      chain[0],
-      [...chain, ...(this.#authorities?.certificates ?? [])],
-      this.#options.clock.wallMs(),
+    const { certificates: known = [], anchors: trusted = [] } = this.#authorities ?? {}
+    const nowMs = this.#options.clock.wallMs()
+    return neededPath(buildPath(chain[0], [...chain, ...known], nowMs), { trusted, known }, nowMs)
+  }
+
+  #firstToExpire(): X509Certificate {
+    return [...this.#neededPath()].sort((a, b) => expiryMsOf(a) - expiryMsOf(b))[0]!
+  }
+
+  #logNotices(): void {
+    const { cert, chain } = this.#identity
+    const nowMs = this.#options.clock.wallMs()
+    const needed = this.#neededPath()
+    this.#notices.expired(
+      cert,
+      chain.filter((one) => !needed.includes(one)),
+      nowMs,
     )
-    return path.sort((a, b) => expiryMsOf(a) - expiryMsOf(b))[0]!
+    if (this.#authorities !== null) this.#notices.authorities(this.#authorities, nowMs)
   }
 
   /** Warns once per certificate that its renewal is overdue. */
@@ -203,13 +225,14 @@ export class Credentials {
 }
 
 async function readIdentity(
-  { paths, uses, clock }: CredentialsOptions,
+  { paths, uses, sharesAuthorities, clock }: CredentialsOptions,
   authorities: Authorities | null,
   previous?: Identity,
 ): Promise<Identity> {
   const [cert, key] = await Promise.all([readPem(paths.cert), readPem(paths.key)])
   return certificateReader.identity(cert, key, {
     uses,
+    sharesAuthorities,
     nowMs: clock.wallMs(),
     authorities: authorities ?? undefined,
     previous,

@@ -163,6 +163,11 @@ function sweepAnchors(consumers: readonly string[]): void {
       ['an intermediate for servers only', ours.certify({ uses: ['server'] }, root), '', OURS],
       ['an expired intermediate', ours.certify(EXPIRED, root) + unrelated.cert, ''],
       ['an expired intermediate and its renewal', ours.certify(EXPIRED, root) + ours.cert, OURS],
+      [
+        'the root and its expired cross-signature',
+        root.certify(EXPIRED, unrelated) + root.cert,
+        'root ours below sibling',
+      ],
       ['a root that is commented out', `#${root.cert}${ours.cert}`, OURS],
     ]
     for (const [what, ca, ofClients, ofServers = ofClients] of anchors)
