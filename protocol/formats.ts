@@ -43,6 +43,9 @@ export const POOL_REPLACEMENT_FORMAT = 4
 /** Adds worker meta, takeover, leaving with `keepPlace`, cordons and stored shard sizes to pools. */
 export const POOL_ROUTING_FORMAT = 4
 
+/** Makes pools recognize a scale-down by disposal, and put replacement workers to use sooner. Adds `crashed`. */
+export const POOL_EXIT_FORMAT = 5
+
 /** Lets an allocation set tokens aside for the take that has waited longest. */
 export const PRIORITY_FORMAT = 4
 

@@ -14,7 +14,7 @@ import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions } from './types.js'
-import { JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
+import { CRASHED, DISPOSED, isUnsupported, JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
 
 /** Members push worker states every second. */
 const GRACE_MS_DEFAULT = 3_000
@@ -218,7 +218,7 @@ export class WorkerLoop {
     const wait = { timeoutMs: deps.timeoutMs, signal: this.#ended.signal }
     const loss = await sendRequest(deps, probe, wait).catch((error: unknown) => {
       // Members of 0.2.0 reject a probe.
-      if (error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT') return null
+      if (isUnsupported(error)) return null
       throw error
     })
     if (!(loss instanceof LeaseLostError) || loss.reason === 'expired') return
@@ -267,15 +267,21 @@ export class WorkerLoop {
     })
   }
 
-  /** Like disposal, but without its fallback to a clean leave. If the request fails, the worker expires. */
+  /** Unlike a disposal, this is never mistaken for a scale-down or a clean leave. If it fails, the worker expires. */
   async #reportCrash(): Promise<void> {
     this.#stopWork.abort()
     if (this.#worker === null || this.#worker.remainingMs() === 0) return
     const deps = this.#target.deps()
     const { pool, id, token } = this.#worker
     deps.grants.ended(pool, token, 'released')
-    const disposal = { op: OP.workerLeave, body: () => [pool, id, token, true], read: () => {} }
-    await sendRequest(deps, disposal, { timeoutMs: DISPOSE_MS }).catch(() => {})
+    const untilMs = deps.clocks.monotonicMs() + DISPOSE_MS
+    const send = (flags: readonly boolean[]) => {
+      const leave = { op: OP.workerLeave, body: () => [pool, id, token, ...flags], read: () => {} }
+      return sendRequest(deps, leave, { timeoutMs: Math.max(0, untilMs - deps.clocks.monotonicMs()) })
+    }
+    await send(CRASHED)
+      .catch((error: unknown) => (isUnsupported(error) ? send(DISPOSED) : undefined))
+      .catch(() => {})
   }
 
   #end(ending: Ending): void {

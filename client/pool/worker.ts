@@ -44,8 +44,9 @@ export const JOIN_OPTIONS: KnownOptions<JoinOptions> = {
   takeover: true,
 }
 const LEAVE_OPTIONS: KnownOptions<LeaveOptions> = { ...WAIT_OPTIONS, keepPlace: true }
-/** The optional fields of a leave: `disposed` and `keepPlace`. */
-const DISPOSED = [true]
+/** The optional fields of a leave: `disposed`, `keepPlace` and `crashed`. */
+export const DISPOSED = [true]
+export const CRASHED = [true, false, true]
 const KEEP_PLACE = [false, true]
 /** The minimum time between attempts to join under an id that is taken. */
 const RETRY_MS_MIN = 100
@@ -149,7 +150,8 @@ export class PoolWorker implements AsyncDisposable {
 
   /**
    * Removes the worker from its shards at once. Unless `leave()` was called, this counts as a crash against
-   * `replacementsMax`, because the block may have thrown. Waits at most 2 s and never throws.
+   * `replacementsMax`, because the block may have thrown, until more workers are disposed of than one tenant can reach.
+   * Waits at most 2 s and never throws.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#keepPlace !== null) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
@@ -177,7 +179,8 @@ export interface JoinedGrants {
 }
 
 /** A cluster that is not fully upgraded rejects a request with an extension field in this way. */
-const isUnsupported = (error: unknown): boolean => error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
+export const isUnsupported = (error: unknown): boolean =>
+  error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
 
 /** Implements `Pool.join`. */
 export async function joinPool(

@@ -184,6 +184,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} are down"
           runbook: docs/operations/runbook.md#pool-workers-down
+      - alert: LeaseholdPoolWorkersWaiting
+        expr: max by (job, pool) (leasehold_pool_workers{state="waiting"}) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} have joined but have no tenants"
+          runbook: docs/operations/runbook.md#pool-workers-waiting
       - alert: LeaseholdStateBudgetNearlyUsed
         expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.8
         for: 10m

@@ -5,20 +5,22 @@
  *   poolSet       [seq, lowest, knownMs, name, ...spec (spec.ts), ifVersion or null, (metaBytesMax, sizedTenantsMax)?]
  *   poolDelete    [seq, lowest, knownMs, name, ifVersion or null]
  *   workerJoin    [seq, lowest, knownMs, name, worker, zone, weight, ttlMs, supersedes?, (meta or null, takeover)?]
- *   workerCheckIn [name, worker, token, probe?]          workerLeave [name, worker, token, disposed?, keepPlace?]
+ *   workerCheckIn [name, worker, token, probe?]
+ *   workerLeave   [name, worker, token, disposed?, keepPlace?, crashed?]
  *   workerCordon  [seq, lowest, knownMs, name, worker, cordoned]
  *   shardSizeSet  [seq, lowest, knownMs, name, tenant, size or null]
  *   shardAssign   [seq, lowest, knownMs, name, tenant]   shardFree   [seq, lowest, knownMs, name, tenant]
  *   poolGet [name]    poolList [prefix, after, limit]    shardGet [name, tenant]
  *   poolWatch [name]  (the request ID identifies the watch; see frames.ts)    poolUnwatch [watchId]
  *
- * Fields marked `?` are extensions, omitted unless used. If the cluster does not support `supersedes`, `probe` or
- * `disposed` yet, it replies INVALID_ARGUMENT and the client continues without. The others have no fallback.
+ * Fields marked `?` are extensions, omitted unless used. If the cluster does not support `supersedes`, `probe`,
+ * `disposed` or `crashed` yet, it replies INVALID_ARGUMENT and the client continues without. The others have no fallback.
  * `supersedes` may be null.
  *
  * In the log: op, principal, name, the fields that follow `name` above, and the request token if there is one.
  */
 import type { RequestToken } from '../commands.js'
+import { POOL_EXIT_FORMAT, POOL_REPLACEMENT_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { decodeRequestToken, encodeRequestToken } from '../log/request-token.js'
 import { OP, type Op } from '../ops.js'
@@ -33,7 +35,7 @@ import {
   checkTtlMs,
 } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import type { PoolCommand } from './commands.js'
+import type { PoolCommand, WorkerLeave } from './commands.js'
 import {
   checkStoredSize,
   checkTenant,
@@ -58,7 +60,7 @@ const FIELD_COUNTS: Readonly<Record<PoolOp, readonly [number, ...number[]]>> = {
   [OP.poolDelete]: [1],
   [OP.workerJoin]: [4, 5, 7],
   [OP.workerCheckIn]: [2, 3],
-  [OP.workerLeave]: [2, 3, 4],
+  [OP.workerLeave]: [2, 3, 4, 5],
   [OP.workerCordon]: [2],
   [OP.shardAssign]: [1],
   [OP.shardFree]: [1],
@@ -78,6 +80,10 @@ export function needsRoutingFormat(c: PoolCommand): boolean {
 /** Whether the command has an extension field, which only POOL_REPLACEMENT_FORMAT and later can read. */
 export const hasPoolExtension = (command: object): boolean =>
   'supersedes' in command || 'probe' in command || 'disposed' in command
+
+/** Whether the command has an extension field that this format cannot read. */
+export const hasEarlyPoolExtension = (command: object, format: number): boolean =>
+  (format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command)) || (format < POOL_EXIT_FORMAT && 'crashed' in command)
 
 export function isPoolCommand(op: number): op is PoolOp {
   return Object.hasOwn(FIELD_COUNTS, op)
@@ -121,6 +127,7 @@ function ownFields(c: PoolCommand): readonly unknown[] {
     case OP.workerCheckIn:
       return [c.worker, c.token, ...optional(c.probe)]
     case OP.workerLeave:
+      if (c.crashed) return [c.worker, c.token, true, false, true]
       return [c.worker, c.token, ...(c.keepPlace ? [false, true] : optional(c.disposed))]
     case OP.workerCordon:
       return [c.worker, c.cordoned]
@@ -205,9 +212,14 @@ function parseJoinExtensions([supersedes = null, meta = null, takeover = false]:
   }
 }
 
-function parseLeaveExtensions(f: readonly unknown[], token: number): { disposed?: true; keepPlace?: true } {
+function parseLeaveExtensions(
+  f: readonly unknown[],
+  token: number,
+): Pick<WorkerLeave, 'disposed' | 'keepPlace' | 'crashed'> {
   const disposed = flagAt(f, 2, 'disposed')
-  if (!flagAt(f, 3, 'keepPlace')) return disposed ? { disposed } : {}
+  const crashed = flagAt(f, 4, 'crashed')
+  if (crashed && !disposed) throw invalidArgument('crashed needs disposed: give both, or neither')
+  if (!flagAt(f, 3, 'keepPlace')) return { ...(disposed && { disposed }), ...(crashed && { crashed }) }
   if (token === 0) throw invalidArgument("keepPlace needs the worker's token: cordon the worker to stop its requests")
   if (disposed) throw invalidArgument('give disposed or keepPlace, not both')
   return { keepPlace: true }

@@ -60,6 +60,8 @@ export interface WorkerLeave extends PoolTarget {
   readonly token: number
   /** The worker was disposed of without leave(), perhaps by an exception, so it leaves a tombstone. */
   readonly disposed?: true
+  /** With `disposed`: the work is known to have failed, so this is never part of a scale-down. */
+  readonly crashed?: true
   /** Only marks the worker down, so that it keeps its tenants if it joins again within `forgetMs`. */
   readonly keepPlace?: true
 }

@@ -219,6 +219,14 @@ export interface PoolView {
   readonly largestShardSize: number
 }
 
+/** What a pool's warnings need beyond its view and its map. It is not sent to clients. */
+export interface PoolHealth {
+  /** Number of waiting workers for which the map has no slot. */
+  readonly withoutSlot: number
+  /** Number of tombstones from disposals, if the pool has enough tombstones to leave a tenant no worker; else 0. */
+  readonly strandingDisposals: number
+}
+
 /** A worker's status. `zone` and `weight` are as last reported, and enter the map with the next settle window. */
 export interface WorkerView {
   readonly id: string

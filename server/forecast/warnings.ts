@@ -1,5 +1,5 @@
 /** Warnings about a pool's health, returned with its description. */
-import { type PoolView, type PoolWorker, WORKER, zonesOf } from '@leasehold/protocol'
+import { type PoolHealth, type PoolView, type PoolWorker, WORKER, zonesOf } from '@leasehold/protocol'
 import { hypergeometric, meanHand } from './overlap.js'
 
 /** A zone is reported if its workers have more than this multiple of the fair share of tenants. */
@@ -13,12 +13,18 @@ export interface PoolWarning {
    * - `crowded`: the workers of one zone have far more tenants than the others.
    * - `vacant`: some places of an isolated pool have no worker.
    * - `frozen`: so many workers are down that none is replaced.
+   * - `full`: workers have joined, but the map has no slot for them.
+   * - `disposed`: tenants may have no worker, because workers exited without `leave()`.
    */
-  readonly kind: 'short' | 'crowded' | 'vacant' | 'frozen'
+  readonly kind: 'short' | 'crowded' | 'vacant' | 'frozen' | 'full' | 'disposed'
   readonly detail: string
 }
 
-export function poolWarnings(view: PoolView, workers: readonly PoolWorker[]): readonly PoolWarning[] {
+export function poolWarnings(
+  view: PoolView,
+  workers: readonly PoolWorker[],
+  health: PoolHealth | null = null,
+): readonly PoolWarning[] {
   const active = workers.filter(({ state }) => state !== WORKER.forgotten)
   const forgotten = workers.length - active.length
   const { frozen, down, spec } = view
@@ -26,9 +32,24 @@ export function poolWarnings(view: PoolView, workers: readonly PoolWorker[]): re
     spec.class === 'isolated'
       ? checkVacant(view, forgotten)
       : [...checkShort(view, active.length, forgotten), ...checkCrowded(view, active)]
+  if (health !== null) warnings.push(...checkFull(view, health), ...checkDisposed(health))
   if (!frozen) return warnings
   const detail = `${down} of ${active.length} workers are down: none is replaced until some recover or leave`
   return [...warnings, { kind: 'frozen', detail }]
+}
+
+function checkFull({ spec, down, forgotten }: PoolView, { withoutSlot }: PoolHealth): PoolWarning[] {
+  if (withoutSlot === 0) return []
+  const workers = withoutSlot === 1 ? 'one new worker has' : `${withoutSlot} new workers have`
+  const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its slots: raise workersMax, or remove them with \`leasehold pool leave\``
+  return [{ kind: 'full', detail }]
+}
+
+function checkDisposed({ strandingDisposals: count }: PoolHealth): PoolWarning[] {
+  if (count === 0) return []
+  const workers = count === 1 ? 'one worker was' : `${count} workers were`
+  const detail = `${workers} disposed of without leave(), which counts as a crash, and some tenants may have no worker: call leave() on planned exits, and after a scale-down remove the tombstones with \`leasehold pool leave\``
+  return [{ kind: 'disposed', detail }]
 }
 
 function checkVacant({ spec, tenants }: PoolView, forgotten: number): PoolWarning[] {

@@ -20,6 +20,7 @@ import {
   LIMITS,
   type LogIndex,
   OP,
+  type PoolHealth,
   type PoolMap,
   type PoolView,
   type QuotaView,
@@ -54,6 +55,7 @@ import { workerCheckIn, workerCordon, workerJoin, workerLeave } from './commands
 import type { AllotmentView, ApplyResult, Entry, StoredTable } from './entry.js'
 import { drainBacklog } from './leases/backlog-steps.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
+import { healthOf } from './pools/tombstones.js'
 import type { BlockView } from './quotas/suspensions.js'
 import { DONE } from './replies.js'
 import { State } from './state.js'
@@ -313,6 +315,12 @@ export class Machine {
   poolMap(name: string): PoolMap | null {
     const pool = this.#state.pools.get(name)
     return pool === null ? null : this.#state.pools.map(pool)
+  }
+
+  /** Null if there is no such pool. */
+  poolHealth(name: string): PoolHealth | null {
+    const pool = this.#state.pools.get(name)
+    return pool === null ? null : healthOf(this.#state, pool)
   }
 
   /** The pool's workers, including waiting ones, sorted by id. Empty if there is no such pool. */

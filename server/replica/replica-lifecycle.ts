@@ -10,7 +10,7 @@ import {
   CONDITION_FORMAT,
   FIRST_FORMAT,
   GROUP_FORMAT,
-  hasPoolExtension,
+  hasEarlyPoolExtension,
   INTERNAL_OP,
   isLongGroup,
   isPoolCommand,
@@ -22,7 +22,6 @@ import {
   OP,
   type PeerId,
   POOL_FORMAT,
-  POOL_REPLACEMENT_FORMAT,
   POOL_ROUTING_FORMAT,
   type PoolCommand,
   ProtocolError,
@@ -199,7 +198,7 @@ export class ReplicaLifecycle implements Replica {
     else if (this.#stuck) this.#applier.reject(to, id, attempt, 'NO_QUORUM', STUCK)
     else if (this.#applier.format < formatOf(command))
       this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING', upgradePendingDetail(this.state, formatOf(command)))
-    else if (this.#applier.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
+    else if (hasEarlyPoolExtension(command, this.#applier.format))
       this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
   }

@@ -93,6 +93,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
     ['leasehold_pool_workers{pool="p",state="down"}', 11, 9],
     ['leasehold_pool_workers{pool="p",state="up"}', 100, 100],
   ],
+  PoolWorkersWaiting: [['leasehold_pool_workers{pool="p",state="waiting"}', 1, 0]],
   StateBudgetNearlyUsed: [BUDGET, ['leasehold_state_bytes', 81, 79]],
   // A lagging member has not applied the latest backup's record.
   BackupMissing: [

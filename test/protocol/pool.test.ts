@@ -148,7 +148,14 @@ t.test('invalid routing fields are rejected', async (t) => {
   wrong(OP.workerJoin, [...first, 'w1', 'a', 2, 5_000, null, null, 1], /^takeover must be/)
   wrong(OP.workerLeave, ['ingest', 'w1', 0, false, true], /^keepPlace needs the worker's token/)
   wrong(OP.workerLeave, ['ingest', 'w1', 17, true, true], /^give disposed or keepPlace, not both/)
+  wrong(OP.workerLeave, ['ingest', 'w1', 17, false, false, true], /^crashed needs disposed/)
   wrong(OP.shardSizeSet, [...first, 't', 0], /^size must be a whole number from 1 to 64/)
+})
+
+t.test('a leave that reports a crash is parsed from the wire and round-trips through the log', async (t) => {
+  const command = { op: OP.workerLeave, ...target, worker: 'w1', token: 17, disposed: true, crashed: true } as const
+  t.strictSame(parseCommand(OP.workerLeave, ['ingest', 'w1', 17, true, false, true], sender), command)
+  t.strictSame(decodeCommands(encodeCommands([command])), [command])
 })
 
 t.test('pool commands are parsed from the wire and round-trip through the log', async (t) => {

@@ -40,6 +40,7 @@ export class EmptyState implements AppliedState {
   shard: AppliedState['shard'] = () => null
   storedShardSize: AppliedState['storedShardSize'] = () => null
   poolWorkers: AppliedState['poolWorkers'] = () => []
+  poolHealth: AppliedState['poolHealth'] = () => null
   poolWorker: AppliedState['poolWorker'] = () => null
   listShards: AppliedState['listShards'] = () => ({ shards: [], next: null })
 }

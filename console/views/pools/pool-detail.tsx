@@ -20,6 +20,8 @@ const WARNINGS: Readonly<Record<string, readonly [title: string, advice: string]
   short: ['Some shards are short', 'Start more workers, or remove forgotten ones.'],
   crowded: ['The zones are unequal', 'Add workers to that zone.'],
   vacant: ['Some shards have gaps', ''],
+  full: ['New workers are idle', ''],
+  disposed: ['Workers exited without leaving', ''],
 }
 
 export function PoolDetail({ name, params }: ViewProps & { name: string }): JSX.Element {

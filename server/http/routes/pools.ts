@@ -1,6 +1,14 @@
 /** Pool routes: set, delete, get, list, and get the map. See also pool-workers.ts and pool-shards.ts. */
 
-import { checkName, checkPoolSpec, OP, type PoolMap, type PoolView, ProtocolError } from '@leasehold/protocol'
+import {
+  checkName,
+  checkPoolSpec,
+  OP,
+  type PoolHealth,
+  type PoolMap,
+  type PoolView,
+  ProtocolError,
+} from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { poolWarnings } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
@@ -100,9 +108,9 @@ function readRoutes(app: App, context: Context): void {
       },
     },
     async (request, reply) => {
-      const { view, map } = await readPool(context, request, request.params.name)
+      const { view, map, health } = await readPool(context, request, request.params.name)
       reply.header('etag', etagOf(view.version))
-      return sendOk(request, reply, { ...viewBody(view), warnings: poolWarnings(view, map.workers) })
+      return sendOk(request, reply, { ...viewBody(view), warnings: poolWarnings(view, map.workers, health) })
     },
   )
   listRoute(app, context, { name: 'pools', op: OP.poolList, rowSchema: PoolSummary, list: listPools, toBody: viewBody })
@@ -139,14 +147,14 @@ export function readPool(
   context: Context,
   request: FastifyRequest,
   given: string,
-): Promise<{ view: PoolView; map: PoolMap }> {
+): Promise<{ view: PoolView; map: PoolMap; health: PoolHealth | null }> {
   const name = checkName(given, 'name')
   return readState(context, request, () => {
     const { state } = context.replica
     const view = state.pool(name)
     const map = state.poolMap(name)
     if (view === null || map === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
-    return { view, map }
+    return { view, map, health: state.poolHealth(name) }
   })
 }
 

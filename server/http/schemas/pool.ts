@@ -63,7 +63,7 @@ const summary = {
   workers: Type.Object({
     up: Count('Workers that are in the map and checking in'),
     down: Count('Workers that missed their check-in but are still in their shards'),
-    waiting: Count('Workers that have joined and enter the map when the settle window ends'),
+    waiting: Count('Workers that have joined and enter the map when the settle window ends and it has a slot'),
     forgotten: Count('Tombstones of workers that crashed or were removed within the last hour'),
   }),
   frozen: Type.Boolean({ description: 'True if so many workers are down that replacement has stopped' }),
@@ -74,8 +74,9 @@ const summary = {
 }
 const Warning = Type.Object({
   kind: Enum(
-    ['short', 'crowded', 'vacant', 'frozen'],
-    'short: too few workers; crowded: a small zone is overloaded; vacant: shards have gaps; frozen: see frozen',
+    ['short', 'crowded', 'vacant', 'frozen', 'full', 'disposed'],
+    'short: too few workers; crowded: a small zone is overloaded; vacant: shards have gaps; frozen: see frozen; ' +
+      'full: new workers wait for a slot; disposed: exits without leave() may have left tenants no worker',
   ),
   detail: Type.String({ description: 'Explanation for humans' }),
 })

@@ -17,12 +17,13 @@ import {
 } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { detectScaleDown } from '../pools/disposals.js'
 import { recordSpares } from '../pools/history.js'
 import type { Pool } from '../pools/pool.js'
 import { markGone, reconcile, retire } from '../pools/reconcile.js'
 import { metaFits } from '../pools/spec-conflict.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
-import { isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
+import { isInMap, isLive, isTombstone, mayBeOrderly, type Worker } from '../pools/worker.js'
 import { DONE, heldBy, lost, rejected, remainingMs, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
@@ -73,6 +74,7 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   worker.nextZone = zone
   worker.nextWeight = weight
   worker.disposed = false
+  worker.crashed = false
   worker.massLoss = false
   setMeta(state, pool, worker, command.meta ?? null)
   if (existing === null) pools.addWorker(pool, worker)
@@ -118,6 +120,8 @@ function newWorker(pool: string, id: string, sinceMs: number): Worker {
     nextZone: '',
     nextWeight: 0,
     disposed: false,
+    crashed: false,
+    late: false,
     massLoss: false,
     cordoned: false,
     meta: null,
@@ -184,6 +188,7 @@ export function workerLeave(state: State, command: WorkerLeave): Reply {
   worker.endMs = 0
   worker.ttlMs = 0
   worker.disposed = disposed === true
+  worker.crashed = command.crashed === true
   if (!disposed && !keepPlace) worker.cordoned = false
   state.events.emitPool('workerLeft', name, id, worker.token, principal)
   const stays = keepPlace && isInMap(worker)
@@ -191,7 +196,8 @@ export function workerLeave(state: State, command: WorkerLeave): Reply {
   else if (isInMap(worker)) retire(state, pool, worker)
   else if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
   else state.pools.workers.touch(worker)
-  if (stays || (disposed && wasLive)) recordLoss(state, pool, 1)
+  if (mayBeOrderly(worker)) detectScaleDown(state, pool)
+  if (stays || (worker.disposed && wasLive)) recordLoss(state, pool, 1)
   reconcile(state, pool)
   return DONE
 }

@@ -5,7 +5,7 @@
 import { WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import type { Pool } from './pool.js'
-import { isNewer, isTombstone, type Worker } from './worker.js'
+import { hasLeft, isNewer, isTombstone, type Worker } from './worker.js'
 
 /** The tombstones of vacant places, oldest first. Each has a place, because a pool with workers cannot change class. */
 const vacancies = ({ workers }: Pool): Worker[] =>
@@ -29,9 +29,16 @@ export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
 }
 
 /**
+ * From when any idle worker may fill this vacant place. Only an orderly exit allows that, and only after `forgetMs`, so
+ * that a worker that restarts gets its tenants back.
+ */
+export const openToAllMs = (state: State, { spec }: Pool, former: Worker): number =>
+  state.pools.tracksExits && hasLeft(former) ? former.goneMs + spec.forgetMs : Number.MAX_SAFE_INTEGER
+
+/**
  * Drops the vacant places that no shard uses, and fills the others with workers that have no tenants because they
- * entered before their predecessor was gone. Only workers of a later generation qualify, newest first, so that a tenant
- * that crashes its workers is not handed one idle worker after another.
+ * entered before their predecessor was gone. Until `openToAllMs`, only workers of a later generation qualify, newest
+ * first, so that a tenant that crashes its workers is not handed one idle worker after another.
  */
 export function fillVacancies(state: State, pool: Pool): void {
   const { pools } = state
@@ -39,8 +46,9 @@ export function fillVacancies(state: State, pool: Pool): void {
   const idle = new Set(pool.workers.filter((one) => one.state === WORKER.up && !hasTenants(one)))
   for (const former of vacancies(pool)) {
     if (hasTenants(former)) {
-      const newer = [...idle].filter((one) => isNewer(one, former)).sort((a, b) => b.sinceMs - a.sinceMs)
-      const next = newer.find(({ zone }) => zone === former.zone) ?? newer[0]
+      const open = openToAllMs(state, pool, former) <= state.time.nowMs
+      const eligible = [...idle].filter((one) => open || isNewer(one, former)).sort((a, b) => b.sinceMs - a.sinceMs)
+      const next = eligible.find(({ zone }) => zone === former.zone) ?? eligible[0]
       if (next === undefined) continue
       idle.delete(next)
       next.place = former.place

@@ -183,3 +183,10 @@ export function largestShardSize({ spec, sizes }: Pool): number {
 
 /** The most workers that one tenant can reach. */
 export const reachOf = (pool: Pool): number => largestShardSize(pool) + pool.spec.replacementsMax
+
+/** The fewest tombstones that can leave a tenant of a stateless pool without a worker, and so contain it. */
+export function smallestReachOf({ spec, sizes }: Pool): number {
+  let smallest = spec.shardSize
+  for (const { size } of sizes.values()) if (size > 0) smallest = Math.min(smallest, size)
+  return smallest + spec.replacementsMax
+}

@@ -4,6 +4,7 @@
  */
 import {
   keepsHistory,
+  POOL_EXIT_FORMAT,
   POOL_REPLACEMENT_FORMAT,
   type PoolMap,
   type PoolView,
@@ -64,6 +65,11 @@ export class Pools {
   /** Whether the rules of POOL_REPLACEMENT_FORMAT apply. Until then pools behave exactly as in format 3. */
   get tracksReplacement(): boolean {
     return this.#meta.row.format >= POOL_REPLACEMENT_FORMAT
+  }
+
+  /** Whether the rules of POOL_EXIT_FORMAT apply. Until then pools behave exactly as in format 4. */
+  get tracksExits(): boolean {
+    return this.#meta.row.format >= POOL_EXIT_FORMAT
   }
 
   isFrozen(pool: Pool): boolean {

@@ -8,10 +8,10 @@
 import { LIMITS, WORKER, type WorkerState } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import { recordDeparture, recordSpares, trimHistory } from './history.js'
-import { fillVacancies, placeFor } from './places.js'
+import { fillVacancies, openToAllMs, placeFor } from './places.js'
 import type { Pool } from './pool.js'
 import { pruneTombstones, recordLoss, slotsForNewcomers } from './tombstones.js'
-import { isEntering, isInMap, isLive, isWaiting, type Worker } from './worker.js'
+import { isEntering, isInMap, isLive, isTombstone, isWaiting, type Worker } from './worker.js'
 
 /** A pool's first workers enter once none has joined for this fraction of the settle window. */
 const QUIET_SHARE = 0.25
@@ -80,7 +80,7 @@ function admitWorkers(state: State, pool: Pool): void {
 function limitToSlots(state: State, pool: Pool, entering: Worker[]): Worker[] {
   if (!state.pools.tracksReplacement || entering.length === 0) return entering
   const newcomers = entering.filter((one) => one.state === WORKER.waiting).sort((a, b) => a.token - b.token)
-  const blocked = new Set(newcomers.slice(slotsForNewcomers(pool)))
+  const blocked = new Set(newcomers.slice(slotsForNewcomers(state, pool)))
   return entering.filter((one) => !blocked.has(one))
 }
 
@@ -128,7 +128,10 @@ function admitWorker(state: State, pool: Pool, worker: Worker): void {
   worker.zone = worker.nextZone
   worker.weight = worker.nextWeight
   worker.sinceMs = nowMs
-  if (!isInMap(worker)) worker.state = WORKER.up
+  if (!isInMap(worker)) {
+    worker.state = WORKER.up
+    worker.late = state.pools.tracksExits && state.pools.shards.countOf(pool.name) > 0
+  }
   worker.goneMs = 0
   pool.changed = true
   if (pool.spec.class === 'isolated' && worker.place < 0) worker.place = placeFor(state, pool, worker)
@@ -186,6 +189,8 @@ function nextDueMs(state: State, pool: Pool): number {
     if (isEntering(worker) && nextChangeMs(pool, worker) > nowMs) next = Math.min(next, nextChangeMs(pool, worker))
     if (worker.state === WORKER.down && !frozen) next = Math.min(next, worker.goneMs + pool.spec.forgetMs)
     if (worker.state === WORKER.forgotten && !isolated) next = Math.min(next, worker.goneMs + LIMITS.forgottenKeptMs)
+    if (isolated && isTombstone(worker) && openToAllMs(state, pool, worker) > nowMs)
+      next = Math.min(next, openToAllMs(state, pool, worker))
   }
   // If time has passed an expiry that the watermark has not, check again with the next entry.
   return Math.max(next, nowMs + 1)

@@ -4,12 +4,12 @@
  * workers from reaching another one, but may leave other tenants with short shards. So tombstones are kept for at most
  * an hour, and only as many as containment needs.
  */
-import { LIMITS, WORKER } from '@leasehold/protocol'
+import { LIMITS, type PoolHealth, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import { lastSeenMs, replacementsFor, tooManyMissing } from './frozen.js'
 import { recordSpares } from './history.js'
-import { type Pool, reachOf } from './pool.js'
-import { hasLeft, isInMap, isLive, isNewer, isTombstone, type Worker } from './worker.js'
+import { type Pool, reachOf, smallestReachOf } from './pool.js'
+import { hasLeft, isInMap, isLive, isNewer, isTombstone, mayBeOrderly, type Worker } from './worker.js'
 
 const tenth = (count: number): number => Math.floor(0.1 * count)
 
@@ -112,11 +112,23 @@ function freeSlots({ workers, spec }: Pool): number {
 
 /**
  * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of
- * workersMax; otherwise each newcomer to a full pool would evict one.
+ * workersMax; otherwise each newcomer to a full pool would evict one. If a tenth is too few to contain any tenant, they
+ * keep none; format 4 made newcomers wait even then.
  */
-export function slotsForNewcomers(pool: Pool): number {
+export function slotsForNewcomers(state: State, pool: Pool): number {
   const { spec } = pool
+  if (state.pools.tracksExits && tenth(spec.workersMax) < smallestReachOf(pool)) return Math.max(0, freeSlots(pool))
   const suspect = pool.workers.filter((one) => isTombstone(one) && !hasLeft(one) && !one.massLoss).length
   const reserved = spec.class === 'isolated' ? 0 : Math.min(suspect, reachOf(pool), tenth(spec.workersMax))
   return Math.max(0, freeSlots(pool) - reserved)
+}
+
+export function healthOf(state: State, pool: Pool): PoolHealth {
+  const newcomers = pool.workers.filter((one) => one.state === WORKER.waiting).length
+  const tombstones = pool.workers.filter(isTombstone)
+  const strands = pool.spec.class === 'stateless' && tombstones.length >= smallestReachOf(pool)
+  return {
+    withoutSlot: Math.max(0, newcomers - slotsForNewcomers(state, pool)),
+    strandingDisposals: strands ? tombstones.filter(mayBeOrderly).length : 0,
+  }
 }

@@ -13,7 +13,7 @@
  *
  * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its
  * workers is not given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at
- * once.
+ * once, unless that is part of a scale-down (disposals.ts).
  */
 
 import { WORKER, type WorkerState } from '@leasehold/protocol'
@@ -44,8 +44,12 @@ export interface Worker extends Row {
   /** The zone from the last join. Like `nextWeight`, it takes effect with the next settle window. */
   nextZone: string
   nextWeight: number
-  /** It was disposed of without leave(). Cleared when it joins again. */
+  /** It was disposed of without leave(). Cleared when it joins again, or a scale-down is detected. */
   disposed: boolean
+  /** Its disposal reported that the work failed. Cleared when it joins again. */
+  crashed: boolean
+  /** It entered an isolated pool that already had tenants, so it may have been started to replace their workers. */
+  late: boolean
   /** It was lost together with more workers than one tenant can reach. Cleared when it joins again. */
   massLoss: boolean
   /** It gets no new requests. Independent of `state`, so that a cordon cannot freeze the pool or cause a tombstone. */
@@ -58,6 +62,8 @@ export interface Worker extends Row {
 const DISPOSED = 1
 const MASS_LOSS = 2
 const CORDONED = 4
+const CRASHED = 8
+const LATE = 16
 
 /** Pool names and worker ids contain no spaces. */
 export const workerKey = (pool: string, id: string): string => `${pool} ${id}`
@@ -70,11 +76,19 @@ export const isWaiting = (worker: Worker): boolean => isLive(worker) && !isInMap
 export const isTombstone = (worker: Worker): boolean => worker.state === WORKER.forgotten && !isLive(worker)
 /** Left through leave(), or was removed by an operator. */
 export const hasLeft = ({ ttlMs, disposed }: Worker): boolean => ttlMs === 0 && !disposed
+/** Was disposed of, either by an exception or at an orderly exit. */
+export const mayBeOrderly = ({ disposed, crashed }: Worker): boolean => disposed && !crashed
 
 /** Workers that enter within this time of each other were started together. */
 export const GENERATION_MS = 1_000
-/** Whether `worker` belongs to a later generation than `other`, and so may have been started to replace it. */
-export const isNewer = (worker: Worker, other: Worker): boolean => worker.sinceMs >= other.sinceMs + GENERATION_MS
+/**
+ * Whether `worker` belongs to a later generation than `other`, and so may have been started to replace it. Once an
+ * isolated pool has tenants, the order of entering decides, however little time lies between.
+ */
+export function isNewer(worker: Worker, other: Worker): boolean {
+  if (worker.late && (!other.late || worker.sinceMs > other.sinceMs)) return true
+  return worker.sinceMs >= other.sinceMs + GENERATION_MS
+}
 
 /** Whether the worker enters the map, or changes its zone or weight, with the next settle window. */
 export function isEntering(worker: Worker): boolean {
@@ -128,8 +142,13 @@ export const workerCodec: Codec<Worker> = {
   },
 }
 
-function optionalFields({ disposed, massLoss, cordoned, meta }: Worker): readonly (number | string)[] {
-  const bits = (disposed ? DISPOSED : 0) | (massLoss ? MASS_LOSS : 0) | (cordoned ? CORDONED : 0)
+function optionalFields({ disposed, massLoss, cordoned, crashed, late, meta }: Worker): readonly (number | string)[] {
+  const bits =
+    (disposed ? DISPOSED : 0) |
+    (massLoss ? MASS_LOSS : 0) |
+    (cordoned ? CORDONED : 0) |
+    (crashed ? CRASHED : 0) |
+    (late ? LATE : 0)
   if (meta !== null) return [bits, meta]
   return bits === 0 ? [] : [bits]
 }
@@ -138,4 +157,6 @@ const flagsOf = (bits: number) => ({
   disposed: (bits & DISPOSED) !== 0,
   massLoss: (bits & MASS_LOSS) !== 0,
   cordoned: (bits & CORDONED) !== 0,
+  crashed: (bits & CRASHED) !== 0,
+  late: (bits & LATE) !== 0,
 })

@@ -8,7 +8,7 @@ import {
   type ShardWorker,
 } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
-import { OP, WORKER } from '@leasehold/protocol'
+import { ERRORS, hasEarlyPoolExtension, OP, WORKER } from '@leasehold/protocol'
 import { claim, failure } from '../support/assertions.js'
 
 const POOL = 'ingest'
@@ -382,6 +382,25 @@ claim('work that throws is a crash, and leaves a tombstone', async (t, cluster) 
     t.same([run.result, run.drains, stateOf(cluster)], [error, 0, WORKER.forgotten])
   }
 })
+
+for (const known of [true, false]) {
+  claim(`failures in serve ${known ? 'are no scale-down' : 'are disposals until format 5'}`, async (t, cluster) => {
+    await fleet(cluster, 8, { shardSize: 1, replacementsMax: 0 })
+    const { replica } = cluster.member!
+    const submit = replica.submit.bind(replica)
+    replica.submit = (command, to, id, attempt, deadlineMs) => {
+      if (known || !hasEarlyPoolExtension(command, 4)) return submit(command, to, id, attempt, deadlineMs)
+      to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
+      to.flush()
+    }
+    const other = await cluster.until(cluster.client().pool(POOL).join('other', { ttl: '1h' }))
+    const run = serving(cluster, () => (run.rounds > 2 ? Promise.reject(new Error('poison')) : 'idle'))
+    await cluster.advance(2_000)
+    t.equal(stateOf(cluster), WORKER.forgotten)
+    await cluster.until(other[Symbol.asyncDispose]())
+    t.equal(replica.state.pool(POOL)!.forgotten, known ? 2 : 0)
+  })
+}
 
 claim('serve ends with the work, the pool or the client, and rejects bad arguments', async (t, cluster) => {
   const { client } = await fleet(cluster, 4)

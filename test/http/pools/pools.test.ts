@@ -1,4 +1,4 @@
-import { Deck, type PoolView, type PoolWorker, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
+import { Deck, OP, type PoolView, type PoolWorker, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
 import { createHttp } from '@leasehold/server/http'
 import type { Clock } from '@leasehold/server/ports'
 import { decode, encode } from '@msgpack/msgpack'
@@ -327,6 +327,24 @@ t.test('a shard lists its workers that are down', async (t) => {
   t.match((await api('GET', '/v1/pools/ingest')).body.warnings, [
     { kind: 'frozen', detail: /^1 of 4 workers are down/ },
   ])
+})
+
+t.test('a pool warns about workers without a slot, and about disposals that leave tenants no worker', async (t) => {
+  const { api, createPool, served } = await poolFixture(t)
+  const warnings = async () => (await api('GET', '/v1/pools/web')).body.warnings as { kind: string; detail: string }[]
+  await createPool('web', 10, { shardSize: 1, replacementsMax: 0, workersMax: 10 })
+  const { token } = served.replica.state.poolWorker('web', 'w0')!
+  await new Promise((reply) => {
+    const disposal = { op: OP.workerLeave, principal: 'p', name: 'web', worker: 'w0', token, disposed: true } as const
+    served.replica.submit(disposal, { reply, flush: () => {} }, 1, 1, Number.POSITIVE_INFINITY)
+  })
+  await api('PUT', '/v1/pools/web/workers/new', WORKER)
+  const [, full, disposed] = await warnings()
+  t.strictSame([full!.kind, disposed!.kind], ['full', 'disposed'])
+  t.match(full!.detail, /^one new worker has no tenants, because workersMax is 10 and lost workers hold 1 of/)
+  t.match(disposed!.detail, /^one worker was disposed of without leave\(\).*call leave\(\) on planned exits/)
+  await api('DELETE', '/v1/pools/web/workers/w0')
+  t.strictSame(await warnings(), [])
 })
 
 t.test('pool writes fail with UPGRADE_PENDING until every member supports pools', async (t) => {

@@ -57,6 +57,9 @@ export const leave = (worker: string, token: number): PoolCommand => {
 export const dispose = (worker: string, token: number): PoolCommand => {
   return { op: OP.workerLeave, principal, name: POOL, worker, token, disposed: true }
 }
+export const fail = (worker: string, token: number): PoolCommand => {
+  return { op: OP.workerLeave, principal, name: POOL, worker, token, disposed: true, crashed: true }
+}
 export const keepPlace = (worker: string, token: number): PoolCommand => {
   return { op: OP.workerLeave, principal, name: POOL, worker, token, keepPlace: true }
 }
@@ -128,6 +131,12 @@ export class PoolFixture extends Driver {
   /** What `await using` does if leave() was not called. */
   dispose(worker: string): void {
     this.do(dispose(worker, this.alive.get(worker)!))
+    this.alive.delete(worker)
+  }
+
+  /** What `serve()` does if the work throws. */
+  fail(worker: string): void {
+    this.do(fail(worker, this.alive.get(worker)!))
     this.alive.delete(worker)
   }
 

@@ -13,6 +13,7 @@ import {
   checkIn,
   cordon,
   dispose,
+  fail,
   free,
   join,
   keepPlace,
@@ -36,6 +37,8 @@ const step = fc.record({
     'checkIn',
     'leave',
     'dispose',
+    'dispose',
+    'fail',
     'takeover',
     'keepPlace',
     'cordon',
@@ -69,12 +72,12 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
   const property = fc.property(
     spec,
     sweeps,
-    fc.constantFrom(3, 4),
+    fc.constantFrom(3, 4, 5),
     fc.array(step, { maxLength: 60, size: 'max' }),
     (given, sweepPerEntryMax, format, steps) => {
       const limits = { sweepPerEntryMax }
       const sizedTenantsMax = given.class === 'isolated' ? 0 : 2
-      const f = new PoolFixture({ ...given, ...(format === 4 && { metaBytesMax: 3, sizedTenantsMax }) }, limits, format)
+      const f = new PoolFixture({ ...given, ...(format >= 4 && { metaBytesMax: 3, sizedTenantsMax }) }, limits, format)
       f.do(setPool(given, { name: OTHER }))
       let other = reloaded(f.machine, limits)
       const tokens = new Map<string, number>()
@@ -93,7 +96,8 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
           keepPlace: () => (upgraded ? keepPlace : leave)(id, tokens.get(id) ?? 1),
           cordon: () => (upgraded ? cordon(id, weight === 1) : timeEntry),
           size: () => (upgraded ? setSize(`t ${zone}`, worker % 2 === 0 ? null : worker) : timeEntry),
-          upgrade: () => admitRun('n1', undefined, 4),
+          upgrade: () => admitRun('n1', undefined, Math.min(5, f.machine.format + 1)),
+          fail: () => (f.machine.format < 5 ? leave : fail)(id, tokens.get(id) ?? 1),
           dispose: () => (f.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
           join: () => join(id, { zone, weight }),
           checkIn: () => checkIn(id, tokens.get(id) ?? 1),

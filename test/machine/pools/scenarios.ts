@@ -2,7 +2,7 @@
  * Scenarios for the pool sweeps: a poisonous tenant, and the replacement of a fleet. They run the state machine in
  * simulated time.
  */
-import { Deck, OK, type PoolClass, type PoolSpec, shardSizeOf, targetsOf, WORKER } from '@leasehold/protocol'
+import { Deck, FORMATS, OK, type PoolClass, type PoolSpec, shardSizeOf, targetsOf, WORKER } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { assign, POOL, PoolFixture } from './fixture.js'
 
@@ -25,9 +25,13 @@ export class Fleet extends PoolFixture {
   readonly zones = new Map<string, string>()
   readonly shape: Shape
 
-  constructor(shape: Shape, spec: Partial<PoolSpec> = {}) {
+  constructor(shape: Shape, spec: Partial<PoolSpec> = {}, format = FORMATS.max) {
     const { n, k, r, zones } = shape
-    super({ shardSize: k, replacementsMax: r, class: shape.class, workersMax: 2 * n + 4 * (k + r), ...spec })
+    super(
+      { shardSize: k, replacementsMax: r, class: shape.class, workersMax: 2 * n + 4 * (k + r), ...spec },
+      {},
+      format,
+    )
     this.shape = shape
     this.ttlMs = TTL_MS
     for (let i = 0; i < n; i++) this.join(`w${i}`, `z${i % zones}`)
@@ -69,7 +73,7 @@ export class Fleet extends PoolFixture {
 export const ENDS = ['crash', 'dispose'] as const
 /** Whether killed workers are restarted: under which id, and before or after they are forgotten. */
 export const RESTARTS = ['never', 'same id soon', 'same id late', 'new id soon', 'new id late'] as const
-type End = (typeof ENDS)[number]
+type End = (typeof ENDS)[number] | 'fail'
 type Restart = (typeof RESTARTS)[number]
 
 export interface Damage {
