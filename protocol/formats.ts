@@ -73,5 +73,8 @@ export const GROUP_FORMAT = 4
 /** Lets roles name, and callers have, groups that are longer than a name. */
 export const LONG_GROUP_FORMAT = 5
 
+/** Lets a member on etcd mark its registration as stopped. */
+export const STOPPED_MEMBER_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

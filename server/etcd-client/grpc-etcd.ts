@@ -19,6 +19,7 @@ import {
   type Int64,
   type Method,
   NO_DELETIONS,
+  PAST_RANGE,
   STATUS,
   TARGET,
   TXN,
@@ -100,8 +101,13 @@ export class GrpcEtcd implements Etcd {
   }
 
   async size(): Promise<DatabaseSize> {
-    const { fileBytes, usedBytes } = await this.#call(STATUS, {})
-    return { fileBytes: toNumber(fileBytes), usedBytes: toNumber(usedBytes) || toNumber(fileBytes) }
+    const { fileBytes, usedBytes, quotaBytes } = await this.#call(STATUS, {})
+    const size = { fileBytes: toNumber(fileBytes), usedBytes: toNumber(usedBytes) || toNumber(fileBytes) }
+    return toNumber(quotaBytes) > 0 ? { ...size, quotaBytes: toNumber(quotaBytes) } : size
+  }
+
+  async isCompacted(key: string, revision: number): Promise<boolean> {
+    return (await this.#call(PAST_RANGE, { key, revision }, /has been compacted/)) === undefined
   }
 
   async compact(revision: number): Promise<void> {
@@ -129,7 +135,7 @@ export class GrpcEtcd implements Etcd {
     return connection
   }
 
-  /** An error that matches `harmless` counts as success, for a method whose response is not used. */
+  /** An error that matches `harmless` is no failure: the call resolves with undefined. */
   async #call<Response>(method: Method<Response>, request: object, harmless?: RegExp): Promise<Response> {
     const { endpoint } = this
     let connection: Connection

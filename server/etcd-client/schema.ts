@@ -10,6 +10,7 @@ const { root } = protobuf.parse(`
     optional string end = 64;
   }
   message Range { optional string key = 1; optional string end = 2; optional int64 limit = 3; }
+  message PastRange { optional string key = 1; optional int64 revision = 4; }
   message Put { optional string key = 1; optional bytes value = 2; }
   message Operation { optional Range get = 1; optional Put put = 2; optional Range delete = 3; }
   message TxnRequest { repeated Compare compare = 1; repeated Operation success = 2; repeated Operation failure = 3; }
@@ -28,7 +29,7 @@ const { root } = protobuf.parse(`
   }
   message CompactRequest { optional int64 revision = 1; }
   message Empty {}
-  message StatusResponse { optional int64 fileBytes = 3; optional int64 usedBytes = 9; }
+  message StatusResponse { optional int64 fileBytes = 3; optional int64 usedBytes = 9; optional int64 quotaBytes = 12; }
   message AuthenticateRequest { optional string name = 1; optional string password = 2; }
   message AuthenticateResponse { optional string token = 2; }
 `)
@@ -82,8 +83,13 @@ export interface WatchResponse {
 }
 
 export const WATCH = method<WatchResponse>('Watch/Watch', 'WatchRequest', 'WatchResponse')
+export const PAST_RANGE = method<unknown>('KV/Range', 'PastRange', 'Empty')
 export const COMPACT = method<unknown>('KV/Compact', 'CompactRequest', 'Empty')
-export const STATUS = method<{ fileBytes: Int64; usedBytes: Int64 }>('Maintenance/Status', 'Empty', 'StatusResponse')
+export const STATUS = method<{ fileBytes: Int64; usedBytes: Int64; quotaBytes: Int64 }>(
+  'Maintenance/Status',
+  'Empty',
+  'StatusResponse',
+)
 export const AUTHENTICATE = method<{ token: string }>(
   'Auth/Authenticate',
   'AuthenticateRequest',

@@ -51,6 +51,8 @@ export interface MemberValue {
   readonly address: string
   /** Identifies the process. */
   readonly nonce: string
+  /** Format 5: the process has stopped cleanly, so its name and its place are free. */
+  readonly stopped?: true
 }
 
 /** A value with its bytes as stored, for comparisons. */
@@ -78,7 +80,7 @@ const END: Shape<EndValue> = { ...LEADERSHIP, index: 'number', logBytes: 'number
 const CLUSTER: Shape<ClusterValue> = { layout: 'number', clusterId: 'string', etcdClusterId: 'string' }
 const LEADER: Shape<LeaderValue> = { ...LEADERSHIP, peer: 'string' }
 const SNAPSHOT: Shape<SnapshotValue> = { ...END, folder: 'string', bytes: 'number' }
-const MEMBER: Shape<MemberValue> = { peer: 'string', address: 'string', nonce: 'string' }
+const MEMBER: Shape<Omit<MemberValue, 'stopped'>> = { peer: 'string', address: 'string', nonce: 'string' }
 
 export const encodeValue = (value: object): Uint8Array => Buffer.from(JSON.stringify(value))
 

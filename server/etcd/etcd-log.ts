@@ -5,7 +5,15 @@
  * Invariants: the listener receives only entries that etcd has committed, in order and once. A member assigns
  * timestamps only after it has taken over and then applied the whole log. README.md has the protocol.
  */
-import { type LogIndex, logIndex, type PeerId, ProtocolError, peerIdOf, term } from '@leasehold/protocol'
+import {
+  type LogIndex,
+  logIndex,
+  type PeerId,
+  ProtocolError,
+  peerIdOf,
+  STOPPED_MEMBER_FORMAT,
+  term,
+} from '@leasehold/protocol'
 import {
   countCommands,
   type Draft,
@@ -263,11 +271,14 @@ export class EtcdLog implements ReplicatedLog {
     return true
   }
 
-  /** Waits for the flush in flight. Safe to call twice. */
+  /** Frees this member's name, and waits for the flush in flight. Safe to call twice. */
   async close(): Promise<void> {
+    const releases = this.#state === 'live' && this.#started!.listener.format >= STOPPED_MEMBER_FORMAT
     this.#stop()
+    const closed = releases ? this.#session.closeAfter(this.#registration.release) : this.#session.close()
     await this.#started?.copy.close()
     await this.#links.close()
+    await closed
   }
 
   readonly #nowMs = (): number => this.#activeMs
@@ -389,6 +400,7 @@ export class EtcdLog implements ReplicatedLog {
       copy,
       control: this.#control!,
       configuration: listener.configuration,
+      format: () => listener.format,
       nowMs: this.#nowMs,
       isReachable: (peer) => this.#peers.reachable.includes(peer),
       onWritten: (bytes) => this.#space.onWritten(bytes),
@@ -463,12 +475,12 @@ export class EtcdLog implements ReplicatedLog {
     if (this.#role.name === 'leader') this.#role.leader.stop()
     this.#started?.reader.stopWatching()
     this.#reads.close()
-    this.#session.close()
   }
 
   readonly #fail = (error: Error): void => {
     if (this.#state === 'closed') return
     this.#stop()
+    this.#session.close()
     this.#options.fatal(error)
   }
 }

@@ -7,6 +7,7 @@ import {
   type Command,
   type Configuration,
   checkConfiguration,
+  FORMATS,
   fencingToken,
   INTERNAL_OP,
   LIMITS,
@@ -33,6 +34,8 @@ export interface LeaderOptions extends Omit<AppenderOptions, 'etcdClusterId' | '
   readonly control: ClusterControl
   /** The applied configuration. */
   readonly configuration: Configuration | null
+  /** The active format. */
+  readonly format: () => number
   readonly nowMs: () => number
   readonly isReachable: (peer: PeerId) => boolean
   readonly onWritten: (bytes: number) => void
@@ -144,15 +147,14 @@ export class Leader {
   /** Deletes a member's registration. Resolves with false if it has changed, or the leadership has ended. */
   async unregister(member: Stored<MemberValue>): Promise<boolean> {
     const { session, leader } = this.#options
-    const key = session.keys.member(memberOf(member.peer))
+    const name = memberOf(member.peer)
+    const key = session.keys.member(name)
+    const success = [key, session.keys.claim(name)].map((key) => ({ kind: 'delete', key }) as const)
     const compare = [
       { key: session.keys.leader, value: leader.stored },
       { key, value: member.stored },
     ]
-    const result = await session.transact(
-      { compare, success: [{ kind: 'delete', key }], failure: [{ kind: 'get', key }] },
-      () => !this.#stopped,
-    )
+    const result = await session.transact({ compare, success, failure: [{ kind: 'get', key }] }, () => !this.#stopped)
     return result?.results[0]?.length === 0
   }
 
@@ -170,7 +172,10 @@ export class Leader {
 
   #reconfigure(): Command[] {
     const { peer } = this.#options.leader
-    const configuration = configurationOf([...this.#control.members.values()], peer, this.#configuration)
+    // During an upgrade, a stopped member may be the one that holds the format back, and it must be able to return.
+    const upgrading = this.#options.format() < FORMATS.max
+    const members = [...this.#control.members.values()].filter(({ stopped }) => upgrading || stopped !== true)
+    const configuration = configurationOf(members, peer, this.#configuration)
     if (describe(configuration) === describe(this.#configuration)) return []
     this.#configuration = configuration
     return [{ op: INTERNAL_OP.configure, configuration }]
@@ -186,7 +191,7 @@ export class Leader {
       const seenMs = peer === leader.peer || isReachable(peer) ? nowMs : (before.get(peer) ?? nowMs)
       if (nowMs - seenMs < session.limits.absenceMs) this.#seenMs.set(peer, seenMs)
       else {
-        session.telemetry.log('warn', 'removing an absent member', { peer })
+        if (member.stopped !== true) session.telemetry.log('warn', 'removing an absent member', { peer })
         this.unregister(member).catch(fatal)
       }
     }

@@ -54,6 +54,8 @@ export const ETCD_LIMITS = {
   // Members
   /** How long a running member has to reject a claim on its name. */
   claimMs: 600,
+  /** How long a stopping member waits for etcd to mark its registration. */
+  closeMsMax: 500,
   /** A member that the leader has not heard from for this long is unregistered. */
   absenceMs: 300_000,
 
@@ -80,6 +82,12 @@ export const ETCD_LIMITS = {
   compactMs: 5_000,
   /** Fewer new revisions than this are not worth a compaction, unless space is low. */
   compactRevisionsMin: 100,
+  compactionPollMs: 10_000,
+  /** A compaction is overdue after this long, or once etcd has grown by this share of its quota. */
+  uncompactedMsMax: 3 * 3_600_000,
+  uncompactedShareMax: 0.25,
+  /** It is never overdue with fewer revisions than this. etcd's own compaction may keep as many. */
+  uncompactedRevisionsMin: 1_000,
 
   /** How long a halting member tries to record the halt in etcd. */
   haltMsMax: 2_000,

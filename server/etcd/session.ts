@@ -174,6 +174,18 @@ export class EtcdSession {
     this.etcd.close()
   }
 
+  /** Like `close`, but first makes one attempt at a last transaction, for a bounded time. */
+  async closeAfter(last: Transaction): Promise<void> {
+    this.#closed = true
+    let cancelTimer = (): void => {}
+    await new Promise<unknown>((resolve) => {
+      cancelTimer = this.clock.after(this.limits.closeMsMax, () => resolve(null))
+      this.etcd.transact(last).then(resolve, resolve)
+    })
+    cancelTimer()
+    this.close()
+  }
+
   #onAnswer(result: TransactionResult): TransactionResult | null {
     if (this.#closed) return null
     this.#progressMs = this.clock.monotonicMs()

@@ -3,10 +3,11 @@
  * program too. With `--etcd-compact` it also compacts: deleted keys take up space until then.
  */
 import { type DatabaseSize, EtcdError } from '../ports/index.js'
+import { CompactionMonitor } from './compaction-monitor.js'
 import type { EtcdSession } from './session.js'
 
 export interface SpaceOptions {
-  /** etcd's `--quota-backend-bytes`. Its API does not report it. */
+  /** etcd's `--quota-backend-bytes`. If etcd reports its quota too, the smaller one applies. */
   readonly quotaBytes?: number
   /** Compact etcd's history. That affects every program that uses it. */
   readonly compact?: boolean
@@ -17,7 +18,8 @@ const mib = (bytes: number): string => `${Math.round(bytes / 1_048_576)} MiB`
 export class SpaceMonitor {
   readonly #session: EtcdSession
   readonly #compacts: boolean
-  readonly quotaBytes: number
+  readonly #givenQuotaBytes: number | undefined
+  readonly #compaction: CompactionMonitor
   size: DatabaseSize | null = null
   /** `low`: writes that need space are rejected. `full`: nothing is written. */
   level: 'ok' | 'low' | 'full' = 'ok'
@@ -36,8 +38,15 @@ export class SpaceMonitor {
 
   constructor(session: EtcdSession, { quotaBytes, compact = false }: SpaceOptions) {
     this.#session = session
-    this.quotaBytes = quotaBytes ?? session.limits.quotaBytes
+    this.#givenQuotaBytes = quotaBytes
     this.#compacts = compact
+    this.#compaction = new CompactionMonitor(session)
+  }
+
+  get quotaBytes(): number {
+    const [given, reported] = [this.#givenQuotaBytes, this.size?.quotaBytes]
+    if (given !== undefined && reported !== undefined) return Math.min(given, reported)
+    return given ?? reported ?? this.#session.limits.quotaBytes
   }
 
   get problem(): string | null {
@@ -56,6 +65,7 @@ export class SpaceMonitor {
 
   tick(nowMs: number, leading: boolean): void {
     const { spacePollMs, lowShare, fullShare } = this.#session.limits
+    this.#compaction.tick(nowMs, this.size && this.size.usedBytes / this.quotaBytes)
     // A small quota could be used up between two regular polls.
     const urgent = this.#writtenBytes >= (this.quotaBytes * (fullShare - lowShare)) / 8
     if (this.#busy || (nowMs - this.#polledMs < spacePollMs && !urgent)) return
@@ -84,9 +94,9 @@ export class SpaceMonitor {
 
   #setSize(size: DatabaseSize): void {
     const { limits, telemetry } = this.#session
-    const share = size.usedBytes / this.quotaBytes
     const before = this.level
     this.size = size
+    const share = size.usedBytes / this.quotaBytes
     this.level = share >= limits.fullShare ? 'full' : share >= limits.lowShare ? 'low' : 'ok'
     telemetry.gauge('etcd_file_bytes', size.fileBytes)
     telemetry.gauge('etcd_used_bytes', size.usedBytes)

@@ -51,6 +51,8 @@ export interface DatabaseSize {
   readonly fileBytes: number
   /** Excludes free pages, which etcd reuses before it grows the file. */
   readonly usedBytes: number
+  /** Reported by etcd 3.6 and later. */
+  readonly quotaBytes?: number
 }
 
 /** A request failed. A write may still have been executed, or may be executed later, whatever the kind. */
@@ -73,6 +75,8 @@ export interface Etcd {
   /** Watches from `revision` on, and returns a function that cancels. Never calls the listener synchronously. */
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void
   size(): Promise<DatabaseSize>
+  /** Whether a read of `key` at this past revision fails, because a compaction has discarded it. */
+  isCompacted(key: string, revision: number): Promise<boolean>
   /** Discards all of etcd's revisions before this one, for every key. Resolves if they are already discarded. */
   compact(revision: number): Promise<void>
   /** Sends new calls to the next endpoint, or over a new connection to the only one. Calls in flight continue. */

@@ -40,6 +40,7 @@ export type GaugeName =
   | 'etcd_file_bytes'
   | 'etcd_used_bytes'
   | 'etcd_quota_bytes'
+  | 'etcd_compaction_overdue'
 
 /** The stages that a batch passes through. */
 export type Stage = 'intake' | 'queue' | 'apply' | 'reply'

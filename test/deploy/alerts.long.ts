@@ -41,6 +41,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
     ['leasehold_etcd_used_bytes', 61, 59],
     ['leasehold_etcd_quota_bytes', 100, 100],
   ],
+  EtcdNotCompacted: [['leasehold_etcd_compaction_overdue', 1, 0]],
   Overloaded: [
     RECEIVED,
     ['leasehold_refusals_total{cause="busy"}', perSecond(1.1), perSecond(0.9)],

@@ -142,6 +142,9 @@ t.test('the model answers random transactions, watches and compactions as real e
   const middle = model.revision >> 1
   t.strictSame(...(await onBoth((etcd) => watched(etcd, 2))), 'a watch from the start')
   for (const revision of [middle, middle, middle - 5]) await onBoth((etcd) => etcd.compact(revision))
+  const compacted = (etcd: Etcd) => Promise.all([-1, 0, 1].map((offset) => etcd.isCompacted('/any', middle + offset)))
+  const expected = [true, false, false]
+  t.strictSame(await onBoth(compacted), [expected, expected], 'reads around the compaction')
   for (const offset of [-1, 0, 1])
     t.strictSame(...(await onBoth((etcd) => watched(etcd, middle + offset))), `a watch at the compaction + ${offset}`)
   const future = (etcd: Etcd) => etcd.compact(model.revision + 1).catch(({ kind }: EtcdError) => kind)

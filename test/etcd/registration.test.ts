@@ -1,7 +1,10 @@
-/** A member's registration in etcd, when its requests are delayed or it is removed while it starts. */
+/** A member's registration in etcd: delayed requests, clean stops, and the places of members that are gone. */
+
+import { LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import t from 'tap'
-import { KEYS, onModel, touches } from './support/model-cluster.js'
+import type { Member } from './support/cluster.js'
+import { KEYS, ModelCluster, onModel, touches } from './support/model-cluster.js'
 
 t.test('a member that is removed before it has seen its registration exits instead of hanging', async (t) => {
   const cluster = await onModel(t, 1)
@@ -44,4 +47,75 @@ t.test('a late claim of a dead process does not make the name count as in use', 
   late.release()
   await cluster.waitFor('the third process serves', () => member.ready)
   t.equal(cluster.read<{ peer: string }>(KEYS.member(member.name))?.peer, member.replica.status.self)
+})
+
+const namesAt = (member: Member): string[] => member.replica.status.peers.map(({ peer }) => memberOf(peer)).sort()
+
+t.test('a member that stops cleanly leaves the member list, and can return or be removed', async (t) => {
+  const cluster = await onModel(t, 3)
+  const [first, [second, last]] = [cluster.leader, cluster.followers]
+  for (const member of [first, second]) await member.stop()
+  await cluster.settled()
+  await cluster.advance(500)
+  t.strictSame(namesAt(last), [last.name])
+  await first.start()
+  await first.acquire('returned')
+  await cluster.until(last.replica.changeMembers({ kind: 'remove', member: second.name }))
+  t.equal(cluster.read(KEYS.member(second.name)), null)
+  t.strictSame(namesAt(last), [first.name, last.name].sort())
+})
+
+t.test('the name of a stopped member is taken without a claim', async (t) => {
+  const cluster = await onModel(t, 2)
+  const [member] = cluster.followers
+  await member.stop()
+  const claims = cluster.hold(member.wipe().launch(), touches('put', { key: KEYS.claim(member.name) }))
+  await cluster.settled()
+  t.equal(claims.count, 0)
+})
+
+t.test('a stopped member that holds the format keeps holding it', async (t) => {
+  const cluster = new ModelCluster({}, { holdFormat: 4 })
+  t.teardown(() => cluster.close())
+  await cluster.start(1)
+  const holder = cluster.leader
+  Object.assign(cluster.options.replica!, { holdFormat: undefined })
+  const other = cluster.add()
+  await other.start()
+  const registered = cluster.read(KEYS.member(holder.name))
+  await holder.stop()
+  await cluster.settled()
+  await cluster.advance(2_000)
+  t.equal(other.replica.state.format, 4)
+  t.strictSame(cluster.read(KEYS.member(holder.name)), registered, 'nothing that 0.3.0 did not write')
+})
+
+t.test('a member stops in time although etcd does not answer', async (t) => {
+  const cluster = await onModel(t, 2)
+  const [member] = cluster.followers
+  cluster.client(member).outage = 'silent'
+  const startMs = cluster.time.nowMs
+  await member.stop()
+  t.ok(cluster.time.nowMs - startMs <= 2 * ETCD_LIMITS.closeMsMax)
+})
+
+for (const how of ['stop', 'kill'] as const) {
+  t.test(`deployments under new names never run out of places, if members ${how}`, async (t) => {
+    const cluster = await onModel(t, 3)
+    await cluster.leader.acquire('kept')
+    for (let deployment = 0; deployment < 5; deployment++) {
+      for (const member of cluster.running) await member[how]()
+      await cluster.start(3)
+      t.strictSame([cluster.running.length, await cluster.leader.held(['kept'])], [3, ['kept']])
+    }
+  })
+}
+
+t.test('a new name replaces the one dead member among nine, and none that runs', async (t) => {
+  const cluster = await onModel(t, LIMITS.votersMax)
+  cluster.followers.at(-1)!.kill()
+  await cluster.start(1)
+  await cluster.advance(500)
+  t.equal(cluster.running.length, LIMITS.votersMax)
+  t.strictSame(namesAt(cluster.leader), cluster.running.map(({ name }) => name).sort())
 })

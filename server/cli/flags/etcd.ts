@@ -38,7 +38,7 @@ export const etcdFlags = {
     min: 1_048_576,
     value: 'BYTES',
     env: 'LEASEHOLD_ETCD_QUOTA_BYTES',
-    help: "etcd's --quota-backend-bytes; Leasehold stops writing before it is reached (default: 2 GiB)",
+    help: "etcd's --quota-backend-bytes; Leasehold stops writing before it is reached (default: what etcd 3.6 reports, otherwise 2 GiB)",
   },
   'etcd-compact': {
     type: 'boolean',

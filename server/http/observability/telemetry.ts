@@ -52,7 +52,8 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   etcd_latency_seconds: "Longest time that etcd took to answer one of this member's recent requests",
   etcd_file_bytes: "Size of etcd's database file",
   etcd_used_bytes: "Part of etcd's database file that is in use",
-  etcd_quota_bytes: "etcd's quota, as given by --etcd-quota-bytes",
+  etcd_quota_bytes: "etcd's quota, as it reports it or as --etcd-quota-bytes gives it",
+  etcd_compaction_overdue: '1 if nothing has compacted etcd for 3 hours, or while it grew by 25% of its quota',
   voters: 'Voting members in the cluster configuration; only on Raft',
   voters_live: 'Voting members that this member is in contact with, including itself; only on Raft',
   leases: 'Live leases in the state that this member has applied; each holder of a semaphore counts',
@@ -94,6 +95,7 @@ const OPTIONAL_GAUGES: readonly GaugeName[] = [
   'etcd_file_bytes',
   'etcd_used_bytes',
   'etcd_quota_bytes',
+  'etcd_compaction_overdue',
   'voters',
   'voters_live',
 ]

@@ -224,7 +224,7 @@ const Etcd = Type.Object(
     problem: Nullable(Type.String({ description: 'Why etcd is unavailable or short of space; null if it is healthy' })),
     fileBytes: Nullable(Count("Size of etcd's database file; null until it is known")),
     usedBytes: Nullable(Count('Part of that file that is in use; null until it is known')),
-    quotaBytes: Count("etcd's quota, as given by --etcd-quota-bytes"),
+    quotaBytes: Count("etcd's quota, as it reports it or as --etcd-quota-bytes gives it"),
   },
   { description: "The responding member's view of etcd; present only if the engine is etcd" },
 )

@@ -76,6 +76,10 @@ export class ModelClient implements Etcd {
     return this.#call(() => this.#model.size)
   }
 
+  isCompacted(_key: string, revision: number): Promise<boolean> {
+    return this.#call(() => revision < this.#model.compactedRevision)
+  }
+
   compact(revision: number): Promise<void> {
     return this.#call(() => this.#model.compact(revision))
   }

@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: etcd uses {{ $value | humanizePercentage }} of its quota; at 70%, acquires are rejected"
           runbook: docs/operations/runbook.md#etcd-nearly-full
+      - alert: LeaseholdEtcdNotCompacted
+        expr: max by (job) (leasehold_etcd_compaction_overdue) == 1
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: nothing compacts etcd, so it will fill up"
+          runbook: docs/operations/runbook.md#etcd-not-compacted
       - alert: LeaseholdOverloaded
         expr: >-
           sum by (job, instance) (rate(leasehold_refusals_total{cause=~"busy|deadline"}[1m]))
