@@ -120,7 +120,8 @@ export type QuotaChangedFields = readonly [version: number, replayed: boolean]
 /**
  * take, code OK. `taken` equals the cost, except in `upTo` mode. `remaining` and `resetMs` (time until the bucket is
  * full) are the member's estimates. `nextMs` is the time until one more token is available, and `windowMs` is the time
- * that an empty bucket takes to fill; older members omit both.
+ * that an empty bucket takes to fill; older members omit both. `isShadow` is present if the quota is in shadow
+ * mode, also when it had the tokens.
  */
 export type TakenFields = readonly [
   taken: number,
@@ -130,6 +131,7 @@ export type TakenFields = readonly [
   how: TakenHow,
   nextMs?: number,
   windowMs?: number,
+  isShadow?: true,
 ]
 /**
  * Why a take was admitted.

@@ -41,9 +41,9 @@ export function sendTake(
   })
   const read = (code: number, fields: readonly unknown[]): Admission => {
     if (code === OK) {
-      const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
+      const [taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow] = fields as TakenFields
       const optional = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
-      return { admitted: true, taken, remaining, limit, resetMs, how, ...optional }
+      return { admitted: true, taken, remaining, limit, resetMs, how, ...optional, ...(shadow && { shadow }) }
     }
     if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
     const [, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0] = fields as ExceededFields

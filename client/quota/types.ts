@@ -71,6 +71,8 @@ export type Admission =
       readonly nextMs?: number
       /** The time that an empty bucket takes to fill. */
       readonly windowMs?: number
+      /** Present if the quota has `shadow: true`, also when it had the tokens. */
+      readonly shadow?: true
     }
   | {
       readonly admitted: false

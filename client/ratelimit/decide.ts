@@ -173,7 +173,8 @@ function checkCount({ count, key }: AnyOptions): void {
 
 /**
  * Builds the `RateLimit` and `RateLimit-Policy` headers for a decision, plus `Retry-After` for a denial. Use it if you
- * call `client.admit()` and write the response yourself.
+ * call `client.admit()` and write the response yourself. An admission by a `shadow` quota has no headers, because
+ * callers that pace themselves by them would obey its limit.
  *
  * @example
  * ```ts
@@ -183,6 +184,8 @@ function checkCount({ count, key }: AnyOptions): void {
  * ```
  */
 export function rateLimitHeaders(name: string, admission: Admission): Headers {
+  // Members before 0.4.0 report only `how`.
+  if (admission.admitted && (admission.shadow || admission.how === 'shadow')) return NO_HEADERS
   const nextMs = admission.admitted ? admission.nextMs : admission.retryAfterMs
   const { limit, windowMs } = admission
   const headers = {

@@ -88,7 +88,8 @@ export class QuotaReplies {
     const left = Math.min(limit, remaining)
     const fullMs = resetMs ?? fullInMs(view, left)
     const moreMs = nextMs ?? nextInMs(view, left, resetMs ?? Number.POSITIVE_INFINITY)
-    this.send(target, OK, [taken, left, limit, fullMs, how, moreMs, windowMs(view)])
+    const fields = [taken, left, limit, fullMs, how, moreMs, windowMs(view)]
+    this.send(target, OK, view.spec.shadow ? [...fields, true] : fields)
   }
 
   /** Replies to a peek as to a take of no tokens. `afterMs` is the time until its cost is available, or 0. */

@@ -104,8 +104,9 @@ async function take(
   if (result === null) return reply.hijack()
   const { code, fields } = result
   if (code === OK) {
-    const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
-    setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
+    const [taken, remaining, limit, resetMs, how, nextMs, windowMs, isShadow] = fields as TakenFields
+    // Callers that pace themselves by the headers would obey a limit that is only being tried out.
+    if (!isShadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
     return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how })
   }
   if (code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)

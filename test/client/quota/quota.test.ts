@@ -1,5 +1,7 @@
 /** The public quota API, tested against an in-memory server in simulated time. */
+
 import type { Admission, Client, Quota } from '@leasehold/client'
+import { rateLimitHeaders } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
 import { claim, failure } from '../support/assertions.js'
 
@@ -208,6 +210,16 @@ claim('a shadow quota admits everything and counts what it would have rejected',
     true,
   )
   t.ok(admissions.some((one) => one.admitted && one.how === 'shadow'))
+})
+
+claim('the admissions of a shadow quota have no RateLimit headers, even for its last token', async (t, cluster) => {
+  const client = cluster.client()
+  const spec = { bandwidths: [{ tokens: 2, perMs: 86_400_000 }], perKey: true, shadow: true }
+  await cluster.until(client.setQuota('api', spec))
+  for (const how of ['key', 'key', 'shadow']) {
+    const admission = await cluster.until(client.admit('api', 'k'))
+    t.strictSame([admission.admitted && admission.how, rateLimitHeaders('api', admission)], [how, {}])
+  }
 })
 
 claim('admit is decided by the member, and a rejection includes retryAfterMs', async (t, cluster) => {
