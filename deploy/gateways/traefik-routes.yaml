@@ -26,16 +26,28 @@ http:
 
   middlewares:
     by-key:
-      forwardAuth:
-        address: http://127.0.0.1:7423/v1/check/api/by-key?header=x-api-key&whenUnavailable=deny
-        authRequestHeaders: [X-Api-Key]
-        trustForwardHeader: false
+      chain:
+        middlewares: [real-method, check-key]
     by-address:
+      chain:
+        middlewares: [real-method, check-address]
+    check-key:
       forwardAuth:
-        address: http://127.0.0.1:7423/v1/check/api/by-address?by=address&whenUnavailable=allow
+        address: http://127.0.0.1:7423/v1/check/api/by-key?header=x-api-key&whenUnavailable=deny&preflights=separate
         # An empty list would forward every header.
-        authRequestHeaders: [X-Api-Key]
-        trustForwardHeader: false
+        authRequestHeaders: &forwarded [X-Api-Key, X-Forwarded-For, Origin, Access-Control-Request-Method]
+        # The entry point has removed X-Forwarded-For, unless it came from one of its trustedIPs.
+        trustForwardHeader: true
+    check-address:
+      forwardAuth:
+        address: http://127.0.0.1:7423/v1/check/api/by-address?by=address&whenUnavailable=allow&preflights=separate
+        authRequestHeaders: *forwarded
+        trustForwardHeader: true
+    # A load balancer passes this header on, so a user could disguise a request as a CORS preflight.
+    real-method:
+      headers:
+        customRequestHeaders:
+          X-Forwarded-Method: ""
     secret:
       headers:
         customRequestHeaders:

@@ -9,6 +9,9 @@ entryPoints:
     http:
       # Members accept 128 KiB. A user could otherwise break the check with a larger key.
       maxHeaderBytes: 32768
+    # Behind a load balancer, list its addresses here and in the members' --trusted-proxies.
+    # forwardedHeaders:
+    #   trustedIPs: [10.0.1.0/24]
   # forwardAuth takes one address, so Traefik balances checks over the members through this one.
   # It adds the secret for any local process. Add 127.0.0.1 to the members' --trusted-proxies.
   checks:

@@ -11,6 +11,8 @@ import type { Rule } from './rule.js'
 interface Check {
   readonly response: ServerResponse
   readonly rule: Rule
+  /** The key of the take in flight, then those to try if it is denied. Null is the key of a shared quota. */
+  readonly keys: readonly (string | null)[]
   /** Null during the dispatch, in which most checks are decided. */
   cancelTimer: (() => void) | null
 }
@@ -23,6 +25,7 @@ export class GatewayConnection implements ReplySink {
   readonly #dispatcher: RequestDispatcher
   readonly #checks = new Map<number, Check>()
   #lastId = 0
+  #isClosed = false
 
   constructor(intake: Intake, auth: AuthContext, outcomes: Outcomes, isTrustedProxy: boolean) {
     this.isTrustedProxy = isTrustedProxy
@@ -32,10 +35,12 @@ export class GatewayConnection implements ReplySink {
     this.#dispatcher = new RequestDispatcher(intake, { principal, scope: `p:${principal}` }, this, { auth })
   }
 
-  check(rule: Rule, key: string | null, response: ServerResponse): void {
+  /** Takes from the first of `keys` that has tokens. */
+  check(rule: Rule, keys: Check['keys'], response: ServerResponse): void {
     const { quota, cost, plan, timeoutMs } = rule
+    const key = keys[0] ?? null
     const id = ++this.#lastId
-    const check: Check = { response, rule, cancelTimer: null }
+    const check: Check = { response, rule, keys, cancelTimer: null }
     this.#checks.set(id, check)
     const item = plan === undefined ? { quota, cost, key } : { quota, cost, key, plan }
     const header = { id, attempt: 1, remainingMs: timeoutMs, bodyBytes: 0, criticality: CRITICALITY.default }
@@ -54,6 +59,7 @@ export class GatewayConnection implements ReplySink {
     // A take that was admitted and then waited gets OVERLOADED only when its deadline passes.
     if (code === ERRORS.OVERLOADED.wire && check.cancelTimer !== null)
       this.#outcomes.undecided(check.response, check.rule)
+    else if (code === ERRORS.QUOTA_EXCEEDED.wire && check.keys.length > 1) this.#tryNextKey(check)
     else this.#outcomes.reply(check.response, check.rule, code, fields)
   }
 
@@ -65,8 +71,18 @@ export class GatewayConnection implements ReplySink {
   }
 
   close(): void {
+    this.#isClosed = true
     for (const id of this.#checks.keys()) this.#remove(id)
     this.#dispatcher.close()
+  }
+
+  /** Deferred, because the quota service is not reentrant. */
+  #tryNextKey({ rule, keys, response }: Check): void {
+    this.#intake.clock.soon(() => {
+      if (this.#isClosed) return
+      this.#intake.telemetry.received(1)
+      this.check(rule, keys.slice(1), response)
+    })
   }
 
   #timeOut(id: number): void {

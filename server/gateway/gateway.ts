@@ -5,10 +5,11 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, ListenOptions, Socket } from 'node:net'
-import { ERRORS, OP, ProtocolError, type Rights } from '@leasehold/protocol'
+import { ERRORS, OK, OP, ProtocolError, type Rights } from '@leasehold/protocol'
 import { AuthContext, type Intake } from '../intake/index.js'
 import type { TlsClientPort } from '../tls/index.js'
 import { GatewayConnection } from './connection.js'
+import { keysToTry } from './cors.js'
 import { GATEWAY_LIMITS as L } from './limits.js'
 import { Outcomes } from './outcomes.js'
 import { headerValue, requestKey } from './request-key.js'
@@ -52,6 +53,7 @@ export class Gateway {
   readonly #connections = new Map<Socket, GatewayConnection>()
   readonly #rules = new Map<string, Rule>()
   #draining = false
+  #probedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: GatewayOptions) {
     const { intake, port } = options
@@ -69,7 +71,7 @@ export class Gateway {
     const listener = (request: IncomingMessage, response: ServerResponse) => {
       response.sendDate = false
       if (this.#draining) response.shouldKeepAlive = false
-      if (request.url === '/readyz') this.#sendReadiness(response)
+      if (request.url === '/readyz') this.#handleProbe(response)
       else this.#handleCheck(request, response)
     }
     this.#server = port === null ? createServer(http, listener) : port.createServer(http, listener)
@@ -88,11 +90,17 @@ export class Gateway {
     return this.#server.address() as AddressInfo
   }
 
-  /** Refuses new connections, so that gateways move to another member, and answers the checks in flight. */
+  /**
+   * Stops being ready, but serves until health checks have noticed: Traefik cannot retry a check that it has sent on a
+   * connection that then closes. Then refuses new connections, and answers the checks in flight.
+   */
   async close(): Promise<void> {
+    const { clock } = this.#options.intake
     this.#draining = true
     for (const connection of this.#connections.values()) connection.drain()
-    const cancel = this.#options.intake.clock.after(L.drainMs, () => this.#server.closeAllConnections())
+    if (clock.monotonicMs() - this.#probedAtMs < L.probedWithinMs)
+      await new Promise<void>((resolve) => clock.after(L.unreadyMs, resolve))
+    const cancel = clock.after(L.drainMs, () => this.#server.closeAllConnections())
     await new Promise((resolve) => this.#server.close(resolve))
     cancel()
   }
@@ -102,6 +110,14 @@ export class Gateway {
   }
 
   /** Traefik and Caddy need this to avoid a member without quorum. As on the client port, it needs no credential. */
+  #handleProbe(response: ServerResponse): void {
+    const { clock, replica } = this.#options.intake
+    this.#probedAtMs = clock.monotonicMs()
+    // A leadership transfer leaves all members without a leader for a moment, and Caddy would then exclude them all.
+    if (replica.unreadyCause === 'noLeader') clock.after(L.leaderWaitMs, () => this.#sendReadiness(response))
+    else this.#sendReadiness(response)
+  }
+
   #sendReadiness(response: ServerResponse): void {
     const isReady = !this.#draining && !this.#isLocked && this.#options.intake.replica.unreadyCause === null
     response.writeHead(isReady ? 200 : 503, { 'Content-Length': 0 }).end()
@@ -118,7 +134,13 @@ export class Gateway {
       if (this.#isLocked)
         throw new ProtocolError('NO_QUORUM', 'this member serves no requests until authentication is enabled')
       const connection = this.#connections.get(request.socket) ?? this.#register(request.socket)
-      connection.check(rule, this.#keyOf(rule, request, connection), response)
+      const key = this.#keyOf(rule, request, connection)
+      const keys = key === null ? [null] : keysToTry(rule, key, request.rawHeaders)
+      if (keys.length > 0) connection.check(rule, keys, response)
+      else {
+        intake.requestLog.count(OP.take, OK, [], 0, false)
+        response.writeHead(204).end()
+      }
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       intake.requestLog.count(OP.take, ERRORS[error.code].wire, [], 0, false)

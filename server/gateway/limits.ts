@@ -5,6 +5,8 @@ export const GATEWAY_LIMITS = {
   /** Above what the shipped configurations accept from a user, who could otherwise make a check fail open. */
   headerBytesMax: 131_072,
   urlBytesMax: 2_048,
+  /** Of an Origin that is echoed. nginx treats a response with 4 KiB of headers as a failure, and might fail open. */
+  originBytesMax: 300,
   /** Parsed URLs to cache. A gateway's configuration has only a few. */
   rulesCachedMax: 1_024,
   /** Entries of X-Forwarded-For that are examined, from the right. */
@@ -14,11 +16,19 @@ export const GATEWAY_LIMITS = {
 
   /** Default time for a decision, as in the library's middleware. */
   timeoutMs: 250,
+  /** The default with `whenUnavailable=deny`. It outlasts a leadership transfer, but not the gateways' timeout of 1 s. */
+  timeoutMsFailingClosed: 800,
   timeoutMsMax: 10_000,
   requestMs: 10_000,
   checkConnectionsMs: 1_000,
   /** Longer than the idle timeouts of nginx, Traefik and Caddy, so that the gateway closes a connection first. */
   keepAliveMs: 130_000,
+  /** How long `/readyz` waits for a leader. The shipped health checks allow 900 ms. */
+  leaderWaitMs: 500,
+  /** At shutdown, how long to serve while not ready. The shipped health checks run every second, for up to a second. */
+  unreadyMs: 2_500,
+  /** A gateway is assumed to use health checks if one arrived within this time. */
+  probedWithinMs: 10_000,
   /** At shutdown, how long to wait for checks in flight. */
   drainMs: 500,
 } as const

@@ -6,7 +6,7 @@ import { GATEWAY_LIMITS as L } from './limits.js'
 import type { KeySource } from './rule.js'
 import type { TrustedProxies } from './trusted-proxies.js'
 
-const NO_KEY = rateLimitKey(null)
+export const NO_KEY = rateLimitKey(null)
 
 /** All values of a header, joined with commas, or ''. Node's `headers` would drop a second `Authorization`. */
 export function headerValue(rawHeaders: readonly string[], name: string): string {

@@ -12,12 +12,17 @@ import {
   retryAfter,
   type TakenFields,
 } from '@leasehold/protocol'
+import { corsHeaders } from './cors.js'
 
 const policyOf = (quota: string, limit: number, windowMs: number | undefined): string =>
   rateLimitPolicy(quota, limit, windowMs === undefined ? null : limit / windowMs)
 
 export function sendAdmitted(response: ServerResponse, quota: string, fields: TakenFields): void {
-  const [, remaining, limit, resetMs, , nextMs, windowMs] = fields
+  const [, remaining, limit, resetMs, , nextMs, windowMs, isShadow] = fields
+  if (isShadow) {
+    response.writeHead(204).end()
+    return
+  }
   const state = rateLimit(quota, { remaining, resetMs, nextMs })
   response.writeHead(204, ['RateLimit', state, 'RateLimit-Policy', policyOf(quota, limit, windowMs)]).end()
 }
@@ -41,5 +46,7 @@ export function sendProblem(response: ServerResponse, code: ErrorCode, detail: s
 
 export function sendRejection(response: ServerResponse, code: ErrorCode, headers: object = {}, body = ''): void {
   const common = { 'Leasehold-Error': code, 'Cache-Control': 'no-store', 'Content-Length': Buffer.byteLength(body) }
-  response.writeHead(ERRORS[code].status, { ...headers, ...common }).end(body)
+  // A problem document is for the operator, and no web page may read it.
+  const cors = body === '' && corsHeaders(response.req.rawHeaders)
+  response.writeHead(ERRORS[code].status, { ...headers, ...common, ...cors }).end(body)
 }

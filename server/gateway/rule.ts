@@ -20,11 +20,13 @@ export interface Rule {
   readonly timeoutMs: number
   /** If null, the quota's own setting applies. */
   readonly whenUnavailable: WhenUnavailable | null
+  /** Whether CORS preflights are kept out of the buckets of real requests. */
+  readonly separatesPreflights: boolean
 }
 
 const PATH = '/v1/check/'
 const SOURCES = ['header', 'trustedHeader', 'by'] as const
-const PARAMETERS: readonly string[] = [...SOURCES, 'v6', 'cost', 'plan', 'timeoutMs', 'whenUnavailable']
+const PARAMETERS: readonly string[] = [...SOURCES, 'v6', 'cost', 'plan', 'timeoutMs', 'whenUnavailable', 'preflights']
 
 const invalid = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 
@@ -44,8 +46,14 @@ export function parseRule(url: string): Rule {
   const whenUnavailable = query.get('whenUnavailable')
   if (whenUnavailable !== null && whenUnavailable !== 'allow' && whenUnavailable !== 'deny')
     throw invalid(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
-  const timeoutMs = integer(query, 'timeoutMs', L.timeoutMs, L.timeoutMsMax)
-  return { quota, cost, plan, source: parseSource(query), timeoutMs, whenUnavailable }
+  const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : L.timeoutMs
+  const timeoutMs = integer(query, 'timeoutMs', defaultMs, L.timeoutMsMax)
+  const source = parseSource(query)
+  const preflights = query.get('preflights')
+  if (preflights !== null && preflights !== 'separate')
+    throw invalid(`preflights must be separate, not ${describe(preflights)}`)
+  if (preflights !== null && source === null) throw invalid(`preflights needs one of ${SOURCES.join(', ')}`)
+  return { quota, cost, plan, source, timeoutMs, whenUnavailable, separatesPreflights: preflights !== null }
 }
 
 function parseSource(query: URLSearchParams): KeySource | null {

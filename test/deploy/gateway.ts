@@ -1,7 +1,7 @@
-/** Runs the shipped gateway configurations, with only their addresses and paths replaced. */
+/** Runs the shipped gateway configurations, with their addresses and paths replaced. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { chmodSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { nginxTempPaths } from '#bench/system/nginx.js'
@@ -16,19 +16,45 @@ export type GatewayName = (typeof GATEWAYS)[number]
 const FILES = { nginx: ['nginx.conf'], traefik: ['traefik.yaml', 'traefik-routes.yaml'], caddy: ['Caddyfile'] }
 const ARGS = { nginx: ['-g', 'daemon off;', '-c'], traefik: ['--configFile'], caddy: ['run', '--config'] }
 
+const PATIENT_CHECKS = { 'x-api-key&': 'x-api-key&timeoutMs=10000&', 'by=address&': 'by=address&timeoutMs=10000&' }
+/** Edits that lengthen the timeouts, so that a stall of a loaded machine does not look like an outage. */
+export const PATIENT = {
+  nginx: { ...PATIENT_CHECKS, 'proxy_read_timeout 1s': 'proxy_read_timeout 15s' },
+  traefik: { ...PATIENT_CHECKS, 'HeaderTimeout: 1s': 'HeaderTimeout: 15s', 'timeout: 900ms': 'timeout: 15s' },
+  caddy: { ...PATIENT_CHECKS, 'header_timeout 1s': 'header_timeout 15s', 'health_timeout 1s': 'health_timeout 15s' },
+}
+
 interface Upstreams {
   readonly memberPorts: readonly number[]
   readonly backendPort: number
   readonly secret: string
 }
 
+interface Variant {
+  /** The user's changes: the first occurrence of each key is replaced. */
+  readonly edits?: Readonly<Record<string, string>>
+  /** More files for the configuration's folder, by name. */
+  readonly files?: Readonly<Record<string, string>>
+  /** Runs the files that 0.3.0 shipped. */
+  readonly released?: boolean
+}
+
 /** Resolves with the gateway's port once it has loaded its routes. It stops when the test ends. */
-export async function startGateway(t: Test, name: GatewayName, upstreams: Upstreams): Promise<number> {
+export async function startGateway(
+  t: Test,
+  name: GatewayName,
+  upstreams: Upstreams,
+  { edits = {}, files = {}, released = false }: Variant = {},
+): Promise<number> {
   const { memberPorts, backendPort, secret } = upstreams
   const folder = scratch(t)
+  // Under root, the workers of nginx run as another user.
+  chmodSync(folder, 0o755)
   const [port, checksPort] = (await freePorts(2)) as [number, number]
   const replacements = {
-    ...Object.fromEntries(memberPorts.map((member, at) => [`192.0.2.${at + 1}:7422`, `127.0.0.1:${member}`])),
+    ...Object.fromEntries(
+      [0, 1, 2].map((at) => [`192.0.2.${at + 1}:7422`, `127.0.0.1:${memberPorts[at % memberPorts.length]}`]),
+    ),
     '192.0.2.10:8080': `127.0.0.1:${backendPort}`,
     '127.0.0.1:7423': `127.0.0.1:${checksPort}`,
     'listen 80': `listen 127.0.0.1:${port}`,
@@ -39,7 +65,15 @@ export async function startGateway(t: Test, name: GatewayName, upstreams: Upstre
     '/run/': `${folder}/`,
     'access_log off;': `access_log off; ${nginxTempPaths(folder)}`,
   }
-  for (const file of FILES[name]) writeFileSync(join(folder, file), shippedFile(`gateways/${file}`, replacements))
+  const source = released ? '../test/deploy/gateways-0.3.0' : 'gateways'
+  const texts = FILES[name].map((file) => shippedFile(`${source}/${file}`, replacements))
+  for (const [from, to] of Object.entries(edits)) {
+    const at = texts.findIndex((text) => text.includes(from))
+    if (at === -1) throw new Error(`the configuration of ${name} does not contain ${from}`)
+    texts[at] = texts[at]!.replace(from, () => to)
+  }
+  for (const [at, file] of FILES[name].entries()) writeFileSync(join(folder, file), texts[at]!)
+  for (const [file, text] of Object.entries(files)) writeFileSync(join(folder, file), text)
   writeFileSync(join(folder, 'secret.conf'), `proxy_set_header Leasehold-Gateway-Secret "${secret}";`)
   const env = { PATH: process.env.PATH, HOME: folder, GATEWAY_SECRET: secret }
   const child = spawn(name, [...ARGS[name], join(folder, FILES[name][0]!)], { env, cwd: folder })

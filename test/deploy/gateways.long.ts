@@ -1,46 +1,19 @@
 /** Enforces limits through the shipped nginx, Traefik and Caddy configurations, while the cluster loses its members. */
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { Agent, createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
-import { freePorts } from '#bench/system/ports.js'
-import { inProcess, scratch, startLeasehold } from '../cli/support/process.js'
 import { type Received, send } from '../gateway/send.js'
-import { GATEWAYS, type GatewayName, startGateway } from './gateway.js'
+import { GATEWAYS, type GatewayName, PATIENT, startGateway } from './gateway.js'
+import { SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
 
-const SECRET = 's'.repeat(32)
 const LIMIT = ['--per-key', '--rate', '2/day', '--plan', 'pro=1000/day']
 t.setTimeout(600_000)
-
-async function startCluster(t: Test) {
-  const folder = scratch(t)
-  const ports = await freePorts(9)
-  writeFileSync(join(folder, 'secret'), SECRET)
-  const members = [0, 1, 2].map((at) =>
-    startLeasehold(['serve', '--name', `n${at + 1}`, '--data', join(folder, `n${at + 1}`)], {
-      LEASEHOLD_LISTEN: `127.0.0.1:${ports[at]}`,
-      LEASEHOLD_CLUSTER: [1, 2, 3].map((n) => `n${n}=127.0.0.1:${ports[2 + n]}`).join(','),
-      LEASEHOLD_GATEWAY_LISTEN: `127.0.0.1:${ports[6 + at]}`,
-      LEASEHOLD_GATEWAY_SECRET_FILE: join(folder, 'secret'),
-      LEASEHOLD_TRUSTED_PROXIES: '127.0.0.1',
-    }),
-  )
-  const stop = (at: number, signal: NodeJS.Signals) => {
-    members[at]!.child.kill(signal)
-    return members[at]!.done
-  }
-  t.teardown(() => Promise.all([0, 1, 2].map((at) => stop(at, 'SIGKILL'))))
-  for (const at of [0, 1, 2]) await eventually(async () => (await send(ports[at]!, '/readyz')).status === 200)
-  const cli = (...args: string[]) => inProcess(args, { LEASEHOLD_URL: `http://127.0.0.1:${ports[0]}` })
-  const leader = async () => Number(JSON.parse((await send(ports[0]!, '/v1/cluster')).body).leader.slice(1)) - 1
-  return { memberPorts: ports.slice(6), stop, cli, leader }
-}
 
 /** Responds with the headers and body that it received. */
 async function startEcho(t: Test, status: number): Promise<number> {
@@ -131,7 +104,7 @@ for (const name of GATEWAYS)
   t.test(`${name} is installed`, { skip: installed.includes(name) ? false : programsMissing(name) }, async () => {})
 
 t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
-  const { memberPorts, stop, cli, leader } = await startCluster(t)
+  const { memberPorts, stop, restart, cli, leader } = await startCluster(t, 3)
   const upstreams = { memberPorts, backendPort: await startEcho(t, 200), secret: SECRET }
   const ports = new Map<GatewayName, number>()
   for (const name of installed) ports.set(name, await startGateway(t, name, upstreams))
@@ -161,6 +134,35 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
     // Round robin would reach that member with every third request, and this would never return.
     const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }))
     t.same(statuses(responses), LIMITED)
+  })
+
+  await each('the configuration of 0.3.0 still limits', async (t, name) =>
+    checkLimits(t, name, await startGateway(t, name, upstreams, { released: true }), failedOpen),
+  )
+  await t.test('a rolling restart fails no request', { timeout: 300_000 }, async (t) => {
+    const targets: [string, number][] = []
+    for (const name of installed)
+      for (const released of [false, true]) {
+        const port = await startGateway(t, name, upstreams, { released, edits: PATIENT[name] })
+        targets.push([released ? `${name} of 0.3.0` : name, port])
+      }
+    const failures: string[] = []
+    let isRestarting = true
+    const load = async ([name, port]: [string, number], path: string) => {
+      const agent = new Agent({ keepAlive: true })
+      while (isRestarting) {
+        const { status } = await send(port, path, { 'x-api-key': randomUUID() }, { agent })
+        // The address has two tokens.
+        if (status !== 200 && (status !== 429 || path !== '/')) failures.push(`${name} ${path}: ${status}`)
+        await sleep(40)
+      }
+      agent.destroy()
+    }
+    const loads = targets.flatMap((target) => [load(target, '/api/'), load(target, '/')])
+    for (const at of [0, 1, 2]) t.equal(await restart(at), 0)
+    isRestarting = false
+    await Promise.all(loads)
+    t.strictSame(failures, [])
   })
 
   const first = await leader()

@@ -9,6 +9,7 @@ import { createQuotas } from '@leasehold/server/quota'
 import { Credentials, TlsClientPort } from '@leasehold/server/tls'
 import t, { type Test } from 'tap'
 import { gatewayFlags, validateGatewaySettings } from '#server/cli/flags/gateway.js'
+import { GATEWAY_LIMITS } from '#server/gateway/limits.js'
 import { requestKey } from '#server/gateway/request-key.js'
 import { parseRule } from '#server/gateway/rule.js'
 import { readSecrets } from '#server/gateway/secrets.js'
@@ -23,6 +24,7 @@ import { send } from './send.js'
 const perDay = (tokens: number) => ({ bandwidths: [{ tokens, perMs: 86_400_000, burst: tokens }] })
 const keyOf = (secret: string) => `sha256:${createHash('sha256').update(secret).digest('hex')}`
 const failure = (status: number, code: string) => ({ status, headers: { 'leasehold-error': code } })
+const JSON_TYPE = { 'content-type': 'application/json' }
 const SLOW = 'timeoutMs=10000'
 
 async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides: Partial<IntakeOptions> = {}) {
@@ -32,18 +34,23 @@ async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides
   const quotas = createQuotas(shared)
   await quotas.load()
   const served = await serve({ replica, quotas })
-  const intake = createIntake({ ...shared, quotas, ...overrides })
+  let isEnding = false
+  const { clock = realClock } = overrides
+  // Skips the wait for health checks at the end of a test.
+  const after: typeof clock.after = (ms, task) => (isEnding ? realClock.after(0, task) : clock.after(ms, task))
+  const intake = createIntake({ ...shared, quotas, ...overrides, clock: { ...clock, after } })
   const defaults = { principal: 'gateway', secrets: null, port: null, awaitsAuthentication: false, connectionsMax: 100 }
   const gateway = new Gateway({ intake, proxies: new TrustedProxies('127.0.0.1'), ...defaults, ...options })
   const { port } = await gateway.listen({ host: '127.0.0.1', port: 0 })
   t.teardown(async () => {
+    isEnding = true
     await gateway.close()
     intake.close()
     await quotas.close(0)
     await served.close()
   })
   const api = async (method: string, path: string, body?: object, key?: string) => {
-    const headers = { 'content-type': 'application/json', ...(key && { authorization: `Bearer ${key}` }) }
+    const headers = { ...JSON_TYPE, ...(key && { authorization: `Bearer ${key}` }) }
     const response = await send(served.port, `/v1/${path}`, headers, { method, body: body ? JSON.stringify(body) : '' })
     if (response.status >= 300) throw new Error(response.body)
     return JSON.parse(response.body)
@@ -51,19 +58,24 @@ async function fixture(t: Test, options: Partial<GatewayOptions> = {}, overrides
   await api('PUT', 'quotas/api%2Fkeys', { ...perDay(2), perKey: true, plans: { pro: perDay(100) } })
   const check = (rule: string, headers: OutgoingHttpHeaders = {}, more: Parameters<typeof send>[3] = {}) =>
     send(port, `/v1/check/${rule}`, headers, more)
-  return { gateway, port, intake, telemetry, api, check }
+  return { gateway, port, intake, telemetry, api, apiPort: served.port, check }
 }
 
 t.test('a URL that could disable or change a limit is rejected', async (t) => {
   const queries = [
     ...['heder=k', 'cost=1&cost=1', 'cost=0', 'cost=1.5', 'cost=', 'plan=', 'header=', 'header=a b', 'by=header'],
     ...['header=k&by=address', 'v6=56', 'by=address&v6=129', 'timeoutMs=0', 'timeoutMs=10001', 'whenUnavailable=yes'],
-    'trustedHeader=Leasehold-Gateway-Secret',
+    ...['trustedHeader=Leasehold-Gateway-Secret', 'preflights=separate', 'header=k&preflights=skip'],
   ]
   for (const rest of ['', '%', 'a/../b', ...queries.map((query) => `q?${query}`)])
     t.throws(() => parseRule(`/v1/check/${rest}`), { code: 'INVALID_ARGUMENT' }, rest)
   t.throws(() => parseRule(`/v1/check/q?plan=${'p'.repeat(2_048)}`), { code: 'TOO_LARGE' })
   t.match(parseRule('/v1/check/a%2Fb/c?'), { quota: 'a/b/c', cost: 1, source: null, timeoutMs: 250 })
+  const timeouts = ['allow', 'deny', 'deny&timeoutMs=5'].map((rest) => parseRule(`/v1/check/q?whenUnavailable=${rest}`))
+  t.strictSame(
+    timeouts.map(({ timeoutMs }) => timeoutMs),
+    [250, 800, 5],
+  )
 })
 
 t.test('keys', async (t) => {
@@ -125,6 +137,74 @@ t.test('decisions', async (t) => {
   t.ok(
     telemetry.logs.some(({ event, fields }) => event === 'gateway check failed' && fields.code === 'QUOTA_NOT_FOUND'),
   )
+})
+
+t.test('a shadow quota sends no RateLimit headers, from its first token on', async (t) => {
+  const { check, api, apiPort } = await fixture(t)
+  await api('PUT', 'quotas/keyed', { ...perDay(2), perKey: true, shadow: true })
+  await api('PUT', 'quotas/shared', { ...perDay(2), shadow: true })
+  const take = (quota: string, body: object) =>
+    send(apiPort, `/v1/quotas/${quota}/take`, JSON_TYPE, { method: 'POST', body: JSON.stringify(body) })
+  for (let at = 0; at < 4; at++) {
+    const responses = [
+      await check(`keyed?header=k&${SLOW}`, { k: 'a' }),
+      await check(`shared?${SLOW}`),
+      await take('keyed', { key: 'b' }),
+      await take('keyed', { key: 'b', peek: true }),
+      await take('shared', {}),
+    ]
+    t.strictSame(
+      responses.map(({ status, headers }) => [status, headers.ratelimit, headers['ratelimit-policy']]),
+      [204, 204, 200, 200, 200].map((status) => [status, undefined, undefined]),
+    )
+  }
+})
+
+t.test('CORS preflights', async (t) => {
+  const { check, telemetry } = await fixture(t)
+  const preflight = {
+    'x-forwarded-method': 'OPTIONS',
+    origin: 'https://a.test',
+    'access-control-request-method': 'PUT',
+  }
+  const admitted = async (query: string, headers: OutgoingHttpHeaders) => {
+    let count = 0
+    for (let at = 0; at < 8; at++) if ((await check(`api/keys?${query}&${SLOW}`, headers)).status === 204) count++
+    return count
+  }
+  const byKey = 'header=k&preflights=separate'
+  t.equal(await admitted(byKey, preflight), 8)
+  t.equal(await admitted('header=k', preflight), 2, 'only the URL exempts them, and they left the bucket full')
+  t.equal(await admitted(byKey, { ...preflight, k: 'a' }), 2, 'a request with a key is no preflight')
+  for (const name of Object.keys(preflight)) t.equal(await admitted(byKey, { ...preflight, [name]: '' }), 0, name)
+  t.equal(await admitted(byKey, { ...preflight, 'x-forwarded-method': ['OPTIONS', 'GET'] }), 0)
+
+  const byAddress = 'by=address&preflights=separate'
+  t.equal(await admitted(byAddress, { ...preflight, 'x-forwarded-for': '203.0.113.1' }), 6, 'they stay limited')
+  const real = { 'x-forwarded-for': '203.0.113.2' }
+  const statuses: number[] = []
+  for (let at = 0; at < 4; at++)
+    for (const headers of [{ ...real, ...preflight }, real])
+      statuses.push((await check(`api/keys?${byAddress}&${SLOW}`, headers)).status)
+  t.strictSame(
+    statuses,
+    [204, 204, 204, 204, 204, 429, 204, 429],
+    'they outlast the real requests, and cost them nothing',
+  )
+  t.equal(telemetry.requests.length, telemetry.receivedCount)
+})
+
+t.test('other origins can read a denial, but not a configuration error', async (t) => {
+  const { check } = await fixture(t)
+  const allowed = async (rule: string, origin: string) =>
+    (await check(`${rule}&${SLOW}`, { origin })).headers['access-control-allow-origin']
+  const longest = `https://${'a'.repeat(253)}:65535`
+  for (const origin of ['https://a.test', 'null', longest])
+    t.equal(await allowed('api/keys?header=k&cost=3', origin), origin)
+  for (const origin of ['', 'a b', 'a'.repeat(301)])
+    t.equal(await allowed('api/keys?header=k&cost=3', origin), undefined)
+  t.equal(await allowed('api/keys?header=k', 'https://a.test'), undefined, 'an admission')
+  t.equal(await allowed('typo?header=k', 'https://a.test'), undefined)
 })
 
 t.test('secrets and roles', async (t) => {
@@ -214,6 +294,50 @@ t.test('shutdown answers the checks in flight, and does not wait for one that ha
   t.match(await answered, { status: 204, headers: { connection: 'close' } })
   await Promise.all([closed, hung])
   await until(() => intake.inFlight === 0)
+})
+
+/** A clock on which delays of this length end only when the test runs them. */
+function holding(heldMs: number) {
+  const held: (() => void)[] = []
+  const after: typeof realClock.after = (ms, task) => {
+    if (ms !== heldMs) return realClock.after(ms, task)
+    held.push(task)
+    return () => {}
+  }
+  return { clock: { ...realClock, after }, held }
+}
+
+t.test('a port that has health checks keeps serving at shutdown until they have noticed', async (t) => {
+  const { clock, held } = holding(GATEWAY_LIMITS.unreadyMs)
+  const { check, gateway, port } = await fixture(t, {}, { clock })
+  t.equal((await send(port, '/readyz')).status, 200)
+  const closed = gateway.close()
+  t.equal((await send(port, '/readyz')).status, 503)
+  const { status, headers } = await check(`api/keys?header=k&${SLOW}`, {}, { agent: new Agent({ keepAlive: true }) })
+  t.strictSame([status, headers.connection], [204, 'close'])
+  held.pop()!()
+  await closed
+  await t.rejects(send(port, '/readyz'), { code: 'ECONNREFUSED' })
+  await (await fixture(t, {}, { clock })).gateway.close()
+  t.strictSame(held, [], 'a port without them does not wait')
+})
+
+t.test('readiness outlasts a leadership transfer, but not the loss of quorum', async (t) => {
+  const { clock, held } = holding(GATEWAY_LIMITS.leaderWaitMs)
+  const { intake, port } = await fixture(t, {}, { clock })
+  let cause: string | null
+  Object.defineProperty(intake.replica, 'unreadyCause', { get: () => cause })
+  for (const [later, status] of [
+    [null, 200],
+    ['noLeader', 503],
+  ] as const) {
+    cause = 'noLeader'
+    const probe = send(port, '/readyz')
+    await until(() => held.length === 1)
+    cause = later
+    held.pop()!()
+    t.equal((await probe).status, status)
+  }
 })
 
 t.test('flags', async (t) => {

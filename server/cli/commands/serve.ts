@@ -1,6 +1,7 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
 import { FIRST_FORMAT, FORMATS } from '@leasehold/protocol'
 import closeWithGrace from 'close-with-grace'
+import { GATEWAY_LIMITS } from '../../gateway/limits.js'
 import type { ServerTelemetry } from '../../http/index.js'
 import { PeeringError, parsePeering, validatePeering } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
@@ -145,6 +146,7 @@ export const serve = command({
   ],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
+    'With a gateway port, it may first keep serving for 2.5 s, until gateways have noticed that it is not ready.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
   ],
   async run({ settings, io }) {
@@ -239,7 +241,7 @@ function withPath(path: string, message: string): string {
 function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
   closeWithGrace(
     {
-      delay: CLOSE_MS_MAX,
+      delay: CLOSE_MS_MAX + (server.gatewayUrl === undefined ? 0 : GATEWAY_LIMITS.unreadyMs),
       logger: false,
       skip: [...CRASH_SIGNALS, 'uncaughtException', 'unhandledRejection', 'beforeExit'],
       onTimeout: (ms) => telemetry.log('error', 'not stopped in time', { ms }),
