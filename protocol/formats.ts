@@ -64,6 +64,9 @@ export const QUOTA_CONTROL_FORMAT = 4
 /** Records when the last backup was taken. */
 export const BACKUP_RECORD_FORMAT = 4
 
+/** Makes `leasehold backup` compress its output. */
+export const BACKUP_COMPRESSION_FORMAT = 5
+
 /** Adds API keys that expire. */
 export const KEY_EXPIRY_FORMAT = 4
 

@@ -105,6 +105,9 @@ export function idempotent(query: ApiRequest, key: string = randomUUID()): ApiRe
   return { ...query, headers: { ...query.headers, 'idempotency-key': key }, repeatable: true }
 }
 
+/** Receives a response's headers, before its body. */
+type OnHeaders = (headers: IncomingMessage['headers']) => void
+
 /** How one attempt reaches its member. */
 interface Route extends Target {
   readonly signal: AbortSignal
@@ -138,8 +141,12 @@ export class HttpClient {
    * Streams a response body, which only one member is asked to produce. Throws CliError, including when the response is
    * truncated or no byte arrives within the timeout.
    */
-  bytes(path: string, headers: Readonly<Record<string, string>> = {}): AsyncGenerator<Uint8Array> {
-    return this.#stream({ method: 'GET', path, headers, repeatable: false }, this.#options.timeoutMs)
+  bytes(
+    path: string,
+    headers: Readonly<Record<string, string>> = {},
+    onHeaders?: OnHeaders,
+  ): AsyncGenerator<Uint8Array> {
+    return this.#stream({ method: 'GET', path, headers, repeatable: false }, this.#options.timeoutMs, onHeaders)
   }
 
   /** Streams lines until the server or the signal ends it. Throws CliError, including after `idleMs` without data. */
@@ -158,13 +165,14 @@ export class HttpClient {
     }
   }
 
-  async *#stream(query: ApiRequest, idleMs: number): AsyncGenerator<Uint8Array> {
+  async *#stream(query: ApiRequest, idleMs: number, onHeaders?: OnHeaders): AsyncGenerator<Uint8Array> {
     const { signal, clock = systemClock } = this.#options
     const { response, url } = await this.#execute(query, async (response, url) => {
       const { statusCode = 0 } = response
       if (statusCode !== 200) throw responseError(statusCode, (await readResponse(response, url)).body, url)
       return { response, url }
     })
+    onHeaders?.(response.headers)
     const interrupt = () => response.destroy(new CliError(EXIT.unavailable, 'interrupted'))
     const stalled = () =>
       response.destroy(new CliError(EXIT.unavailable, `${url} sent nothing for ${formatDuration(idleMs)}`))

@@ -37,6 +37,8 @@ export function backupRoute(app: App, context: Context): void {
       streaming = true
       const { principal } = request.span
       context.telemetry.log('info', 'backup requested', { request: request.id, principal })
+      // Read before the snapshot is taken, so that the backup has at least this format.
+      const { format } = context.replica.state
       const stream = await backup(Math.floor(context.clock.wallMs())).catch((error) => {
         streaming = false
         throw error
@@ -53,7 +55,7 @@ export function backupRoute(app: App, context: Context): void {
       stream.once('close', () => {
         streaming = false
       })
-      return reply.type('application/octet-stream').send(stream)
+      return reply.type('application/octet-stream').header('leasehold-format', format).send(stream)
     },
   )
 }

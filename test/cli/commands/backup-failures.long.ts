@@ -1,19 +1,23 @@
 /**
  * After any failure, `leasehold backup` exits with a nonzero code and leaves nothing under the final name. Rotation
- * deletes only what a newer backup of the same cluster replaces.
+ * deletes only what a newer backup of the same cluster replaces, unless the volume is full.
  */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { backupBytes, MemoryDisk } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
 import { expiredBackups } from '#server/cli/commands/backup/rotation.js'
+import { runProgram } from '../../deploy/programs.js'
 import { Peer } from '../../storage/support/copies.js'
 import { until } from '../../support/until.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../support/process.js'
+
+t.setTimeout(300_000)
 
 const peer = await Peer.create(new MemoryDisk(), 'n1')
 await peer.vote(1, 'n1')
@@ -151,3 +155,94 @@ t.test('rotation keeps the newest backups whatever the clock and concurrent runs
     'two runs at once',
   )
 })
+
+const PRIVATE_MOUNTS = ['unshare', '--user', '--map-root-user', '--mount']
+const canMount =
+  spawnSync(PRIVATE_MOUNTS[0]!, [...PRIVATE_MOUNTS.slice(1), 'mount', '-t', 'tmpfs', 'test', tmpdir()]).status === 0
+const DAMAGED = WHOLE.with(5_000, 0)
+const ABANDONED = 'leasehold-backup.0000000a.partial'
+const old = (index: number) => nameOf(index, 2019, 'old')
+const own = (year: number) => nameOf(0, year)
+
+/** The volume holds the files and a third of another backup. `left` excludes the new backups. */
+const fullVolumes: [what: string, files: Record<string, Uint8Array>, left: string[], code: number][] = [
+  ['the oldest backup goes', { [own(2001)]: WHOLE, [own(2002)]: WHOLE, [own(2003)]: WHOLE }, [own(2002), own(2003)], 0],
+  ['the only backup stays', { [own(2001)]: WHOLE }, [own(2001)], 1],
+  ['a damaged backup goes before an older intact one', { [own(2001)]: WHOLE, [own(2002)]: DAMAGED }, [own(2001)], 0],
+  [
+    'an abandoned partial file goes first',
+    { [own(2001)]: WHOLE, [own(2002)]: WHOLE, [ABANDONED]: WHOLE },
+    [own(2001), own(2002)],
+    0,
+  ],
+  ["after a restore, the old cluster's backups go", { [old(9)]: WHOLE, [old(10)]: WHOLE }, [old(10)], 0],
+  [
+    "this cluster's backups go before another's",
+    { [old(1)]: WHOLE, [old(2)]: WHOLE, [own(2001)]: WHOLE, [own(2002)]: WHOLE },
+    [old(1), old(2), own(2002)],
+    0,
+  ],
+  [
+    "each cluster's last backup and other files stay",
+    { [old(1)]: WHOLE, [own(2001)]: WHOLE, notes: WHOLE },
+    [old(1), own(2001), 'notes'],
+    1,
+  ],
+]
+
+/** Runs backups into a small file system that starts with these files. Returns their exit codes and what it then holds. */
+async function backUpToFullVolume(t: Test, files: Record<string, Uint8Array>, at: string[], runs = 1) {
+  const [before, volume, after] = [scratch(t), scratch(t), scratch(t)]
+  const idleSince = new Date(Date.now() - 300_000)
+  for (const [name, bytes] of Object.entries(files)) {
+    writeFileSync(join(before, name), bytes)
+    utimesSync(join(before, name), idleSince, idleSince)
+  }
+  const size = Math.round((Object.keys(files).length + 1 / 3) * WHOLE.length)
+  const script = `mount -t tmpfs -o size=${size} test "$VOLUME" && cp -p "$BEFORE"/* "$VOLUME" || exit
+    for run in $(seq ${runs}); do "$@" > /dev/null; echo $?; done; cp "$VOLUME"/* "$AFTER"`
+  const command = [
+    ...PRIVATE_MOUNTS,
+    'sh',
+    '-c',
+    script,
+    'sh',
+    process.execPath,
+    MAIN,
+    'backup',
+    volume,
+    '--keep=48',
+    ...at,
+  ]
+  const { stdout, stderr } = await runProgram(command, '', {
+    BEFORE: before,
+    VOLUME: volume,
+    AFTER: after,
+    NODE_OPTIONS: '',
+  })
+  const names = readdirSync(after).sort()
+  const added = names.filter((name) => !(name in files)).map((name) => readFileSync(join(after, name)).equals(WHOLE))
+  return { codes: stdout.trim().split('\n').map(Number), left: names.filter((name) => name in files), added, stderr }
+}
+
+t.test(
+  'on a full volume',
+  { skip: canMount ? false : 'needs user namespaces, to mount a tmpfs', timeout: 120_000 },
+  async (t) => {
+    const at = await serving(t, (response) => response.end(WHOLE))
+    for (const [what, files, left, code] of fullVolumes) {
+      const { stderr, ...outcome } = await backUpToFullVolume(t, files, at)
+      t.strictSame(outcome, { codes: [code], left, added: code === 0 ? [true] : [] }, what)
+      t.match(stderr, code === 0 ? /is full, so \S+ was deleted/ : /must hold at least two backups/)
+    }
+    const two = { [own(2001)]: WHOLE, [own(2002)]: WHOLE }
+    const repeated = await backUpToFullVolume(t, two, at, 3)
+    t.strictSame([repeated.codes, repeated.left, repeated.added], [[0, 0, 0], [], [true, true]], 'backups go on')
+    const broken = await backUpToFullVolume(t, two, await serving(t, (response) => response.end(WITHOUT_END)), 3)
+    t.strictSame(
+      [broken.codes, broken.left, broken.added],
+      [[3, 3, 3], [own(2002)], []],
+      'failed runs keep the last one',
+    )
+  },
+)

@@ -1,8 +1,9 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
+import { createReadStream, existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FORMATS } from '@leasehold/protocol'
 import t from 'tap'
+import { backupChunks } from '#server/storage/restore/backup.js'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../support/process.js'
 
 t.setTimeout(600_000)
@@ -24,7 +25,9 @@ t.test('a backup is restored as a new cluster, which fences off the old holders'
   for (const name of ['a', 'b'])
     await leasehold(['lease', 'acquire', name, '--ttl', '1h', '--holder', `holder-of-${name}`, ...at])
   const file = await takeBackup(server.url, folder)
-  t.ok(readFileSync(file).includes('holder-of-b'), 'it contains the last acknowledged write')
+  const chunks: Uint8Array[] = []
+  for await (const chunk of backupChunks(createReadStream(file))) chunks.push(chunk)
+  t.ok(Buffer.concat(chunks).includes('holder-of-b'), 'it contains the last acknowledged write')
   t.same(readdirSync(folder), ['backup'])
   t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'an existing file is not overwritten')
 
@@ -116,4 +119,19 @@ t.test('--verify of a directory checks its latest backup', async (t) => {
     (await leasehold(['backup', directory, '--keep', '2', '--json', '--url', server.url])).out,
   )
   t.equal(JSON.parse((await leasehold(['backup', '--verify', directory, '--json'])).out).file, file)
+})
+
+t.test('a backup is compressed from format 5, but never the HTTP response, which older commands read', async (t) => {
+  const held = await serving(t, join(scratch(t), 'data'), ['--hold-format', '4'])
+  for (const [{ url }, magic] of [
+    [server, 'LHBACKBR'],
+    [held, 'LHBACKUP'],
+  ] as const) {
+    const { file, bytes } = JSON.parse(
+      (await leasehold(['backup', scratch(t), '--keep=1', '--json', '--url', url])).out,
+    )
+    t.strictSame([readFileSync(file, 'latin1').slice(0, 8), bytes], [magic, readFileSync(file).length])
+    t.equal(JSON.parse((await leasehold(['backup', '--verify', file, '--json'])).out).bytes, bytes)
+    t.equal((await (await fetch(`${url}/v1/cluster/backup`)).text()).slice(0, 8), 'LHBACKUP')
+  }
 })

@@ -1,6 +1,6 @@
 /** `leasehold backup`: saves a cluster's state, or verifies a saved backup. */
 import { basename } from 'node:path'
-import { BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
+import { BACKUP_COMPRESSION_FORMAT, BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
 import { STANDALONE } from '../../../member/peering.js'
 import type { BackupSummary, BackupVerifier } from '../../../storage/index.js'
 import type { HttpClient } from '../../api/http-client.js'
@@ -63,16 +63,27 @@ async function save(path: string, settings: BackupSettings, io: Io): Promise<voi
   const { BackupVerifier } = await import('../../../storage/restore/backup.js')
   const verifier = new BackupVerifier()
   const http = connect(settings, io)
-  const chunks = download(http, verifier)
+  let bytes = 0
+  const chunks = (async function* () {
+    for await (const chunk of download(http, verifier)) {
+      bytes += chunk.length
+      yield chunk
+    }
+  })()
+  const freed: string[] = []
+  const onFreed = (one: string): void => {
+    freed.push(one)
+    io.err(`leasehold: warning: ${path} is full, so ${basename(one)} was deleted; add space, or lower --keep ${keep}\n`)
+  }
   let file = path
   if (path === '-') await writeToStdout(chunks, io)
   else if (keep === undefined) await writeToFile(path, chunks)
-  else file = await writeToDirectory(path, chunks, () => verifier.summary)
+  else file = await writeToDirectory(path, chunks, () => verifier.summary, onFreed)
   const { summary } = verifier
   // Whatever reads standard output may still fail to store it.
   const recorded = path !== '-' && (await tryRecord(http, summary, io))
-  const deleted = keep === undefined ? [] : await prune(path, basename(file), keep)
-  const { bytes, head } = summary
+  const deleted = keep === undefined ? [] : [...freed, ...(await prune(path, basename(file), keep))]
+  const { head } = summary
   const nowMs = Date.now()
   const lines = json
     ? [JSON.stringify({ file, bytes, clusterId: head.clusterId, ...ageOf(summary, nowMs), recorded, deleted })]
@@ -85,11 +96,19 @@ async function save(path: string, settings: BackupSettings, io: Io): Promise<voi
   else io.out(`${lines.join('\n')}\n`)
 }
 
-/** A proxy can end a truncated response cleanly, so only the content proves completeness. */
+/**
+ * A proxy can end a truncated response cleanly, so only the content proves completeness. Compressing here costs the
+ * member no CPU, and lets older commands go on reading its response.
+ */
 async function* download(http: HttpClient, verifier: BackupVerifier): AsyncGenerator<Uint8Array> {
   const { StorageError } = await import('../../../storage/errors.js')
+  const { compressBackup } = await import('../../../storage/restore/backup.js')
+  let compresses = false
+  const response = http.bytes('/v1/cluster/backup', {}, (headers) => {
+    compresses = Number(headers['leasehold-format']) >= BACKUP_COMPRESSION_FORMAT
+  })
   try {
-    yield* verifier.pass(http.bytes('/v1/cluster/backup'))
+    yield* compressBackup(verifier.pass(response), () => compresses)
   } catch (error) {
     if (!(error instanceof StorageError)) throw error
     throw new CliError(EXIT.unavailable, `the backup did not arrive intact; try again. ${error.message}`)

@@ -1,6 +1,6 @@
 /** Writes a backup to standard output or to a file. */
 import { randomBytes } from 'node:crypto'
-import { link, lstat, open, rename, rm } from 'node:fs/promises'
+import { type FileHandle, link, lstat, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { CliError, EXIT, type Io } from '../../framework/command.js'
 import { formatDuration } from '../../io/output.js'
@@ -35,29 +35,34 @@ function waitForDrain(drained: Promise<void>, signal: AbortSignal): Promise<void
   })
 }
 
+/** How a backup is added to a directory of others. Both functions receive the path of the partial file. */
+export interface Rotation {
+  /** Derives the final name from the content. */
+  finalPath(partial: string): Promise<string>
+  /** Deletes a file. Returns false if none may be deleted. */
+  freeSpace(partial: string): Promise<boolean>
+}
+
+const isFull = (error: unknown): boolean => ['ENOSPC', 'EDQUOT'].includes((error as NodeJS.ErrnoException).code ?? '')
+
 /**
  * Writes `PATH.RANDOM.partial`, and gives it its final name only once it is complete and durable. That name is `path`,
- * unless `finalPath` derives one from the content. Returns the name.
+ * unless `rotation` derives one. Returns the name.
  */
 export async function writeToFile(
   path: string,
   chunks: AsyncIterable<Uint8Array>,
-  finalPath?: () => string,
+  rotation?: Rotation,
 ): Promise<string> {
   // Unique, so that two backups to the same name cannot write into one file.
   const partial = `${path}.${randomBytes(4).toString('hex')}.partial`
+  const freeSpace = async (): Promise<boolean> => (await rotation?.freeSpace(partial)) ?? false
   try {
-    if (finalPath === undefined) await expectMissing(path)
-    const file = await open(partial, 'wx')
-    try {
-      for await (const chunk of chunks) await file.writeFile(chunk)
-      await file.sync()
-    } finally {
-      await file.close()
-    }
-    const target = finalPath?.() ?? path
+    if (rotation === undefined) await expectMissing(path)
+    await writeDurably(partial, chunks, freeSpace)
+    const target = (await rotation?.finalPath(partial)) ?? path
     // Unlike rename, link fails if the name was taken meanwhile.
-    await link(partial, target).catch(async (error: NodeJS.ErrnoException) => {
+    await withSpace(() => link(partial, target), freeSpace).catch(async (error: NodeJS.ErrnoException) => {
       await expectMissing(target)
       if (!NO_LINKS.has(error.code)) throw error
       await rename(partial, target)
@@ -68,9 +73,46 @@ export async function writeToFile(
   } catch (error) {
     await rm(partial, { force: true }).catch(() => {})
     if (error instanceof CliError) throw error
-    const { message, code } = error as NodeJS.ErrnoException
-    const advice = code === 'ENOSPC' || code === 'EDQUOT' ? '; free up space. No backup was written or deleted' : ''
-    throw new CliError(EXIT.rejected, `${finalPath === undefined ? path : dirname(path)}: ${message}${advice}`)
+    const needed = rotation === undefined ? '' : ': the volume must hold at least two backups'
+    const advice = isFull(error) ? `; no backup was written. Free up space${needed}` : ''
+    const where = rotation === undefined ? path : dirname(path)
+    throw new CliError(EXIT.rejected, `${where}: ${(error as Error).message}${advice}`)
+  }
+}
+
+type FreeSpace = () => Promise<boolean>
+
+async function writeDurably(path: string, chunks: AsyncIterable<Uint8Array>, freeSpace: FreeSpace): Promise<void> {
+  let file: FileHandle | undefined
+  let position = 0
+  try {
+    for await (const chunk of chunks) {
+      // Only now, so that nothing is deleted unless a backup is arriving.
+      file ??= await withSpace(() => open(path, 'wx'), freeSpace)
+      for (let at = 0; at < chunk.length; ) {
+        const write = () => file!.write(chunk, at, chunk.length - at, position + at)
+        at += (await withSpace(write, freeSpace)).bytesWritten
+      }
+      position += chunk.length
+    }
+    await file?.sync().catch(async (error: unknown) => {
+      // A failed sync cannot be retried, but the next run must find more space than this one.
+      if (isFull(error)) await freeSpace()
+      throw error
+    })
+  } finally {
+    await file?.close()
+  }
+}
+
+/** Retries the operation for as long as it fails on a full volume and space can be freed. */
+async function withSpace<T>(operation: () => Promise<T>, freeSpace: FreeSpace): Promise<T> {
+  for (;;) {
+    try {
+      return await operation()
+    } catch (error) {
+      if (!isFull(error) || !(await freeSpace())) throw error
+    }
   }
 }
 

@@ -1,56 +1,69 @@
 /**
- * `backup DIRECTORY --keep N`: writes `leasehold-TIME-CLUSTER-INDEX.backup`, then deletes older backups of that cluster.
+ * `backup DIRECTORY --keep N`: writes a backup, then deletes older backups of that cluster.
  *
- * Backups are ordered by log index, which does not depend on a clock, and then by time. A run deletes only files that
- * precede its own, and only after its own is durable. The newest backup therefore survives any concurrent runs.
+ * A run prunes only files that precede its own, and only after its own is durable. The newest backup therefore survives
+ * any concurrent runs. Only a full volume makes it delete files sooner (free-space.ts).
  */
-import { lstat, mkdir, readdir, rm, stat } from 'node:fs/promises'
+import { mkdir, rm, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { BackupSummary } from '../../../storage/index.js'
 import { CliError, EXIT } from '../../framework/command.js'
+import {
+  BACKUP_NAME,
+  backupName,
+  backupsByCluster,
+  clusterOf,
+  idlePartials,
+  listFiles,
+  PARTIAL_BASE,
+} from './directory.js'
+import { conditionOf, SpaceFreer } from './free-space.js'
 import { syncDirectory, writeToFile } from './output.js'
 
-const BACKUP_NAME = /^leasehold-(\d{8}T\d{6}\.\d{3}Z)-(\w+)-(\d{1,16})\.backup$/
-const PARTIAL_BASE = 'leasehold-backup'
-const PARTIAL_NAME = /^leasehold-backup\.[0-9a-f]{8}\.partial$/
 /** A partial file that was not written to for this long belongs to a run that was killed. */
 const PARTIAL_STALE_MS = 3_600_000
 
-/** `fallbackMs` is the time for a backup that states none. */
-function backupName({ head, takenAtMs }: BackupSummary, fallbackMs: number): string {
-  const time = new Date(takenAtMs ?? fallbackMs).toISOString().replaceAll(/[-:]/g, '')
-  // The ID comes from the server, and must not be able to name another directory.
-  return `leasehold-${time}-${head.clusterId.replaceAll(/\W/g, '_') || '_'}-${head.index}.backup`
-}
-
 /** The files to delete after `written` was added to a directory that lists `names`. Oldest first. */
 export function expiredBackups(names: readonly string[], written: string, keep: number): string[] {
-  const ownCluster = BACKUP_NAME.exec(written)![2]
-  const ordered = [...new Set([...names, written])]
-    .flatMap((name) => {
-      const [, , cluster, index] = BACKUP_NAME.exec(name) ?? []
-      return cluster === ownCluster ? [{ name, index: Number(index) }] : []
-    })
-    .sort((a, b) => a.index - b.index || (a.name > b.name ? 1 : -1))
-    .map(({ name }) => name)
+  const ordered = backupsByCluster([...new Set([...names, written])]).get(BACKUP_NAME.exec(written)![2]!)!
   return ordered.slice(0, Math.max(0, Math.min(ordered.length - keep, ordered.indexOf(written))))
 }
 
-/** Writes a backup into the directory, which is created if absent. Returns its path. */
+/**
+ * Writes a backup into the directory, which is created if absent. Returns its path. `summary` must have its head once
+ * `chunks` has yielded. `onFreed` receives each file that is deleted because the volume is full.
+ */
 export async function writeToDirectory(
   directory: string,
   chunks: AsyncIterable<Uint8Array>,
   summary: () => BackupSummary,
+  onFreed: (path: string) => void,
 ): Promise<string> {
   const startedMs = Date.now()
+  const freer = new SpaceFreer(directory)
   try {
     await createDirectory(resolve(directory))
-    // Before the download, because these files may be what fills the disk.
-    await deleteStalePartials(directory, startedMs)
+    // One that cannot be deleted must not prevent the backup.
+    for (const name of await idlePartials(directory, PARTIAL_STALE_MS)) await rm(join(directory, name)).catch(() => {})
+    await freer.prepare()
   } catch (error) {
     throw new CliError(EXIT.rejected, `--keep needs a writable directory: ${(error as Error).message}`)
   }
-  return writeToFile(join(directory, PARTIAL_BASE), chunks, () => join(directory, backupName(summary(), startedMs)))
+  let wasFull = false
+  return writeToFile(join(directory, PARTIAL_BASE), chunks, {
+    async freeSpace(partial) {
+      wasFull = true
+      const freed = await freer.freeOne(clusterOf(summary()), partial)
+      if (freed !== null) onFreed(freed)
+      return freed !== null
+    },
+    async finalPath(partial) {
+      // On a network file system, the write that reports a full volume need not be the one that was lost.
+      if (wasFull && (await conditionOf(partial)) !== 'intact')
+        throw new CliError(EXIT.rejected, `${directory} was full, and lost a part of the backup; try again`)
+      return join(directory, backupName(summary(), startedMs))
+    },
+  })
 }
 
 /** Returns `path` or, if it is a directory, its latest backup. That goes by time, because clusters may differ. */
@@ -83,19 +96,4 @@ async function createDirectory(path: string): Promise<void> {
   if (first === undefined) return
   for (let created = path; created.length >= first.length; created = dirname(created))
     await syncDirectory(dirname(created))
-}
-
-async function deleteStalePartials(directory: string, nowMs: number): Promise<void> {
-  for (const name of await listFiles(directory)) {
-    if (!PARTIAL_NAME.test(name)) continue
-    const path = join(directory, name)
-    // A concurrent run may remove it first, and one that cannot be deleted must not prevent the backup.
-    const found = await lstat(path).catch(() => null)
-    if (found !== null && nowMs - found.mtimeMs > PARTIAL_STALE_MS) await rm(path).catch(() => {})
-  }
-}
-
-async function listFiles(directory: string): Promise<string[]> {
-  const entries = await readdir(directory, { withFileTypes: true })
-  return entries.filter((entry) => entry.isFile()).map(({ name }) => name)
 }
