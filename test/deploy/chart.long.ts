@@ -1,7 +1,8 @@
 /** What can be checked of the chart without a cluster: invalid values, command lines, selectors and alert rules. */
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { parse as parseYaml } from 'yaml'
 import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
 import { outputOf, programsMissing } from './programs.js'
@@ -45,6 +46,12 @@ const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [
   [{ metrics: { serviceMonitor: { enabled: true } } }, /keySecret is not set/],
   [{ metrics: { rules: { enabled: true } } }, /needs metrics.serviceMonitor.enabled/],
   [{ config: { roles: { 'chart-backup': {} } } }, /a role that the chart defines/],
+  [{ gateway: { enabled: true } }, /gateway.keySecret is not set/],
+  [{ gateway: { enabled: true, keySecret: 'admin' } }, /which holds an API key/],
+  [
+    { backup: { enabled: true }, auth: { adminKeySecret: 'a', serviceAccounts: { audienceClaim: 'azp' } } },
+    /set backup.keySecret/,
+  ],
   [{ extraEnv: [{ name: 'NODE_OPTIONS', value: '' }] }, /set resources.memoryMiB instead/],
 ]
 
@@ -69,8 +76,9 @@ const podNameOf = (objects: readonly KubeObject[]): string => `${objectOf(object
 /** Parses a container's command line as `leasehold` would. Throws if it is invalid. */
 function parse(container: Fields, objects: readonly KubeObject[]): readonly string[] {
   const env = Object.fromEntries(container.env.map(({ name, value = podNameOf(objects) }: Fields) => [name, value]))
+  if (container.command?.[0] === 'node') return []
   for (const { configMapRef } of container.envFrom ?? [])
-    Object.assign(env, objectOf(objects, 'ConfigMap', configMapRef.name).data)
+    if (!configMapRef.optional) Object.assign(env, objectOf(objects, 'ConfigMap', configMapRef.name).data)
   // A shell script runs `leasehold` on one of its lines.
   const words =
     container.command === undefined
@@ -134,7 +142,7 @@ t.test('a list or map that a values file leaves blank is empty', { skip }, async
   const blanked = {
     ...values,
     ...blank('config', 'nodeSelector', 'tolerations', 'affinity', 'podLabels', 'podAnnotations'),
-    ...blank('jobPodLabels', 'jobPodAnnotations'),
+    ...blank('jobPodLabels', 'jobPodAnnotations', 'jobResources', 'commonLabels', 'gateway', 'networkPolicy'),
     ...blank('extraArgs', 'extraEnv', 'extraVolumes', 'extraVolumeMounts'),
     image: { ...values.image, pullSecrets: null },
     tls: { certManager: { ...values.tls.certManager, extraDnsNames: null } },
@@ -193,4 +201,125 @@ t.test('the alert rules see exactly the series of their release', { skip }, asyn
     t.notMatch(expr.replace(SCOPED, '').replace(SYNTAX, '').replace(KEYWORDS, ''), /[a-z]/, `${alert}: ${expr}`)
     t.notMatch(expr, 'job="leasehold"')
   }
+})
+
+const membersOf = (objects: readonly KubeObject[]): Fields => podTemplateOf(objectOf(objects, 'StatefulSet'))!.spec
+const spreadOf = (objects: readonly KubeObject[]): string[] =>
+  membersOf(objects).topologySpreadConstraints.map(
+    ({ whenUnsatisfiable, minDomains = 1 }: Fields) => `${whenUnsatisfiable} ${minDomains}`,
+  )
+
+t.test('required spread needs several hosts and zones, whatever the number of members', { skip }, async (t) => {
+  const required = { hosts: 'required', zones: 'required' }
+  for (const [values, hostsAndZones] of [
+    [{}, ['DoNotSchedule 1', 'ScheduleAnyway 1']],
+    [{ spread: required }, ['DoNotSchedule 3', 'DoNotSchedule 3']],
+    [{ spread: required, replicas: 7 }, ['DoNotSchedule 3', 'DoNotSchedule 3']],
+    [{ spread: { hosts: 'preferred', zones: 'required', minDomains: 2 } }, ['ScheduleAnyway 1', 'DoNotSchedule 2']],
+  ] as const)
+    t.strictSame(spreadOf(await render({ ...REQUIRED_VALUES, ...values })), hostsAndZones, JSON.stringify(values))
+})
+
+t.test('every container of every Job has the resources for Jobs', { skip }, async (t) => {
+  const requests = { cpu: '100m', memory: '128Mi' }
+  for (const [jobResources, expected] of [
+    [{}, { requests, limits: { cpu: '2', memory: '512Mi' } }],
+    [{ limits: { cpu: '1', memory: '1Gi' } }, { requests, limits: { cpu: '1', memory: '1Gi' } }],
+  ]) {
+    const objects = await render({ ...REQUIRED_VALUES, ...OPTIONAL_FEATURES, resources: { cpuLimit: 2 }, jobResources })
+    const pods = objects.filter(({ kind }) => kind.endsWith('Job')).map((job) => podTemplateOf(job)!.spec)
+    const containers = pods.flatMap(({ initContainers = [], containers }) => [...initContainers, ...containers])
+    t.strictSame(
+      containers.map(({ resources }) => resources),
+      Array(7).fill(expected),
+    )
+  }
+})
+
+t.test("only the API server gets the members' token", { skip }, async (t) => {
+  for (const [keysUrl, expected, keysFromApiServer] of [
+    ['https://kubernetes.default.svc.cluster.local:443/openid/v1/jwks', true],
+    ['https://10.0.0.1/openid/v1/jwks', true],
+    ['https://api.example:6443/openid/v1/jwks', true],
+    ['https://api.example/openid/v1/jwks', true, true],
+    ['https://api.example/openid/v1/jwks', false],
+    ['https://kubernetes.default.svc.example/openid/v1/jwks', false],
+    ['https://kubernetes.default.svc:443@issuer.example/keys', false],
+    ['https://10.0.0.1/openid/v1/jwks', false, false],
+  ] as const) {
+    const auth = { ...REQUIRED_VALUES.auth, serviceAccounts: { keysUrl, keysFromApiServer } }
+    const pod = JSON.stringify(membersOf(await render({ ...REQUIRED_VALUES, auth })))
+    const uses = ['--jwt-ca=', '--jwt-fetch-token-file=', 'serviceAccountToken'].map((text) => pod.includes(text))
+    t.strictSame(uses, [expected, expected, expected], keysUrl)
+  }
+})
+
+t.test('common labels are on every resource and pod, and in nothing that is immutable', { skip }, async (t) => {
+  const values = { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES, networkPolicy: { enabled: true } }
+  const objects = await render({ ...values, commonLabels: { team: '6', 'app.kubernetes.io/name': 'other' } })
+  const labels = objects.flatMap((one) => [one, podTemplateOf(one) ?? one]).map(({ metadata }) => metadata.labels!)
+  t.strictSame([...new Set(labels.map((one) => `${one.team} ${one['app.kubernetes.io/name']}`))], ['6 leasehold'])
+  const immutable = (all: readonly KubeObject[]) =>
+    all.map(({ spec }) => [spec?.selector, spec?.podSelector, spec?.volumeClaimTemplates])
+  t.strictSame(immutable(objects), immutable(await render(values)))
+})
+
+t.test('the network policy admits each kind of caller to its own port', { skip }, async (t) => {
+  const [client, proxy] = ['client', 'proxy'].map((app) => ({ podSelector: { matchLabels: { app } } }))
+  const objects = await render({
+    ...REQUIRED_VALUES,
+    ...OPTIONAL_FEATURES,
+    gateway: { enabled: true, keySecret: 'gateway' },
+    networkPolicy: { enabled: true, clients: [client], gateways: [proxy] },
+  })
+  const portsFor = (labels?: Readonly<Record<string, string>>): number[] =>
+    objectOf(objects, 'NetworkPolicy')
+      .spec.ingress.filter(({ from }: Fields) =>
+        from.some(({ podSelector }: Fields) => selects(podSelector.matchLabels, labels)),
+      )
+      .map(({ ports }: Fields) => ports[0].port)
+  t.strictSame(
+    ['client', 'proxy', 'other'].map((app) => portsFor({ app })),
+    [[7420], [7422], []],
+  )
+  for (const object of objects.filter(podTemplateOf))
+    t.strictSame(
+      portsFor(podTemplateOf(object)!.metadata.labels),
+      object.kind === 'StatefulSet' ? [7420, 7421] : [7420],
+    )
+  for (const { spec } of objects.filter(({ kind }) => kind === 'Service'))
+    t.strictSame(spec.ports.at(-1), { name: 'gateway', port: 7422, targetPort: 'gateway' })
+})
+
+t.test('Argo CD recreates each Job that must run again, in the phase in which Helm runs it', { skip }, async (t) => {
+  const objects = await render({ ...REQUIRED_VALUES, ...OPTIONAL_FEATURES })
+  const hooks = objects.flatMap(({ metadata: { labels, annotations = {} } }) =>
+    annotations['argocd.argoproj.io/hook-delete-policy']?.includes('BeforeHookCreation')
+      ? `${labels!['app.kubernetes.io/component']} ${annotations['argocd.argoproj.io/hook']}`
+      : [],
+  )
+  t.strictSame(hooks.sort(), ['config PostSync', 'resize Sync', 'shrink PreSync'])
+})
+
+t.test('a release of 0.3.0 keeps its placement, backups and claims', { skip }, async (t) => {
+  // With --reuse-values, the installed chart's defaults replace this one's.
+  const reused = t.testdir()
+  cpSync(CHART, reused, { recursive: true })
+  cpSync(join(CHART, '../../../test/deploy/values-0.3.0.yaml'), join(reused, 'values.yaml'))
+  const values = { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }
+  const objects = await render(values)
+  t.strictSame(await render(values, { chart: reused }), objects, 'the defaults of both versions have the same effect')
+  const { backup, persistence } = parseYaml(readFileSync(join(reused, 'values.yaml'), 'utf8'))
+  t.equal(podTemplateOf(objectOf(objects, 'CronJob'))!.spec.containers[0].args.at(-1), `--keep=${backup.keep}`)
+  t.equal(objectOf(objects, 'PersistentVolumeClaim').spec.resources.requests.storage, backup.size)
+  t.equal(
+    objectOf(objects, 'StatefulSet').spec.volumeClaimTemplates[0].spec.resources.requests.storage,
+    persistence.size,
+  )
+  const added = { gateway: { enabled: true, keySecret: 'gateway' }, networkPolicy: { enabled: true } }
+  t.strictSame(
+    await render({ ...values, ...added, spread: { zones: 'required', minDomains: 3 } }, { chart: reused }),
+    await render({ ...values, ...added, spread: { zones: 'required', hosts: 'required' } }),
+    'new values work without their defaults',
+  )
 })

@@ -2,6 +2,8 @@
  * The chart against a real Kubernetes control plane. No pod runs: statuses are reported for them, and the last test
  * runs a member and its Jobs as local processes.
  */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -61,6 +63,56 @@ async function trigger(namespace: string, cronJob: string): Promise<KubeObject> 
   const { spec } = (await plane.request('GET', `${batch}/cronjobs/${cronJob}`)).body.spec.jobTemplate
   await plane.request('POST', `${batch}/jobs`, { metadata: { name: 'scheduled' }, spec })
   return podOf(namespace, 'scheduled')
+}
+
+/** The --bootstrap of a member that starts now. */
+async function bootstrapOf(namespace: string): Promise<string> {
+  let value = 'auto'
+  for (const { configMapRef } of (await podOf(namespace, 'leasehold-0')).spec.containers[0].envFrom) {
+    const { body } = await plane.request('GET', `/api/v1/namespaces/${namespace}/configmaps/${configMapRef.name}`)
+    value = body.data?.LEASEHOLD_BOOTSTRAP ?? value
+  }
+  return value
+}
+
+/** Runs the script of the bootstrap Job with the Job's own token, and so within its Role. */
+async function checkBootstrap(t: Test): Promise<void> {
+  const namespace = 'bootstrap'
+  const values = { ...REQUIRED_VALUES, mode: 'single' }
+  const helm = (...args: string[]) => plane.helm([...args, '--namespace', namespace], JSON.stringify(values))
+  const upgrade = (...flags: string[]) => helm('upgrade', '--install', 'leasehold', CHART, '--values', '-', ...flags)
+  const configMaps = `/api/v1/namespaces/${namespace}/configmaps`
+
+  reporter.paused.add(namespace)
+  await upgrade('--create-namespace')
+  const job = new LocalPod(plane, await podOf(namespace, 'leasehold-bootstrap'), scratch)
+  await eventually(
+    () => plane.request('GET', `${configMaps}/kube-root-ca.crt`),
+    ({ status }) => status === 200,
+  )
+  await job.mount()
+  const { args, env } = job.commands({ 'https://kubernetes.default.svc': plane.url })[0]!
+  const script = spawn(process.execPath, ['--input-type=module', '--eval', ...args], { env })
+  t.teardown(() => void script.kill('SIGKILL'))
+  const exited = once(script, 'exit')
+  t.equal(String(await once(script.stdout, 'data')), 'waiting for a ready member\n')
+  t.equal(await bootstrapOf(namespace), 'auto', 'a cluster may form until a member is ready')
+  reporter.paused.delete(namespace)
+  t.strictSame(await exited, [0, null])
+  t.equal(await bootstrapOf(namespace), 'never', 'and not afterward')
+
+  await upgrade('--set', 'bootstrap=auto')
+  t.equal(await bootstrapOf(namespace), 'auto', 'unless the operator asks for it')
+  await helm('rollback', 'leasehold', '1', '--force-replace', '--server-side=false')
+  t.equal(await bootstrapOf(namespace), 'never', 'a rollback to the install does not reopen it')
+  await helm('uninstall', 'leasehold')
+  await t.resolves(
+    eventually(
+      () => plane.request('GET', `${configMaps}/leasehold-bootstrapped`),
+      ({ status }) => status === 404,
+    ),
+    'an uninstall lets the next release form a cluster',
+  )
 }
 
 async function checkShape(t: Test, { release, values, members }: Shape, namespace: string): Promise<void> {
@@ -125,7 +177,7 @@ async function checkScaling(t: Test): Promise<void> {
   const namespace = 'scaling'
   const helm = (...args: string[]) => plane.helm([...args, '--namespace', namespace], JSON.stringify(REQUIRED_VALUES))
   const upgrade = (...flags: string[]) => helm('upgrade', '--install', 'leasehold', CHART, '--values', '-', ...flags)
-  const bootstrap = async () => (await list(namespace, 'configmaps', 'member'))[0]!.data.LEASEHOLD_BOOTSTRAP
+  const bootstrap = () => bootstrapOf(namespace)
   const uids = async () => (await list(namespace, 'pods', 'member')).map(({ metadata }) => metadata.uid)
   const runs = (job: string) =>
     [...reporter.pods.values()].filter(
@@ -298,11 +350,12 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   writeFileSync(manifest, readFileSync(manifest, 'utf8').replace(/^(version|appVersion): .*/gm, '$1: 99.0.0-rc.1'))
 
   const timeout = 300_000
-  t.jobs = SHAPES.length + 3
+  t.jobs = SHAPES.length + 4
   const shapes = SHAPES.map((shape, at) =>
     t.test(shape.release, { timeout }, (t) => checkShape(t, shape, `shape-${at}`)),
   )
   const scaling = t.test('scaling', { timeout }, checkScaling)
+  const bootstrap = t.test('bootstrap', { timeout }, checkBootstrap)
   const repair = t.test('repair', { timeout }, checkRepair)
   await t.test("the manual's commands install three members", { timeout }, async (t) => {
     await followManual()
@@ -315,7 +368,7 @@ t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
     const restrict = ['label', 'namespace', 'leasehold', 'pod-security.kubernetes.io/enforce=restricted']
     await t.resolves(plane.kubectl([...restrict, '--warnings-as-errors']), 'the restore pod is within `restricted`')
   })
-  await Promise.all([...shapes, scaling, repair])
+  await Promise.all([...shapes, scaling, bootstrap, repair])
   await t.test(
     'a member and its Jobs work with the credentials that Kubernetes provides',
     { timeout },

@@ -68,7 +68,9 @@ export class LocalPod {
     }
     if (secret === undefined && configMap === undefined) return []
     const path = secret ? `${base}/secrets/${secret.secretName}` : `${base}/configmaps/${configMap.name}`
-    const { data } = (await this.#plane.request('GET', path)).body
+    const { status, body } = await this.#plane.request('GET', path)
+    if (status === 404 && (secret ?? configMap).optional) return []
+    const { data = {} } = body
     const items: Fields[] = (secret ?? configMap).items ?? Object.keys(data).map((key) => ({ key, path: key }))
     return items.map(({ key, path }) => [path, Buffer.from(data[key], secret ? 'base64' : 'utf8')])
   }

@@ -30,14 +30,16 @@ export interface RenderOptions {
   /** Both default to `leasehold`. */
   readonly release?: string
   readonly namespace?: string
+  /** The chart's directory. Default: CHART. */
+  readonly chart?: string
   /** More flags for `helm template`, such as `--is-upgrade`. */
   readonly flags?: readonly string[]
 }
 
 /** Resolves with all objects, hooks included. Rejects with Helm's message if the values are invalid. */
 export async function render(values: object, options: RenderOptions = {}): Promise<KubeObject[]> {
-  const { release = 'leasehold', namespace = 'leasehold', flags = [] } = options
-  const command = ['helm', 'template', release, CHART, '--namespace', namespace, '--values', '-', ...flags]
+  const { release = 'leasehold', namespace = 'leasehold', chart = CHART, flags = [] } = options
+  const command = ['helm', 'template', release, chart, '--namespace', namespace, '--values', '-', ...flags]
   return parseAllDocuments(await outputOf(command, JSON.stringify(values))).flatMap((document) => {
     if (document.errors.length > 0) throw document.errors[0]
     return (document.toJS() as KubeObject | null) ?? []

@@ -3,6 +3,7 @@ import { REQUIRED_VALUES } from './render.js'
 
 const ETCD = { mode: 'etcd', etcd: { endpoints: ['http://etcd:2379'] } }
 const OPEN = { image: REQUIRED_VALUES.image, tls: { enabled: false }, auth: { enabled: false } }
+const COGNITO = { keysUrl: 'https://issuer.example/jwks.json', audienceClaim: 'client_id' }
 
 export const OPTIONAL_FEATURES = {
   config: { quotas: { 'api/search': { rate: '100/s' } } },
@@ -18,7 +19,11 @@ export interface Shape {
 }
 
 export const SHAPES: readonly Shape[] = [
-  { release: 'single', members: 1, values: { ...REQUIRED_VALUES, mode: 'single' } },
+  {
+    release: 'single',
+    members: 1,
+    values: { ...REQUIRED_VALUES, mode: 'single', auth: { adminKeySecret: 'admin', serviceAccounts: COGNITO } },
+  },
   { release: 'leasehold', members: 3, values: { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES } },
   {
     release: 'etcd',
@@ -45,6 +50,8 @@ export const SHAPES: readonly Shape[] = [
       ...OPTIONAL_FEATURES,
       replicas: 1,
       persistence: { enabled: false },
+      gateway: { enabled: true, keySecret: 'gateway' },
+      networkPolicy: { enabled: true },
       metrics: { serviceMonitor: { enabled: true } },
     },
   },
@@ -60,6 +67,10 @@ export const SHAPES: readonly Shape[] = [
       tls: { certManager: { issuerRef: { name: 'ca' }, extraDnsNames: ['locks.example'] }, clientCertificates: true },
       auth: { adminKeySecret: '123' },
       holdFormat: 3,
+      gateway: { enabled: true, keySecret: 'gateway', principal: 'edge', trustedProxies: ['10.0.0.0/8', 'fd00::/8'] },
+      networkPolicy: { enabled: true, clients: [{ namespaceSelector: {} }], gateways: [{ podSelector: {} }] },
+      commonLabels: { team: '6', 'app.kubernetes.io/name': 'ignored' },
+      jobResources: { requests: { cpu: '50m' }, limits: { 'ephemeral-storage': '1Gi' } },
       persistence: { storageClass: 'fast' },
       resources: { cpu: 1, cpuLimit: 2, memoryMiB: 512 },
       spread: { zones: 'required', hosts: 'preferred' },

@@ -49,8 +49,30 @@ auth:
     # The default is https://kubernetes.default.svc.CLUSTER_DOMAIN; managed clusters have their own.
     issuer: ""
     audience: leasehold
-    # Fetched with the cluster's CA and the members' own service-account token.
+    # The claim that holds the audience, if it is not aud. Amazon Cognito uses client_id.
+    audienceClaim: ""
     keysUrl: https://kubernetes.default.svc/openid/v1/jwks
+    # true fetches the keys with the cluster's CA and the members' token, and false with public CAs and no token.
+    # The default is true for kubernetes.default.svc, and for /openid/v1/jwks on an IP address or on port 6443.
+    keysFromApiServer:
+
+# Port 7422 of both Services, for the rate-limit checks of nginx, Caddy or Traefik. It has TLS if `tls` is enabled.
+gateway:
+  enabled: false
+  # Required. A Secret whose entry `key` is the secret that gateways send.
+  keySecret: ""
+  # The principal whose roles apply to checks. The default is gateway.
+  principal: ""
+  # Addresses or CIDRs of the gateways and of the proxies in front of them, whose X-Forwarded-For is trusted.
+  trustedProxies: []
+
+# Lets only members reach the peer port. The lists hold NetworkPolicy peers, and an empty one allows every source.
+networkPolicy:
+  enabled: false
+  # For port 7420. Include Prometheus. The chart's own Jobs are always allowed.
+  clients: []
+  # For port 7422.
+  gateways: []
 
 # Only for mode etcd.
 etcd:
@@ -70,9 +92,8 @@ etcd:
   # Compact etcd's history. Only for an etcd that no other program uses.
   compact: false
 
-# Whether empty volumes may start a new cluster: auto or never. The default is auto for an install and never for an
-# upgrade, unless the install failed and no member is ready. Every `helm template` is an install, also in Argo CD: set
-# never once the cluster runs.
+# Whether empty volumes may start a new cluster: auto or never. The default is auto until the first member is ready, and
+# never from then on. A Job records that, with a Role for one ConfigMap. With either value, there is no Job and no Role.
 bootstrap: ""
 # With raft, replace a member that returns with an empty volume.
 autoReplace: true
@@ -101,10 +122,15 @@ resources:
   # Both the request and the limit. Node's heap gets 80% of what exceeds 384 MiB.
   memoryMiB: 1024
 
-# required leaves a member pending rather than placing it unevenly. preferred places it anyway.
+# Merged over the defaults of every Job: requests of 100m and 128Mi, and limits of 512Mi and resources.cpuLimit.
+jobResources: {}
+
+# preferred spreads members if it can. balanced leaves a member pending rather than placing it unevenly among the zones or
+# hosts that have a node. required also does so rather than using fewer than minDomains of them.
 spread:
   zones: preferred
-  hosts: required
+  hosts: balanced
+  minDomains: 3
 
 service:
   type: ClusterIP
@@ -115,6 +141,7 @@ service:
 backup:
   enabled: false
   schedule: "17 * * * *"
+  # If the volume fills up, fewer are kept.
   keep: 48
   # A Secret whose entry `key` is an API key for backups. The default is a service-account token.
   keySecret: ""
@@ -135,6 +162,9 @@ metrics:
     enabled: false
   # Labels by which your Prometheus selects both.
   labels: {}
+
+# For every resource and pod. Selectors and the members' claims do not get them.
+commonLabels: {}
 
 # For every pod, Jobs included. Set the IDs to null if the platform assigns them.
 podSecurityContext:

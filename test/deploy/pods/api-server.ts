@@ -3,6 +3,7 @@ import { generateKeyPairSync, sign } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
+import { json } from 'node:stream/consumers'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import type { KubeObject } from '../render.js'
 import { assertSupported } from './fields.js'
@@ -14,8 +15,8 @@ export class ApiServer {
   readonly #objects = new Map<string, KubeObject>()
   readonly #keys = generateKeyPairSync('ec', { namedCurve: 'P-256' })
 
-  /** Serves the signing key to callers with a token. Resolves with the loopback port. */
-  async listen(): Promise<number> {
+  /** Serves the signing key, StatefulSets and ConfigMaps to callers with a token. Resolves with the loopback port. */
+  async listen(readyReplicas: () => number): Promise<number> {
     const authority = new CertificateAuthority('kubernetes')
     this.put({
       apiVersion: 'v1',
@@ -24,9 +25,19 @@ export class ApiServer {
       data: { 'ca.crt': authority.cert },
     })
     const keys = [{ ...this.#keys.publicKey.export({ format: 'jwk' }), alg: 'ES256', use: 'sig', kid: 'key' }]
-    const server = createServer(authority.issue('kubernetes.default.svc'), ({ url, headers }, response) => {
-      if (url !== '/openid/v1/jwks' || headers.authorization === undefined) response.writeHead(403).end()
-      else response.writeHead(200, { 'content-type': 'application/jwk-set+json' }).end(JSON.stringify({ keys }))
+    const server = createServer(authority.issue('kubernetes.default.svc'), async (request, response) => {
+      const { method, url = '', headers } = request
+      if (headers.authorization === undefined) return void response.writeHead(403).end()
+      if (url === '/openid/v1/jwks')
+        return void response
+          .writeHead(200, { 'content-type': 'application/jwk-set+json' })
+          .end(JSON.stringify({ keys }))
+      if (method === 'PATCH') this.put((await json(request)) as KubeObject)
+      const [, resource, name = ''] = /\/(statefulsets|configmaps)\/([^?]+)/.exec(url) ?? []
+      const object = this.find(resource === 'statefulsets' ? 'StatefulSet' : 'ConfigMap', name)
+      response
+        .writeHead(object ? 200 : 404)
+        .end(JSON.stringify({ ...object, status: { readyReplicas: readyReplicas() } }))
     })
     await once(server.listen(0, '127.0.0.1').unref(), 'listening')
     return (server.address() as AddressInfo).port

@@ -39,7 +39,8 @@ export class Cluster implements Node {
     const folder = mkdtempSync(join(tmpdir(), 'leasehold-pods-'))
     process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     const cluster = new Cluster(await PodNetwork.create(folder), folder)
-    const api = [{ host: '127.0.0.1', port: await cluster.api.listen() }]
+    const readyReplicas = () => [...cluster.pods.values()].filter(({ ready }) => ready).length
+    const api = [{ host: '127.0.0.1', port: await cluster.api.listen(readyReplicas) }]
     const address = await cluster.network.addService(new Map([[443, () => api]]))
     cluster.#serviceAddresses.set(`kubernetes.default.svc.${DOMAIN}`, address)
     await serveDns(NODE_ADDRESS, (name) => cluster.#lookUp(name))

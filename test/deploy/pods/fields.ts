@@ -16,7 +16,7 @@ const PROBE = {
 const CONTAINER = {
   ...any('name', 'command', 'args'),
   env: { name: true, value: true, valueFrom: { fieldRef: { fieldPath: ['metadata.name'] } } },
-  envFrom: { configMapRef: any('name') },
+  envFrom: { configMapRef: any('name', 'optional') },
   ports: any('name', 'containerPort'),
   volumeMounts: any('name', 'mountPath', 'readOnly'),
   startupProbe: PROBE,
@@ -86,6 +86,9 @@ const KINDS: Readonly<Record<string, Record<string, Allowed>>> = {
   Job: { spec: JOB },
   // The test triggers it, and evicts no pod.
   CronJob: { spec: { ...any('schedule', 'concurrencyPolicy', 'startingDeadlineSeconds'), jobTemplate: { spec: JOB } } },
+  // Not enforced: kubernetes.long.ts checks them against a real API server.
+  Role: { rules: true },
+  RoleBinding: any('roleRef', 'subjects'),
   PodDisruptionBudget: { spec: true },
 }
 

@@ -87,7 +87,6 @@ function raft(): void {
   step('the founder is killed while it leads, loses its volume, and is replaced', async (t) => {
     await transfer(pod(0))
     const before = await status()
-    // The pods still have the install's --bootstrap auto.
     await workload.during(t, 'majority', async () => {
       await kill([pod(0)], 'wiped')
       await release.runCronJob()
@@ -99,16 +98,16 @@ function raft(): void {
     t.not(after.members[0]!.directoryId, before.members[0]!.directoryId)
     t.match(readdirSync(claimPath(cluster.folder, 'leasehold-backup')).join(), /\.backup/, 'a backup ran meanwhile')
   })
-  step('scale from 3 to 5', async (t) => {
+  step('scale from 3 to 5 with Argo CD', async (t) => {
     const before = addresses()
-    await workload.during(t, 'majority', () => release.upgrade({ replicas: 5 }))
+    await workload.during(t, 'majority', () => release.sync({ replicas: 5 }))
     await awaitVoters(5)
     t.same(addresses(), before, 'no pod was restarted')
   })
   step('scale from 5 to 3, while a surplus member leads', async (t) => {
     const before = addresses()
     await transfer(pod(4))
-    await workload.during(t, 'majority', () => release.upgrade({ replicas: 3 }))
+    await workload.during(t, 'majority', () => release.sync({ replicas: 3 }))
     await awaitVoters(3)
     for (const ordinal of [3, 4])
       t.match(cluster.log(pod(ordinal)), /removed from the cluster.*"stopping"/s, 'removed, then stopped')
@@ -116,7 +115,7 @@ function raft(): void {
   })
   step('scale to 5 on the old volumes, then roll back', async (t) => {
     await workload.during(t, 'majority', async () => {
-      await release.upgrade({ replicas: 5 })
+      await release.sync({ replicas: 5 })
       await awaitVoters(5)
       await release.rollBack()
     })
@@ -141,7 +140,7 @@ function rollingUpdate(kind: 'majority' | 'outage', values: object = {}): void {
 }
 
 function etcd(): void {
-  step('install without volumes', async () => {
+  step('install without volumes', async (t) => {
     const { endpoints, folder } = await EtcdCluster.start({ hosts: [{ ip: NODE_ADDRESS, prefix: [] }] })
     process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
     release.createSecrets()
@@ -152,6 +151,7 @@ function etcd(): void {
       persistence: { enabled: false },
       config: CONFIG,
     })
+    t.strictSame(cluster.api.get('ConfigMap', 'leasehold-bootstrapped').data, { LEASEHOLD_BOOTSTRAP: 'never' })
   })
   step('scale from 2 to 3 to 2', async (t) => {
     await workload.during(t, 'majority', async () => {
@@ -175,7 +175,8 @@ function single(): void {
   step('the server is killed', async (t) => {
     await workload.during(t, 'outage', () => kill([pod(0)], 'kept').then(rolledOut))
   })
-  step('after an upgrade, an empty volume starts no new cluster', async (t) => {
+  step('after a rollback to the install, an empty volume starts no new cluster', async (t) => {
+    await release.rollBack()
     await kill([pod(0)], 'wiped')
     await t.rejects(rolledOut(), /leasehold-0 exited with 1/)
     t.match(cluster.log(pod(0)), '--bootstrap is never')

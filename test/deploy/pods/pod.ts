@@ -98,8 +98,10 @@ export class Pod {
 
   #environment({ envFrom = [], env = [] }: Spec): Record<string, string> {
     const variables: Record<string, string> = {}
-    for (const { configMapRef } of envFrom)
-      Object.assign(variables, this.#node.api.get('ConfigMap', configMapRef.name).data)
+    for (const {
+      configMapRef: { name, optional },
+    } of envFrom)
+      Object.assign(variables, this.#node.api[optional ? 'find' : 'get']('ConfigMap', name)?.data)
     for (const { name, value, valueFrom } of env)
       variables[name] = valueFrom === undefined ? expand(value, variables) : this.name
     return variables

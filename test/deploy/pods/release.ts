@@ -42,6 +42,24 @@ export class Release {
     await this.#deploy(objects, installed ? 'upgrade' : 'install')
   }
 
+  /** Like a sync of Argo CD without pruning: it renders an install, and a Job runs only if it is new or a hook. */
+  async sync(values: object): Promise<void> {
+    const cluster = this.#cluster
+    this.#values = { ...this.#values, ...values }
+    const objects = await render(this.#values, { namespace: NAMESPACE })
+    this.#revisions.push(objects)
+    const hookOf = ({ metadata }: KubeObject) => metadata.annotations?.['argocd.argoproj.io/hook']
+    for (const phase of ['PreSync', 'Sync', 'PostSync']) {
+      const due = objects.filter((object) => (hookOf(object) ?? 'Sync') === phase)
+      const jobs = due.filter(
+        (one) => one.kind === 'Job' && (hookOf(one) || !cluster.api.find('Job', one.metadata.name)),
+      )
+      for (const object of due) await cluster.apply(object)
+      await this.#runJobs(jobs)
+      if (phase === 'Sync') await cluster.until("the sync's pods", () => cluster.rolledOut)
+    }
+  }
+
   /** Returns to the previous revision, with its hooks. Later upgrades keep the newer values. */
   rollBack(): Promise<void> {
     return this.#deploy(this.#revisions.at(-2)!, 'rollback')

@@ -26,10 +26,18 @@
 {{- with .Values.auth.serviceAccounts }}
 --jwt-issuer={{ .issuer | default (print "https://kubernetes.default.svc." $.Values.clusterDomain) }}
 --jwt-audience={{ .audience }}
+{{- with .audienceClaim }}
+--jwt-audience-claim={{ . }}
+{{- end }}
 --jwt-keys={{ .keysUrl }}
+{{- end }}
+{{- end }}
+{{- if include "leasehold.keysFromApiServer" . }}
 --jwt-ca=/etc/leasehold/kubernetes/ca.crt
 --jwt-fetch-token-file=/etc/leasehold/kubernetes/token
 {{- end }}
+{{- if include "leasehold.hasGateway" . }}
+{{- include "leasehold.gatewayLines" . }}
 {{- end }}
 {{- if eq .Values.mode "etcd" }}
 {{- include "leasehold.etcdLines" . }}
@@ -39,6 +47,21 @@
 {{- end }}
 {{- with .Values.holdFormat }}
 --hold-format={{ int . }}
+{{- end }}
+{{- end }}
+
+{{- define "leasehold.gatewayLines" }}
+--gateway-listen=[::]:7422
+--gateway-secret-file=/etc/leasehold/gateway/key
+{{- if .Values.tls.enabled }}
+--gateway-tls-cert=/etc/leasehold/tls/tls.crt
+--gateway-tls-key=/etc/leasehold/tls/tls.key
+{{- end }}
+{{- with .Values.gateway.principal }}
+--gateway-principal={{ . }}
+{{- end }}
+{{- with .Values.gateway.trustedProxies }}
+--trusted-proxies={{ join "," . }}
 {{- end }}
 {{- end }}
 
@@ -79,15 +102,11 @@
 {{- if .Values.auth.enabled }}
 {{ include "leasehold.secretVolume" (list "admin" .Values.auth.adminKeySecret "key") }}
 {{- end }}
-{{- if include "leasehold.acceptsTokens" . }}
-- name: kubernetes
-  projected:
-    sources:
-      - serviceAccountToken: { path: token, expirationSeconds: 3600 }
-      - configMap:
-          name: kube-root-ca.crt
-          items:
-            - { key: ca.crt, path: ca.crt }
+{{- if include "leasehold.keysFromApiServer" . }}
+{{ include "leasehold.apiServerVolume" . }}
+{{- end }}
+{{- if include "leasehold.hasGateway" . }}
+{{ include "leasehold.secretVolume" (list "gateway" .Values.gateway.keySecret "key") }}
 {{- end }}
 {{- with .Values.etcd.caSecret }}
 {{ include "leasehold.secretVolume" (list "etcd-ca" . "ca.crt") }}
@@ -125,13 +144,26 @@ limits:
 {{- end }}
 {{- end }}
 
-{{/* Fields of the pod spec that place members. */}}
+{{/*
+Non-empty if `spread.hosts: required` may be the default of 0.3.0, kept by --reuse-values. That default meant balanced,
+and enforcing it would leave an upgrade pending on fewer than three nodes.
+*/}}
+{{- define "leasehold.hasOldSpread" -}}
+{{- if and (eq .Values.spread.hosts "required") (not .Values.spread.minDomains) }}true{{ end -}}
+{{- end }}
+
+{{/* Fields of the pod spec that place members. They do not depend on `replicas`, so that scaling restarts no member. */}}
 {{- define "leasehold.placement" -}}
 topologySpreadConstraints:
   {{- range $setting, $key := dict "zones" "topology.kubernetes.io/zone" "hosts" "kubernetes.io/hostname" }}
+  {{- $rule := get $.Values.spread $setting }}
   - topologyKey: {{ $key }}
     maxSkew: 1
-    whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq (get $.Values.spread $setting) "required") }}
+    whenUnsatisfiable: {{ ternary "ScheduleAnyway" "DoNotSchedule" (eq $rule "preferred") }}
+    {{- if and (eq $rule "required") (not (and (eq $setting "hosts") (include "leasehold.hasOldSpread" $))) }}
+    {{- /* Skew counts only the places that have a node, so without this, one zone is evenly spread. */}}
+    minDomains: {{ $.Values.spread.minDomains | default 3 | int }}
+    {{- end }}
     {{- /* A node that members cannot run on, such as a control-plane node, must not count as an empty place. */}}
     nodeTaintsPolicy: Honor
     labelSelector:

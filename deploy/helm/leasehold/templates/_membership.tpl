@@ -14,21 +14,20 @@
 {{- end }}
 
 {{/*
-The value of --bootstrap. An upgrade sets never, unless Helm has recorded every revision so far as failed,
-and no member is ready. Unready members alone do not show that the cluster has never run.
+The value of --bootstrap, or nothing if the chart cannot know whether the cluster exists: bootstrap-job.yaml then decides.
+An upgrade sets never, unless Helm has recorded every revision so far as failed, and no member is ready. Unready members
+alone do not show that the cluster has never run.
 Even with auto, Raft creates a cluster only if every listed member runs and is empty.
 */}}
 {{- define "leasehold.bootstrap" -}}
 {{- if .Values.bootstrap -}}
 {{ .Values.bootstrap }}
-{{- else if .Release.IsInstall -}}
-auto
-{{- else -}}
+{{- else if not .Release.IsInstall -}}
 {{- $name := include "leasehold.name" . -}}
-{{- $before := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-membership") | dig "data" "LEASEHOLD_BOOTSTRAP" "never" -}}
+{{- $before := lookup "v1" "ConfigMap" .Release.Namespace (print $name "-membership") | dig "data" "LEASEHOLD_BOOTSTRAP" "" -}}
 {{- $ready := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "status" "readyReplicas" 0 -}}
 {{- $record := printf "sh.helm.release.v1.%s.v%d" .Release.Name (sub .Release.Revision 1) -}}
 {{- $status := lookup "v1" "Secret" .Release.Namespace $record | dig "metadata" "labels" "status" "" -}}
-{{ ternary $before "never" (and (empty $ready) (eq $status "failed")) }}
+{{- if or $ready (ne $status "failed") (eq $before "never") }}never{{ end -}}
 {{- end -}}
 {{- end }}

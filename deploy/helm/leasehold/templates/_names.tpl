@@ -1,4 +1,8 @@
-{{/* Names, labels and addresses. */}}
+{{/*
+Names, labels and addresses.
+
+`helm upgrade --reuse-values` keeps the defaults of the installed chart, so any value added after 0.3.0 may be absent.
+*/}}
 
 {{/*
 At most 40 characters, which leaves room for suffixes: StatefulSets and CronJobs may have 52. A release name that had
@@ -24,12 +28,19 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/* Takes (list $ LABELS COMPONENT). The selector's labels take precedence, then LABELS, then commonLabels. */}}
+{{- define "leasehold.mergedLabels" -}}
+{{- $ := first . -}}
+{{- $selector := include "leasehold.selectorLabels" (list $ (last .)) | fromYaml -}}
+{{- mergeOverwrite dict ($.Values.commonLabels | default dict) (index . 1 | default dict) $selector | toYaml -}}
+{{- end }}
+
 {{/* Takes (list $ COMPONENT). */}}
 {{- define "leasehold.labels" -}}
 {{- $ := first . -}}
-{{ include "leasehold.selectorLabels" . }}
-app.kubernetes.io/managed-by: {{ $.Release.Service }}
-helm.sh/chart: {{ printf "leasehold-%s" $.Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." | quote }}
+{{- $chart := printf "leasehold-%s" $.Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." -}}
+{{- $helm := dict "app.kubernetes.io/managed-by" $.Release.Service "helm.sh/chart" $chart -}}
+{{- include "leasehold.mergedLabels" (list $ $helm (last .)) -}}
 {{- end }}
 
 {{/* Takes (list $ COMPONENT SUFFIX). The name, namespace and labels of a resource. */}}
@@ -66,4 +77,23 @@ labels:
 {{/* Non-empty if members accept service-account tokens. */}}
 {{- define "leasehold.acceptsTokens" -}}
 {{- if and .Values.auth.enabled .Values.auth.serviceAccounts.enabled }}true{{ end -}}
+{{- end }}
+
+{{/*
+Non-empty if the signing keys come from the API server: by its Service's name, or at its path on an IP address or its
+usual port. Members then send their token only to a server with a certificate from the cluster's CA.
+*/}}
+{{- define "leasehold.keysFromApiServer" -}}
+{{- if include "leasehold.acceptsTokens" . -}}
+{{- $accounts := .Values.auth.serviceAccounts -}}
+{{- $byName := printf `(?i)^https://kubernetes(\.default(\.svc(\.%s\.?)?)?)?(:\d+)?/` (regexQuoteMeta .Values.clusterDomain) -}}
+{{- $byAddress := `^https://(([\d.]+|\[[\da-fA-F:]+\])(:\d+)?|[\w.-]+:6443)/openid/v1/jwks$` -}}
+{{- $detected := or (regexMatch $byName $accounts.keysUrl) (regexMatch $byAddress $accounts.keysUrl) -}}
+{{- if ternary $accounts.keysFromApiServer $detected (kindIs "bool" $accounts.keysFromApiServer) }}true{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/* Non-empty if members have a gateway port. */}}
+{{- define "leasehold.hasGateway" -}}
+{{- if (.Values.gateway | default dict).enabled }}true{{ end -}}
 {{- end }}

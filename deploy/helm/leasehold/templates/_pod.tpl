@@ -32,7 +32,7 @@ imagePullSecrets:
 {{- define "leasehold.jobPodMetadata" -}}
 {{- $values := (first .).Values -}}
 labels:
-  {{- merge (include "leasehold.selectorLabels" . | fromYaml) ($values.jobPodLabels | default dict) | toYaml | nindent 2 }}
+  {{- include "leasehold.mergedLabels" (list (first .) $values.jobPodLabels (last .)) | nindent 2 }}
 {{- with $values.jobPodAnnotations }}
 annotations: {{ toJson . }}
 {{- end }}
@@ -89,12 +89,31 @@ never sees a renewed file.
 {{- end }}
 {{- end }}
 
+{{/* The pod's own token for the API server, and the CA that verifies that server. */}}
+{{- define "leasehold.apiServerVolume" -}}
+- name: kubernetes
+  projected:
+    sources:
+      - serviceAccountToken: { path: token, expirationSeconds: 3600 }
+      - configMap:
+          name: kube-root-ca.crt
+          items:
+            - { key: ca.crt, path: ca.crt }
+{{- end }}
+
+{{/* Fields of every container of a Job. A namespace that needs a CPU limit for members needs one for Jobs too. */}}
+{{- define "leasehold.jobContainer" -}}
+{{- $resources := dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "512Mi") -}}
+{{- with .Values.resources.cpuLimit }}
+{{- $_ := set $resources.limits "cpu" (toString .) }}
+{{- end -}}
+{{ include "leasehold.container" . }}
+resources: {{ mergeOverwrite $resources (.Values.jobResources | default dict) | toJson }}
+{{- end }}
+
 {{/* Fields of a container that runs a client command. It needs the volumes `ca` and `credential`. */}}
 {{- define "leasehold.clientContainer" -}}
-{{ include "leasehold.container" . }}
-resources:
-  requests: { cpu: 100m, memory: 128Mi }
-  limits: { memory: 512Mi }
+{{ include "leasehold.jobContainer" . }}
 env:
   - { name: LEASEHOLD_URL, value: {{ include "leasehold.url" . | quote }} }
   {{- if .Values.tls.enabled }}

@@ -47,6 +47,8 @@ metadata:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-weight: "10"
     helm.sh/hook-delete-policy: before-hook-creation
+    argocd.argoproj.io/hook: PostSync
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
 spec:
   ttlSecondsAfterFinished: 86400
   {{- /* Retries while the cluster is unavailable (exit code 3). A rejected file fails the release at once. */}}

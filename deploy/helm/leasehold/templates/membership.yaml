@@ -3,8 +3,12 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "leasehold.metadata" (list . "member" "-membership") | nindent 2 }}
+{{- $data := dict }}
+{{- with include "leasehold.bootstrap" . }}
+{{- $_ := set $data "LEASEHOLD_BOOTSTRAP" . }}
+{{- end }}
+{{- if eq .Values.mode "raft" }}
+{{- $_ := set $data "LEASEHOLD_CLUSTER" (include "leasehold.members" .) }}
+{{- end }}
 data:
-  LEASEHOLD_BOOTSTRAP: {{ include "leasehold.bootstrap" . }}
-  {{- if eq .Values.mode "raft" }}
-  LEASEHOLD_CLUSTER: {{ include "leasehold.members" . | quote }}
-  {{- end }}
+  {{- toYaml $data | nindent 2 }}

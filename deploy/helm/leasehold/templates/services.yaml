@@ -14,6 +14,9 @@ spec:
     {{- include "leasehold.selectorLabels" (list . "member") | nindent 4 }}
   ports:
     - { name: client, port: 7420, targetPort: client }
+    {{- if include "leasehold.hasGateway" . }}
+    - { name: gateway, port: 7422, targetPort: gateway }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -29,4 +32,7 @@ spec:
     - { name: client, port: 7420, targetPort: client }
     {{- if ne .Values.mode "single" }}
     - { name: peer, port: 7421, targetPort: peer }
+    {{- end }}
+    {{- if include "leasehold.hasGateway" . }}
+    - { name: gateway, port: 7422, targetPort: gateway }
     {{- end }}

@@ -18,6 +18,9 @@ metadata:
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- /* Argo CD may ignore Helm's hooks in a chart that has one of its own. */}}
+    argocd.argoproj.io/hook: PreSync
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
   {{- /* Below Helm's default timeout, so that no member is removed after Helm has given up. */}}
   activeDeadlineSeconds: 270

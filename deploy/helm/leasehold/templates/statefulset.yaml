@@ -17,7 +17,7 @@ spec:
     metadata:
       {{- /* No chart version here: a new chart that changes nothing else restarts no member. */}}
       labels:
-        {{- merge (include "leasehold.selectorLabels" (list . "member") | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+        {{- include "leasehold.mergedLabels" (list . .Values.podLabels "member") | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -42,7 +42,9 @@ spec:
             - --peer-advertise=$(POD_NAME).{{ include "leasehold.peerDomain" . }}.{{ .Values.clusterDomain }}:7421
             {{- end }}
             {{- include "leasehold.settingArgs" . | nindent 12 }}
+          {{- /* The later source wins, so the value `bootstrap` overrides what bootstrap-job.yaml has recorded. */}}
           envFrom:
+            - configMapRef: { name: {{ $name }}-bootstrapped, optional: true }
             - configMapRef: { name: {{ $name }}-membership }
           env:
             - name: POD_NAME
@@ -53,6 +55,9 @@ spec:
             - { name: client, containerPort: 7420 }
             {{- if ne .Values.mode "single" }}
             - { name: peer, containerPort: 7421 }
+            {{- end }}
+            {{- if include "leasehold.hasGateway" . }}
+            - { name: gateway, containerPort: 7422 }
             {{- end }}
           {{- /* A member does not listen until it has read its directory. /healthz does not depend on a quorum. */}}
           startupProbe:

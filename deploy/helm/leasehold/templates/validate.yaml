@@ -73,11 +73,21 @@ auth.adminKeySecret, backup.keySecret and metrics.serviceMonitor.keySecret must 
 {{- if and $v.backup.enabled (not $v.backup.keySecret) (not $v.auth.serviceAccounts.enabled) }}
 backups have no credential: set backup.keySecret, or enable auth.serviceAccounts
 {{- end }}
+{{- if and $v.backup.enabled (not $v.backup.keySecret) (ne ($v.auth.serviceAccounts.audienceClaim | default "aud") "aud") }}
+auth.serviceAccounts.audienceClaim is {{ $v.auth.serviceAccounts.audienceClaim }}, which the backups' service-account token lacks: set backup.keySecret
+{{- end }}
 {{- if and $v.metrics.serviceMonitor.enabled (not $v.metrics.serviceMonitor.keySecret) }}
 metrics.serviceMonitor.keySecret is not set: name a Secret whose entry "key" is a new API key for Prometheus
 {{- end }}
 {{- else if or $keys $roles $v.tls.clientCertificates }}
 auth.enabled is false, so key Secrets, config.roles and tls.clientCertificates would protect nothing: enable it, or remove them
+{{- end }}
+{{- if include "leasehold.hasGateway" . }}
+{{- if not $v.gateway.keySecret }}
+gateway.keySecret is not set: name a Secret whose entry "key" is the secret that gateways send
+{{- else if has $v.gateway.keySecret $keys }}
+gateway.keySecret is {{ $v.gateway.keySecret }}, which holds an API key: give gateways a Secret of their own
+{{- end }}
 {{- end }}
 {{- range $role := list "chart-backup" "chart-metrics" }}
 {{- if hasKey $roles $role }}
