@@ -179,13 +179,13 @@ const fullVolumes: [what: string, files: Record<string, Uint8Array>, left: strin
   [
     "this cluster's backups go before another's",
     { [old(1)]: WHOLE, [old(2)]: WHOLE, [own(2001)]: WHOLE, [own(2002)]: WHOLE },
-    [old(1), old(2), own(2002)],
+    [own(2002), old(1), old(2)],
     0,
   ],
   [
     "each cluster's last backup and other files stay",
     { [old(1)]: WHOLE, [own(2001)]: WHOLE, notes: WHOLE },
-    [old(1), own(2001), 'notes'],
+    [own(2001), old(1), 'notes'],
     1,
   ],
 ]
