@@ -56,7 +56,7 @@ subjects:
   - { kind: ServiceAccount, name: {{ $name }}-bootstrap, namespace: {{ quote .Release.Namespace }} }
 ---
 {{- $spec := include "leasehold.bootstrapSpec" . }}
-{{- $suffix := print "-bootstrap-" (print .Release.Revision $spec | sha256sum | trunc 8) }}
+{{- $suffix := print "-bootstrap-" (print .Release.Revision $spec | sha256sum | trunc 6) }}
 apiVersion: batch/v1
 kind: Job
 metadata:
