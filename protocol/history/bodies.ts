@@ -17,6 +17,8 @@ export interface HistoryBody {
   readonly next: string | null
   /** The cursor of the member's newest event of any name. Older members omit it. */
   readonly head?: string
+  /** Events that were not trimmed, but that the member lacks. Absent if there are none. */
+  readonly gaps?: readonly { readonly first: number; readonly last: number }[]
 }
 
 export function chainedEvent(body: EventBody): ChainedEvent {

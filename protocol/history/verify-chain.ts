@@ -25,10 +25,10 @@ export class ChainVerifier {
     this.#chainHash = chainHash
   }
 
-  /** Checks the next event in order. Returns false once the chain is broken. */
-  add(event: EventBody): boolean {
+  /** Checks the next event in order. Returns false once the chain is broken. `afterGap`: it starts the chain anew. */
+  add(event: EventBody, afterGap = false): boolean {
     if (this.broken !== null) return false
-    const why = this.#findProblem(event)
+    const why = afterGap ? findHashProblem(event, this.#chainHash) : this.#findProblem(event)
     if (why !== null) {
       this.broken = { seq: event.seq, why }
       return false

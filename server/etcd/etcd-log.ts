@@ -33,6 +33,7 @@ import type { OutgoingSnapshot, Store } from '../storage/index.js'
 import { Candidate } from './candidate.js'
 import type { LeaderValue, Stored } from './control.js'
 import { Halt } from './halt.js'
+import { HistoryFetcher } from './history/fetcher.js'
 import { Leader } from './leader.js'
 import { LocalCopy } from './local-copy.js'
 import { PeerView } from './peer-view.js'
@@ -78,6 +79,7 @@ export class EtcdLog implements ReplicatedLog {
   readonly #self: PeerId
   readonly #links: Links
   readonly #peers: PeerView
+  readonly #history: HistoryFetcher
   readonly #registration: Registration
   readonly #space: SpaceMonitor
   readonly #reads: ReadBarriers
@@ -115,14 +117,18 @@ export class EtcdLog implements ReplicatedLog {
         changed: (peer, change) =>
           this.#input(({ listener }) => {
             this.#peers.onLinkChange(peer, change)
+            if (change === 'down') this.#history.onLinkDown(peer)
             listener.onLinkChange(peer, change)
           }),
-        bulk: () => {},
+        bulk: (from, bytes) => this.#history.onMessage(from, bytes),
         bulkWritable: () => {},
         outdated: this.#fail,
       },
     )
     this.#peers = new PeerView(session, this.#self, this.#links, this.#nowMs)
+    const configuration = () => this.#started?.listener.configuration ?? null
+    const shared = { session, store, self: this.#self, links: this.#links, nowMs: this.#nowMs, fatal: this.#fail }
+    this.#history = new HistoryFetcher({ ...shared, configuration })
     this.#registration = new Registration(session, this.#self, options.address)
     this.#space = new SpaceMonitor(session, options)
     this.#timeSlicer = new TimeSlicer(clock, () => this.#input(() => {}))
@@ -182,6 +188,10 @@ export class EtcdLog implements ReplicatedLog {
     return this.#role.name === 'leader' && this.#state === 'live' && !this.#role.leader.busy
   }
 
+  get awaitsHistory(): boolean {
+    return this.#history.waiting
+  }
+
   get spaceLow(): boolean {
     return this.#space.level !== 'ok'
   }
@@ -216,6 +226,7 @@ export class EtcdLog implements ReplicatedLog {
       const { telemetry } = this.#session
       this.#peers.tick()
       this.#reads.tick()
+      this.#history.tick()
       this.#space.tick(this.#activeMs, this.leading)
       telemetry.gauge('etcd_up', Number(this.#session.problem === null))
       telemetry.gauge('etcd_latency_seconds', this.#session.latency.measuredMs(nowMs) / 1_000)
@@ -254,6 +265,7 @@ export class EtcdLog implements ReplicatedLog {
 
   async currentSnapshot(): Promise<OutgoingSnapshot> {
     await this.readBarrier()
+    this.#history.checkBackup()
     const { copy } = this.#started!
     return snapshotThrough(copy.appliedIndex, this.#options.store, () => copy.checkpoint())
   }

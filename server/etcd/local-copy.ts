@@ -14,9 +14,10 @@ import {
   releaseCommands,
   toReplicaEntry,
 } from '../log/index.js'
-import { type Clock, silent } from '../ports/index.js'
+import { type Clock, silent, type Telemetry } from '../ports/index.js'
 import type { IncomingSnapshot, Recovered, Store } from '../storage/index.js'
 import type { Leadership, LogPosition } from './control.js'
+import { ProgressLog } from './history/progress-log.js'
 import type { LogRecord } from './records.js'
 
 /** The nonce of an empty log, and of a directory that has not recorded one. It matches any nonce. */
@@ -30,6 +31,7 @@ function positionOf({ lastIndex, terms, hardState }: Recovered): LogPosition {
 
 export class LocalCopy {
   readonly #store: Store
+  readonly #clock: Clock
   readonly #listener: LogListener
   readonly #flushes: Flushes
   readonly #backlog: LogRecord[] = []
@@ -46,6 +48,7 @@ export class LocalCopy {
 
   constructor(store: Store, clock: Clock, listener: LogListener) {
     this.#store = store
+    this.#clock = clock
     this.#listener = listener
     this.position = positionOf(store.recovered)
     this.lastTimeMs = store.recovered.lastTimeMs
@@ -125,6 +128,17 @@ export class LocalCopy {
 
   trim(through: LogIndex): void {
     this.firstIndex = this.#store.stageTrimLog(logIndex(through + 1))
+  }
+
+  /** Moves the history to where a snapshot does not replace it. Call it before `install`, with everything applied. */
+  async keepHistory(telemetry: Telemetry): Promise<void> {
+    await this.checkpoint()
+    const progress = new ProgressLog(telemetry, 'archiving history', () => this.#clock.monotonicMs())
+    if (!this.#closed)
+      await this.#store.archiveHistory((seq) => {
+        progress.report(this.#store.history.last - seq)
+        this.flush()
+      })
   }
 
   /** Replaces the state with a complete snapshot that ends at `position`. Call it only if everything is applied. */

@@ -219,6 +219,8 @@ export class LogReader {
     const { telemetry, keys } = this.#session
     this.stopWatching()
     telemetry.log('info', 'loading a snapshot from etcd', { index: snapshot.index, bytes: snapshot.bytes })
+    await this.#copy.keepHistory(telemetry)
+    if (this.#session.closed) return
     const incoming = this.#options.store.receiveSnapshot()
     if (await downloadSnapshot(this.#session, snapshot, incoming)) {
       await this.#copy.install(incoming, snapshot)

@@ -1,4 +1,4 @@
-/** Paged history reads, for sessions and HTTP. A cursor after which events are missing is always an error. */
+/** Paged history reads, for sessions and HTTP. A cursor after which events are missing is an error, unless the reader opts out. */
 import {
   auditSeq,
   type ChainedEvent,
@@ -12,7 +12,7 @@ import {
   revisionOfEvent,
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
-import type { EventPage, EventQuery } from '../storage/index.js'
+import type { EventPage, EventQuery, SeqRange } from '../storage/index.js'
 import type { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 
@@ -46,6 +46,8 @@ export interface PageQuery extends HistoryQuery, EventSupport {
   readonly untilMs?: number | undefined
   /** If true, the page holds the events before the cursor. */
   readonly newestFirst?: boolean
+  /** If true, paging continues across events that this member lacks. Otherwise it fails when it reaches them. */
+  readonly skipGaps?: boolean
 }
 
 /** Number of events scanned for one filtered newest-first page. */
@@ -60,16 +62,18 @@ export async function readHistoryPage(
   intake: Intake,
   auth: AuthContext,
   query: PageQuery,
-): Promise<{ events: readonly ChainedEvent[]; next: string | null; head: string }> {
+): Promise<{ events: readonly ChainedEvent[]; next: string | null; head: string; gaps: readonly SeqRange[] }> {
   const { replica } = intake
   const { clusterId } = replica.status
   if (query.name === null) auth.authorizeAny(['history:read'], query.prefix ?? '')
   else auth.authorize('history:read', query.name)
   await catchUpTo(replica, query.cursor)
-  const { first, last } = replica.audit
+  const { first, last, gaps } = replica.audit
   const cursorSeq = query.cursor === null ? null : decodeCursor(query.cursor, clusterId)
-  if (cursorSeq !== null && cursorSeq + 1 < first)
-    throw new ProtocolError('CURSOR_COMPACTED', 'cursor: events after it were trimmed; start over without a cursor')
+  if (cursorSeq !== null && cursorSeq + 1 < first) {
+    const fate = gapAt(replica, cursorSeq + 1) === undefined ? 'were trimmed' : 'are missing on this member'
+    throw new ProtocolError('CURSOR_COMPACTED', `cursor: events after it ${fate}; start over without a cursor`)
+  }
   if (cursorSeq !== null && cursorSeq > last)
     throw new ProtocolError('CURSOR_COMPACTED', 'cursor: it is ahead of this cluster; start over without a cursor')
   if (intake.historyReads >= intake.limits.historyReadsMax)
@@ -81,7 +85,7 @@ export async function readHistoryPage(
       : await readForward(replica, query, cursorSeq)
     const events = page.events.filter((event) => auth.mayReadEvent(event))
     const next = page.next === null ? null : encodeCursor(clusterId, page.next)
-    return { events, next, head: encodeCursor(clusterId, last) }
+    return { events, next, head: encodeCursor(clusterId, last), gaps }
   } finally {
     intake.historyReads--
   }
@@ -89,13 +93,26 @@ export async function readHistoryPage(
 
 async function readForward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
   const end = await findEndSeq(replica, query)
-  const { events, next } = await replica.readEvents(
-    eventQuery(query, cursorSeq ?? (await findFirstSeq(replica, query)) - 1),
-  )
+  const after = cursorSeq ?? (await findFirstSeq(replica, query)) - 1
+  if (after + 1 >= end) return { events: [], next: null }
+  const gap = gapAt(replica, after + 1)
+  if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.last)
+  const { events, next } = await replica.readEvents(eventQuery(query, gap?.last ?? after))
   return {
     events: events.filter((event) => event.seq < end && isSupported(query, event)),
     next: next !== null && next + 1 < end ? next : null,
   }
+}
+
+const gapAt = ({ audit }: Replica, seq: number): SeqRange | undefined =>
+  audit.gaps.find(({ first, last }) => first <= seq && seq <= last)
+
+function gapError({ status }: Replica, { first, last }: SeqRange, resumeSeq: number): ProtocolError {
+  const cursor = encodeCursor(status.clusterId, auditSeq(resumeSeq))
+  return new ProtocolError(
+    'AUDIT_CORRUPT',
+    `events ${first} to ${last} are missing on this member; try another member, or skip them with the cursor ${cursor}`,
+  )
 }
 
 /** The sequence number of the first event in the query's range. */
@@ -105,7 +122,10 @@ async function findFirstSeq(replica: Replica, { sinceMs }: PageQuery): Promise<n
 
 /** The sequence number just after the query's range. */
 async function findEndSeq(replica: Replica, { untilMs }: PageQuery): Promise<number> {
-  return untilMs === undefined ? Number.POSITIVE_INFINITY : findSeqAtTime(replica, untilMs)
+  if (untilMs === undefined) return Number.POSITIVE_INFINITY
+  const seq = await findSeqAtTime(replica, untilMs)
+  // The times in a gap are unknown, so a range that may reach into it includes all of it.
+  return (gapAt(replica, seq)?.last ?? seq - 1) + 1
 }
 
 /** The sequence number of the first event at or after `wallMs`, or of the next event to be written if there is none. */
@@ -115,7 +135,7 @@ async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> 
   let notBefore = replica.audit.last + 1
   while (notBefore - before > 1) {
     const middle = Math.floor((before + notBefore) / 2)
-    const { events } = await replica.readEvents({ after: auditSeq(middle - 1), limit: 1 })
+    const { events } = await replica.readEvents({ after: auditSeq(middle - 1), limit: 1, skipGaps: true })
     if (events[0] !== undefined && events[0].wallMs < wallMs) before = middle
     else notBefore = middle
   }
@@ -126,9 +146,12 @@ async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> 
 async function readBackward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
   const { limit } = query
   const first = await findFirstSeq(replica, query)
-  const end = Math.min(cursorSeq ?? replica.audit.last + 1, await findEndSeq(replica, query))
+  const before = Math.min(cursorSeq ?? replica.audit.last + 1, await findEndSeq(replica, query))
+  const gap = before > first ? gapAt(replica, before - 1) : undefined
+  if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.first)
+  const end = gap?.first ?? before
   const span = query.name === null && query.prefix === null ? limit : BACKWARD_SCAN_EVENTS
-  const start = Math.max(first, end - span)
+  const start = Math.max(first, end - span, (replica.audit.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
   const events: ChainedEvent[] = []
   for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
     const page: EventPage = await replica.readEvents(eventQuery({ ...query, limit: LIMITS.pageMax }, after))

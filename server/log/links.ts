@@ -93,6 +93,12 @@ export class Links implements TransportListener {
     return this.#transport.send(to, CHANNEL.forward, encodeForward(message))
   }
 
+  /** The format negotiated with the peer, or null if there is no link. */
+  formatOf(peer: PeerId): number | null {
+    if (this.#transport?.isLinked(peer) !== true) return null
+    return this.#transport.linkFormat?.(peer) ?? FORMATS.max
+  }
+
   sendBulk(to: PeerId, bytes: Uint8Array): boolean {
     return this.#transport?.isLinked(to) === true && this.#transport.send(to, CHANNEL.bulk, bytes)
   }

@@ -112,6 +112,8 @@ export interface ReplicatedLog {
   readonly membership: Voters | Registry
   /** The engine's shared storage is nearly full, so writes that need space must be rejected. */
   readonly spaceLow: boolean
+  /** This member lacks history that a reachable peer has or may have. Absent if snapshots carry all of it. */
+  readonly awaitsHistory?: boolean
   readonly status: LogStatus
   /** Equal to `status.lastIndex`, but cheaper. */
   readonly lastIndex: LogIndex

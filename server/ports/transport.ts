@@ -11,7 +11,7 @@ export const CHANNEL = {
   raft: 1,
   /** Command batches forwarded to the leader, and their rejections. */
   forward: 2,
-  /** Snapshots, in windowed chunks. */
+  /** Snapshots in windowed chunks; on etcd, pages of history. */
   bulk: 3,
 } as const
 export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL]
@@ -45,6 +45,8 @@ export interface Transport {
   /** Writes queued messages now instead of at the end of the event-loop iteration. Does not call the listener. */
   flush(): void
   isLinked(peer: PeerId): boolean
+  /** The format negotiated with a linked peer, whatever the cluster uses. Absent if all peers run this version. */
+  linkFormat?(peer: PeerId): number | undefined
   /** The human-readable reason why a peer currently rejects this member. Null or absent if none is known to. */
   readonly rejection?: string | null
   /** Sets the format that the cluster uses. Peers without support for it are rejected, with a reason. */

@@ -116,6 +116,7 @@ export class ReplicaLifecycle implements Replica {
     })
     this.#stateLimits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
     this.#machine.current.buildIndexes()
+    deps.store.setHistoryFloor(deps.machine.current.historyRange.first)
     this.#ticks = new Ticks(deps.clock, () => this.#tick())
   }
 
@@ -162,7 +163,8 @@ export class ReplicaLifecycle implements Replica {
     // A process serves once it has applied its own registration.
     if (!this.#applier.serving || this.#lag.lagging) return 'lagging'
     if (this.#avoidedForLowDisk) return 'diskLow'
-    return this.#awaitsPromotion ? 'notPromoted' : null
+    if (this.#awaitsPromotion) return 'notPromoted'
+    return this.#log.awaitsHistory === true ? 'fetchingHistory' : null
   }
 
   get #avoidedForLowDisk(): boolean {

@@ -2,19 +2,10 @@
  * The `Replica` interface, through which higher modules submit commands and read the replicated state. Commands are
  * submitted one at a time and replicated in batches. Each recipient is flushed once per batch of replies.
  */
-import type {
-  AuditSeq,
-  ChainedEvent,
-  ClientCommand,
-  ClusterMs,
-  PeerId,
-  Run,
-  TabReport,
-  Want,
-} from '@leasehold/protocol'
+import type { ChainedEvent, ClientCommand, ClusterMs, PeerId, Run, TabReport, Want } from '@leasehold/protocol'
 import type { LogStatus } from '../log/index.js'
 import type { DrawResult, Revocation } from '../machine/index.js'
-import type { EventPage, EventQuery } from '../storage/index.js'
+import type { EventPage, EventQuery, HistoryStatus } from '../storage/index.js'
 import type { MembershipChange } from './membership/plan-change.js'
 import type { AppliedState } from './state-machine.js'
 
@@ -69,6 +60,8 @@ export type UnreadyCause =
   | 'diskLow'
   /** A learner that replaces a voter. A rolling restart must wait for its vote. */
   | 'notPromoted'
+  /** Another member may have history that this one lacks. A rolling restart must wait until it is copied. */
+  | 'fetchingHistory'
 
 export interface Replica {
   readonly status: MemberStatus
@@ -131,8 +124,8 @@ export interface Replica {
   /** Receives what peers send with `sendToPeer`. Messages from an earlier term are dropped. */
   onPeerMessage(listener: PeerMessageListener): () => void
   readEvents(query: EventQuery): Promise<EventPage>
-  /** The range of history events that this member has. */
-  readonly audit: { readonly first: AuditSeq; readonly last: AuditSeq }
+  /** The history events that this member has, and those that it lacks. */
+  readonly audit: Pick<HistoryStatus, 'first' | 'last' | 'gaps'>
   /** Subscribes to events from now on. Returns a function that unsubscribes. */
   subscribe(subscriber: Subscriber): () => void
   /** Reports each entry's revoked grants immediately, so that their holders can be notified. */

@@ -7,7 +7,7 @@ export type AppliedState = Omit<
   'apply' | 'buildIndexes' | 'tables' | 'position' | 'watermarkMs' | 'historyRange'
 >
 
-export interface StateMachine extends AppliedState, Pick<Machine, 'apply' | 'buildIndexes'> {
+export interface StateMachine extends AppliedState, Pick<Machine, 'apply' | 'buildIndexes' | 'historyRange'> {
   readonly tables: readonly Pick<StoredTable, 'changeCount' | 'storedChangeCount'>[]
 }
 

@@ -218,6 +218,10 @@ export class Watch {
       this.#end('CURSOR_COMPACTED', 'events that this watch had not seen yet were trimmed')
       return
     }
+    if (replica.audit.gaps.some(({ last }) => last > this.#seq)) {
+      this.#end('CURSOR_COMPACTED', 'events that this watch had not seen yet are missing on this member')
+      return
+    }
     try {
       const page = await replica.readEvents({
         after: this.#seq,

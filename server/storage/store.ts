@@ -6,6 +6,7 @@ import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } fr
 import type { Entry, StoredTable } from '../machine/index.js'
 import type { StorageError } from './errors.js'
 import type { Identity } from './format/identity.js'
+import type { SeqRange } from './history/ranges.js'
 import type { SnapshotHead } from './snapshot/header.js'
 
 export interface HardState {
@@ -65,6 +66,11 @@ export interface Store {
    */
   stageTrimLog(first: LogIndex): LogIndex
   stageTrimHistory(through: AuditSeq): void
+  /**
+   * Sets the first event that the cluster retains: earlier ones leave the archive, and later ones that are missing count
+   * as gaps. Call it after opening, after installing a snapshot, and whenever it changes.
+   */
+  setHistoryFloor(first: AuditSeq): void
   /** True if there are staged changes that no flush has taken yet. */
   readonly staged: boolean
   readonly flushing: boolean
@@ -76,19 +82,28 @@ export interface Store {
    */
   flush(done: () => void): void
 
-  /** Reads a page of events, including staged ones, optionally filtered by name or prefix. Throws AUDIT_CORRUPT. */
+  /**
+   * Reads a page of events, including staged ones, optionally filtered by name or prefix. A page ends at a gap. Throws
+   * AUDIT_CORRUPT if its events are damaged, or if it would begin in a gap that follows `history.first`.
+   */
   readEvents(query: EventQuery): Promise<EventPage>
-  /** The retained history: its range (empty if first > last), approximate size, and approximate oldest cluster time. */
-  readonly history: {
-    readonly first: AuditSeq
-    readonly last: AuditSeq
-    readonly bytes: number
-    readonly oldestMs: ClusterMs
-  }
+  readonly history: HistoryStatus
+  /**
+   * Copies the durable history into the archive, which installing a snapshot keeps. It frees the old rows as it goes, so
+   * flushes must continue. `onProgress` receives the last event copied. After a crash, it resumes where it stopped.
+   */
+  archiveHistory(onProgress: (seq: number) => void): Promise<void>
+  /** Encodes the newest events of the range, at most 1 MiB, for `importEvents`. Null or AUDIT_CORRUPT if it cannot. */
+  exportEvents(range: SeqRange): Promise<Uint8Array | null>
+  /**
+   * Durably fills the end of a gap with what another member has exported for `range`. Rejects with BAD_COPY unless the
+   * events form a hash chain that links to their neighbors here.
+   */
+  importEvents(bytes: Uint8Array, range: SeqRange): Promise<void>
   /**
    * Opens a consistent snapshot of the last synced checkpoint and the history up to it, for a lagging member or a
    * backup. Writes continue, but later entries are not trimmed until it is closed. Rejects if the directory is corrupt.
-   * With `eventsMax`, it includes only that many of the newest events.
+   * With `eventsMax`, it includes only that many of the newest events, and none from the archive.
    */
   snapshot(eventsMax?: number): Promise<OutgoingSnapshot>
   /** Starts receiving a snapshot, and aborts any earlier one that was not installed. */
@@ -102,6 +117,17 @@ export interface Store {
   freeBytes(): Promise<number>
   /** Waits for the flush in flight, then releases the directory. Idempotent. */
   close(): Promise<void>
+}
+
+export interface HistoryStatus {
+  /** The oldest event that this member has. It has none if `first > last`. */
+  readonly first: AuditSeq
+  readonly last: AuditSeq
+  /** Approximate, like `oldestMs`. */
+  readonly bytes: number
+  readonly oldestMs: ClusterMs
+  /** The events that the cluster has not trimmed and this member lacks, in order. One gap may precede `first`. */
+  readonly gaps: readonly SeqRange[]
 }
 
 export interface OutgoingSnapshot {
@@ -158,6 +184,8 @@ export interface EventQuery {
   readonly limit: number
   readonly name?: string
   readonly prefix?: string
+  /** A page that would begin in a gap begins after it. */
+  readonly skipGaps?: boolean
 }
 
 export interface EventPage {

@@ -5,9 +5,9 @@
 import {
   type AuditEvent,
   type AuditSeq,
+  auditSeq,
   type ChainedEvent,
   type ClusterMs,
-  clusterMs,
   type LogIndex,
   logIndex,
   term,
@@ -22,8 +22,11 @@ import { KIND, LIVE_KEY, plainKey, seqKey } from './format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from './format/rows.js'
 import { type SidecarFile, type SidecarRecord, toSidecarRecord } from './format/sidecar-file.js'
 import { type Superblock, writeSuperblock } from './format/superblock.js'
-import { HistoryReader } from './history/history-reader.js'
+import { HistoryArchive } from './history/archive.js'
+import type { PageSummary } from './history/archive-rows.js'
+import type { SeqRange } from './history/ranges.js'
 import { keysOfBlock } from './history/read-rows.js'
+import { RetainedHistory } from './history/retained-history.js'
 import { LogTail } from './log/log-tail.js'
 import { type LogRange, readLog } from './log/read-log.js'
 import { type LiveRows, recoveredFrom } from './open/verify-rows.js'
@@ -32,6 +35,7 @@ import {
   type EventPage,
   type EventQuery,
   type HardState,
+  type HistoryStatus,
   type IncomingSnapshot,
   NotInLogError,
   type OutgoingSnapshot,
@@ -46,19 +50,23 @@ export interface VolumeStoreDeps {
   readonly sidecar: SidecarFile
   readonly identity: IdentityRecord
   readonly rows: LiveRows
+  readonly archived: readonly PageSummary[]
   readonly fatal: (error: Error) => void
 }
 
 const ARENA_BYTES = 262_144
 /** An arena that a large batch grew beyond this size is released. */
 const ARENA_KEPT_BYTES = 33_554_432
+/** Archiving leaves this many events in the live history too, because snapshots in etcd take theirs from there. */
+const LIVE_EVENTS_KEPT = 16_384
 
 export class VolumeStore implements Store {
   readonly #deps: VolumeStoreDeps
   #rows!: LiveRows
   #recovered!: Recovered
   #log!: LogTail
-  #reader!: HistoryReader
+  #retained!: RetainedHistory
+  readonly #archive: HistoryArchive
   #batch: VolumeBatch | null = null
   /** Backs the keys and values of the next batch. `#spare` backs the batch in flight. */
   #arena = new Writer(ARENA_BYTES)
@@ -76,11 +84,13 @@ export class VolumeStore implements Store {
   constructor(deps: VolumeStoreDeps) {
     const { rows, volume, identity } = deps
     this.#deps = deps
+    this.#archive = new HistoryArchive(volume, deps.archived, (error) => this.#fail(error))
     this.#adopt(rows)
     if (rows.dropped !== null) this.#deleteEntries(rows.dropped)
     this.#snapshots = new SnapshotStore({
       volume,
       identity,
+      archive: this.#archive,
       live: () => this.#rows.live,
       appliedIndex: () => this.#syncedCheckpoint,
       switchTo: (fresh) => this.#switchTo(fresh),
@@ -187,6 +197,29 @@ export class VolumeStore implements Store {
     this.#purgeHistory()
   }
 
+  setHistoryFloor(first: AuditSeq): void {
+    this.#retained.floor = first
+    this.#archive.trim(first)
+  }
+
+  async archiveHistory(onProgress: (seq: number) => void): Promise<void> {
+    const retained = this.#retained
+    for await (const seq of retained.archiveLive()) {
+      if (this.#failed || this.#closing !== null || retained !== this.#retained) return
+      const through = Math.min(seq, this.#rows.superblock.checkpoint.auditSeq - LIVE_EVENTS_KEPT)
+      if (through > 0) this.stageTrimHistory(auditSeq(through))
+      onProgress(seq)
+    }
+  }
+
+  exportEvents(range: SeqRange): Promise<Uint8Array | null> {
+    return this.#retained.export(range)
+  }
+
+  importEvents(bytes: Uint8Array, range: SeqRange): Promise<void> {
+    return this.#retained.import(bytes, range)
+  }
+
   /** Deletes the rows of trimmed history blocks in the background, as part of later batches. */
   #purgeHistory(): void {
     if (this.#purging !== null) return
@@ -276,12 +309,16 @@ export class VolumeStore implements Store {
   }
 
   async readEvents(query: EventQuery): Promise<EventPage> {
-    const reader = this.#reader
+    const [reader, { first }] = [this.#retained, this.#rows.history]
     try {
       return await reader.read(query)
     } catch (error) {
-      // Retry if a snapshot replaced the history during the read.
-      if (reader === this.#reader) throw error
+      // Retry if a snapshot replaced the live history during the read, or its start was archived or trimmed.
+      if (
+        reader === this.#retained &&
+        (first === this.#rows.history.first || query.after + 1 >= this.#rows.history.first)
+      )
+        throw error
       return this.readEvents(query)
     }
   }
@@ -332,7 +369,7 @@ export class VolumeStore implements Store {
     this.#rows = rows
     this.#recovered = recoveredFrom(identity, rows)
     this.#log = new LogTail(rows)
-    this.#reader = new HistoryReader(volume, rows.live, rows.history)
+    this.#retained = new RetainedHistory(volume, this.#archive, rows.live, rows.history)
     this.#syncedCheckpoint = rows.superblock.checkpoint.index
     this.#syncedFlush = rows.superblock.flush
   }
@@ -346,9 +383,8 @@ export class VolumeStore implements Store {
     return this.#deps.disk.freeBytes()
   }
 
-  get history() {
-    const { history } = this.#rows
-    return { first: history.first, last: history.last, bytes: history.bytes, oldestMs: clusterMs(history.oldestMs) }
+  get history(): HistoryStatus {
+    return this.#retained.status
   }
 
   close(): Promise<void> {
@@ -361,6 +397,7 @@ export class VolumeStore implements Store {
     await this.#inFlight?.catch(() => {})
     await this.#purging
     await this.#snapshots.close()
+    await this.#archive.close()
     await sidecar.close()
     await volume.close()
     await disk.close()

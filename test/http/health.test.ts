@@ -44,6 +44,7 @@ t.test('every 503 of /readyz names its cause', async (t) => {
     lagging: /catching up, or a majority cannot write/,
     diskLow: /disk is nearly full/,
     notPromoted: /cluster promote/,
+    fetchingHistory: /copying history/,
   }
   for (const [cause, detail] of Object.entries(details)) {
     replica.cause = cause as Cause

@@ -273,7 +273,7 @@ t.test('the feed delivers committed events in order, and drops and notifies a su
 t.test('the history is trimmed by age and by size', async (t) => {
   const events = Array.from({ length: 1_000 }, (_, i) => ({ ...event(i + 1), previousHash: '', hash: '' }))
   const store = {
-    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1) },
+    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
     readEvents: async ({ after, limit }: { after: number; limit: number }) => ({
       events: events.slice(after, after + limit) as ChainedEvent[],
       next: null,
@@ -287,13 +287,33 @@ t.test('the history is trimmed by age and by size', async (t) => {
   t.equal(await bySize.findTrimPoint(0), 100)
   const both = await Promise.all([byAge.findTrimPoint(5_400), byAge.findTrimPoint(5_400)])
   t.same(both, [399, null], 'one check at a time')
-  store.history = { first: auditSeq(1_001), last: auditSeq(1_000), bytes: 0, oldestMs: clusterMs(0) }
+  store.history = { first: auditSeq(1_001), last: auditSeq(1_000), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
   t.equal(await byAge.findTrimPoint(9_000_000), null, 'an empty history needs no trim')
+})
+
+t.test('a gap expires with the event after it, and does not count toward the size', async (t) => {
+  const store = {
+    history: {
+      first: auditSeq(1),
+      last: auditSeq(1_000),
+      bytes: 20_000,
+      oldestMs: clusterMs(1),
+      gaps: [{ first: 101, last: 900 }],
+    },
+    readEvents: async ({ after, skipGaps }: { after: number; skipGaps?: boolean }) => {
+      const seq = skipGaps && after >= 100 ? Math.max(after + 1, 901) : after + 1
+      return { events: [{ ...event(seq), previousHash: '', hash: '' }], next: null }
+    },
+  }
+  const byAge = new HistoryRetention(store, { auditAgeMs: 5_000 })
+  t.equal(await byAge.findTrimPoint(5_500), 100)
+  t.equal(await byAge.findTrimPoint(5_902), 901)
+  t.equal(await new HistoryRetention(store, { auditBytes: 19_000 }).findTrimPoint(0), 10)
 })
 
 t.test('a history that cannot be read is still trimmed by size', async (t) => {
   const store = {
-    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1) },
+    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
     readEvents: () => Promise.reject(new ProtocolError('AUDIT_CORRUPT', 'damaged')),
   }
   t.equal(await new HistoryRetention(store, { auditAgeMs: 5_000, auditBytes: 90_000 }).findTrimPoint(9_000_000), 100)
@@ -307,7 +327,7 @@ t.test('a history that cannot be read is still trimmed by size', async (t) => {
 
 t.test('a history trim is a log command, and takes effect when it is applied', async (t) => {
   const { clock, store, machine } = await startFakeReplica({ auditBytes: 50 })
-  store.history = { first: auditSeq(1), last: auditSeq(10), bytes: 100, oldestMs: clusterMs(0) }
+  store.history = { first: auditSeq(1), last: auditSeq(10), bytes: 100, oldestMs: clusterMs(0), gaps: [] }
   await clock.run(1_100)
   t.same(machine.applied.at(-1)!.commands, [{ op: INTERNAL_OP.trimAudit, through: 5 }])
   t.same(store.auditTrims, [5])

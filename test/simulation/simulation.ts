@@ -2,7 +2,9 @@
  * One seeded simulation. Members and clients run while faults are injected. Then all faults are healed, every request
  * must complete, and all members must converge.
  */
+
 import { auditSeq, type ChainedEvent } from '@leasehold/protocol'
+import { countEvents } from '@leasehold/server/storage'
 import { LOG_LIMITS } from '#server/log/index.js'
 import { PoolOracle } from '../machine/model/pools.js'
 import { VirtualNetwork } from '../support/virtual-network.js'
@@ -354,7 +356,7 @@ class Simulation implements ClientEnvironment {
   async #checkConvergence(): Promise<void> {
     const { invariants, committedLog } = this
     const digests = new Set<string>()
-    const histories: string[][] = []
+    const history = new Map<number, string>()
     for (const { name, host } of this.members.filter((member) => !this.#engine.isExcluded(member))) {
       if (host === null) return invariants.fail(`${name} is not serving at the end`)
       const { appliedIndex } = host.replica.status
@@ -366,7 +368,7 @@ class Simulation implements ClientEnvironment {
       digests.add(digestTables((host.replica.state as WatchedMachine).tables))
       const events: ChainedEvent[] = []
       for (let after: number | null = Math.max(0, host.replica.audit.first - 1); after !== null; ) {
-        const page = await host.replica.readEvents({ after: auditSeq(after), limit: 1_000 })
+        const page = await host.replica.readEvents({ after: auditSeq(after), limit: 1_000, skipGaps: true })
         events.push(...page.events)
         after = page.next
       }
@@ -375,13 +377,18 @@ class Simulation implements ClientEnvironment {
         events.length >= Math.min(last, this.#engine.eventsKept) && (events.at(-1)?.seq ?? 0) === last,
         () => `${name} has ${events.length} of ${last} events`,
       )
-      histories.push(events.map((event) => JSON.stringify(event)))
+      const missing = countEvents(host.replica.audit.gaps)
+      invariants.check(
+        events.length + missing === last,
+        () => `${name} has ${events.length} of ${last} events, and reports ${missing} as missing`,
+      )
+      for (const event of events) {
+        const text = JSON.stringify(event)
+        invariants.check(text === (history.get(event.seq) ?? text), 'the members have different final histories')
+        history.set(event.seq, text)
+      }
     }
     invariants.check(digests.size === 1, 'the members have different final states')
-    const longest = histories.reduce((a, b) => (b.length > a.length ? b : a), [])
-    const isSuffix = (events: readonly string[]) =>
-      events.every((event, at) => event === longest.at(at - events.length))
-    invariants.check(histories.every(isSuffix), 'the members have different final histories')
     this.#engine.checkConverged()
   }
 }

@@ -2,6 +2,7 @@
 
 import { ChainVerifier, type EventBody, type HistoryBody, type Rule } from '@leasehold/protocol'
 import { chainHash } from '../api/chain-hash.js'
+import { type Gap, HistoryPages } from '../api/history-pages.js'
 import type { HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
@@ -47,7 +48,7 @@ export const history = command({
   notes: [
     'Lists changes oldest first. Without NAME, covers all names.',
     '--json prints one page as the server returns it, or one change per line with --all, --since, --until or --tail.',
-    '--verify always reads the whole history. If the chain is broken, it prints where and exits 1.',
+    '--verify always reads the whole history. If the chain is broken or events are missing, it prints where and exits 1.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
@@ -65,22 +66,25 @@ export const history = command({
     const cells = http.hasCredentials ? cellsWithPrincipal : eventCells
     const lines = (events: readonly EventBody[]) =>
       json ? events.map((event) => `${JSON.stringify(event)}\n`).join('') : columns.lines(events.map(cells))
+    const pages = new HistoryPages(http, (gap) => io.err(`warning: ${describeGap(gap)}\n`))
     if (tail !== undefined) {
-      const events = await takeNewest(tail, fetchPages(http, path, { ...query, limit: Math.min(tail, PAGE_SIZE) }))
+      const events = await takeNewest(tail, pages.all(path, { ...query, limit: Math.min(tail, PAGE_SIZE) }))
       await io.out(lines(reverse ? events : events.reverse()))
       return EXIT.ok
     }
     if (settings.all || ((since ?? until) !== undefined && limit === undefined)) {
-      for await (const { events } of fetchPages(http, path, { ...query, limit: PAGE_SIZE })) await io.out(lines(events))
+      for await (const { events } of pages.all(path, { ...query, limit: PAGE_SIZE })) await io.out(lines(events))
       return EXIT.ok
     }
-    const response = await fetchPage(http, path, { ...query, limit: limit ?? 100 })
+    const response = await pages.one(path, { ...query, limit: limit ?? 100 })
     await io.out(json ? jsonLine(response) : lines(response.body.events))
     if (!json && response.body.next !== null)
       io.err(`more: --after ${response.body.next}, or --all; the newest: --tail N\n`)
     return EXIT.ok
   },
 })
+
+const describeGap = ({ first, last }: Gap): string => `changes ${first} to ${last} are missing on this member`
 
 const HEADER = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
 
@@ -92,24 +96,6 @@ async function takeNewest(count: number, newestFirst: AsyncIterable<HistoryBody>
     if (found.length >= count) break
   }
   return found
-}
-
-/** Query parameters of a history request. */
-type PageQuery = Readonly<Record<string, string | number | undefined>>
-
-function fetchPage(http: HttpClient, path: string, params: PageQuery) {
-  const query = new URLSearchParams()
-  for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
-  return http.request<HistoryBody>({ method: 'GET', path: `${path}?${query}` })
-}
-
-async function* fetchPages(http: HttpClient, path: string, first: PageQuery): AsyncGenerator<HistoryBody> {
-  for (let next = first; ; ) {
-    const { body } = await fetchPage(http, path, next)
-    yield body
-    if (body.next === null) return
-    next = { ...first, after: body.next }
-  }
 }
 
 /**
@@ -126,14 +112,26 @@ async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> 
   await requireFullAccess(http)
   const startMs = performance.now()
   const verifier = new ChainVerifier(chainHash)
-  for await (const body of fetchPages(http, '/v1/history', { limit: PAGE_SIZE })) {
-    for (const event of body.events) if (!verifier.add(event)) break
+  const gaps: Gap[] = []
+  for await (const body of new HistoryPages(http).all('/v1/history', { limit: PAGE_SIZE })) {
+    for (const event of body.events) {
+      const gap = body.gaps?.find(
+        ({ first, last }) => last === event.seq - 1 && first <= (verifier.lastSeq || first) + 1,
+      )
+      if (gap !== undefined) gaps.push(gap)
+      if (!verifier.add(event, gap !== undefined)) break
+    }
     if (verifier.broken !== null) break
+    // No event follows a gap at the very end.
+    if (body.next === null) gaps.push(...(body.gaps ?? []).filter(({ first }) => first > verifier.lastSeq))
   }
   const { events, firstSeq, lastSeq, lastHash, anchor, broken } = verifier
-  if (json)
-    io.out(`${JSON.stringify({ verified: broken === null, events, firstSeq, lastSeq, lastHash, anchor, broken })}\n`)
+  const verified = broken === null && gaps.length === 0
+  if (!json) for (const gap of gaps) io.out(`INCOMPLETE: ${describeGap(gap)}\n`)
+  const verdict = { verified, events, firstSeq, lastSeq, lastHash, anchor, broken, ...(gaps.length > 0 && { gaps }) }
+  if (json) io.out(`${JSON.stringify(verdict)}\n`)
   else if (broken !== null) io.out(`BROKEN at seq ${broken.seq}: ${broken.why}\n`)
+  else if (!verified) io.out(`the other ${events} changes are intact; verify another member, which may have the rest\n`)
   else if (events === 0) io.out('verified: the history is empty\n')
   else {
     const since = anchor === null ? 'from the first change' : `from the anchor ${anchor}: earlier changes were trimmed`
@@ -142,5 +140,5 @@ async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> 
       `verified ${events} ${events === 1 ? 'change' : 'changes'} (seq ${firstSeq} to ${lastSeq}, ${since}) in ${took}\nlast hash ${lastHash}\n`,
     )
   }
-  return broken === null ? EXIT.ok : EXIT.rejected
+  return verified ? EXIT.ok : EXIT.rejected
 }

@@ -26,6 +26,7 @@ const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = 
   diskLow: "this member's disk is nearly full; free some space",
   notPromoted:
     'this member replaces a voter and has no vote yet; run `leasehold cluster replace`, or `cluster promote`',
+  fetchingHistory: 'this member is copying history from another member; do not stop that one yet',
 }
 
 /** On etcd, members need no majority. These apply while etcd itself is fine. */

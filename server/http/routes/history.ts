@@ -52,9 +52,10 @@ interface PageParams {
   readonly since?: string
   readonly until?: string
   readonly order?: 'oldest' | 'newest'
+  readonly gaps?: 'fail' | 'skip'
 }
 
-const toPageQuery = ({ after, limit, since, until, order }: PageParams) => ({
+const toPageQuery = ({ after, limit, since, until, order, gaps }: PageParams) => ({
   cursor: after ?? null,
   pools: true,
   access: true,
@@ -62,6 +63,7 @@ const toPageQuery = ({ after, limit, since, until, order }: PageParams) => ({
   sinceMs: since === undefined ? undefined : parseInstantMs(since, 'since'),
   untilMs: until === undefined ? undefined : parseInstantMs(until, 'until'),
   newestFirst: order === 'newest',
+  skipGaps: gaps === 'skip',
 })
 
 const INSTANT = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
@@ -85,8 +87,13 @@ async function sendPage(
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
   const read = () => readHistoryPage(context.intake, request.span.auth, query)
-  const { events, next, head } = await readState(context, request, read, { barrier: false })
-  return sendOk(request, reply, { events: events.map((event) => eventBody(event, clusterId)), next, head })
+  const { events, next, head, gaps } = await readState(context, request, read, { barrier: false })
+  return sendOk(request, reply, {
+    events: events.map((event) => eventBody(event, clusterId)),
+    next,
+    head,
+    ...(gaps.length > 0 && { gaps }),
+  })
 }
 
 /** The JSON form of an event. */

@@ -83,6 +83,12 @@ export const EventsQuery = Exact({
       description: 'Which come first',
     }),
   ),
+  gaps: Type.Optional(
+    Type.Union([Type.Literal('fail'), Type.Literal('skip')], {
+      default: 'fail',
+      description: 'Whether paging fails with AUDIT_CORRUPT at events that this member lacks, or skips them',
+    }),
+  ),
 })
 export const AllEventsQuery = Exact({ prefix: Prefix, ...EventsQuery.properties })
 export const WatchQuery = Exact({ prefix: Prefix, after: After })
@@ -187,6 +193,11 @@ export const Events = Type.Object({
   events: Type.Array(HistoryEvent),
   next: Next,
   head: Type.Optional(Type.String({ description: 'After the last page, pass as `after` to poll for newer events' })),
+  gaps: Type.Optional(
+    Type.Array(Type.Object({ first: Count('First missing `seq`'), last: Count('Last missing `seq`') }), {
+      description: 'Events of any name that were not trimmed, but that this member lacks. Absent if there are none',
+    }),
+  ),
 })
 
 export const EventStream = Type.String({ description: 'Server-sent events: id is the cursor, data the event as JSON' })

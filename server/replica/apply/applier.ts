@@ -7,6 +7,7 @@
  * allocates nothing per command.
  */
 import {
+  type AuditSeq,
   type ClientCommand,
   type ClusterMs,
   type Configuration,
@@ -264,6 +265,7 @@ export class Applier implements LogListener {
   #resumeFrom(recovered: Recovered, fresh: FreshMachine): void {
     fresh.buildIndexes()
     this.#machine.current = fresh
+    this.#deps.store.setHistoryFloor(fresh.historyRange.first)
     this.appliedAtMs = this.#clock.monotonicMs()
     this.#appliedIndex = recovered.checkpointIndex
     this.#checkpoint = new Checkpoint(this.#deps.store, this.#deps.log, fresh.tables, this.#deps)
@@ -408,20 +410,24 @@ export class Applier implements LogListener {
 
   /** Stages the entry's history events and trims, and notifies subscribers. */
   #recordEffects(entry: ReplicaEntry, applied: ApplyResult, nowMs: number): void {
-    const { first } = this.#deps.store.history
     // Storage only verifies events that are replayed after a restart, and does not return them.
     const chained = applied.events.length > 0 ? this.#deps.store.stageEvents(applied.events) : []
     let timeOnly = applied.events.length === 0
     for (const command of entry.commands) {
       if (command.op !== INTERNAL_OP.beat) timeOnly = false
       if (!applied.executed) continue
-      if (command.op === INTERNAL_OP.trimAudit && command.through >= first)
-        this.#deps.store.stageTrimHistory(command.through)
+      if (command.op === INTERNAL_OP.trimAudit) this.#trimHistory(command.through)
     }
     this.#checkpoint.onApplied(entry, entry.bytes, !timeOnly, nowMs)
     if (chained.length > 0) this.feed.publish(chained)
     if (applied.revoked.length > 0) this.feed.publishRevocations(applied.revoked)
     if (applied.drawn.length > 0) this.draws.onApplied(applied.drawn)
+  }
+
+  #trimHistory(through: AuditSeq): void {
+    const { store } = this.#deps
+    if (through >= store.history.first) store.stageTrimHistory(through)
+    store.setHistoryFloor(this.#machine.current.historyRange.first)
   }
 
   #recipientFailed(to: Recipient, error: unknown): void {

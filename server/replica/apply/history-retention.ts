@@ -3,7 +3,7 @@
  * member deletes the same events. Each trim is bounded; the next check continues if more is due.
  */
 import { type AuditSeq, auditSeq } from '@leasehold/protocol'
-import type { Store } from '../../storage/index.js'
+import { countEvents, type Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export interface RetentionOptions {
@@ -49,21 +49,24 @@ export class HistoryRetention {
 
   /** The last event to delete for the size limit, or 0. Rows are similar in size, so the average size is used. */
   #lastOverSize(): number {
-    const { first, last, bytes } = this.#store.history
+    const { first, last, bytes, gaps } = this.#store.history
     if (bytes <= this.#bytesMax) return 0
-    return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / (last - first + 1))) - 1)
+    const count = last - first + 1 - countEvents(gaps.filter((gap) => gap.first > first))
+    return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / count)) - 1)
   }
 
-  /** The last event before the cutoff. Event times never decrease, so a binary search finds it. */
+  /** The last event before the cutoff. Event times never decrease, so a binary search finds it. A gap expires with the event after it. */
   async #lastBeforeCutoff(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
     let expired = first - 1
     let retained = Math.min(last, first + REPLICA_LIMITS.historyTrimEventsMax) + 1
     while (retained - expired > 1) {
       const middle = Math.floor((expired + retained) / 2)
-      const page = await this.#store.readEvents({ after: auditSeq(middle - 1), limit: 1 }).catch((error) => {
-        if (bySize > 0) return null
-        throw error
-      })
+      const page = await this.#store
+        .readEvents({ after: auditSeq(middle - 1), limit: 1, skipGaps: true })
+        .catch((error) => {
+          if (bySize > 0) return null
+          throw error
+        })
       if (page === null) return expired
       const event = page.events[0]
       if (event !== undefined && event.clusterMs < cutoffMs) expired = middle

@@ -1,5 +1,5 @@
 /**
- * Key layout of the volume. All rows are stored under a one-byte live prefix, which one extra row records. A snapshot
+ * Key layout of the volume. Most rows are stored under a one-byte live prefix, which one extra row records. A snapshot
  * can therefore be staged under another prefix and made live by rewriting that row.
  *
  *   00 'L'                          the live prefix
@@ -9,12 +9,16 @@
  *   live 's' table 00 key           state rows
  *   live 'a' first seq              history segments
  *   live 'f' first seq              history index blocks: the names that appear in a range of segments
+ *   03 'a' first seq                pages of the history archive, which outlasts snapshots
+ *   03 'f' first seq                their indexes
  */
 import { getU64, putU64 } from './bytes.js'
 
 export const LIVE_KEY: Uint8Array = Buffer.from([0x00, 0x4c])
 /** The live prefix of a new directory. */
 export const FIRST_LIVE = 1
+/** Versions before 0.4.0 neither read nor delete the rows under it. */
+export const ARCHIVE_PREFIX = 3
 
 export const KIND = { identity: 0x69, superblock: 0x6d, entry: 0x65, state: 0x73, segment: 0x61, block: 0x66 } as const
 

@@ -1,5 +1,5 @@
 /**
- * Reads pages of the history. Each page does bounded work, so it may be short or empty and still have a next page. A
+ * Reads pages of the live history. Each page does bounded work, so it may be short or empty and still have a next page. A
  * query by name consults the index blocks and reads only matching segments. Corrupt events are never skipped: the read
  * fails with AUDIT_CORRUPT.
  */
@@ -14,12 +14,12 @@ import { nameHash, type SegmentSummary } from './segments.js'
 /** Limits on the work for one page. */
 const SEGMENTS_MAX = 128
 const EVENTS_MAX = 16_384
-const BLOCKS_MAX = 64
+export const BLOCKS_MAX = 64
 /** Segments read from the volume at a time. */
 const CHUNK_ROWS = 4
 
 /** A page being filled. */
-class PageBuilder {
+export class PageBuilder {
   readonly events: ChainedEvent[] = []
   readonly #matches: (event: ChainedEvent) => boolean
   readonly #limit: number
@@ -28,10 +28,11 @@ class PageBuilder {
   #segmentsLeft = SEGMENTS_MAX
   #eventsLeft = EVENTS_MAX
 
-  constructor(covered: number, limit: number, matches: (event: ChainedEvent) => boolean) {
+  constructor(covered: number, { limit, name, prefix }: EventQuery) {
     this.covered = covered
     this.#limit = limit
-    this.#matches = matches
+    this.#matches = (event) =>
+      (name === undefined || event.name === name) && (prefix === undefined || event.name.startsWith(prefix))
   }
 
   get full(): boolean {
@@ -64,10 +65,8 @@ export class HistoryReader {
 
   /** Throws the ProtocolError AUDIT_CORRUPT if a row that the page needs is corrupt or missing. */
   async read(query: EventQuery): Promise<EventPage> {
-    const { name, prefix } = query
-    const matches = (event: ChainedEvent): boolean =>
-      (name === undefined || event.name === name) && (prefix === undefined || event.name.startsWith(prefix))
-    const page = new PageBuilder(Math.max(query.after, this.#history.first - 1), query.limit, matches)
+    const { name } = query
+    const page = new PageBuilder(Math.max(query.after, this.#history.first - 1), query)
     const [durable, last, pending] = [this.#history.durable, this.#history.last, this.#history.pending()]
     try {
       if (page.covered < durable) {
@@ -138,7 +137,7 @@ export class HistoryReader {
 }
 
 /** Maps corruption to AUDIT_CORRUPT and returns any other error unchanged. */
-function toAuditCorrupt(error: unknown): unknown {
+export function toAuditCorrupt(error: unknown): unknown {
   const damaged =
     error instanceof CorruptionError || (error instanceof StorageError && CORRUPTION_CODES.has(error.code))
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error

@@ -20,6 +20,7 @@ import { HASH_BYTES, HashChain, hexOf } from './hash-chain.js'
 const VERSION: Version = { version: 2, readableFrom: 2, readsFrom: 2 }
 export const SEGMENT_EVENTS_MAX = 4_096
 export const SEGMENT_BYTES_MAX = 1_048_576
+export const SEGMENT_HEAD_BYTES = 2 + 4 + 4 * 8 + 2 * HASH_BYTES
 const EVENT_BOUNDS = { depthMax: 1, itemsMax: 64 } as const
 /** A block is closed once it has this many events or segments. */
 const BLOCK_EVENTS = 4_096

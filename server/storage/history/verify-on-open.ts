@@ -108,7 +108,7 @@ async function loadOpenSegments(
 }
 
 /** Runs a scan and ignores a DAMAGED error from the volume. The caller treats the unread rest as a gap. */
-async function ignoreDamage(scan: () => Promise<void>): Promise<void> {
+export async function ignoreDamage(scan: () => Promise<void>): Promise<void> {
   try {
     await scan()
   } catch (error) {

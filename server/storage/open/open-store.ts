@@ -15,6 +15,7 @@ import {
 import { decodeIdentity, type IdentityRecord, sameIdentity } from '../format/identity.js'
 import { SidecarFile, type SidecarRecord } from '../format/sidecar-file.js'
 import type { Superblock } from '../format/superblock.js'
+import { loadArchive } from '../history/archive.js'
 import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
 import { readIdentityRow, readLivePrefix, readSuperblockRow, verifyLiveRows } from './verify-rows.js'
@@ -35,7 +36,15 @@ export async function openStore(disk: Disk, options: StoreOptions): Promise<Stor
     sidecar = opened.sidecar
     verifySidecar(opened.record, superblock)
     const rows = await verifyLiveRows(volume, live, superblock, options.tables)
-    return new VolumeStore({ disk, volume, sidecar, identity, rows, fatal: options.fatal })
+    return new VolumeStore({
+      disk,
+      volume,
+      sidecar,
+      identity,
+      rows,
+      archived: await loadArchive(volume),
+      fatal: options.fatal,
+    })
   } catch (error) {
     await sidecar?.close().catch(() => {})
     await volume?.close().catch(() => {})

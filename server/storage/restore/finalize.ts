@@ -105,7 +105,7 @@ export async function finalizeRestore(
   let store: VolumeStore | null = null
   try {
     const rows = await verifyLiveRows(volume, FIRST_LIVE, superblock, machine.tables)
-    store = new VolumeStore({ disk, volume, sidecar, identity, rows, fatal: (error) => onFatal(error) })
+    store = new VolumeStore({ disk, volume, sidecar, identity, rows, archived: [], fatal: (error) => onFatal(error) })
     const opened = store
     const flush = (): Promise<void> =>
       new Promise((resolve, reject) => {

@@ -3,8 +3,11 @@
  * salvaged log reproduces later events. Events before a gap remain only in the damaged copy.
  */
 import type { Volume } from '../../ports/index.js'
-import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
+import { tryDecode } from '../errors.js'
+import { ARCHIVE_PREFIX, FIRST_LIVE, KIND, seqKey, seqOfKey } from '../format/key-layout.js'
+import { readRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
+import { decodePage, pageRows } from '../history/archive-rows.js'
 import { NO_HASH } from '../history/hash-chain.js'
 import { encodeBlock, OpenBlock, truncateSegment } from '../history/segments.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
@@ -52,6 +55,16 @@ export async function planHistory(salvage: Salvage, last: number): Promise<Histo
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 
+/** Copies the archive's pages that verify. Later events would get the numbers of those that the state does not include. */
+async function copyArchive(salvage: Salvage, loader: BulkLoader, { last }: HistoryPlan): Promise<void> {
+  for await (const [key, value] of salvage.rows(KIND.segment, ARCHIVE_PREFIX)) {
+    const page = tryDecode(() => decodePage(readRow(key, value, 'A page of the history archive')))
+    if (page === null || page.head.last > last)
+      salvage.losses.add(`A page of the history archive, from event ${seqOfKey(key)}, is lost.`)
+    else for (const row of pageRows(page)) await loader.put(...row)
+  }
+}
+
 export async function copyHistory(
   salvage: Salvage,
   volume: Volume,
@@ -72,6 +85,7 @@ export async function copyHistory(
     const block = encodeBlock(FIRST_LIVE, open.close())
     await loader.put(block.key, block.value)
   }
+  await copyArchive(salvage, loader, plan)
   await loader.end()
   const { first, last } = plan
   Object.assign(superblock.history, { first, last, lastHash: hash, openFirst: open.first ?? last + 1 })

@@ -118,9 +118,9 @@ export class Salvage {
   }
 
   /** Yields all readable rows of a kind, in key order and unverified. */
-  async *rows(kind: number): AsyncGenerator<readonly [Key, Value]> {
+  async *rows(kind: number, prefix = this.live): AsyncGenerator<readonly [Key, Value]> {
     if (this.#volume === null) return
-    yield* salvageScan(this.#volume, plainKey(this.live, kind), kindEnd(this.live, kind))
+    yield* salvageScan(this.#volume, plainKey(prefix, kind), kindEnd(prefix, kind))
   }
 
   /** Returns the unbroken run of entries after `index`, with their rows. */

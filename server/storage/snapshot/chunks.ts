@@ -5,6 +5,7 @@
  *   chunk     u32 CRC-32C of what follows, u8 version, u8 readable from, u8 kind, u32 number, payload
  *   head      first chunk only: the snapshot header (header.ts)
  *   taken     backups only, from 0.3.0 on: u64 Unix time in ms at which it was taken; later versions may append fields
+ *   archive   from 0.4.0 on: u8 1 if it ends a page of the history archive, then a slice of that page
  *   rows      a slice of the row stream; a row is u16 key bytes, u32 value bytes, key without the live prefix, value
  *   end       last chunk: u64 rows, u64 bytes of the row stream, u32 chunks, SHA-256 of all earlier chunks
  *
@@ -17,7 +18,7 @@ import { crc32c } from '../format/crc32c.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
 import { HASH_BYTES } from '../history/hash-chain.js'
 
-export const CHUNK = { head: 1, rows: 2, end: 3, optional: 128, taken: 128 } as const
+export const CHUNK = { head: 1, rows: 2, end: 3, optional: 128, taken: 128, archive: 129 } as const
 
 /** The largest chunk that is accepted. */
 export const CHUNK_BYTES_MAX = 262_144

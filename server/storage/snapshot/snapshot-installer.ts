@@ -6,6 +6,7 @@ import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
 import { CorruptionError, StorageError, toStorageError } from '../errors.js'
 import type { Identity } from '../format/identity.js'
+import type { HistoryArchive } from '../history/archive.js'
 import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'
 import { clearPrefix } from './clear-prefix.js'
@@ -16,6 +17,7 @@ import { StagingArea } from './staging-area.js'
 export interface SnapshotDeps {
   readonly volume: Volume
   readonly identity: Identity
+  readonly archive: HistoryArchive
   /** The current live prefix. */
   readonly live: () => number
   /** Index of the synced checkpoint. A snapshot must be newer. */
@@ -39,7 +41,7 @@ export class SnapshotInstaller implements IncomingSnapshot {
     this.#deps = deps
     this.#onEnd = onEnd
     this.#live = live
-    this.#staging = new StagingArea(deps.volume, live)
+    this.#staging = new StagingArea(deps.volume, live, (page) => deps.archive.add(page))
     this.#queue = before.then(() => this.#guard(() => clearPrefix(deps.volume, live, () => this.#ended)))
     this.#queue.catch(() => {})
   }

@@ -8,6 +8,8 @@ import { Writer } from '../format/bytes.js'
 import type { Identity } from '../format/identity.js'
 import { KIND, kindEnd, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
+import type { HistoryArchive } from '../history/archive.js'
+import type { PageSummary } from '../history/archive-rows.js'
 import { hexOf } from '../history/hash-chain.js'
 import { decodeSegmentRow, findSegmentKey } from '../history/read-rows.js'
 import { readSegmentHead, truncateSegment } from '../history/segments.js'
@@ -24,11 +26,19 @@ export class SnapshotReader implements OutgoingSnapshot {
   readonly head: SnapshotHead
   readonly #view: VolumeView
   readonly #live: number
+  readonly #archived: AsyncIterable<Uint8Array>
   readonly #onClosed: () => void
   #closing: Promise<void> | null = null
   #viewClosed: Promise<void> | null = null
 
-  private constructor(view: VolumeView, live: number, head: SnapshotHead, onClosed: () => void) {
+  private constructor(
+    view: VolumeView,
+    live: number,
+    head: SnapshotHead,
+    archived: AsyncIterable<Uint8Array>,
+    onClosed: () => void,
+  ) {
+    this.#archived = archived
     this.#view = view
     this.#live = live
     this.head = head
@@ -39,13 +49,18 @@ export class SnapshotReader implements OutgoingSnapshot {
   static async open(
     view: VolumeView,
     identity: Identity,
+    archive: HistoryArchive,
     eventsMax: number,
     onClosed: () => void,
   ): Promise<SnapshotReader> {
+    // Listed before the first await, so that the view has exactly these pages.
+    const pages = eventsMax === Number.POSITIVE_INFINITY ? archive.pages : []
     try {
       const live = await readLivePrefix(view)
       const superblock = await readSuperblockRow(view, live)
-      return new SnapshotReader(view, live, snapshotHead(identity, superblock, eventsMax), onClosed)
+      const head = snapshotHead(identity, superblock, eventsMax)
+      const older = pages.filter(({ first }) => first < head.auditFirst)
+      return new SnapshotReader(view, live, head, archivePayloads(view, archive, older), onClosed)
     } catch (error) {
       await view.close()
       onClosed()
@@ -60,6 +75,7 @@ export class SnapshotReader implements OutgoingSnapshot {
     try {
       yield writer.seal(CHUNK.head, encodeHead(this.head))
       if (takenAtMs !== undefined) yield writer.seal(CHUNK.taken, encodeTakenAt(takenAtMs))
+      for await (const slice of this.#archived) yield writer.seal(CHUNK.archive, slice)
       for await (const rows of toPayloads(this.#rows(totals), totals)) yield writer.seal(CHUNK.rows, rows)
       yield writer.end(totals)
     } catch (error) {
@@ -95,6 +111,21 @@ export class SnapshotReader implements OutgoingSnapshot {
   #closeView(): Promise<void> {
     this.#viewClosed ??= this.#view.close()
     return this.#viewClosed
+  }
+}
+
+/** Yields the payloads of the `archive` chunks. */
+async function* archivePayloads(
+  view: VolumeReader,
+  archive: HistoryArchive,
+  pages: readonly PageSummary[],
+): AsyncGenerator<Uint8Array> {
+  for (const page of pages) {
+    const { bytes } = await archive.read(page, view)
+    for (let at = 0; at < bytes.length; at += PAYLOAD_BYTES_MAX - 1) {
+      const end = at + PAYLOAD_BYTES_MAX - 1
+      yield Buffer.concat([Uint8Array.of(Number(end >= bytes.length)), bytes.subarray(at, end)])
+    }
   }
 }
 

@@ -27,8 +27,8 @@ export class SnapshotStore {
   }
 
   async send(eventsMax: number): Promise<OutgoingSnapshot> {
-    const { volume, identity } = this.#store
-    const snapshot: SnapshotReader = await SnapshotReader.open(volume.view(), identity, eventsMax, () =>
+    const { volume, identity, archive } = this.#store
+    const snapshot: SnapshotReader = await SnapshotReader.open(volume.view(), identity, archive, eventsMax, () =>
       this.#outgoing.delete(snapshot),
     )
     this.#outgoing.add(snapshot)

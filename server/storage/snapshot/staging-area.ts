@@ -1,7 +1,7 @@
 /**
  * Writes an incoming snapshot under the inactive prefix. Each row is verified on arrival. At the end, the counts, state
  * digest and history chain are checked against the first and last chunks. The history index is rebuilt locally. Nothing
- * takes effect until the live prefix is switched.
+ * takes effect until the live prefix is switched, except that pages of the history archive are added as they arrive.
  */
 import type { Key, Value, Volume } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
@@ -9,6 +9,7 @@ import { getU32 } from '../format/bytes.js'
 import { KIND, SEQ_KEY_BYTES, seqKey, seqOfKey } from '../format/key-layout.js'
 import { verifyRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
+import { type ArchivePage, decodePage, PAGE_BYTES_MAX, pageRows } from '../history/archive-rows.js'
 import { hexOf } from '../history/hash-chain.js'
 import { decodeSegmentRow } from '../history/read-rows.js'
 import { encodeBlock, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
@@ -59,8 +60,14 @@ export class StagingArea {
   /** The sequence number and previous hash that the next history segment must have. Null before the first. */
   #next: { readonly seq: number; readonly hash: string } | null = null
 
-  /** The prefix must be empty. */
-  constructor(volume: Pick<Volume, 'batch'>, live: number) {
+  readonly #onArchived: (page: ArchivePage) => Promise<void>
+  /** The slices of an archive page that have arrived. */
+  #pageSlices: Uint8Array = new Uint8Array(0)
+  #archivedLast = 0
+
+  /** The prefix must be empty. So must the archive, unless `onArchived` adds the pages to it. */
+  constructor(volume: Pick<Volume, 'batch'>, live: number, onArchived?: (page: ArchivePage) => Promise<void>) {
+    this.#onArchived = onArchived ?? ((page) => this.#putPage(page))
     this.#live = live
     this.#loader = new BulkLoader(volume)
   }
@@ -92,7 +99,23 @@ export class StagingArea {
     else if (kind === CHUNK.rows) await this.#addRows(payload)
     else if (kind === CHUNK.end) await this.#finish(opened)
     else if (kind === CHUNK.taken) this.#takenAtMs = decodeTakenAt(payload)
+    else if (kind === CHUNK.archive) await this.#addPageSlice(payload)
     else if (kind < CHUNK.optional) throw new CorruptionError(`The snapshot has a chunk of unknown kind ${kind}.`)
+  }
+
+  async #addPageSlice(payload: Uint8Array): Promise<void> {
+    this.#pageSlices = Buffer.concat([this.#pageSlices, payload.subarray(1)])
+    if (payload[0] !== 1 && this.#pageSlices.length <= PAGE_BYTES_MAX) return
+    const page = decodePage(this.#pageSlices)
+    this.#pageSlices = new Uint8Array(0)
+    if (page.head.first <= this.#archivedLast)
+      throw new CorruptionError(`History event ${page.head.first} is out of place.`)
+    this.#archivedLast = page.head.last
+    await this.#onArchived(page)
+  }
+
+  async #putPage(page: ArchivePage): Promise<void> {
+    for (const [key, value] of pageRows(page)) await this.#loader.put(key, value)
   }
 
   async #addRows(payload: Uint8Array): Promise<void> {
@@ -165,7 +188,7 @@ export class StagingArea {
 
   async #finish(end: Chunk): Promise<void> {
     const { rows, bytes } = this.#reader.end(end)
-    if (rows !== this.#rows || bytes !== this.#bytes || this.#partialBytes > 0) {
+    if (rows !== this.#rows || bytes !== this.#bytes || this.#partialBytes + this.#pageSlices.length > 0) {
       throw new CorruptionError(
         `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, but its last chunk declares ${rows} in ${bytes}.`,
       )

@@ -179,7 +179,7 @@ export class FakeReplica implements Replica {
     return () => {}
   }
   get audit() {
-    return { first: auditSeq(this.first), last: auditSeq(this.events.at(-1)?.seq ?? 0) }
+    return { first: auditSeq(this.first), last: auditSeq(this.events.at(-1)?.seq ?? 0), gaps: [] }
   }
   subscribe(subscriber: Subscriber): () => void {
     this.subscribers.add(subscriber)

@@ -51,7 +51,7 @@ export class FakeStore implements Store {
   /** Unless this is set, a flush completes in the next event-loop iteration. */
   held = false
   staged = false
-  history = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0) }
+  history = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
   closed = 0
   #done: (() => void) | null = null
 
@@ -100,6 +100,12 @@ export class FakeStore implements Store {
     this.staged = true
     this.auditTrims.push(through)
   }
+  setHistoryFloor(): void {}
+  async archiveHistory(): Promise<void> {}
+  async exportEvents(): Promise<null> {
+    return null
+  }
+  async importEvents(): Promise<void> {}
   get flushing(): boolean {
     return this.#done !== null
   }
@@ -130,6 +136,7 @@ const ok: Reply = { code: OK, fields: [] }
 export class FakeMachine extends EmptyState implements StateMachine {
   readonly tables = [{ changeCount: 0, storedChangeCount: 0 }]
   readonly log: string[]
+  readonly historyRange = { first: auditSeq(1), last: auditSeq(0) }
   readonly applied: Entry[] = []
   readonly lost: number[] = []
   /** The lease names that readers see as held. */
