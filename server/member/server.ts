@@ -178,6 +178,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   const peers = engine.peerPort(replica)
   const quotas = createQuotas({ replica, ...keyedQuotaOptions(config, disk), ...shared })
   onClose(() => quotas.close(realClock.monotonicMs() + QUOTA_RETURN_TIMEOUT_MS))
+  replica.awaitsKeys = () => quotas.awaitsKeys
   const publisher = createPublisher({ replica, ...shared })
   onClose(async () => publisher.close())
   const intake = createIntake({ replica, quotas, ...shared })

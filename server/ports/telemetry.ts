@@ -32,6 +32,7 @@ export type GaugeName =
   | 'connections'
   | 'disk_free_bytes'
   | 'disk_low'
+  | 'history_missing_events'
   | 'certificate_end_seconds'
   | 'api_key_expiry_seconds'
   | 'jwt_issuers_failing'

@@ -239,6 +239,11 @@ export class MemberQuotas implements QuotaService {
     return this.#keyed.load(this.#clock.monotonicMs())
   }
 
+  /** Whether this member is still waiting for its first full sync of per-key buckets. */
+  get awaitsKeys(): boolean {
+    return this.#keyed.awaitsSync
+  }
+
   async close(untilMs: number): Promise<void> {
     this.#draining = true
     const nowMs = this.#clock.monotonicMs()

@@ -90,6 +90,8 @@ export class ReplicaLifecycle implements Replica {
   #onRegistered: () => void = () => {}
   #closed: Promise<void> | null = null
   #warnedOfLateHold = false
+  /** Set by the owner of the quota service, which is created after the replica. */
+  awaitsKeys: () => boolean = () => false
 
   constructor(given: ReplicaOptions) {
     const headroom = given.headroom ?? { low: false, check: async () => false }
@@ -164,7 +166,8 @@ export class ReplicaLifecycle implements Replica {
     if (!this.#applier.serving || this.#lag.lagging) return 'lagging'
     if (this.#avoidedForLowDisk) return 'diskLow'
     if (this.#awaitsPromotion) return 'notPromoted'
-    return this.#log.awaitsHistory === true ? 'fetchingHistory' : null
+    if (this.#log.awaitsHistory === true) return 'fetchingHistory'
+    return this.awaitsKeys() ? 'syncingKeys' : null
   }
 
   get #avoidedForLowDisk(): boolean {
@@ -325,6 +328,10 @@ export class ReplicaLifecycle implements Replica {
     this.#applier.reportHealth()
     this.#stateLimits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
+    this.#telemetry.gauge(
+      'history_missing_events',
+      this.audit.gaps.reduce((sum, gap) => sum + gap.last - gap.first + 1, 0),
+    )
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status
     this.#telemetry.gauge('apply_lag', commitIndex - this.#applier.appliedIndex)

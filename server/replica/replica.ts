@@ -62,6 +62,8 @@ export type UnreadyCause =
   | 'notPromoted'
   /** Another member may have history that this one lacks. A rolling restart must wait until it is copied. */
   | 'fetchingHistory'
+  /** The same for the buckets of per-key quotas. */
+  | 'syncingKeys'
 
 export interface Replica {
   readonly status: MemberStatus

@@ -45,6 +45,7 @@ t.test('every 503 of /readyz names its cause', async (t) => {
     diskLow: /disk is nearly full/,
     notPromoted: /cluster promote/,
     fetchingHistory: /copying history/,
+    syncingKeys: /usage of per-key quotas/,
   }
   for (const [cause, detail] of Object.entries(details)) {
     replica.cause = cause as Cause

@@ -27,6 +27,7 @@ const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = 
   notPromoted:
     'this member replaces a voter and has no vote yet; run `leasehold cluster replace`, or `cluster promote`',
   fetchingHistory: 'this member is copying history from another member; do not stop that one yet',
+  syncingKeys: 'this member is copying the usage of per-key quotas from the other members; do not stop them yet',
 }
 
 /** On etcd, members need no majority. These apply while etcd itself is fine. */

@@ -21,6 +21,7 @@ import { KeyAccount } from './key-account.js'
 import { KeyAccounts } from './key-accounts.js'
 import { LeaderRequests, peekRequest } from './leader-requests.js'
 import { decodeKeyMessage, KEY_MESSAGE, type KeyMessage } from './messages.js'
+import { FirstSync } from './replication/first-sync.js'
 import { PeriodicSync } from './replication/periodic-sync.js'
 import { BucketStore, type KeyResult } from './store/bucket-store.js'
 import { BucketPersistence, type KeyFiles } from './store/persistence.js'
@@ -47,6 +48,7 @@ export class KeyedLimiter {
   readonly #requests: LeaderRequests
   readonly #adjustments: AdjustmentForwarder
   readonly #sync: PeriodicSync
+  readonly #firstSync: FirstSync
   readonly #persistence: BucketPersistence
   readonly #unsubscribe: () => void
   #cancelSend: (() => void) | null = null
@@ -60,12 +62,20 @@ export class KeyedLimiter {
     this.#adjustments = new AdjustmentForwarder(replica, buckets)
     this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
     this.#sync = new PeriodicSync(replica, this.#accounts, this.#persistence, clock, telemetry)
+    this.#firstSync = new FirstSync(deps, this.#sync)
     this.#unsubscribe = replica.onPeerMessage((from, message) => this.#handleMessage(from, message))
   }
 
   /** Loads the persisted buckets. Must be called before the first request. */
   async load(nowMs: number): Promise<void> {
-    if (await this.#persistence.load(nowMs)) this.#sync.start(nowMs)
+    const found = await this.#persistence.load(nowMs)
+    this.#firstSync.start()
+    if (found) this.#sync.start(nowMs)
+  }
+
+  /** Since `load`, this member has not had a full sync of the buckets, and still expects one. */
+  get awaitsSync(): boolean {
+    return this.#firstSync.pending
   }
 
   /** Counts a request for the top keys, whether or not it is admitted, and starts the periodic sync. */
@@ -146,6 +156,7 @@ export class KeyedLimiter {
   async close(nowMs: number): Promise<void> {
     this.#unsubscribe()
     this.#cancelSend?.()
+    this.#firstSync.close()
     this.#sync.close(nowMs)
     await this.#persistence.close(nowMs)
   }

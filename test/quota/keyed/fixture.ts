@@ -69,7 +69,7 @@ class FakeReplica implements Peering, Drawing {
     return this.#cluster.leader === this.peer
   }
   get status() {
-    return { term: this.#cluster.term }
+    return { term: this.#cluster.term, self: this.peer }
   }
   get ready(): boolean {
     return this.#cluster.leader !== null
@@ -86,7 +86,8 @@ class FakeReplica implements Peering, Drawing {
     }
     const keyPlan = (name: string, key: string) => this.#cluster.keyPlans.get(`${name} ${key}`) ?? null
     const { format } = this.#cluster
-    return { format, members: [], timeMs: 0, configuration, quota, flowsOf, keyPlan, pausedMs: () => 0 }
+    const listQuotas = () => ({ quotas: [...quotas.values()], next: null })
+    return { format, listQuotas, members: [], timeMs: 0, configuration, quota, flowsOf, keyPlan, pausedMs: () => 0 }
   }
   /** Applies the changes that this member was behind on. */
   async readBarrier(): Promise<void> {

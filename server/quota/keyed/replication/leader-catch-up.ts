@@ -41,6 +41,9 @@ export class LeaderCatchUp {
   #state: State = { name: 'following', fetcher: null }
   /** The term in which this member was last the leader. */
   #term = 0
+  #requestedMs = Number.NEGATIVE_INFINITY
+  /** Set at startup. Cleared once this member has received a full sync, or has found its own copy to be the newest. */
+  awaitsFirstSync = false
 
   constructor(replica: Replica, buckets: BucketStore) {
     this.#replica = replica
@@ -86,9 +89,18 @@ export class LeaderCatchUp {
     else this.replicate(nowMs)
   }
 
+  /** Asks a silent leader for a full sync. One that is replicating is asked when its next progress message arrives. */
+  requestFullSync(nowMs: number): void {
+    const leader = this.#replica.leaderPeer
+    if (leader === null || this.#replica.leads) return
+    if (nowMs - Math.max(this.#requestedMs, this.#receiver.lastProgressMs) < L.keyPeerTimeoutMs) return
+    if (this.#replica.sendToPeer(leader, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))) this.#requestedMs = nowMs
+  }
+
   /** Sends the changed buckets to all members, if this member's copy is authoritative. */
   replicate(nowMs: number): void {
     if (this.#state.name !== 'replicating' || !this.#replica.leads) return
+    this.awaitsFirstSync = false
     this.#buckets.copyVersion = Math.max(this.#buckets.copyVersion + 1, this.#term * VERSIONS_PER_TERM)
     this.#sendUpdates(this.peers, nowMs)
   }
@@ -128,7 +140,10 @@ export class LeaderCatchUp {
     const untilMs = nowMs + (this.#receiver.isCurrent(nowMs) ? L.keyResendMs : L.keyPeerTimeoutMs)
     const versions = new Map<PeerId, number>()
     this.#state = { name: 'polling', untilMs, versions }
-    for (const peer of this.#queryVersions()) versions.set(peer, Number.NaN)
+    const reachable = this.#queryVersions()
+    // A member that has just started may lead before all of its links are up.
+    const awaited = this.awaitsFirstSync ? this.peers.filter((peer) => peer !== this.#replica.status.self) : reachable
+    for (const peer of awaited) versions.set(peer, Number.NaN)
     if (versions.size === 0) this.#chooseCopy(versions, nowMs)
   }
 
@@ -175,7 +190,10 @@ export class LeaderCatchUp {
     if (state.name === 'following') state.fetcher = null
     if (!this.#receiver.handleProgress(from, progress, nowMs))
       this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))
-    else if (state.name === 'fetching' && progress.complete) this.#state = { name: 'replicating' }
+    else if (progress.complete) {
+      this.awaitsFirstSync = false
+      if (state.name === 'fetching') this.#state = { name: 'replicating' }
+    }
   }
 
   #sendUpdates(peers: readonly PeerId[], nowMs: number): void {

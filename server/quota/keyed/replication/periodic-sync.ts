@@ -19,7 +19,7 @@ export class PeriodicSync {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #peerSummaries = new Map<PeerId, { readonly summary: Summary; readonly atMs: number }>()
-  readonly #catchUp: LeaderCatchUp
+  readonly catchUp: LeaderCatchUp
   #evicted = 0
   #stopTimer: (() => void) | null = null
 
@@ -33,20 +33,20 @@ export class PeriodicSync {
     this.#replica = replica
     this.#accounts = accounts
     this.#persistence = persistence
-    this.#catchUp = new LeaderCatchUp(replica, accounts.buckets)
+    this.catchUp = new LeaderCatchUp(replica, accounts.buckets)
     this.#clock = clock
     this.#telemetry = telemetry
   }
 
   /** Starts the timer unless it is running, and checks for a change of leadership. */
   start(nowMs: number): void {
-    this.#catchUp.checkRole(nowMs)
+    this.catchUp.checkRole(nowMs)
     this.#stopTimer ??= this.#clock.every(L.syncMs, () => this.#tick())
   }
 
   /** Stops the timer. A leader first replicates what has changed since its last tick. */
   close(nowMs: number): void {
-    if (this.#stopTimer !== null) this.#catchUp.replicate(nowMs)
+    if (this.#stopTimer !== null) this.catchUp.replicate(nowMs)
     this.#stopTimer?.()
     this.#stopTimer = null
   }
@@ -68,7 +68,7 @@ export class PeriodicSync {
 
   handleReplication(from: PeerId, message: ReplicationMessage, nowMs: number): void {
     this.start(nowMs)
-    this.#catchUp.handleMessage(from, message, nowMs)
+    this.catchUp.handleMessage(from, message, nowMs)
   }
 
   #tick(): void {
@@ -78,9 +78,9 @@ export class PeriodicSync {
     const summary = this.#accounts.topKeys(nowMs).summary(L.topKeysSentMax, L.keyBytesMax, nowMs)
     if (summary.rows.length > 0) {
       const message = encodeKeyMessage({ kind: KEY_MESSAGE.topKeys, summary })
-      for (const peer of this.#catchUp.peers) this.#replica.sendToPeer(peer, message)
+      for (const peer of this.catchUp.peers) this.#replica.sendToPeer(peer, message)
     }
-    this.#catchUp.tick(nowMs)
+    this.catchUp.tick(nowMs)
     buckets.sweep(nowMs)
     this.#persistence.tick(nowMs)
     this.#telemetry.gauge('quota_key_buckets', buckets.count)
@@ -89,6 +89,6 @@ export class PeriodicSync {
       this.#telemetry.log('warn', 'evicted active per-key buckets; raise --quota-keys', { buckets: buckets.count })
     }
     this.#evicted = buckets.evicted
-    if (nowMs - this.#accounts.requestedMs >= L.syncIdleMs && buckets.empty && !this.#catchUp.busy) this.close(nowMs)
+    if (nowMs - this.#accounts.requestedMs >= L.syncIdleMs && buckets.empty && !this.catchUp.busy) this.close(nowMs)
   }
 }

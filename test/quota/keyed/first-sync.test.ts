@@ -1,0 +1,94 @@
+/** A member is ready only once it has the per-key buckets, and never waits for them forever. */
+import type { createQuotas } from '@leasehold/server/quota'
+import t from 'tap'
+import { FakeCluster, MemoryFiles } from './fixture.js'
+
+const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }
+
+const waits = (cluster: FakeCluster, at: number): boolean =>
+  (cluster.services[at] as ReturnType<typeof createQuotas>).awaitsKeys
+
+/** Advances time until the member is ready, and returns how long that took. */
+function untilReady(cluster: FakeCluster, at: number): number {
+  const startedMs = cluster.nowMs
+  while (waits(cluster, at) && cluster.nowMs - startedMs < 100_000) cluster.clock.advance(10)
+  return cluster.nowMs - startedMs
+}
+
+function withExhaustedKey(members: number): FakeCluster {
+  const cluster = new FakeCluster(members)
+  cluster.set('q', DAILY)
+  cluster.admits(0, 'k', 10)
+  cluster.clock.advance(3_000)
+  return cluster
+}
+
+for (const members of [2, 3])
+  t.test(`replacing each of ${members} members as soon as the last is ready forgets no usage`, async (t) => {
+    const cluster = withExhaustedKey(members)
+    for (let step = 0; step < 2 * members; step++) {
+      const at = step % members
+      cluster.elect((at + 1) % members)
+      await cluster.restartWith(at, new MemoryFiles())
+      t.ok(waits(cluster, at))
+      t.ok(untilReady(cluster, at) < 6_000)
+    }
+    t.equal(cluster.admits(0, 'k'), false)
+  })
+
+t.test('a sync that takes several ticks must be complete', async (t) => {
+  const cluster = withExhaustedKey(2)
+  const keys = Array.from({ length: 60_000 }, (_, at) => `key-${at}`)
+  for (const key of keys) cluster.take(0, [['q', key, 10]])
+  cluster.clock.advance(3_000)
+  await cluster.restartWith(1, new MemoryFiles())
+  untilReady(cluster, 1)
+  cluster.replicas[0]!.partitioned = true
+  cluster.elect(1)
+  t.strictSame(
+    keys.filter((key, at) => at % 100 === 0 && cluster.admits(1, key)),
+    [],
+  )
+})
+
+t.test('an empty member that leads before its link is up still fetches the buckets', async (t) => {
+  const cluster = withExhaustedKey(2)
+  cluster.replicas[1]!.partitioned = true
+  cluster.elect(0)
+  await cluster.restartWith(0, new MemoryFiles())
+  cluster.clock.advance(500)
+  t.ok(waits(cluster, 0))
+  cluster.replicas[1]!.partitioned = false
+  t.ok(untilReady(cluster, 0) < 6_000)
+  t.equal(cluster.admits(0, 'k'), false)
+})
+
+t.test('nothing is awaited without per-key quotas, alone, or in a format without replication', async (t) => {
+  const [shared, alone, old] = [new FakeCluster(), withExhaustedKey(1), withExhaustedKey(2)]
+  shared.set('q', { ...DAILY, perKey: false })
+  old.format = 2
+  for (const cluster of [shared, alone, old]) {
+    const at = cluster.services.length - 1
+    await cluster.restartWith(at, new MemoryFiles())
+    cluster.set('later', DAILY)
+    t.equal(waits(cluster, at), false)
+  }
+})
+
+t.test('members that start together, without buckets and with one gone, all become ready', async (t) => {
+  const cluster = new FakeCluster(3)
+  cluster.set('q', DAILY)
+  cluster.replicas[2]!.partitioned = true
+  for (const at of [0, 1]) await cluster.restartWith(at, new MemoryFiles())
+  t.ok(untilReady(cluster, 0) + untilReady(cluster, 1) < 6_000)
+})
+
+t.test('a leader that never answers is given up on, but time without a leader does not count', async (t) => {
+  const cluster = withExhaustedKey(2)
+  cluster.replicas[0]!.partitioned = true
+  await cluster.restartWith(1, new MemoryFiles())
+  cluster.elect(null)
+  cluster.clock.advance(200_000)
+  cluster.elect(0)
+  t.equal(untilReady(cluster, 1), 69_100)
+})
