@@ -197,6 +197,11 @@ export interface TrimEndings {
   readonly op: typeof INTERNAL_OP.trimEndings
   readonly keepRows: number
 }
+/** Gives later offers this much more time to be claimed, because the log is slow. 0 ends the extension. */
+export interface ExtendOffers {
+  readonly op: typeof INTERNAL_OP.extendOffers
+  readonly byMs: number
+}
 /** After a restore or an accepted data loss, ensures that no fencing token below `floor` is issued again. */
 export interface RaiseTokens {
   readonly op: typeof INTERNAL_OP.raiseTokens
@@ -287,6 +292,7 @@ export type InternalCommand =
   | WaiterLost
   | TrimAudit
   | TrimEndings
+  | ExtendOffers
   | RaiseTokens
   | Configure
   | Allocate

@@ -82,5 +82,8 @@ export const STOPPED_MEMBER_FORMAT = 5
 /** Lets members on etcd fetch history from each other. It applies per connection, so also while the format is held. */
 export const HISTORY_FETCH_FORMAT = 5
 
+/** Lets the leader extend the time to claim an offer while etcd is slow. */
+export const OFFER_EXTENSION_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -60,6 +60,7 @@ export const INTERNAL_OP = {
   configure: 70,
   allocate: 71,
   trimEndings: 72,
+  extendOffers: 74,
 } as const
 
 export type Op = (typeof OP)[keyof typeof OP]

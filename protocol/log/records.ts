@@ -19,6 +19,7 @@
  *   configure  [70, ...(peer, address, roles)], see peers.ts
  *   allocate   [71, ...draws], see quota/records.ts
  *   trimEndings [72, keepRows]
+ *   extendOffers [74, byMs]
  *
  * A command without a request token ends before `scope`. A conditional quotaSet or quotaDelete appends `ifVersion`.
  * An acquire appends `slots` if it is above 1, and a revoke its `token` if it has one.
@@ -118,6 +119,8 @@ function commandFields(c: Command): readonly unknown[] {
       return [c.op, c.waiter]
     case INTERNAL_OP.trimEndings:
       return [c.op, c.keepRows]
+    case INTERNAL_OP.extendOffers:
+      return [c.op, c.byMs]
     case INTERNAL_OP.trimAudit:
       return [c.op, c.through]
     case INTERNAL_OP.raiseTokens:
@@ -269,6 +272,9 @@ function internalOfFields(f: readonly unknown[]): Command {
     case INTERNAL_OP.trimEndings:
       checkCount(f, 2, 'trimEndings')
       return { op: INTERNAL_OP.trimEndings, keepRows: checkNatural(f[1], 'keepRows') }
+    case INTERNAL_OP.extendOffers:
+      checkCount(f, 2, 'extendOffers')
+      return { op: INTERNAL_OP.extendOffers, byMs: checkNatural(f[1], 'byMs') }
     case INTERNAL_OP.trimAudit:
       checkCount(f, 2, 'trimAudit')
       return { op, through: auditSeq(checkNatural(f[1], 'through')) }

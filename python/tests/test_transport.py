@@ -5,6 +5,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import threading
 import time
 import traceback
 import unittest
@@ -28,6 +29,26 @@ class TransportTest(Case):
             self.connect(stub.url).acquire("a")
         self.assertEqual([int(call.args[0]) for call in sleep.call_args_list], [3, 5])
         self.assertEqual(len({re.search(rb"Idempotency-Key: (.*)", one)[1] for one in stub.requests}), 1)
+
+    def test_a_slow_cluster_is_answered_by_an_earlier_attempt_and_then_gets_more_time(self):
+        second_attempt = threading.Event()
+
+        def handle(request):
+            if b"/renew" in request and b"Leasehold-Attempt: 1\r" not in request:
+                second_attempt.set()
+                time.sleep(30)
+            elif b"/renew" in request and not second_attempt.is_set():
+                second_attempt.wait(30)
+            elif b"/renew" in request:
+                time.sleep(1.5)
+            return response(200, {**GRANT, "ttlMs": 600_000, "remainingMs": 600_000})
+
+        stub = Stub(self, handle)
+        lease = self.connect(stub.url, timeout=20).acquire("a", ttl=600)
+        lease.renew()
+        self.assertEqual(len(stub.requests), 3)
+        lease.renew()
+        self.assertEqual(len(stub.requests), 4)
 
     def test_the_budget_bounds_retries(self):
         stub = Stub(self, lambda request: problem(503, "OVERLOADED"))

@@ -55,7 +55,8 @@ export class Halt {
   async #record(reason: string): Promise<void> {
     const { session, store } = this.#options
     const { keys, clock, limits } = session
-    const deadlineMs = clock.monotonicMs() + limits.haltMsMax
+    const haltMs = session.extend(limits.haltMsMax, 2)
+    const deadlineMs = clock.monotonicMs() + haltMs
     const write = async (): Promise<void> => {
       const control = (await session.readControl())?.control
       if (control?.cluster?.clusterId !== store.recovered.identity.clusterId || control.halted !== null) return
@@ -67,6 +68,6 @@ export class Halt {
         () => clock.monotonicMs() < deadlineMs,
       )
     }
-    await Promise.race([write(), session.sleep(limits.haltMsMax)])
+    await Promise.race([write(), session.sleep(haltMs)])
   }
 }

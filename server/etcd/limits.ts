@@ -22,6 +22,8 @@ export const ETCD_LIMITS = {
   /** Log records in one read. etcd limits a read only by count, so the sizes in one page set the next one's count. */
   pageRecords: 64,
   pageBytes: 2 * MIB,
+  /** The count grows by this factor if the size of the remaining log is known, which saves round trips. */
+  knownPageFactor: 32,
   /** Snapshot chunks in one read. */
   pageChunks: 8,
   /** A member stops reading while it has this much left to apply. */

@@ -9,6 +9,7 @@ import { REBUILD_HELP, RESUME_HELP } from './advice.js'
 import { type Control, type EndValue, EtcdClusterError, parseEnd, type Stored } from './control.js'
 import type { HaltProgress } from './halt.js'
 import type { LocalCopy } from './local-copy.js'
+import { nextPage } from './paging.js'
 import { countParts, decodeRecord, type LogRecord } from './records.js'
 import type { EtcdSession } from './session.js'
 import { downloadSnapshot } from './snapshots.js'
@@ -135,12 +136,11 @@ export class LogReader {
   }
 
   async #pollOnce(): Promise<void> {
-    const { keys, limits } = this.#session
     const known = this.#newestIndex
     const withLog = !this.#options.appending() && !this.#backlogFull
-    const range = { key: keys.record(this.#copy.position.index + 1), end: keys.log.end }
-    const limit = Math.max(1, Math.min(limits.pageRecords, Math.floor(limits.pageBytes / this.#recordBytes)))
-    const page: Operation[] = withLog ? [{ kind: 'get', ...range, limit }] : []
+    const page: Operation[] = withLog
+      ? [nextPage(this.#session, this.#copy.position.index, this.#control, this.#recordBytes)]
+      : []
     const result = await this.#session.readControl(...page)
     if (result === null) return
     const control = this.#checkCluster(result.control)

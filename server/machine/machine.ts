@@ -38,6 +38,7 @@ import { type BackupView, recordBackup } from './commands/backup.js'
 import { cancelWait } from './commands/cancel.js'
 import {
   configure,
+  extendOffers,
   raiseTokens,
   registerIncarnation,
   trimHistoryEvents,
@@ -170,6 +171,10 @@ export class Machine {
   }
 
   /** The active format. Nothing that needs a newer one may be written. */
+  get offerExtensionMs(): number {
+    return this.#state.meta.row.offerExtensionMs
+  }
+
   get format(): number {
     return this.#state.meta.row.format
   }
@@ -445,6 +450,8 @@ function execute(state: State, command: Command): Reply {
       return trimHistoryEvents(state, command)
     case INTERNAL_OP.trimEndings:
       return trimTombstones(state, command)
+    case INTERNAL_OP.extendOffers:
+      return extendOffers(state, command)
     case INTERNAL_OP.raiseTokens:
       return raiseTokens(state, command)
     case INTERNAL_OP.configure:

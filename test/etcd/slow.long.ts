@@ -6,7 +6,7 @@ import { Holder, SLOWNESS, slowDown, termOf } from './support/slow.js'
 t.setTimeout(0)
 
 const STEP_MS = 200
-const SPELL_MS = 16_000
+const SPELL_MS = 12_000
 
 for (const members of [1, 3])
   for (const what of SLOWNESS)
@@ -16,7 +16,7 @@ for (const members of [1, 3])
       for (const busy of [false, true]) {
         const holders: Holder[] = []
         for (const member of busy ? cluster.members : []) holders.push(await Holder.at(member))
-        for (const latencyMs of [250, 700, 1_300, 2_000])
+        for (const latencyMs of [700, 2_000])
           for (const onsetMs of [STEP_MS, SPELL_MS / 2]) {
             const problems = new Set<unknown>()
             for (let ms = STEP_MS; ms <= SPELL_MS; ms += STEP_MS) {

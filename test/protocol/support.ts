@@ -144,6 +144,7 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
   }),
   fc.record({ op: fc.constant(INTERNAL_OP.configure), configuration: configurations }),
   fc.record({ op: fc.constant(INTERNAL_OP.waiterLost), waiter: naturals.map(waiterId) }),
+  fc.record({ op: fc.constant(INTERNAL_OP.extendOffers), byMs: naturals }),
   fc.record({ op: fc.constant(INTERNAL_OP.trimEndings), keepRows: naturals }),
   fc.record({ op: fc.constant(INTERNAL_OP.trimAudit), through: naturals.map(auditSeq) }),
   fc.record({ op: fc.constant(INTERNAL_OP.raiseTokens), floor: tokens }),

@@ -22,6 +22,7 @@ T = TypeVar("T")
 
 _HEAD_MAX = 64 * 1024
 _BODY_MAX = 8 * 1024 * 1024
+_LATE_REST_MAX = 0.1  # How long the rest of a late response may take.
 _IDLE_MAX = 30.0  # Members close idle connections after 65 s, and most proxies after 60 s.
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()
 
@@ -37,7 +38,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class Connection:
-    """Used by one call at a time. Every failure is an OSError, after which the connection must be closed."""
+    """Used by one call at a time. Every failure is an OSError, after which only `late_response` and `close` work."""
 
     def __init__(self, runtime: Runtime, address: tuple[socket.AddressFamily, Any]) -> None:
         self._runtime = runtime
@@ -89,6 +90,20 @@ class Connection:
         self._deadline, self._idle_until = deadline, 0.0
         while request:
             request = request[await self._when_ready(self._socket.send, request, write=True) :]
+        await self._receive()
+        return await self._response()
+
+    async def late_response(self) -> tuple[int, dict[str, str], bytes] | None:
+        """After `exchange` has timed out, returns the response if it has begun to arrive."""
+        self._deadline = 0.0
+        try:
+            await self._receive()
+        except TimeoutError:
+            return None
+        self._deadline = time.monotonic() + _LATE_REST_MAX
+        return await self._response()
+
+    async def _response(self) -> tuple[int, dict[str, str], bytes]:
         first, *lines = (await self._read_until(b"\r\n\r\n")).split("\r\n")
         status = int(_match(r"HTTP/1\.[01] ([2-5]\d\d)(?: .*)?", first))
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}

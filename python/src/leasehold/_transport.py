@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import os
@@ -24,7 +25,10 @@ jitter = random.SystemRandom()  # It has no state for a forked child to share.
 _POLLS_PER_SECOND = 50
 _POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
 CLEANUP_TIMEOUT = 2.0
+_PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
+_PATIENCE_MAX = 10.0
 _IDLE_CONNECTIONS_MAX = 64
+_UNANSWERED_MAX = 3
 _CLEANUPS_MAX = 1024
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
 
@@ -52,6 +56,8 @@ class Call:
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
     waiting: bool = False
     """A queued acquire, which the member answers periodically to show that it is not frozen."""
+    logged: bool = False
+    """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
     maybe_executed: bool = False
 
 
@@ -80,6 +86,15 @@ class Reply:
         )
 
 
+@dataclass
+class _Unanswered:
+    """An attempt that has timed out. The cluster may only be slow, and then the next attempt is no faster."""
+
+    connection: Connection
+    endpoint: Endpoint
+    sent: float
+
+
 class _ProcessState:
     """What a forked child must not share with its parent."""
 
@@ -92,6 +107,7 @@ class _ProcessState:
         self.waiting: set[int] = set()  # The IDs of the waiting calls in flight.
         self.budget = 10.0
         self.last_retry = -math.inf
+        self.write_patience = 0.0  # The least patience of a logged call. It follows how long the last one took.
 
 
 class Transport:
@@ -124,12 +140,35 @@ class Transport:
         return self._state.runtime
 
     @property
+    def write_patience(self) -> float:
+        return self._state.write_patience
+
+    @property
     def holder(self) -> str:
         return self._name or f"{socket.gethostname()}:{os.getpid()}"
 
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
-        state, deadline = self._state, time.monotonic() + (self.timeout if timeout is None else timeout)
+        state, started = self._state, time.monotonic()
+        unanswered: list[_Unanswered] = []
+        try:
+            reply = await self._send(
+                call, started + (self.timeout if timeout is None else timeout), cleanup, unanswered
+            )
+        except LeaseholdError:
+            if unanswered:
+                waited = time.monotonic() - started
+                state.write_patience = min(_PATIENCE_MAX, max(state.write_patience, _PATIENCE_FACTOR * waited))
+            raise
+        finally:
+            for one in unanswered:
+                one.connection.close()
+        if call.logged:
+            state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * (self.clock.now() - reply.sent))
+        return reply
+
+    async def _send(self, call: Call, deadline: float, cleanup: bool, unanswered: list[_Unanswered]) -> Reply:
+        state = self._state
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = 0
         while True:
@@ -138,8 +177,9 @@ class Transport:
             attempt += 1
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
+            patience = max(patience, state.write_patience if call.logged else 0.0)
             try:
-                reply = await self._attempt(call, endpoint, attempt, patience, deadline)
+                reply = await self._attempt(call, endpoint, attempt, patience, deadline, unanswered)
                 if reply.status == 401 and attempt == 1:
                     await self._secrets.refresh(state.runtime, patience, force=True)
                     if self._secrets.credential != credential:
@@ -154,6 +194,8 @@ class Transport:
                 error = reply.error()
             except LeaseholdError as failure:
                 error = failure
+            if late := await self._late_success(call, unanswered):
+                return late
             if error.code in _FAILOVER:
                 failed[endpoint] = error.code
                 with lock():
@@ -214,7 +256,28 @@ class Transport:
             state.budget, state.last_retry = max(0.0, state.budget - 1), now
             return True
 
-    async def _attempt(self, call: Call, endpoint: Endpoint, attempt: int, patience: float, deadline: float) -> Reply:
+    async def _late_success(self, call: Call, unanswered: list[_Unanswered]) -> Reply | None:
+        """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
+        for one in list(unanswered):
+            with contextlib.suppress(OSError, LeaseholdError):
+                response = await one.connection.late_response()
+                if response is None:
+                    continue
+                if response[0] == 200:
+                    return self._reply(call, one.endpoint, response, one.sent, earlier=True)
+            unanswered.remove(one)
+            one.connection.close()
+        return None
+
+    async def _attempt(
+        self,
+        call: Call,
+        endpoint: Endpoint,
+        attempt: int,
+        patience: float,
+        deadline: float,
+        unanswered: list[_Unanswered],
+    ) -> Reply:
         state, connection, reply = self._state, None, None
         idle = state.idle[endpoint]
         try:
@@ -239,10 +302,15 @@ class Transport:
                 connection = await Connection.open(state.runtime, endpoint, context, self._server_name, until)
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, time.monotonic() + patience) if call.repeatable else deadline
-            return (reply := await self._exchange(connection, endpoint, call, attempt, until))
+            request = self._encode(endpoint, call, attempt, deadline if call.logged else until)
+            earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
+            return (reply := self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier))
         except OSError as error:
             if connection is not None:
                 endpoint.skip(connection.address)
+                if call.logged and isinstance(error, TimeoutError) and len(unanswered) < _UNANSWERED_MAX:
+                    unanswered.append(_Unanswered(connection, endpoint, sent))
+                    connection = None
             raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
         finally:
             with lock():
@@ -252,12 +320,11 @@ class Transport:
                 elif connection is not None:
                     connection.close()
 
-    async def _exchange(
-        self, connection: Connection, endpoint: Endpoint, call: Call, attempt: int, until: float
+    def _reply(
+        self, call: Call, endpoint: Endpoint, response: tuple[int, dict[str, str], bytes], sent: float, earlier: bool
     ) -> Reply:
-        request = self._encode(endpoint, call, attempt, until)
-        earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
-        status, headers, content = await connection.exchange(request, until)
+        """`earlier`: another attempt may have been executed."""
+        status, headers, content = response
         reply = Reply(status, headers, _decode(call, status, content), sent)
         if status >= 400 and reply.code != "STILL_WAITING" and reply.error().executed == "no":
             call.maybe_executed = earlier

@@ -92,7 +92,7 @@ class Grant:
 
     def _call(self, action: str, expect: tuple[str, ...] = (), patience: float = 1.0) -> Call:
         path = f"{path_of('leases', self.name)}/{action}"
-        return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience)
+        return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
     async def send_renewal(self, timeout: float) -> Reply:
         """Renews the grant or claims the offer, leaving time to try other members if one is frozen."""
@@ -130,7 +130,9 @@ class Grant:
                 self._early_renewal_at = math.inf  # Other threads and tasks need not renew too.
         if early:
             try:
-                await self.renew(min(1.0, (left - seconds) / 2))
+                # It holds up the work for longer than 1 s only if the cluster is known to be that slow.
+                slow, spare = self.transport.write_patience, left - seconds
+                await self.renew(min(slow, spare) if slow > 1.0 else min(1.0, spare / 2))
             except LeaseholdError as error:
                 log.debug("the early renewal of %s failed: %s", self.name, error)
             finally:
@@ -193,6 +195,7 @@ async def acquire(transport: Transport, request: Request) -> Grant:
         cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
         call = Call("PUT", path, {**body, "waitMs": math.ceil(wait * 1000)}, dict(key), _GRANT)
         call.waiting = call.persistent = wait > 0
+        call.logged = not call.waiting
         try:
             return await _acquire_once(transport, request.name, call, time.monotonic() + wait)
         except BaseException as error:

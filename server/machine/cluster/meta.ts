@@ -30,6 +30,8 @@ interface Meta extends Row {
   backupSinceMs: number
   /** Unix time at which the newest recorded backup was taken, or 0 if there is none. */
   backupTakenMs: number
+  /** Added to the time to claim an offer. Always 0 before OFFER_EXTENSION_FORMAT. */
+  offerExtensionMs: number
 }
 
 const KEY = 'meta'
@@ -50,7 +52,8 @@ const codec: Codec<Meta> = {
     m.watermarkMs,
     m.holdStartMs,
     ...formatField(m.format),
-    ...(m.backupSinceMs > 0 ? [m.backupSinceMs, m.backupTakenMs] : []),
+    ...(m.backupSinceMs > 0 || m.offerExtensionMs > 0 ? [m.backupSinceMs, m.backupTakenMs] : []),
+    ...(m.offerExtensionMs > 0 ? [m.offerExtensionMs] : []),
   ],
   decode: (_key, fields) => ({
     saved: 0,
@@ -69,6 +72,7 @@ const codec: Codec<Meta> = {
     format: fields.format(),
     backupSinceMs: fields.more ? fields.int() : 0,
     backupTakenMs: fields.more ? fields.int() : 0,
+    offerExtensionMs: fields.more ? fields.int() : 0,
   }),
 }
 
@@ -91,6 +95,7 @@ export class MetaTable extends Table<Meta> {
     format: FIRST_FORMAT,
     backupSinceMs: 0,
     backupTakenMs: 0,
+    offerExtensionMs: 0,
   }
 
   /** The newest format that this version supports. */

@@ -1,5 +1,14 @@
 /** Handles the internal commands, which members propose and clients cannot. */
-import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
+import type {
+  AdmitRun,
+  Configure,
+  ExtendOffers,
+  RaiseTokens,
+  Reply,
+  TrimAudit,
+  TrimEndings,
+  WaiterLost,
+} from '@leasehold/protocol'
 import { BACKUP_RECORD_FORMAT, checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
 import type { Waiter } from '../leases/waiter.js'
 import { DONE, rejected } from '../replies.js'
@@ -58,6 +67,11 @@ export function trimHistoryEvents(state: State, command: TrimAudit): Reply {
 /** Drops the oldest tombstone rows, but never the newest. */
 export function trimTombstones({ tombstones }: State, { keepRows }: TrimEndings): Reply {
   while (tombstones.table.size > Math.max(keepRows, 1)) tombstones.sweepOne()
+  return DONE
+}
+
+export function extendOffers(state: State, { byMs }: ExtendOffers): Reply {
+  state.meta.row.offerExtensionMs = byMs
   return DONE
 }
 

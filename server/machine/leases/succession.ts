@@ -161,8 +161,8 @@ export function offer(state: State, waiter: Waiter, cause: AuditCause, slot?: nu
   announceOffer(state, lease, waiter, cause)
 }
 
-function offerEndMs({ time, limits }: State, waiter: Waiter): number {
-  return time.nowMs + Math.min(limits.claimWithinMs, waiter.ttlMs)
+function offerEndMs({ time, limits, meta }: State, waiter: Waiter): number {
+  return time.nowMs + Math.min(limits.claimWithinMs + meta.row.offerExtensionMs, waiter.ttlMs)
 }
 
 function announceOffer(state: State, lease: Lease, waiter: Waiter, cause: AuditCause): void {

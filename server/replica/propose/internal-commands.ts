@@ -4,13 +4,23 @@
  * handles. The work is constant: a time entry is skipped only if another entry has advanced cluster time.
  */
 
-import { type Command, INTERNAL_OP, type InternalCommand, LIMITS } from '@leasehold/protocol'
+import { type Command, INTERNAL_OP, type InternalCommand, LIMITS, OFFER_EXTENSION_FORMAT } from '@leasehold/protocol'
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
+import type { StateMachine } from '../state-machine.js'
 
 /** Does nothing. Alone in an entry it is a time entry; in a numbered batch it replaces a rejected command. */
 export const NOOP: Command = { op: INTERNAL_OP.beat }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
+
+/**
+ * The command that adapts offers to the log's latency, or null if they fit it. An offer takes one round trip to reach
+ * its waiter, and the claim up to two. Whole seconds keep the changes rare.
+ */
+export function adaptOffers({ format, offerExtensionMs }: StateMachine, latencyMs: number): Command | null {
+  const byMs = Math.floor((3 * latencyMs) / 1_000) * 1_000
+  return format >= OFFER_EXTENSION_FORMAT && byMs !== offerExtensionMs ? { op: INTERNAL_OP.extendOffers, byMs } : null
+}
 
 export class InternalCommands {
   #pending: InternalCommand[] = []

@@ -35,7 +35,7 @@ import { BatchQueue } from './batch-queue.js'
 import { ForwardedQueue } from './forwarded-queue.js'
 import { GroupCommitLinger } from './group-commit-linger.js'
 import { Incarnation } from './incarnation.js'
-import { InternalCommands, NOOP } from './internal-commands.js'
+import { adaptOffers, InternalCommands, NOOP } from './internal-commands.js'
 import { type PendingBatch, PendingBatches } from './pending-batches.js'
 import { countUrgent, WaiterLinger } from './waiter-linger.js'
 
@@ -368,6 +368,8 @@ export class Proposer {
       const body = commands === proposed ? sent?.body : undefined
       return drafts.push({ timeMs: timestamp, wallMs: wall, member: from, run: fromRun, batch, commands, body })
     }
+    const adaptation = adaptOffers(this.#machine.current, this.#log.latencyMs)
+    if (adaptation !== null) add(member, NO_RUN, 0, [adaptation])
     if (this.incarnation.isDue(nowMs)) {
       add(member, NO_RUN, 0, [this.incarnation.command])
       this.incarnation.markSent(nowMs)

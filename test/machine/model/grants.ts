@@ -155,7 +155,7 @@ export class ModelGrants extends ModelMemory {
 
   offer(w: Waiter, cause: AuditCause, slot?: number): void {
     drop(this.waiting, w)
-    const windowMs = Math.min(this.limits.claimWithinMs, w.command.ttlMs)
+    const windowMs = Math.min(this.limits.claimWithinMs + this.offerExtensionMs, w.command.ttlMs)
     const g = this.newGrant(w.command, this.timeMs + windowMs, false)
     g.slot = slot ?? g.slot
     this.emit('offered', g, null, cause, g.principal, false)

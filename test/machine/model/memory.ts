@@ -88,6 +88,7 @@ export class ModelMemory {
   format = 1
   holdAtMs = Number.NEGATIVE_INFINITY
   token = 0
+  offerExtensionMs = 0
   readonly quotas = new Map<string, { text: string; version: number; parent: string | null }>()
   /** By quota and key. `endings` counts the resumes or unblocks. */
   readonly suspensions = new Map<string, { endMs: number; recordedEndMs: number; endings: number }>()

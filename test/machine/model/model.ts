@@ -141,6 +141,9 @@ export class Model extends ModelGrants {
           Math.min(command.through, this.historyRange.last) + 1,
         )
         break
+      case INTERNAL_OP.extendOffers:
+        this.offerExtensionMs = command.byMs
+        break
       case INTERNAL_OP.raiseTokens:
         this.token = Math.max(this.token, command.floor - 1)
         break

@@ -134,6 +134,7 @@ export class FakeStore implements Store {
 const ok: Reply = { code: OK, fields: [] }
 
 export class FakeMachine extends EmptyState implements StateMachine {
+  readonly offerExtensionMs = 0
   readonly tables = [{ changeCount: 0, storedChangeCount: 0 }]
   readonly log: string[]
   readonly historyRange = { first: auditSeq(1), last: auditSeq(0) }

@@ -38,8 +38,6 @@ function chooseLimits(rng: Prng): EtcdLimits {
 
 export class EtcdEngine implements Engine {
   readonly checker: EtcdKeysChecker
-  /** A reply may be in flight, and then counts as recent until the first tick after `etcdSilenceMs`. */
-  readonly stepDownMs = (LATENCY_MS_MAX + ETCD_LIMITS.etcdSilenceMs + 2 * IDLE_TICK_MS) / (1 - RATE_ERROR)
   /** A request that is executed late may still cause a takeover. */
   readonly quietMs = LATE_MS_MAX + 2_000
   readonly #deps: EngineDeps
@@ -47,6 +45,9 @@ export class EtcdEngine implements Engine {
   readonly #limits: EtcdLimits
   readonly #compact: boolean
   readonly #etcd: SimulatedEtcd
+  readonly #sessions = new Map<Member, EtcdSession>()
+  /** The most that a leader's measured latency has added to `etcdSilenceMs` since one could last commit. */
+  #extensionMs = 0
 
   constructor(deps: EngineDeps, rng: Prng) {
     this.#deps = deps
@@ -55,6 +56,13 @@ export class EtcdEngine implements Engine {
     this.#compact = rng.chance(0.5)
     this.#etcd = new SimulatedEtcd(deps, rng.fork())
     this.checker = new EtcdKeysChecker(deps, this.#etcd.model, KEYS)
+  }
+
+  /** A reply may be in flight, and then counts as recent until the first tick after the extended `etcdSilenceMs`. */
+  get stepDownMs(): number {
+    const extensions = [...this.#sessions].map(([{ log }, session]) => (log?.leading ? session.extend(0, 2) : 0))
+    this.#extensionMs = Math.max(this.mayCommit() ? 0 : this.#extensionMs, ...extensions)
+    return (LATENCY_MS_MAX + ETCD_LIMITS.etcdSilenceMs + this.#extensionMs + 2 * IDLE_TICK_MS) / (1 - RATE_ERROR)
   }
 
   get eventsKept(): number {
@@ -76,6 +84,7 @@ export class EtcdEngine implements Engine {
       },
     }
     const session = new EtcdSession({ etcd, prefix: KEYS.prefix, clock, random, telemetry, limits: this.#limits })
+    this.#sessions.set(member, session)
     const settings = { memberId, address: addressOf(member.peer), compact: this.#compact }
     const options: EtcdMemberOptions = { ...settings, session, disk, random, fatal, onWaiting: () => {} }
     return {
