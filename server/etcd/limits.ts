@@ -5,8 +5,11 @@ const MIB = 1_048_576
 
 export const ETCD_LIMITS = {
   // Requests
-  /** `--etcd-timeout`: etcd counts as slow until a request has waited this long, and then as down. */
-  timeoutMs: 4_000,
+  /**
+   * `--etcd-timeout`: etcd counts as slow until a request has waited this long, and then as down. At the start of a
+   * slowdown, a request may go to a new connection, and so take two round trips.
+   */
+  timeoutMs: 5_000,
   /** A lower latency extends no timeout. */
   slowMs: 100,
   /** How long a measured latency counts, in addition to twice its own length. */

@@ -31,7 +31,7 @@ export const etcdFlags = {
     format: 'etcdTimeout',
     value: 'DURATION',
     env: 'LEASEHOLD_ETCD_TIMEOUT',
-    help: 'how long a slow etcd may take to answer before it counts as down, from 600ms to 10s (default: 4s)',
+    help: 'how long a slow etcd may take to answer before it counts as down, from 600ms to 10s (default: 5s)',
   },
   'etcd-quota-bytes': {
     type: 'integer',

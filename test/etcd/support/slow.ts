@@ -51,3 +51,21 @@ export class Holder {
     })
   }
 }
+
+export const LATENCY_MS = 2_000
+
+/** The virtual time until the condition holds. */
+export async function timeUntil(cluster: ModelCluster, holds: () => boolean): Promise<number> {
+  const startMs = cluster.time.nowMs
+  while (!holds() && cluster.time.nowMs - startMs < 60_000) await cluster.advance(20)
+  return cluster.time.nowMs - startMs
+}
+
+/** Starts a spell, and waits until the members have measured it. */
+export async function inSpell(cluster: ModelCluster): Promise<void> {
+  slowDown(cluster, LATENCY_MS)
+  await cluster.advance(2 * LATENCY_MS)
+}
+
+export const isReplaced = (cluster: ModelCluster, old: Member) => (): boolean =>
+  cluster.leaders.some((member) => member !== old)
