@@ -5,6 +5,7 @@ import { isatty } from 'node:tty'
 import { EXIT } from './framework/command.js'
 import { dispatch } from './framework/dispatch.js'
 import { findCommand } from './framework/find-command.js'
+import { readConsent } from './io/prompt.js'
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()
@@ -45,6 +46,7 @@ process.exitCode = await dispatch(argv, {
   err,
   env: process.env,
   color: isatty(1) && process.env.NO_COLOR === undefined,
+  ...(isatty(0) && isatty(2) && { readConsent: () => readConsent(stop.signal) }),
   signal: stop.signal,
 })
 // Unread output would keep the process alive.

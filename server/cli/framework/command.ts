@@ -76,6 +76,8 @@ export interface Io {
   readonly env: Env
   /** Whether `out` is a terminal that shows colors. */
   readonly color: boolean
+  /** Reads the user's answer to a yes-or-no question. Absent unless standard input and `err` are a terminal. */
+  readonly readConsent?: () => Promise<boolean>
   /** Aborted on SIGINT and SIGTERM. */
   readonly signal: AbortSignal
 }

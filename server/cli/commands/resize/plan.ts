@@ -44,6 +44,28 @@ export function nextSteps(members: readonly Member[], goal: ResizeGoal): readonl
   return [{ kind: 'remove', name: surplus.id, peer: peerOf(surplus) }]
 }
 
+/** All steps to the goal, if each succeeds and nothing else changes. */
+export function allSteps(members: readonly Member[], goal: ResizeGoal): readonly ResizeStep[] {
+  const steps = nextSteps(members, goal)
+  return steps.length === 0 ? [] : [...steps, ...allSteps(steps.reduce(membersAfter, members), goal)]
+}
+
+function membersAfter(members: readonly Member[], step: ResizeStep): readonly Member[] {
+  const isTarget = ({ id }: Member): boolean => id === step.name
+  switch (step.kind) {
+    case 'add':
+      return [...members, { id: step.name, role: 'learner', voter: false, directoryId: '', reached: true }]
+    case 'replace':
+      return members
+    case 'promote':
+      return members.map((one) => (peerOf(one) === step.peer ? { ...one, voter: true, reached: true } : one))
+    case 'transfer':
+      return members.map((one) => ({ ...one, role: isTarget(one) ? 'leader' : 'follower' }))
+    case 'remove':
+      return members.filter((one) => peerOf(one) !== step.peer)
+  }
+}
+
 /** Members that the majority needs least are removed first. */
 function removalRank({ voter, reached, role }: Member): number {
   if (!voter) return 0
