@@ -73,6 +73,12 @@ export const KEY_EXPIRY_FORMAT = 4
 /** Lets roles name JWT groups, which acquires, waiters and quota changes then carry. */
 export const GROUP_FORMAT = 4
 
+/** Adds `ifVersion` to role changes. */
+export const ROLE_CONDITION_FORMAT = 5
+
+/** Lets a quota change its parent while it has outstanding tokens, and adds `unpaid` to allotments. */
+export const QUOTA_MOVE_FORMAT = 5
+
 /** Lets roles name, and callers have, groups that are longer than a name. */
 export const LONG_GROUP_FORMAT = 5
 

@@ -4,8 +4,11 @@
  *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, ttlMs?, ...roles]
  *   [34, principal, 'keyRevoke', id]                 [34, principal, 'roleDelete', name]
  *   [34, principal, 'roleSet', name, space-separated principals or null, ...(prefix, verb bits) or null]
+ *
+ * A conditional change of a role has ['ifVersion', version] before its kind.
  */
 
+import { LIMITS } from '../limits.js'
 import { OP } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkCount, checkInteger, checkText } from '../validate/checks.js'
@@ -32,8 +35,10 @@ export type AccessChange =
       readonly rules: readonly Rule[] | null
       /** Null keeps the current principals. */
       readonly principals: readonly string[] | null
+      /** Format 5. The version that the role must have; 0 means that it must not exist. */
+      readonly ifVersion?: number
     }
-  | { readonly kind: 'roleDelete'; readonly name: string }
+  | { readonly kind: 'roleDelete'; readonly name: string; readonly ifVersion?: number }
 
 export interface AccessCommand {
   readonly op: typeof OP.accessChange
@@ -42,7 +47,7 @@ export interface AccessCommand {
 }
 
 export function accessFields({ op, principal, change }: AccessCommand): readonly unknown[] {
-  const head = [op, principal, change.kind]
+  const head = [op, principal, ...('ifVersion' in change ? ['ifVersion', change.ifVersion] : []), change.kind]
   switch (change.kind) {
     case 'init':
     case 'rescue':
@@ -71,7 +76,15 @@ export function accessFields({ op, principal, change }: AccessCommand): readonly
 
 /** Decodes an access command. Throws ProtocolError if it is malformed or unknown to this version. */
 export function accessOfFields(f: readonly unknown[]): AccessCommand {
-  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change: decodeChange(f) }
+  const change = f[2] === 'ifVersion' ? decodeConditionalChange(f) : decodeChange(f)
+  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change }
+}
+
+function decodeConditionalChange([op, principal, , version, ...rest]: readonly unknown[]): AccessChange {
+  const change = decodeChange([op, principal, ...rest])
+  if (change.kind !== 'roleSet' && change.kind !== 'roleDelete')
+    throw invalidArgument(`${change.kind} cannot be conditional`)
+  return { ...change, ifVersion: checkInteger(version, 'ifVersion', 0, LIMITS.tokenMax) }
 }
 
 function decodeChange(f: readonly unknown[]): AccessChange {

@@ -255,6 +255,11 @@ export class Machine {
     return this.#state.keyPlans.get(quota, key)
   }
 
+  /** The number of keys that are assigned to this plan of the quota. */
+  assignedKeys(quota: string, plan: string): number {
+    return this.#state.keyPlans.count(quota, plan)
+  }
+
   /** False if no quota is paused and no key is blocked. */
   get hasSuspensions(): boolean {
     return this.#rawState.quotas.suspensions.table.size > 0

@@ -28,6 +28,7 @@ import {
   peerIdOf,
   QUOTA_CONTROL_FORMAT,
   QUOTA_FORMAT,
+  ROLE_CONDITION_FORMAT,
   type Run,
   SLOTS_FORMAT,
   type TabReport,
@@ -439,6 +440,7 @@ function formatOf(command: ClientCommand): number {
   if (isPoolCommand(command.op)) return needsRoutingFormat(command as PoolCommand) ? POOL_ROUTING_FORMAT : POOL_FORMAT
   if (command.op === OP.quotaPause || command.op === OP.keyBlock) return QUOTA_CONTROL_FORMAT
   if (command.op === OP.accessChange) {
+    if ('ifVersion' in command.change) return ROLE_CONDITION_FORMAT
     if (command.change.kind === 'keyCreate' && command.change.ttlMs !== undefined) return KEY_EXPIRY_FORMAT
     if (command.change.kind === 'roleSet' && command.change.principals?.some(isLongGroup)) return LONG_GROUP_FORMAT
     const rules = command.change.kind === 'roleSet' ? command.change.rules : null

@@ -5,9 +5,16 @@ export const quotaMutants: readonly Mutant[] = [
   {
     name: 'quota: an expired allotment is refunded',
     claim: 'the remainder of an expired allotment counts as spent',
-    find: 'this.#settle(tab, left, 0)',
-    replace: 'this.#settle(tab, left, left)',
+    find: 'this.#settle(tab, left, 0, 0)',
+    replace: 'this.#settle(tab, left, left, 0)',
     tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
+  },
+  {
+    name: 'quota: a new parent is refunded tokens that it never paid',
+    claim: 'moving a quota adds no tokens to its new ancestors',
+    find: 'const unpaid = Math.min(tab.unpaid, refund)',
+    replace: 'const unpaid = Math.min(tab.unpaid, 0 * refund)',
+    tests: ['test/machine/quotas/move.test.ts'],
   },
   {
     name: 'quota: the refill ignores outstanding quota tokens',

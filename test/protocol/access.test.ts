@@ -70,10 +70,13 @@ t.test('access changes round-trip through the log, and unknown ones are rejected
     { kind: 'roleSet', name: 'r', rules: [{ prefix: '', verbs: VERBS }], principals: ['a', 'b*'] },
     { kind: 'roleSet', name: 'r', rules: null, principals: [] },
     { kind: 'roleSet', name: 'r', rules: [], principals: null },
+    { kind: 'roleSet', name: 'r', rules: null, principals: ['a'], ifVersion: 0 },
     { kind: 'roleDelete', name: 'r' },
+    { kind: 'roleDelete', name: 'r', ifVersion: 7 },
   ]
   const commands = changes.map((change) => ({ op: OP.accessChange, principal: 'p', change }))
   t.strictSame(decodeCommands(encodeCommands(commands)), commands)
+  t.throws(() => accessOfFields([34, 'p', 'ifVersion', 1, 'keyRevoke', 'i']), /cannot be conditional/)
   t.throws(() => accessOfFields([34, 'p', 'later', 'x']), /unknown kind/)
   t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
 })

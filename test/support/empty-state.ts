@@ -25,6 +25,7 @@ export class EmptyState implements AppliedState {
   list: AppliedState['list'] = () => ({ leases: [], next: null })
   quota: AppliedState['quota'] = () => null
   keyPlan: AppliedState['keyPlan'] = () => null
+  assignedKeys: AppliedState['assignedKeys'] = () => 0
   hasSuspensions = false
   pausedMs: AppliedState['pausedMs'] = () => 0
   spentPerS: AppliedState['spentPerS'] = () => 0

@@ -14,6 +14,7 @@ export interface ReplicaSetup {
   readonly machine?: Partial<MachineLimits>
   /** Bootstraps a one-member cluster, which uses the newest format. By default there are no members and format 1. */
   readonly bootstrapped?: boolean
+  readonly holdFormat?: number
 }
 
 /** Bootstraps a new disk unless one is given, and resolves once the replica is serving. */
@@ -32,7 +33,8 @@ export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> 
   const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
   const random = realRandom
   const log = new RaftLog({ store, transport: null, clock, random, telemetry, fatal })
-  return createReplica({ log, store, machine, clock, random, telemetry, memberId, fatal })
+  const hold = setup.holdFormat !== undefined && { holdFormat: setup.holdFormat }
+  return createReplica({ log, store, machine, clock, random, telemetry, memberId, fatal, ...hold })
 }
 
 export interface Served {

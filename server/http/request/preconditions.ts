@@ -1,17 +1,20 @@
-/** Conditional requests: optimistic concurrency control for quotas and pools, and revalidation of pool maps. */
+/** Conditional requests: optimistic concurrency control for quotas, pools and roles, and revalidation of pool maps. */
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { hashKey as sha256Hex } from '../../access/index.js'
 import { Type } from '../schemas/builder.js'
 import { Headers, IdempotentHeaders } from '../schemas/common.js'
 
-export const ConditionalHeaders = Type.Object({
-  ...IdempotentHeaders.properties,
+const CONDITIONS = {
   'if-match': Type.Optional(
     Type.String({ description: 'Apply the change only if this is still the ETag, such as "7"' }),
   ),
   'if-none-match': Type.Optional(Type.String({ description: '`*`: apply the change only if the name is not in use' })),
-})
+}
+
+export const ConditionalHeaders = Type.Object({ ...IdempotentHeaders.properties, ...CONDITIONS })
+/** Changes of roles have no idempotency key. */
+export const RoleHeaders = Type.Object(CONDITIONS)
 
 export const RevalidationHeaders = Type.Object({
   ...Headers.properties,

@@ -26,6 +26,7 @@ import { requesterOf } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { callerOf } from '../request/authenticate.js'
 import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import { etagOf, parsePrecondition, RoleHeaders } from '../request/preconditions.js'
 import {
   CheckQuery,
   CheckResult,
@@ -147,7 +148,11 @@ function apiKeyRoutes(app: App, context: Context): void {
 
 function roleRoutes(app: App, context: Context): void {
   const named = { params: NameParams, querystring: NoQuery }
-  const identity = (role: object) => role
+  const writeResponses = responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND', 'VERSION_CHANGED'])
+  const withEtag = (reply: FastifyReply, role: { readonly version: number }): object => {
+    reply.header('etag', etagOf(role.version))
+    return role
+  }
   app.put(
     '/v1/access/roles/:name',
     {
@@ -155,16 +160,19 @@ function roleRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'setRole',
         summary: 'Create or update a role',
+        responseHeaders: ['ETag'],
         ...named,
+        headers: RoleHeaders,
         body: RoleBody,
-        response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
+        response: writeResponses,
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const rules = request.body.rules?.map(checkRule) ?? null
       const principals = request.body.principals ? checkPrincipals(request.body.principals) : null
-      return submitChange(context, request, reply, { kind: 'roleSet', name, rules, principals }, identity)
+      const change = { kind: 'roleSet', name, rules, principals, ...parsePrecondition(request) } as const
+      return submitChange(context, request, reply, change, (role: { version: number }) => withEtag(reply, role))
     },
   )
   app.get(
@@ -174,6 +182,7 @@ function roleRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'getRole',
         summary: 'Get a role',
+        responseHeaders: ['ETag'],
         ...named,
         response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']),
       },
@@ -182,7 +191,7 @@ function roleRoutes(app: App, context: Context): void {
       sendState(context, request, reply, (access) => {
         const role = access.role(checkName(request.params.name, 'name'))
         if (role === null) throw new ProtocolError('ROLE_NOT_FOUND', `there is no role ${request.params.name}`)
-        return role
+        return withEtag(reply, role)
       }),
   )
   app.get(
@@ -206,17 +215,15 @@ function roleRoutes(app: App, context: Context): void {
         operationId: 'deleteRole',
         summary: 'Delete a role',
         ...named,
-        response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
+        headers: RoleHeaders,
+        response: writeResponses,
       },
     },
-    (request, reply) =>
-      submitChange(
-        context,
-        request,
-        reply,
-        { kind: 'roleDelete', name: checkName(request.params.name, 'name') },
-        identity,
-      ),
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const change = { kind: 'roleDelete', name, ...parsePrecondition(request) } as const
+      return submitChange(context, request, reply, change, (role: object) => role)
+    },
   )
 }
 

@@ -147,7 +147,7 @@ function readRoutes(app: App, context: Context): void {
       config: { op: OP.quotaGet },
       schema: {
         operationId: 'getQuotaUsage',
-        summary: 'Get the rate at which the tokens of a shared quota are spent',
+        summary: 'Get the spending rate of a shared quota, or the number of keys on each plan of a per-key quota',
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: Usage }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
@@ -157,7 +157,12 @@ function readRoutes(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const quota = await readState(context, request, () => context.replica.state.quota(name))
       if (quota === null) return sendProblem(request, reply, 'QUOTA_NOT_FOUND', `there is no quota ${name}`)
-      return sendOk(request, reply, { spentPerS: context.replica.state.spentPerS(name) })
+      const { state } = context.replica
+      const plans = Object.keys(quota.spec.plans).map((plan) => ({
+        plan,
+        assignedKeys: state.assignedKeys(name, plan),
+      }))
+      return sendOk(request, reply, { spentPerS: state.spentPerS(name), ...(quota.spec.perKey && { plans }) })
     },
   )
 }

@@ -153,6 +153,11 @@ export const Blocks = Type.Object({
 
 export const Usage = Type.Object({
   spentPerS: Rate('Tokens spent per second in the last 10 s, also by descendants; 0 for a per-key quota'),
+  plans: Type.Optional(
+    Type.Array(Type.Object({ plan: Plan, assignedKeys: Count('Keys that are assigned to the plan') }), {
+      description: 'Only for a per-key quota',
+    }),
+  ),
 })
 
 export const TOP_DEFAULT = 20

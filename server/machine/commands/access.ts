@@ -27,6 +27,7 @@ import { evict } from '../leases/succession.js'
 import type { Waiter } from '../leases/waiter.js'
 import { atClusterLimit, rejected } from '../replies.js'
 import type { State } from '../state.js'
+import { versionConflict } from './versioned.js'
 
 type ChangeOf<Kind> = Extract<AccessChange, { kind: Kind }>
 type RoleSpec = Omit<Role, 'version'>
@@ -53,7 +54,7 @@ export function accessChange(state: State, { change, principal }: AccessCommand)
     case 'roleSet':
       return roleSet(state, change, principal)
     case 'roleDelete':
-      return roleDelete(state, change.name, principal)
+      return roleDelete(state, change, principal)
   }
 }
 
@@ -144,9 +145,12 @@ function evictKeyless(state: State, owners: Set<string>): void {
   if (owners.size > 0) evictWaiters(state, ({ principal }) => owners.has(principal))
 }
 
-function roleSet(state: State, { name, rules, principals }: ChangeOf<'roleSet'>, caller: string): Reply {
+function roleSet(state: State, change: ChangeOf<'roleSet'>, caller: string): Reply {
+  const { name, rules, principals } = change
   const { access, limits } = state
   const before = access.role(name)
+  const conflict = versionConflict('role', before?.version ?? 0, change)
+  if (conflict !== null) return conflict
   if (before === null && rules === null) return roleNotFound(name)
   if (before === null && access.roleTable.size >= limits.rolesMax) return atClusterLimit('role', limits.rolesMax)
   const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
@@ -162,10 +166,13 @@ function roleSet(state: State, { name, rules, principals }: ChangeOf<'roleSet'>,
   return done(stored)
 }
 
-function roleDelete(state: State, name: string, caller: string): Reply {
+function roleDelete(state: State, change: ChangeOf<'roleDelete'>, caller: string): Reply {
+  const { name } = change
   const { access, events } = state
   const role = access.role(name)
   if (role === null) return roleNotFound(name)
+  const conflict = versionConflict('role', role.version, change)
+  if (conflict !== null) return conflict
   const others = access.roles().filter((one) => one !== role)
   if (!canManage(access.keys(), others)) return LOCKED_OUT
   access.putRole(name, null)

@@ -77,6 +77,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     }
     quota.buckets = buckets.live
     quota.retired = buckets.retired
+    quotas.move(quota, spec.parent)
   }
   if (!spec.perKey) {
     state.keyPlans.removeAll(name)

@@ -1,4 +1,4 @@
-/** Reply helpers shared by the commands that change a versioned spec, which are those for quotas and pools. */
+/** Reply helpers shared by the commands that change a versioned spec, which are those for quotas, pools and roles. */
 import { OK, type Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { rejected, staleReply } from '../replies.js'
@@ -14,7 +14,11 @@ export const noSuch = (kind: Kind, name: string): Reply =>
  * Returns a rejection unless `version` (0 if missing) is the expected one. This is checked in log order, so at most one
  * of two changes that expect the same version succeeds.
  */
-export function versionConflict(kind: Kind, version: number, { name, ifVersion = version }: Conditional): Reply | null {
+export function versionConflict(
+  kind: Kind | 'role',
+  version: number,
+  { name, ifVersion = version }: Conditional,
+): Reply | null {
   if (version === ifVersion) return null
   const actual = version === 0 ? `there is no ${kind} ${name}` : `${name} has version ${version}`
   const expected = ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`

@@ -19,6 +19,8 @@ export interface Allotment extends Row, Timer {
   drawn: number
   spent: number
   returned: number
+  /** Outstanding tokens that a new ancestor lacked when the quota moved under it. No ancestor gets a refund for them. */
+  unpaid: number
 }
 
 /** Incarnation numbers are unique across members. */
@@ -29,7 +31,18 @@ export const outstandingOf = ({ drawn, spent, returned }: Allotment): number => 
 export const allotmentCodec: Codec<Allotment> = {
   name: 'tabs',
   keyOf: (allotment) => allotmentKey(allotment.run, allotment.quota),
-  encode: (t) => [t.quota, t.member, t.run, t.tab, t.serial, t.drawn, t.spent, t.returned, t.endMs],
+  encode: (t) => [
+    t.quota,
+    t.member,
+    t.run,
+    t.tab,
+    t.serial,
+    t.drawn,
+    t.spent,
+    t.returned,
+    t.endMs,
+    ...(t.unpaid > 0 ? [t.unpaid] : []),
+  ],
   decode: (_key, fields) => ({
     saved: 0,
     change: -1,
@@ -44,6 +57,7 @@ export const allotmentCodec: Codec<Allotment> = {
     spent: fields.int(),
     returned: fields.int(),
     endMs: fields.int(),
+    unpaid: fields.more ? fields.int() : 0,
   }),
 }
 

@@ -28,32 +28,39 @@ const codec: Codec<KeyPlan> = {
 
 export class KeyPlans {
   readonly table = new Table(codec)
-  /** The number of overrides per quota. */
-  readonly #counts = new Map<string, number>()
+  /** The number of overrides by quota and plan. */
+  readonly #counts = new Map<string, Map<string, number>>()
 
   buildIndexes(): void {
-    for (const { quota } of this.table.values()) this.#addToCount(quota, 1)
+    for (const row of this.table.values()) this.#addToCount(row, 1)
   }
 
   get(quota: string, key: string): string | null {
     return this.table.get(rowKey(quota, key))?.plan ?? null
   }
 
+  /** The number of keys that are assigned to the plan. */
+  count(quota: string, plan: string): number {
+    return this.#counts.get(quota)?.get(plan) ?? 0
+  }
+
   set(quota: string, key: string, plan: string): void {
     const row = this.table.get(rowKey(quota, key))
     if (row === undefined) {
       this.table.insert(rowKey(quota, key), { saved: 0, change: -1, quota, key, plan })
-      this.#addToCount(quota, 1)
     } else {
+      this.#addToCount(row, -1)
       row.plan = plan
       this.table.touch(row)
     }
+    this.#addToCount({ quota, plan }, 1)
   }
 
   /** The key must have an override. */
   remove(quota: string, key: string): void {
-    this.table.remove(rowKey(quota, key), this.table.get(rowKey(quota, key))!)
-    this.#addToCount(quota, -1)
+    const row = this.table.get(rowKey(quota, key))!
+    this.table.remove(rowKey(quota, key), row)
+    this.#addToCount(row, -1)
   }
 
   /** Call when the quota is deleted or is no longer per-key. */
@@ -62,9 +69,12 @@ export class KeyPlans {
     for (const row of [...this.table.values()]) if (row.quota === quota) this.remove(quota, row.key)
   }
 
-  #addToCount(quota: string, delta: number): void {
-    const count = (this.#counts.get(quota) ?? 0) + delta
-    if (count === 0) this.#counts.delete(quota)
-    else this.#counts.set(quota, count)
+  #addToCount({ quota, plan }: Pick<KeyPlan, 'quota' | 'plan'>, delta: number): void {
+    const counts = this.#counts.get(quota) ?? new Map<string, number>()
+    const count = (counts.get(plan) ?? 0) + delta
+    if (count === 0) counts.delete(plan)
+    else counts.set(plan, count)
+    if (counts.size === 0) this.#counts.delete(quota)
+    else this.#counts.set(quota, counts)
   }
 }

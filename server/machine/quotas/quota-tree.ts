@@ -1,5 +1,5 @@
 /** Validates a quota's spec against the other quotas: its parent, its children, guarantees and key mappings. */
-import type { QuotaSpec, WithGroups } from '@leasehold/protocol'
+import { QUOTA_MOVE_FORMAT, type QuotaSpec, type WithGroups } from '@leasehold/protocol'
 import type { AccessView } from '../access.js'
 import type { MachineLimits } from '../limits.js'
 import type { Quota } from './quota.js'
@@ -14,6 +14,7 @@ export interface QuotaTree {
     live(): Iterable<TreeQuota>
     chain(quota: TreeQuota): readonly TreeQuota[]
   }
+  readonly meta: { readonly row: { readonly format: number } }
   readonly limits: Pick<MachineLimits, 'quotaDepthMax'>
   readonly access: Pick<AccessView, 'enabled' | 'rightsOf'>
 }
@@ -46,11 +47,12 @@ function keysConflict({ quotas }: QuotaTree, name: string, { keys }: QuotaSpec):
   return null
 }
 
-function outstandingConflict({ quotas }: QuotaTree, name: string, spec: QuotaSpec): string | null {
+function outstandingConflict({ quotas, meta }: QuotaTree, name: string, spec: QuotaSpec): string | null {
   const before = quotas.table.get(name)
   if (before === undefined || before.outstanding === 0) return null
   const tokens = `${before.outstanding} of its tokens are outstanding`
-  if (before.spec.parent !== spec.parent) return `${name} cannot change its parent while ${tokens}`
+  if (before.spec.parent !== spec.parent && meta.row.format < QUOTA_MOVE_FORMAT)
+    return `${name} cannot change its parent while ${tokens}: that needs format ${QUOTA_MOVE_FORMAT}, so finish upgrading the cluster`
   return before.spec.perKey === spec.perKey ? null : `${name} cannot become a per-key quota while ${tokens}`
 }
 

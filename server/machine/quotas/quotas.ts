@@ -14,6 +14,7 @@ import { Table } from '../tables/table.js'
 import { type Allotment, allotmentCodec, allotmentKey, lastDrawCodec, outstandingOf } from './allotment.js'
 import {
   availableAt,
+  availableOf,
   capMicro,
   checkQuota,
   flowsAt,
@@ -132,6 +133,35 @@ export class Quotas {
     return chain
   }
 
+  /**
+   * Moves a quota's outstanding tokens to the ancestors that it has under `parent`. Call before its spec changes. The
+   * ancestors that it leaves count the tokens as spent. Those that it joins are charged as for a draw, down to empty.
+   */
+  move(quota: Quota, parent: string | null): void {
+    const tokens = quota.outstanding
+    if (tokens === 0 || parent === quota.spec.parent) return
+    const before = this.refill(quota).slice(1)
+    const after = parent === null ? [] : this.refill(this.get(parent)!)
+    for (const left of before.filter((one) => !after.includes(one))) {
+      left.outstanding -= tokens
+      this.markDirty(left)
+    }
+    let shortfall = 0
+    for (const joined of after.filter((one) => !before.includes(one))) {
+      shortfall = Math.max(shortfall, tokens - availableOf(joined))
+      for (const bucket of joined.buckets) bucket.micro = Math.max(0, bucket.micro - tokens * MICRO)
+      joined.outstanding += tokens
+      this.markDirty(joined)
+    }
+    if (shortfall === 0) return
+    // Any allotment of the subtree may return the tokens that were not paid for, so each is marked with all of them.
+    for (const tab of this.allotments.values()) {
+      if (outstandingOf(tab) === 0 || !this.chain(this.table.get(tab.quota)!).includes(quota)) continue
+      tab.unpaid = Math.min(tab.unpaid + shortfall, outstandingOf(tab))
+      this.allotments.touch(tab)
+    }
+  }
+
   // Specs
 
   /** Adds a new quota or revives a deleted one. */
@@ -227,7 +257,7 @@ export class Quotas {
       return open
     }
     const serial = ++this.#meta.row.order
-    const counts = { drawn: tokens, spent: 0, returned: 0 }
+    const counts = { drawn: tokens, spent: 0, returned: 0, unpaid: 0 }
     const tab: Allotment = {
       saved: 0,
       change: -1,
@@ -255,24 +285,28 @@ export class Quotas {
     if (settled === 0) return
     tab.spent = nowSpent
     tab.returned = nowReturned
+    const unpaid = Math.min(tab.unpaid, refund)
+    tab.unpaid = Math.min(tab.unpaid - unpaid, outstandingOf(tab))
     this.allotments.touch(tab)
-    this.#settle(tab, settled, refund)
+    this.#settle(tab, settled, refund, unpaid)
   }
 
   /** Ends an expired allotment. Its remaining tokens count as spent. */
   end(tab: Allotment): void {
     const left = outstandingOf(tab)
     // If nothing is outstanding, a deleted quota's row may already be gone.
-    if (left > 0) this.#settle(tab, left, 0)
+    if (left > 0) this.#settle(tab, left, 0, 0)
     this.#allotmentTimers.remove(tab)
     this.allotments.remove(allotmentKey(tab.run, tab.quota), tab)
   }
 
-  #settle(tab: Allotment, settled: number, refund: number): void {
+  /** Of the `settled` tokens, `returned` were not spent, and of those, `unpaid` were never taken from an ancestor. */
+  #settle(tab: Allotment, settled: number, returned: number, unpaid: number): void {
     for (const one of this.refill(this.table.get(tab.quota)!)) {
+      const refund = one.name === tab.quota ? returned : returned - unpaid
       one.outstanding -= settled
       if (!this.#spendRates.has(one)) this.#spendRates.set(one, new SpendRate())
-      this.#spendRates.get(one)!.add(settled - refund, this.#meta.row.timeMs)
+      this.#spendRates.get(one)!.add(settled - returned, this.#meta.row.timeMs)
       for (const bucket of one.buckets)
         bucket.micro = Math.min(bucket.micro + refund * MICRO, capMicro(bucket, one.outstanding))
       this.markDirty(one)

@@ -41,6 +41,7 @@ export async function applyCluster(t: Test, setup: ReplicaSetup = {}) {
     run,
     ok,
     file,
+    replica,
     state: served.replica.state,
     apply(content: string | Uint8Array, ...flags: string[]): Promise<Outcome> {
       writes.length = 0

@@ -1,8 +1,9 @@
 /**
  * Checks the quota bound: in any interval of length t, holders spend at most burst + rate * t. The holders are greedy
- * and spend at arbitrary times, but respect the expiry of their allotments.
+ * and spend at arbitrary times, but respect the expiry of their allotments. The one exception is a quota that
+ * moves under a parent which has fewer tokens than the quota holds: the parent may admit that shortfall in addition.
  */
-import { type Bandwidth, INTERNAL_OP, type QuotaSpec, type TabReport } from '@leasehold/protocol'
+import { type Bandwidth, INTERNAL_OP, OK, QUOTA_MOVE_FORMAT, type QuotaSpec, type TabReport } from '@leasehold/protocol'
 import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
 import fc from '../../support/fast-check.js'
@@ -21,6 +22,7 @@ const SPECS: Readonly<Record<string, readonly QuotaSpec[]>> = {
   b: [
     specOf([per(8, 1_000, 12)], { parent: 'all', guaranteedPercent: 50 }),
     specOf([per(8, 1_000, 3)], { parent: 'all' }),
+    specOf([per(8, 1_000, 12)], { parent: 'a' }),
   ],
 }
 const BOUNDS: Readonly<Record<string, Bandwidth>> = {
@@ -64,8 +66,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 interface Held {
   readonly quota: string
   readonly tab: number
-  /** The quota and its ancestors at the time of the draw. They cannot change while tokens are outstanding. */
-  chain: readonly string[]
+  /** By ancestor, the tokens that it could not pay for when the quota moved under it. */
+  readonly exempt: Map<string, number>
   endMs: number
   left: number
   spent: number
@@ -78,7 +80,11 @@ class QuotaScenario {
   readonly admissions = new Map(Object.entries(BOUNDS).map(([name, bound]) => [name, new Admissions([bound], 0)]))
   readonly held = new Map<string, Held>()
   readonly orphans: Held[] = []
+  /** Also those of deleted quotas, whose tokens may still be spent. */
+  readonly parents = new Map<string, string | null>()
   admitted = 0
+  /** Moves of a quota that had outstanding tokens. */
+  moves = 0
 
   constructor(format: number) {
     this.fixture = new QuotaFixture({ quotaRetiredMax: 8 }, MEMBERS, format)
@@ -87,7 +93,7 @@ class QuotaScenario {
   play(one: Step): void {
     const { fixture } = this
     if (one.kind === 'wait') fixture.nowMs += one.ms
-    else if (one.kind === 'set') fixture.do(set(one.quota, SPECS[one.quota]![one.way % SPECS[one.quota]!.length]!))
+    else if (one.kind === 'set') this.#set(one.quota, SPECS[one.quota]![one.way % SPECS[one.quota]!.length]!)
     else if (one.kind === 'delete') fixture.do(remove(one.quota))
     else if (one.kind === 'draw') this.#draw(one.wants, one.again)
     else if (one.kind === 'restart') this.#restart(one.member)
@@ -98,6 +104,33 @@ class QuotaScenario {
     // Occasionally spend tokens that an earlier incarnation drew.
     for (const orphan of this.orphans)
       if (orphan.left > 0 && fixture.nowMs % 3 === 0) this.#use('spend', orphan, orphan.left)
+  }
+
+  #chainOf(name: string | null): string[] {
+    return name === null ? [] : [name, ...this.#chainOf(this.parents.get(name) ?? null)]
+  }
+
+  #set(name: string, spec: QuotaSpec): void {
+    const { fixture } = this
+    // An empty entry expires allotments and advances the time of the levels.
+    fixture.at(fixture.nowMs)
+    const joined = this.#chainOf(spec.parent).filter((one) => !this.#chainOf(name).includes(one))
+    const available = joined.map((one) => fixture.machine.quota(one)?.available ?? 0)
+    if (fixture.do(set(name, spec)).code !== OK) return
+    const outstanding = fixture.outstanding(name)
+    if (outstanding > 0 && this.parents.get(name) !== spec.parent) this.moves++
+    this.parents.set(name, spec.parent)
+    const moved = [...this.held.values(), ...this.orphans].filter(
+      ({ quota, endMs }) => endMs > fixture.nowMs && this.#chainOf(quota).includes(name),
+    )
+    for (const [at, ancestor] of joined.entries()) {
+      let shortfall = Math.max(0, outstanding - available[at]!)
+      for (const held of moved) {
+        const tokens = Math.min(shortfall, held.left)
+        held.exempt.set(ancestor, tokens)
+        shortfall -= tokens
+      }
+    }
   }
 
   #draw(wants: readonly { member: string; quota: string; tokens: number }[], again: boolean): void {
@@ -127,22 +160,14 @@ class QuotaScenario {
   }
 
   #recordGrant(key: string, of: string, tab: number, granted: number, endMs: number): void {
-    const chain: string[] = []
-    let name: string | null = of
-    while (name !== null) {
-      chain.push(name)
-      name = this.fixture.machine.quota(name)!.spec.parent
-    }
     const known = this.held.get(key)
     if (known?.tab === tab) {
-      // The parent may have changed while no tokens were outstanding.
-      known.chain = chain
       known.left += granted
       known.endMs = endMs
       return
     }
     if (known !== undefined) this.orphans.push(known)
-    this.held.set(key, { quota: of, tab, chain, endMs, left: granted, spent: 0, returned: 0 })
+    this.held.set(key, { quota: of, tab, exempt: new Map(), endMs, left: granted, spent: 0, returned: 0 })
   }
 
   #restart(name: string): void {
@@ -163,8 +188,10 @@ class QuotaScenario {
     else {
       held.spent += count
       this.admitted += count
-      for (const name of held.chain) {
-        const over = this.admissions.get(name)!.admit(count, nowMs)
+      for (const name of this.#chainOf(held.quota)) {
+        const exempt = Math.min(count, held.exempt.get(name) ?? 0)
+        held.exempt.set(name, (held.exempt.get(name) ?? 0) - exempt)
+        const over = this.admissions.get(name)!.admit(count - exempt, nowMs)
         if (over !== null) throw new Error(`${name} admitted ${over.tokens} too many by ${nowMs}`)
       }
     }
@@ -173,14 +200,21 @@ class QuotaScenario {
 
 t.test('no interval admits more than burst + rate * time, across spec changes, expiry and restarts', async (t) => {
   let admitted = 0
+  let moves = 0
   fc.assert(
-    fc.property(fc.constantFrom(1, 3), fc.array(step, { minLength: 40, maxLength: 200 }), (format, steps) => {
-      const scenario = new QuotaScenario(format)
-      for (const name of Object.keys(SPECS)) scenario.fixture.do(set(name, SPECS[name]![0]!))
-      for (const one of steps) scenario.play(one)
-      admitted += scenario.admitted
-    }),
-    { numRuns: 250 },
+    fc.property(
+      fc.constantFrom(1, 3, QUOTA_MOVE_FORMAT),
+      fc.array(step, { minLength: 40, maxLength: 200 }),
+      (format, steps) => {
+        const scenario = new QuotaScenario(format)
+        for (const name of Object.keys(SPECS)) scenario.play({ kind: 'set', quota: name, way: 0 })
+        for (const one of steps) scenario.play(one)
+        admitted += scenario.admitted
+        moves += scenario.moves
+      },
+    ),
+    { numRuns: 375 },
   )
   t.ok(admitted > 5_000, `${admitted} tokens were admitted`)
+  t.ok(moves > 10, `${moves} quotas moved with outstanding tokens`)
 })

@@ -35,6 +35,11 @@ t.test(
     t.same(plans(), ['pro', null, 'free'])
     const copy = reloaded(f.machine)
     t.same([plans(copy), stored(copy)], [plans(), stored(f.machine)])
+    for (const one of [f.machine, copy])
+      t.strictSame(
+        [one.assignedKeys('q', 'pro'), one.assignedKeys('q', 'free'), one.assignedKeys('r', 'free')],
+        [1, 0, 1],
+      )
     f.do(set('q', { ...KEYED, perKey: false, plans: {} }))
     t.same(plans(), [null, null, 'free'])
     f.do(remove('r'))

@@ -3,20 +3,20 @@
  * Roles change last, so the permissions that the plan was checked against hold for the quotas and pools.
  */
 import { addAbortSignal } from 'node:stream'
-import { type QuotaSpec, withoutSecrets } from '@leasehold/protocol'
+import { withoutSecrets } from '@leasehold/protocol'
 import type { HttpClient } from '../../api/http-client.js'
 import { CliError, EXIT, type Io } from '../../framework/command.js'
 import { printable } from '../../io/output.js'
-import { Problems, parseYaml, readYamlFile, YAML_BYTES_MAX, type YamlNode } from '../../io/yaml-file.js'
-import { actionOf, type Batch, type Change } from './changes.js'
-import { readAll, readCaller, readFormat } from './cluster-state.js'
+import { Problems, parseYaml, YAML_BYTES_MAX } from '../../io/yaml-file.js'
+import { actionOf, type Batch, type Change, type PlanContext } from './changes.js'
+import { readCaller, readFormat } from './cluster-state.js'
 import { type Definitions, readDefinitions } from './definitions.js'
+import { isDirectory, readDirectory, type SourceFile, sourceFile } from './directory.js'
 import { execute, type Outcome } from './execute.js'
 import { mapsAsObjects } from './kind.js'
 import { planPools } from './plan-pools.js'
 import { planQuotas } from './plan-quotas.js'
 import { planRoles } from './plan-roles.js'
-import { QUOTAS } from './quota-kind.js'
 import { diffText, fieldChanges } from './render.js'
 
 const PROGRESS_EVERY_MS = 2_000
@@ -26,8 +26,20 @@ interface Options {
   readonly 'dry-run': boolean
   readonly check: boolean
   readonly prune: readonly string[]
+  readonly strict: boolean
   readonly json: boolean
 }
+
+interface Plan {
+  readonly batches: readonly Batch[]
+  /** The cluster's format, or null if it is unknown. */
+  readonly format: number | null
+}
+
+const NO_PLAN: Plan = { batches: [], format: null }
+
+/** The differences between the files and the cluster, without the interim steps. */
+const netChanges = (batches: readonly Batch[]): Change[] => batches.flat().filter(({ interim }) => !interim)
 
 /** Returns the exit code. */
 export async function applyFiles(
@@ -38,15 +50,22 @@ export async function applyFiles(
 ): Promise<number> {
   const problems = new Problems()
   const definitions = await readFiles(files, options.prune.length > 0, problems, io)
-  const batches =
+  const warnings: string[] = []
+  const warn = (message: string): void => {
+    warnings.push(withoutSecrets(message))
+    io.err(`leasehold: warning: ${printable(message)}\n`)
+  }
+  const planned =
     definitions === null
-      ? []
-      : await plan(http, definitions, options.prune, problems).catch((error) => {
-          // The problems of the files are worth reporting even without a cluster.
-          if (!(error instanceof CliError) || problems.count === 0) throw error
-          io.err(`leasehold: not checked against the cluster: ${error.message}\n`)
-          return []
-        })
+      ? NO_PLAN
+      : await plan(http, definitions, { prune: options.prune, strict: options.strict, problems, warn }).catch(
+          (error) => {
+            // The problems of the files are worth reporting even without a cluster.
+            if (!(error instanceof CliError) || problems.count === 0) throw error
+            io.err(`leasehold: not checked against the cluster: ${error.message}\n`)
+            return NO_PLAN
+          },
+        )
   if (problems.count > 0) {
     const lines = problems.lines().map(withoutSecrets)
     if (options.json) await io.out(`${JSON.stringify({ problems: lines })}\n`)
@@ -56,11 +75,11 @@ export async function applyFiles(
       `${lines.length} ${lines.length === 1 ? 'problem' : 'problems'}; nothing was changed`,
     )
   }
-  if (!options['dry-run'] && !options.check) return write(http, batches, options.json, io)
-  const changes = batches.flat()
+  if (!options['dry-run'] && !options.check) return write(http, planned, warnings, options.json, io)
+  const changes = netChanges(planned.batches)
   await io.out(
     options.json
-      ? jsonText(changes, () => 'planned')
+      ? jsonText(changes, warnings, () => 'planned')
       : changes.map(diffText).join('') + summary(changes, (action) => `to ${action}`),
   )
   return options.check && changes.length > 0 ? EXIT.rejected : EXIT.ok
@@ -73,28 +92,37 @@ async function readFiles(
   problems: Problems,
   io: Io,
 ): Promise<Definitions | null> {
-  let documents: readonly YamlNode[] = []
-  let isComplete = true
-  for (const path of files) {
-    const known = problems.count
-    const read = path === '-' ? parseYaml(await readStdin(io.signal), STDIN, problems) : readYamlFile(path, problems)
-    documents = documents.concat(read)
-    if (read.length > 0) continue
-    const file = path === '-' ? STDIN : path
-    // A failed command leaves an empty pipe or file, and everything that it should have defined would be pruned.
-    if (problems.count > known) isComplete = false
-    else if (prunes)
+  let sources: readonly SourceFile[] = []
+  for (const path of files) sources = sources.concat(await readOperand(path, prunes, problems, io))
+  for (const { path: file } of sources.filter(({ documents }) => documents?.length === 0)) {
+    const state = isDirectory(file) ? 'has no .yaml, .yml or .json files' : 'is empty'
+    // A failed command leaves an empty pipe, file or directory, and everything that it should define would be pruned.
+    if (prunes)
       problems.add(
         { file },
-        'is empty, so --prune is refused; to delete every quota under the prefix, write "quotas: {}"',
+        `${state}, so --prune is refused; to delete every quota under the prefix, write "quotas: {}"`,
       )
-    else io.err(`leasehold: ${file} is empty\n`)
+    else io.err(`leasehold: ${file} ${state}\n`)
   }
+  const documents = sources.flatMap((source) => source.documents ?? [])
   const definitions = readDefinitions(documents, problems)
   for (const [kind, section] of Object.entries(prunes ? definitions : {}))
     if (section === null && documents.some((document) => document.kind === 'map' && document.entries.has(kind)))
       io.err(`leasehold: "${kind}:" is blank, so no ${kind} are pruned; to prune them all, write "${kind}: {}"\n`)
-  return isComplete ? definitions : null
+  return sources.some((source) => source.documents === null) ? null : definitions
+}
+
+/** A directory without any file to read counts as an empty file. */
+async function readOperand(path: string, prunes: boolean, problems: Problems, io: Io): Promise<readonly SourceFile[]> {
+  if (path === '-') {
+    const bytes = await readStdin(io.signal)
+    return [sourceFile(STDIN, problems, () => parseYaml(bytes, STDIN, problems))]
+  }
+  if (!isDirectory(path)) return [sourceFile(path, problems)]
+  const files = readDirectory(path, problems, (file) => {
+    if (prunes) io.err(`leasehold: ${printable(file)} is ignored: its name does not end in .yaml, .yml or .json\n`)
+  })
+  return files.length > 0 ? files : [{ path, documents: [] }]
 }
 
 async function readStdin(signal: AbortSignal): Promise<Uint8Array> {
@@ -115,47 +143,57 @@ async function readStdin(signal: AbortSignal): Promise<Uint8Array> {
 async function plan(
   http: HttpClient,
   { quotas, pools, roles }: Definitions,
-  prune: readonly string[],
-  problems: Problems,
-): Promise<Batch[]> {
+  options: Omit<PlanContext, 'caller' | 'format'>,
+): Promise<Plan> {
   const caller = await readCaller(http)
-  const context = { caller, format: await readFormat(http, caller), prune, problems }
-  const readQuotas = () => readAll<QuotaSpec, { outstanding: number }>(http, QUOTAS, caller)
-  return [
-    ...(quotas === null ? [] : planQuotas(quotas, await readQuotas(), context)),
+  const context = { ...options, caller, format: await readFormat(http, caller) }
+  const batches = [
+    ...(quotas === null ? [] : await planQuotas(http, quotas, context)),
     ...(pools === null ? [] : await planPools(http, pools, context)),
     ...(roles === null ? [] : await planRoles(http, roles, context)),
   ]
+  return { batches, format: context.format }
 }
 
-async function write(http: HttpClient, batches: readonly Batch[], json: boolean, io: Io): Promise<number> {
-  const changes = batches.flat()
+const verbOf = (change: Change): string => change.interim?.verb ?? actionOf(change)
+const pastOf = (change: Change): string => verbOf(change).replace(/e?$/, 'ed')
+const subjectOf = ({ kind, name, interim }: Change): string =>
+  `${interim === undefined || interim.verb === 'extend' ? '' : 'temporary '}${kind.noun} ${name}`
+
+async function write(
+  http: HttpClient,
+  { batches, format }: Plan,
+  warnings: readonly string[],
+  json: boolean,
+  io: Io,
+): Promise<number> {
+  const changes = netChanges(batches)
   const outcomes = new Map<Change, Outcome>()
-  const subject = ({ kind, name }: Change) => `${kind.noun} ${name}`
-  const progress = setInterval(
-    () => io.err(`leasehold: ${outcomes.size} of ${changes.length} changes done\n`),
-    PROGRESS_EVERY_MS,
-  )
+  const statusOf = (change: Change) => outcomes.get(change)?.status ?? 'skipped'
+  const progressText = () =>
+    `${changes.filter((change) => statusOf(change) === 'applied').length} of ${changes.length} changes`
+  const progress = setInterval(() => io.err(`leasehold: ${progressText()} done\n`), PROGRESS_EVERY_MS)
   let exitCode: number = EXIT.ok
-  await execute(http, batches, (change, outcome) => {
+  await execute(http, batches, format, (change, outcome) => {
     outcomes.set(change, outcome)
     if (outcome.status !== 'applied') {
       exitCode ||= outcome.error.exitCode
-      io.err(`leasehold: cannot ${actionOf(change)} ${subject(change)}: ${outcome.error.message}\n`)
-    } else if (!json) io.out(`${actionOf(change)}d ${subject(change)}\n`)
+      io.err(`leasehold: cannot ${verbOf(change)} ${subjectOf(change)}: ${outcome.error.message}\n`)
+    } else if (!json) io.out(`${pastOf(change)} ${subjectOf(change)}\n`)
   }).finally(() => clearInterval(progress))
 
-  const statusOf = (change: Change) => outcomes.get(change)?.status ?? 'skipped'
-  const missing = changes.filter((change) => statusOf(change) !== 'applied')
+  // A temporary role that may exist still has to be deleted.
+  const attempted = new Set([...outcomes.keys()].filter(({ interim }) => interim).map(({ name }) => name))
+  const isOwed = ({ name, interim }: Change) => !interim || (interim.verb === 'delete' && attempted.has(name))
+  const missing = batches.flat().filter((change) => isOwed(change) && statusOf(change) !== 'applied')
   const lines = missing.map(
-    (change) => `${statusOf(change) === 'unknown' ? 'maybe' : 'not'} ${actionOf(change)}d: ${subject(change)}\n`,
+    (change) => `${statusOf(change) === 'unknown' ? 'maybe' : 'not'} ${pastOf(change)}: ${subjectOf(change)}\n`,
   )
-  await io.out(json ? jsonText(changes, statusOf) : lines.join('') || summary(changes, (action) => `${action}d`))
+  await io.out(
+    json ? jsonText(changes, warnings, statusOf) : lines.join('') || summary(changes, (action) => `${action}d`),
+  )
   if (missing.length === 0) return EXIT.ok
-  throw new CliError(
-    exitCode,
-    `applied ${changes.length - missing.length} of ${changes.length} changes; run it again to apply the rest`,
-  )
+  throw new CliError(exitCode, `applied ${progressText()}; run it again to apply the rest`)
 }
 
 /** Such as `2 created, 1 deleted`. */
@@ -167,10 +205,14 @@ function summary(changes: readonly Change[], word: (action: string) => string): 
   return `${counts.join(', ') || 'no changes'}\n`
 }
 
-function jsonText(changes: readonly Change[], statusOf: (change: Change) => string): string {
+function jsonText(
+  changes: readonly Change[],
+  warnings: readonly string[],
+  statusOf: (change: Change) => string,
+): string {
   const rows = changes.map((change) => {
     const { kind, name } = change
     return { action: actionOf(change), kind: kind.noun, name, status: statusOf(change), fields: fieldChanges(change) }
   })
-  return `${JSON.stringify({ changes: rows }, mapsAsObjects)}\n`
+  return `${JSON.stringify({ changes: rows, ...(warnings.length > 0 && { warnings }) }, mapsAsObjects)}\n`
 }

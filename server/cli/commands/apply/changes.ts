@@ -13,6 +13,10 @@ export interface Change<Spec = unknown> {
   readonly after: Spec | null
   /** The version that `before` was read at, or 0. Null if it must be read again before the write. */
   readonly version: number | null
+  /** What an interim step has left in place of `before`. */
+  readonly from?: Spec
+  /** Set on a write that only prepares or cleans up for another. It is unnecessary once the object equals `goal`. */
+  readonly interim?: { readonly verb: 'extend' | 'create' | 'delete'; readonly goal?: Spec }
   /** Reports a problem at the definition or one of its fields, or for a deletion at the section. */
   report(message: string, field?: string): void
 }
@@ -24,7 +28,10 @@ export interface PlanContext {
   readonly caller: Caller
   readonly format: number | null
   readonly prune: readonly string[]
+  /** Whether leaving keys without their assigned plan is a problem instead of a warning. */
+  readonly strict: boolean
   readonly problems: Problems
+  warn(message: string): void
 }
 
 export function actionOf({ before, after }: Change): 'create' | 'update' | 'delete' {
@@ -65,7 +72,7 @@ export function findChanges<Spec>(
   return changes
 }
 
-function checkRequest<Spec>({ kind, before, after, report }: Change<Spec>, format: number | null): void {
+export function checkRequest<Spec>({ kind, before, after, report }: Change<Spec>, format: number | null): void {
   if (after === null) return
   const [needed, feature] = kind.formatOf(after)
   if (format !== null && format < needed)

@@ -15,13 +15,15 @@ export const apply = command({
       format: 'prefix',
       help: 'also delete names with this prefix that the files lack, of the kinds that they declare; may be repeated',
     },
+    strict: { type: 'boolean', help: 'refuse, instead of warning, if keys would lose their assigned plan' },
     ...clientFlags,
     json: { type: 'boolean', help: 'print the changes, or the problems, as JSON' },
   },
   // Otherwise `apply FILE | head` would stop part-way, and exit 0.
   needsWholeOutput: true,
   notes: [
-    'FILE may be - for standard input. Omitted fields are reset to their defaults.',
+    'FILE may be a directory of .yaml, .yml and .json files, or - for standard input.',
+    'Omitted fields are reset to their defaults.',
     'If the files have any problem, reports all of them, changes nothing and exits 2.',
   ],
   async run({ settings, operands, io }) {

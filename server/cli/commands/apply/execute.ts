@@ -1,5 +1,6 @@
 /** Sends planned changes. None overwrites an object whose spec differs from the one that the plan was based on. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { ROLE_CONDITION_FORMAT } from '@leasehold/protocol'
 import { type ApiRequest, type HttpClient, isInDoubt } from '../../api/http-client.js'
 import { conditionHeaders } from '../../flags/if-version.js'
 import { CliError, EXIT } from '../../framework/command.js'
@@ -18,25 +19,32 @@ export type Outcome =
   | { readonly status: 'applied' }
   | { readonly status: 'failed' | 'unknown'; readonly error: CliError }
 
-/** Starts no further change once one has failed. */
+/** Starts no further change once one has failed. `format` is the cluster's, or null if it is unknown. */
 export async function execute(
   http: HttpClient,
   batches: readonly Batch[],
+  format: number | null,
   settled: (change: Change, outcome: Outcome) => void,
 ): Promise<void> {
+  const support = { roleConditions: format === null || format >= ROLE_CONDITION_FORMAT }
   let failed = false
   for (const batch of batches) {
     const queue = batch.values()
     const work = async () => {
       for (const change of queue) {
         if (failed) return
-        const outcome = await send(http, change)
+        const outcome = await send(http, change, support)
         failed ||= outcome.status !== 'applied'
         settled(change, outcome)
       }
     }
     await Promise.all(Array.from({ length: IN_FLIGHT_MAX }, work))
   }
+}
+
+/** What the cluster is assumed to support, until it rejects that. */
+interface Support {
+  roleConditions: boolean
 }
 
 const APPLIED: Outcome = { status: 'applied' }
@@ -47,19 +55,21 @@ const STALE: ReadonlySet<unknown> = new Set(['VERSION_CHANGED', 'QUOTA_NOT_FOUND
  * A version may differ although the spec does not: a pool's changes with its workers. The spec may also be the wanted
  * one already, through an earlier attempt or another `apply` of the same file. Neither is a conflict.
  */
-async function send(http: HttpClient, change: Change): Promise<Outcome> {
+async function send(http: HttpClient, change: Change, support: Support): Promise<Outcome> {
   let { version } = change
   for (let attempt = 1; ; attempt++) {
     let isWriting = false
     try {
       version ??= await currentVersion(http, change)
       isWriting = true
-      if (version !== null) await http.request(requestOf(change, version))
+      if (version !== null) await http.request(requestOf(change, version, support))
       return APPLIED
     } catch (error) {
       if (!(error instanceof CliError)) throw error
       const { code, retryAfterMs = BACKOFF_MS } = (error.body ?? {}) as { code?: string; retryAfterMs?: number }
-      if (attempt === ATTEMPTS_MAX || !(STALE.has(code) || code === 'OVERLOADED'))
+      const lacksConditions = code === 'UPGRADE_PENDING' && change.kind.noun === 'role' && support.roleConditions
+      if (lacksConditions) support.roleConditions = false
+      if (attempt === ATTEMPTS_MAX || !(STALE.has(code) || code === 'OVERLOADED' || lacksConditions))
         return { status: isWriting && isInDoubt(error) ? 'unknown' : 'failed', error }
       if (code === 'OVERLOADED') await sleep(retryAfterMs * attempt)
       version = null
@@ -68,7 +78,8 @@ async function send(http: HttpClient, change: Change): Promise<Outcome> {
 }
 
 /** Returns null if the change has been made already. Throws CliError if it is no longer safe to make. */
-async function currentVersion(http: HttpClient, { kind, name, before, after }: Change): Promise<number | null> {
+async function currentVersion(http: HttpClient, change: Change): Promise<number | null> {
+  const { kind, name, before, from = before, after, interim } = change
   const { status, body } = await http.request<{ version: number }>({
     method: 'GET',
     path: kind.path(name),
@@ -76,18 +87,25 @@ async function currentVersion(http: HttpClient, { kind, name, before, after }: C
   })
   const spec = status === 404 ? null : kind.specOf(body)
   if (isSameSpec(kind, spec, after)) return null
-  if (!isSameSpec(kind, spec, before))
+  if (interim?.goal !== undefined && isSameSpec(kind, spec, interim.goal)) return null
+  if (!isSameSpec(kind, spec, from))
     throw new CliError(EXIT.rejected, 'someone else changed it meanwhile; review that with --dry-run')
   const use = kind.noun === 'pool' && after === null ? describeUse(body as PoolBody) : null
   if (use !== null) throw new CliError(EXIT.rejected, use)
   return spec === null ? 0 : body.version
 }
 
-function requestOf({ kind, name, before, after }: Change, version: number): ApiRequest {
+function requestOf(
+  { kind, name, before, from = before, after }: Change,
+  version: number,
+  support: Support,
+): ApiRequest {
   return {
     path: kind.path(name),
-    ...(after === null ? { method: 'DELETE' } : { method: 'PUT', body: kind.bodyOf(after, before) }),
-    // The precondition makes a second execution fail, so the request may be repeated at another member.
-    ...(kind.noun !== 'role' && { headers: conditionHeaders(version), repeatable: true }),
+    ...(after === null ? { method: 'DELETE' } : { method: 'PUT', body: kind.bodyOf(after, from) }),
+    ...((kind.noun !== 'role' || support.roleConditions) && { headers: conditionHeaders(version) }),
+    // The precondition makes a second execution fail, so the request may be repeated at another member. But members
+    // before 0.4.0 ignore that of a role.
+    repeatable: kind.noun !== 'role',
   }
 }

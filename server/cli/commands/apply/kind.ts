@@ -43,8 +43,15 @@ export const sortedFields = (entries: Iterable<readonly [string, Value]>): Field
 export const mapsAsObjects = (_key: string, value: unknown): unknown =>
   value instanceof Map ? Object.fromEntries(value) : value
 
+/** Every list of the file is a set: neither its order nor a repeated item has a meaning. */
+function canonicalText(value: Value | undefined): string {
+  if (typeof value !== 'object') return JSON.stringify(value ?? null)
+  if (isList(value)) return `[${[...new Set(value.map(canonicalText))].sort().join()}]`
+  return `{${[...value].map(([key, item]) => `${JSON.stringify(key)}:${canonicalText(item)}`).join()}}`
+}
+
 export const isSameValue = (a: Value | undefined, b: Value | undefined): boolean =>
-  JSON.stringify(a, mapsAsObjects) === JSON.stringify(b, mapsAsObjects)
+  canonicalText(a) === canonicalText(b)
 
 /** Null stands for an object that does not exist. */
 export function isSameSpec<Spec>(kind: Kind<Spec>, a: Spec | null, b: Spec | null): boolean {

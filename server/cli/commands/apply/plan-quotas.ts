@@ -1,10 +1,12 @@
 /** Plans the changes of quotas, by running the state machine's own checks on a copy of the quota tree. */
-import { LIMITS, missingQuotaRight, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
+import { FORMATS, LIMITS, missingQuotaRight, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
+import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
-import type { Caller, Stored } from './cluster-state.js'
+import { type Caller, readAll, type Stored } from './cluster-state.js'
 import type { Section } from './definitions.js'
+import { checkOrphans } from './orphans.js'
 import { QUOTAS } from './quota-kind.js'
 
 type QuotaChange = Change<QuotaSpec>
@@ -18,12 +20,14 @@ const SUGGESTIONS_MAX = 10
 const linksOf = (spec: QuotaSpec | null): string[] =>
   spec === null ? [] : [...(spec.parent === null ? [] : [spec.parent]), ...spec.keys.map(([, quota]) => quota)]
 
-export function planQuotas(
+export async function planQuotas(
+  http: HttpClient,
   section: Section<QuotaSpec>,
-  stored: StoredQuotas,
   context: PlanContext,
-): Batch<QuotaSpec>[] {
+): Promise<Batch<QuotaSpec>[]> {
+  const stored: StoredQuotas = await readAll(http, QUOTAS, context.caller)
   const changes = findChanges(QUOTAS, section, stored, context)
+  await checkOrphans(http, changes, context)
   const before = new Map([...stored].map(([name, { spec }]) => [name, spec]))
   for (const name of changes.flatMap(({ after }) => linksOf(after))) {
     const isInvalid = section.byName.has(name) && section.byName.get(name)!.spec === undefined
@@ -37,7 +41,7 @@ export function planQuotas(
   const rank = ({ name, after }: QuotaChange) =>
     after === null ? 3 * LIMITS.quotaDepthMax - levelOf(name, before) : levelOf(name, target)
   const sorted = changes.filter((change) => !broken.has(change.name)).sort((a, b) => rank(a) - rank(b))
-  const model = new QuotaModel(before, stored, context.caller)
+  const model = new QuotaModel(before, stored, context)
   const { ordered, refused } = order(sorted, model, stored.size)
   const detour = refused.size === 0 ? [] : lowerGuaranteesFirst([...refused.keys()], model)
   if (detour === null) reportCauses(refused, broken)
@@ -135,7 +139,7 @@ class QuotaModel implements Model<QuotaSpec> {
   readonly #caller: Caller
   readonly #tree: QuotaTree
 
-  constructor(specs: ReadonlyMap<string, QuotaSpec>, stored: StoredQuotas, caller: Caller) {
+  constructor(specs: ReadonlyMap<string, QuotaSpec>, stored: StoredQuotas, { caller, format }: PlanContext) {
     const table = this.#quotas
     for (const [name, spec] of specs)
       table.set(name, { name, spec, outstanding: stored.get(name)?.body.outstanding ?? 0 })
@@ -144,6 +148,8 @@ class QuotaModel implements Model<QuotaSpec> {
     this.#caller = caller
     this.#tree = {
       quotas: { table, get: (name) => table.get(name) ?? null, live: () => table.values(), chain },
+      // If the caller may not read the format, the server decides.
+      meta: { row: { format: format ?? FORMATS.max } },
       limits: LIMITS,
       access: { enabled: caller.authenticated, rightsOf: () => caller.rights },
     }
@@ -166,7 +172,17 @@ class QuotaModel implements Model<QuotaSpec> {
   }
 
   apply({ name, after }: QuotaChange): void {
-    if (after === null) this.#quotas.delete(name)
-    else this.#quotas.set(name, { name, spec: after, outstanding: this.#quotas.get(name)?.outstanding ?? 0 })
+    if (after === null) return void this.#quotas.delete(name)
+    const { spec: before, outstanding = 0 } = this.#quotas.get(name) ?? {}
+    this.#addOutstanding(before?.parent ?? null, -outstanding)
+    this.#addOutstanding(after.parent, outstanding)
+    this.#quotas.set(name, { name, spec: after, outstanding })
+  }
+
+  /** Outstanding tokens move with their quota, from one chain of ancestors to another. */
+  #addOutstanding(parent: string | null, tokens: number): void {
+    const above = this.#quotas.get(parent ?? '')
+    for (const one of above === undefined ? [] : this.#tree.quotas.chain(above))
+      this.#quotas.set(one.name, { ...one, outstanding: Math.max(0, one.outstanding + tokens) })
   }
 }

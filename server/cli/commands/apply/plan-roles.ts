@@ -1,10 +1,14 @@
-/** Plans the changes of roles. After each one, the caller and a permanent API key can still manage access. */
-import { ADMIN, groupMatcher, hasRole } from '@leasehold/protocol'
+/** Plans the changes of roles. Throughout, the caller and a permanent API key can still manage access. */
+import { ADMIN, groupMatcher, hasRole, LIMITS } from '@leasehold/protocol'
 import type { HttpClient } from '../../api/http-client.js'
-import { type Batch, type Change, findChanges, order, type PlanContext } from './changes.js'
-import { readAll } from './cluster-state.js'
+import { type Batch, type Change, checkRequest, findChanges, type PlanContext } from './changes.js'
+import { type Caller, readAll } from './cluster-state.js'
 import type { Section } from './definitions.js'
 import { ROLES, type RoleSpec } from './role-kind.js'
+import { isTemporary, roleSteps, temporaryMatcher } from './role-steps.js'
+
+type RoleChange = Change<RoleSpec>
+type Roles = ReadonlyMap<string, RoleSpec>
 
 const manages = (role: RoleSpec | null): role is RoleSpec =>
   role?.rules.some(({ verbs }) => verbs.includes('access:manage')) ?? false
@@ -24,31 +28,71 @@ export async function planRoles(
     return []
   }
   const stored = await readAll(http, ROLES, caller)
-  const changes = findChanges(ROLES, section, stored, context).filter(
+  const roles: Roles = new Map([...stored].map(([name, { spec }]) => [name, spec]))
+  const differences = findChanges(ROLES, section, stored, context).filter(
     ({ name, after }) => name !== ADMIN || after !== null,
   )
+  const changes = [...differences, ...findLeftovers(section, roles, differences, context)]
   const { body } = await http.request<{ keys: { principal: string; expiresAt?: string | null }[] }>({
     method: 'GET',
     path: '/v1/access/keys',
   })
   const owners = body.keys.filter(({ expiresAt }) => !expiresAt).map(({ principal }) => principal)
-  const namesGroup = groupMatcher(caller.groups.join(' '), [])
-  const managing = new Map([...stored].flatMap(([name, { spec }]) => (manages(spec) ? [[name, spec] as const] : [])))
+  reportLockout(changes, roles, owners, caller)
 
-  const conflict = ({ name, before, after }: Change<RoleSpec>): string | null => {
-    if (!manages(before)) return null
-    const roles = [...managing]
-      .flatMap(([other, role]) => (other === name ? [] : [role]))
-      .concat(manages(after) ? [after] : [])
-    if (!roles.some((role) => owners.some((owner) => hasRole(owner, role))))
-      return 'after this change no API key that never expires could manage access'
-    if (roles.some((role) => hasRole(caller.principal, role) || namesGroup(role))) return null
-    return `this change would take access:manage from ${caller.principal}, who is applying it`
+  const steps = roleSteps(changes, roles)
+  for (const step of steps) if (step.interim !== undefined) checkRequest(step, context.format)
+  for (const { report, interim } of steps
+    .filter(({ before }) => before === null)
+    .slice(Math.max(0, LIMITS.rolesMax - roles.size))) {
+    const cause = interim === undefined ? 'roles are created before any is deleted' : 'this needs a temporary role'
+    report(`a cluster can have at most ${LIMITS.rolesMax} roles, and ${cause}: delete unused roles first`)
   }
-  const apply = ({ name, after }: Change<RoleSpec>) =>
-    manages(after) ? managing.set(name, after) : managing.delete(name)
-  const { ordered, refused } = order(changes, { conflict, apply }, stored.size)
-  for (const [{ report }, cause] of refused) report(cause)
-  // The API has no precondition for roles, so each is compared again just before its write.
-  return ordered.map((change) => [{ ...change, version: null }])
+  // Members before format 5 cannot check a precondition, so each role is also compared again just before its write.
+  return steps.map((step) => [{ ...step, version: null }])
+}
+
+/**
+ * Returns the deletions of the temporary roles that an interrupted run left for these roles. Those of other roles may
+ * still give rights that their own files have yet to put in place.
+ */
+function findLeftovers(
+  section: Section<RoleSpec>,
+  roles: Roles,
+  differences: readonly RoleChange[],
+  { problems, warn }: PlanContext,
+): RoleChange[] {
+  const managed = new Set([...section.byName.keys(), ...differences.map(({ name }) => name)])
+  const isOwn = temporaryMatcher([...managed])
+  return [...roles].flatMap(([name, before]) => {
+    if (!isTemporary(name) || managed.has(name)) return []
+    const report = (message: string) => problems.add(section.at, `cannot delete role ${name}: ${message}`)
+    if (isOwn(name)) return [{ kind: ROLES, name, before, after: null, version: null, report }]
+    warn(`role ${name} belongs to an unfinished apply of other files: run that again, or delete the role`)
+    return []
+  })
+}
+
+/** Every step keeps all of the old rights or has all of the new ones, so only the final roles need checking. */
+function reportLockout(changes: readonly RoleChange[], roles: Roles, owners: readonly string[], caller: Caller): void {
+  const target = new Map<string, RoleSpec | null>([
+    ...roles,
+    ...changes.map(({ name, after }) => [name, after] as const),
+  ])
+  const managing = [...target.values()].filter(manages)
+  const namesGroup = groupMatcher(caller.groups.join(' '), [])
+  const needs: readonly (readonly [isMetBy: (role: RoleSpec) => boolean, problem: string])[] = [
+    [
+      (role) => owners.some((owner) => hasRole(owner, role)),
+      'after this change no API key that never expires could manage access',
+    ],
+    [
+      (role) => hasRole(caller.principal, role) || namesGroup(role),
+      `this change would take access:manage from ${caller.principal}, who is applying it`,
+    ],
+  ]
+  const unmet = needs.find(([isMetBy]) => !managing.some(isMetBy))
+  if (unmet === undefined) return
+  const [isMetBy, problem] = unmet
+  for (const { before, report } of changes) if (manages(before) && isMetBy(before)) report(problem)
 }
