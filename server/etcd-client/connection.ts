@@ -10,6 +10,8 @@ import type { PeerCertificate } from 'node:tls'
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js'
 import { EtcdError } from '../ports/index.js'
 import { STALE_TOKEN } from './errors.js'
+import type { LoginBackoff } from './login-backoff.js'
+import { PinnedClient } from './pinned-client.js'
 import { AUTHENTICATE, type Method } from './schema.js'
 
 /** The files are read for each new connection or token, so replacing them needs no restart. */
@@ -28,7 +30,7 @@ export interface ConnectionOptions extends EtcdCredentials {
 }
 
 interface Channel {
-  readonly client: Client
+  readonly client: PinnedClient
   /** Calls in flight. Closing the channel would fail those that are still waiting for it to connect. */
   calls: number
 }
@@ -38,6 +40,16 @@ export class ReplacedChannelError extends Error {}
 
 const DEADLINE_MS_MIN = 5_000
 const DEADLINE_MARGIN_MS = 1_000
+
+/** What the client adds to its user's options for one connection. */
+export interface Route {
+  /** Shared by all connections to the endpoint. */
+  readonly backoff: LoginBackoff
+  /** The cluster id that etcd must have, if any. */
+  readonly pinned?: () => string | null
+  /** One of the IP addresses of the endpoint's name. Default: any. */
+  readonly address?: string | undefined
+}
 
 const CHANNEL_OPTIONS = {
   // A page of the log is up to 64 records of 1 MiB.
@@ -58,13 +70,20 @@ const NO_SERVER_NAME = { 'grpc.ssl_target_name_override': 'etcd.invalid' } as co
 const readIfSet = (path: string | undefined): Buffer | null => (path === undefined ? null : readFileSync(path))
 
 /** Throws if a file cannot be read or parsed. */
-function createClient(endpoint: string, { caFile, keyFile, certFile }: EtcdCredentials): Client {
+function createClient(endpoint: string, given: EtcdCredentials & Route): PinnedClient {
+  return new PinnedClient(createGrpcClient(endpoint, given), endpoint, given.pinned)
+}
+
+function createGrpcClient(endpoint: string, { caFile, keyFile, certFile, address }: EtcdCredentials & Route): Client {
   const { protocol, hostname, port } = new URL(endpoint)
-  const target = `dns:${hostname}:${port || (protocol === 'https:' ? 443 : 80)}`
-  if (protocol !== 'https:') return new Client(target, credentials.createInsecure(), CHANNEL_OPTIONS)
+  const withPort = (host: string): string => `${host}:${port || (protocol === 'https:' ? 443 : 80)}`
+  const target = `dns:${withPort(address === undefined ? hostname : isIP(address) === 6 ? `[${address}]` : address)}`
+  const options = { ...CHANNEL_OPTIONS, 'grpc.default_authority': withPort(hostname) }
+  if (protocol !== 'https:') return new Client(target, credentials.createInsecure(), options)
   const files = [readIfSet(caFile), readIfSet(keyFile), readIfSet(certFile)] as const
   const ip = hostname.replace(/^\[|\]$/g, '')
-  if (isIP(ip) === 0) return new Client(target, credentials.createSsl(...files), CHANNEL_OPTIONS)
+  const named = address === undefined ? CHANNEL_OPTIONS : { ...options, 'grpc.ssl_target_name_override': hostname }
+  if (isIP(ip) === 0) return new Client(target, credentials.createSsl(...files), named)
   const checkServerIdentity = (_: string, { raw }: PeerCertificate): Error | undefined =>
     new X509Certificate(raw).checkIP(ip) === undefined ? new Error(`${ip} is not among its altnames`) : undefined
   const tls = credentials.createSsl(...files, { checkServerIdentity })
@@ -82,7 +101,7 @@ function readPassword(path: string | undefined): string {
 
 export class Connection {
   readonly #endpoint: string
-  readonly #credentials: EtcdCredentials
+  readonly #credentials: EtcdCredentials & Route
   readonly #deadlineMs: number
   #channel: Channel
   /** `silent`: the next call opens a new channel. `dialed`: that one has not answered yet. */
@@ -90,7 +109,7 @@ export class Connection {
   #token: Promise<string | null> | null = null
 
   /** Throws if a file cannot be read or parsed. */
-  constructor(endpoint: string, given: ConnectionOptions) {
+  constructor(endpoint: string, given: ConnectionOptions & Route) {
     this.#endpoint = endpoint
     this.#credentials = given
     this.#deadlineMs = Math.max(DEADLINE_MS_MIN, (given.timeoutMs ?? 0) + DEADLINE_MARGIN_MS)
@@ -175,10 +194,10 @@ export class Connection {
 
   /** Null if etcd has authentication disabled. */
   async #authenticate(): Promise<string | null> {
-    const { user: name, passwordFile } = this.#credentials
+    const { user: name, passwordFile, backoff } = this.#credentials
     const password = readPassword(passwordFile)
     try {
-      return (await this.#call(AUTHENTICATE, { name, password }, null)).token
+      return (await backoff.attempt(password, () => this.#call(AUTHENTICATE, { name, password }, null))).token
     } catch (error) {
       if (/authentication is not enabled/.test((error as Error).message)) return null
       throw error

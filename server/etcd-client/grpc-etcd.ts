@@ -1,4 +1,6 @@
 /** The `Etcd` port over gRPC. It uses one endpoint at a time, and moves to the next when that one fails. */
+import { lookup } from 'node:dns/promises'
+import { isIP } from 'node:net'
 import type {
   Comparison,
   DatabaseSize,
@@ -7,13 +9,15 @@ import type {
   KeyValue,
   Operation,
   ResponseHeader,
+  SurveyAnswer,
   Transaction,
   TransactionResult,
   WatchListener,
 } from '../ports/index.js'
 import { EtcdError } from '../ports/index.js'
-import { Connection, type ConnectionOptions, ReplacedChannelError } from './connection.js'
+import { Connection, type ConnectionOptions, ReplacedChannelError, type Route } from './connection.js'
 import { toEtcdError } from './errors.js'
+import { LoginBackoff, WRONG_PASSWORD } from './login-backoff.js'
 import {
   COMPACT,
   type Int64,
@@ -31,7 +35,15 @@ import {
 export interface GrpcEtcdOptions extends ConnectionOptions {
   /** URLs that start with http:// or https://. */
   readonly endpoints: readonly string[]
+  /** Lists the IP addresses of a name, for surveys. Default: the system's resolver. */
+  readonly resolve?: (hostname: string) => Promise<readonly string[]>
 }
+
+/** A survey asks this many addresses of one name at most. */
+const ADDRESSES_MAX = 16
+
+const resolveAll = async (hostname: string): Promise<string[]> =>
+  (await lookup(hostname, { all: true })).map(({ address }) => address)
 
 const toNumber = (value: Int64): number => Number(value.toString())
 
@@ -48,29 +60,61 @@ const encodeComparison = ({ value, ...range }: Comparison): object =>
 
 const encodeOperation = (operation: Operation): object => ({ [operation.kind]: operation })
 
+const encodeTransaction = ({ compare = [], success, failure = [] }: Transaction): object => ({
+  compare: compare.map(encodeComparison),
+  success: success.map(encodeOperation),
+  failure: failure.map(encodeOperation),
+})
+
+const toResult = ({ header, succeeded, results }: ReturnType<typeof TXN.decode>): TransactionResult => ({
+  ...toHeader(header),
+  succeeded,
+  results: results.map(({ found }) => found?.keys.map(toKeyValue) ?? []),
+})
+
 export class GrpcEtcd implements Etcd {
   readonly #options: GrpcEtcdOptions
   readonly #connections = new Map<string, Connection>()
   /** Ends each open watch. */
   readonly #watches = new Set<() => void>()
+  readonly #backoffs: ReadonlyMap<string, LoginBackoff>
+  #pinned: string | null = null
   #current = 0
   #closed = false
 
   constructor(options: GrpcEtcdOptions) {
     this.#options = options
+    this.#backoffs = new Map(options.endpoints.map((endpoint) => [endpoint, new LoginBackoff()]))
   }
 
   get endpoint(): string {
     return this.#options.endpoints[this.#current]!
   }
 
-  async transact({ compare = [], success, failure = [] }: Transaction): Promise<TransactionResult> {
-    const { header, succeeded, results } = await this.#call(TXN, {
-      compare: compare.map(encodeComparison),
-      success: success.map(encodeOperation),
-      failure: failure.map(encodeOperation),
-    })
-    return { ...toHeader(header), succeeded, results: results.map(({ found }) => found?.keys.map(toKeyValue) ?? []) }
+  async transact(transaction: Transaction): Promise<TransactionResult> {
+    return toResult(await this.#call(TXN, encodeTransaction(transaction)))
+  }
+
+  async survey(transaction: Transaction, connections: number, onAnswer: (answer: SurveyAnswer) => void): Promise<void> {
+    const { endpoints } = this.#options
+    const request = encodeTransaction(transaction)
+    const askAll = async (endpoint: string): Promise<void> => {
+      const addresses = await this.#addressesOf(endpoint)
+      const repeats = Math.ceil(connections / endpoints.length / addresses.length)
+      const all = Array.from({ length: repeats }, () => addresses).flat()
+      await Promise.all(all.map((address) => this.#askOnce(endpoint, address, request).then(onAnswer)))
+    }
+    await Promise.all(endpoints.map(askAll))
+  }
+
+  pin(clusterId: string | null): void {
+    this.#pinned = clusterId
+  }
+
+  disconnect(endpoint: string): void {
+    this.#connections.get(endpoint)?.close()
+    this.#connections.delete(endpoint)
+    if (endpoint === this.endpoint) this.switchEndpoint()
   }
 
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void {
@@ -86,6 +130,7 @@ export class GrpcEtcd implements Etcd {
     const onResponse = ({ header, canceled, events }: WatchResponse): void => {
       if (canceled) end()
       const puts = events.map(({ put }) => toKeyValue(put))
+      if (puts.length > 0 && this.#pinned !== null && toHeader(header).clusterId !== this.#pinned) end()
       if (puts.length > 0 && this.#watches.has(end)) listener.puts(toHeader(header), puts)
     }
     const open = async (): Promise<void> => {
@@ -130,9 +175,36 @@ export class GrpcEtcd implements Etcd {
 
   #connection(endpoint: string): Connection {
     if (this.#closed) throw new Error('the client is closed')
-    const connection = this.#connections.get(endpoint) ?? new Connection(endpoint, this.#options)
+    const connection = this.#connections.get(endpoint) ?? this.#connect(endpoint, { pinned: () => this.#pinned })
     this.#connections.set(endpoint, connection)
     return connection
+  }
+
+  #connect(endpoint: string, route: Omit<Route, 'backoff'>): Connection {
+    return new Connection(endpoint, { ...this.#options, ...route, backoff: this.#backoffs.get(endpoint)! })
+  }
+
+  /** If the name cannot be resolved, an ordinary connection reports why. */
+  async #addressesOf(endpoint: string): Promise<readonly (string | undefined)[]> {
+    const { hostname } = new URL(endpoint)
+    if (hostname.startsWith('[') || isIP(hostname) !== 0) return [undefined]
+    const addresses = await (this.#options.resolve ?? resolveAll)(hostname).catch(() => [])
+    return addresses.length === 0 ? [undefined] : addresses.slice(0, ADDRESSES_MAX)
+  }
+
+  async #askOnce(endpoint: string, address: string | undefined, request: object): Promise<SurveyAnswer> {
+    let connection: Connection | undefined
+    try {
+      if (this.#closed) throw new Error('the client is closed')
+      connection = this.#connect(endpoint, { address })
+      return { endpoint, result: toResult(await connection.call(TXN, request)) }
+    } catch (error) {
+      const { message } = error as Error
+      const running = /etcdserver:|auth:/.test(message) && !/for learner/.test(message)
+      return { endpoint, error: toEtcdError(endpoint, TXN, error as Error), running }
+    } finally {
+      connection?.close()
+    }
   }
 
   /** An error that matches `harmless` is no failure: the call resolves with undefined. */
@@ -155,13 +227,16 @@ export class GrpcEtcd implements Etcd {
       const failure = toEtcdError(endpoint, method, error as Error)
       // Most errors from etcd itself show that the connection is worth keeping. A node without a leader may be the only
       // one cut off, and behind a load balancer only a new connection can reach another.
-      const usable = /etcdserver:|auth:/.test(message) && !/no leader|for learner/.test(message)
+      // A node that rejects the password may be a stray with other users.
+      const usable =
+        /etcdserver:|auth:/.test(message) && !/no leader|for learner/.test(message) && !WRONG_PASSWORD.test(message)
+      const tryNext = failure.kind === 'unavailable' || (failure.kind === 'denied' && method.path === TXN.path)
       const isCurrent = this.#connections.get(endpoint) === connection && !(error instanceof ReplacedChannelError)
       if (!usable && isCurrent) {
         this.#connections.delete(endpoint)
         connection.close()
       }
-      if ((!usable || failure.kind === 'unavailable') && isCurrent && endpoint === this.endpoint) this.switchEndpoint()
+      if ((!usable || tryNext) && isCurrent && endpoint === this.endpoint) this.switchEndpoint()
       throw failure
     }
   }

@@ -29,7 +29,10 @@ const { root } = protobuf.parse(`
   }
   message CompactRequest { optional int64 revision = 1; }
   message Empty {}
-  message StatusResponse { optional int64 fileBytes = 3; optional int64 usedBytes = 9; optional int64 quotaBytes = 12; }
+  message StatusResponse {
+    optional Header header = 1; optional int64 fileBytes = 3; optional int64 usedBytes = 9;
+    optional int64 quotaBytes = 12;
+  }
   message AuthenticateRequest { optional string name = 1; optional string password = 2; }
   message AuthenticateResponse { optional string token = 2; }
 `)

@@ -1,7 +1,7 @@
 /** The values of the control keys, which are JSON so that operators can read them. Pure. */
 import { checkPeerId, type PeerId } from '@leasehold/protocol'
 import type { KeyValue } from '../ports/index.js'
-import { REBUILD_HELP } from './advice.js'
+import { REBUILD_HELP, RESUME_HELP } from './advice.js'
 import type { Keys } from './keys.js'
 
 /** This member cannot use the cluster's keys, and retrying will not help. */
@@ -28,8 +28,16 @@ export interface LogPosition extends Leadership {
 export interface ClusterValue {
   readonly layout: number
   readonly clusterId: string
-  /** The etcd cluster in which this one was created. */
+  /** The etcd cluster in which this one was created, or to which it was moved. */
   readonly etcdClusterId: string
+  /** How often it was moved. Absent if never. */
+  readonly moves?: number
+}
+
+/** Whether a moved etcd has a member's last entry: `outcome` is `found` or `missing`. */
+export interface MoveAnswer {
+  readonly index: number
+  readonly outcome: string
 }
 
 export interface LeaderValue extends Leadership {
@@ -116,6 +124,11 @@ function parseKey<T>({ key, value }: KeyValue, shape: Shape<T>): Stored<T> {
   return parsed
 }
 
+export const parseCluster = (value: Uint8Array = new Uint8Array()): Stored<ClusterValue> | null => parse(value, CLUSTER)
+
+export const parseMoveAnswer = (value: Uint8Array): MoveAnswer | null =>
+  parse<MoveAnswer>(value, { index: 'number', outcome: 'string' })
+
 export const parseEnd = (found: KeyValue): Stored<EndValue> => parseKey(found, END)
 
 /** Throws EtcdClusterError if a value is from a later version, or is malformed and cannot simply be written again. */
@@ -138,4 +151,19 @@ export function parseControl(keys: Keys, found: readonly KeyValue[]): Control {
   }
   const leader = halted === null ? parse(leaderBytes, LEADER) : null
   return { cluster, leader, halted, end: read(keys.end, END), snapshot: read(keys.snapshot, SNAPSHOT), members, values }
+}
+
+/** Explains why a data directory cannot be used with the keys under a prefix. */
+export function otherClusterError(
+  prefix: string,
+  clusterId: string,
+  { cluster }: Control,
+  lastIndex: number,
+): EtcdClusterError {
+  const directory = `this data directory has the log of cluster ${clusterId} up to entry ${lastIndex}`
+  return new EtcdClusterError(
+    cluster === null || cluster.clusterId === clusterId
+      ? `${directory}, but etcd has no log under ${prefix}. Check --etcd and --etcd-prefix. If etcd has lost its data: ${RESUME_HELP}`
+      : `${directory}, but etcd has cluster ${cluster.clusterId} under ${prefix}. Check --etcd and --etcd-prefix. To join that cluster, start with an empty data directory`,
+  )
 }

@@ -5,21 +5,38 @@ import type { Entry } from '../machine/index.js'
 import type { Comparison, Operation } from '../ports/index.js'
 import type { Store } from '../storage/index.js'
 import { type Control, EtcdClusterError, encodeValue, LAYOUT } from './control.js'
+import { confirmation } from './guarded-etcd.js'
 import { encodeRecord } from './records.js'
 import type { EtcdSession } from './session.js'
 import { uploadSnapshot } from './snapshots.js'
+import { describeViews, hasCluster, isOriginal, originalsOf, type Survey, surveyEtcd, type View } from './survey.js'
 
 const WAIT_MS = 200
+const SURVEY_MS = 2_000
+const DISAGREEMENT = 'the endpoints belong to different clusters'
+const DISAGREEMENT_HELP = 'Rejoin the stray node to its etcd cluster, or remove it from --etcd'
 
-export interface JoinOptions {
-  /** The first entry for a new cluster. Null to wait until another member creates one. */
-  readonly firstEntry: Entry | null
+interface Waiting {
   readonly onWaiting: (what: string) => void
 }
 
+export interface JoinOptions extends Waiting {
+  /** The first entry for a new cluster. Null to wait until another member creates one. */
+  readonly firstEntry: Entry | null
+}
+
+export interface ImportOptions extends Waiting {
+  readonly store: Store
+  readonly self: PeerId
+  /** Runs once the prefix is known to be usable, before anything is written. */
+  readonly onAccepted: () => Promise<void>
+}
+
+const stoppedError = (): EtcdClusterError => new EtcdClusterError('the member stopped while it was connecting to etcd')
+
 async function read(session: EtcdSession): Promise<{ control: Control; clusterId: string }> {
-  const result = await session.readControl()
-  if (result === null) throw new EtcdClusterError('the member stopped while it was connecting to etcd')
+  const result = await session.readControl(confirmation(session.keys))
+  if (result === null) throw stoppedError()
   return result
 }
 
@@ -30,48 +47,102 @@ const occupiedError = ({ keys }: EtcdSession): EtcdClusterError =>
     `etcd has keys under ${keys.prefix} that belong to no Leasehold cluster: choose another --etcd-prefix, or delete them`,
   )
 
-/** Resolves with the id of the cluster under the prefix, which it creates if there is none. */
+/** What a survey means: a result, a reason to wait, or that the prefix is the same everywhere and may be written. */
+type Verdict<T> = { readonly found: T } | { readonly waitingFor: string } | { readonly vacant: View }
+
+/** A write needs every node that is running to show the same etcd, with the same cluster or none. */
+function vacancy<T>({ views, refusal, damage }: Survey): Verdict<T> {
+  if (damage !== null) throw damage
+  if (new Set(views.map(({ etcdClusterId, control }) => `${etcdClusterId}/${control.cluster?.clusterId}`)).size > 1)
+    return { waitingFor: `${DISAGREEMENT}: ${describeViews(views)}. ${DISAGREEMENT_HELP}` }
+  if (refusal !== null)
+    return { waitingFor: `not creating a cluster while an endpoint may hold one: ${refusal.message}` }
+  return views[0] === undefined ? { waitingFor: 'waiting for etcd to answer' } : { vacant: views[0] }
+}
+
+/** Surveys until `judge` has found something, or a vacancy that a wide survey confirms. It then pins that etcd. */
+async function awaitVerdict<T>(
+  session: EtcdSession,
+  { sought, judge, onWaiting }: { sought: (view: View) => boolean; judge: (survey: Survey) => Verdict<T> } & Waiting,
+): Promise<Exclude<Verdict<T>, { waitingFor: string }>> {
+  const { etcd, keys, clock } = session
+  etcd.pin(null)
+  for (let last = { atMs: Number.NEGATIVE_INFINITY, ends: 0 }; ; await session.sleep(WAIT_MS)) {
+    // This read reports outages and waits for their end. It needs no new connection, so it can be frequent.
+    const result = await session.transact({ success: [{ kind: 'get', key: keys.end }] })
+    if (result === null) throw stoppedError()
+    const ends = result.results[0]!.length
+    if (ends === last.ends && clock.monotonicMs() - last.atMs < SURVEY_MS) continue
+    // If the cluster exists, a single connection might lead to a frozen node and delay the start.
+    let verdict = judge(await surveyEtcd(session, { sought, wide: ends > last.ends }))
+    if ('vacant' in verdict) verdict = judge(await surveyEtcd(session, { sought, wide: true }))
+    if ('vacant' in verdict) etcd.pin(verdict.vacant.etcdClusterId)
+    if (!('waitingFor' in verdict)) return verdict
+    onWaiting(verdict.waitingFor)
+    last = { atMs: clock.monotonicMs(), ends }
+  }
+}
+
+function judgeJoin({ keys }: EtcdSession, survey: Survey, mayCreate: boolean): Verdict<string> {
+  const originals = originalsOf(survey)
+  const isComplete = survey.refusal === null && survey.unreachable.length === 0
+  const found = originals.length > 0 || !isComplete ? originals : survey.views.filter(hasCluster)
+  const [clusterId, other] = new Set(found.map(({ control }) => control.cluster.clusterId))
+  if (other !== undefined) return { waitingFor: `${DISAGREEMENT}: ${describeViews(found)}. ${DISAGREEMENT_HELP}` }
+  if (clusterId !== undefined) return { found: clusterId }
+  if (survey.damage !== null) throw survey.damage
+  if (survey.views.some(hasCluster))
+    return { waitingFor: `only a copy of a cluster is reachable: ${describeViews(survey.views)}. Check --etcd` }
+  if (mayCreate && survey.views.every(({ control }) => control.cluster === null)) return vacancy(survey)
+  return { waitingFor: `waiting for another member to create or import a cluster under ${keys.prefix}` }
+}
+
+/** Resolves with the id of the cluster under the prefix, which it creates if no endpoint has one. */
 export async function findOrCreateCluster(session: EtcdSession, options: JoinOptions): Promise<string> {
-  const { keys } = session
-  for (let attempted = false; ; ) {
-    const { control, clusterId: etcdClusterId } = await read(session)
-    if (control.cluster !== null && control.end !== null) return control.cluster.clusterId
-    if (control.cluster !== null || options.firstEntry === null) {
-      options.onWaiting(`waiting for another member to create or import a cluster under ${keys.prefix}`)
-      await session.sleep(WAIT_MS)
-      continue
-    }
-    if (attempted) throw occupiedError(session)
-    attempted = true
-    const { index, term } = options.firstEntry
+  const { keys, clock } = session
+  const { firstEntry, onWaiting } = options
+  const sought = (view: View): boolean => hasCluster(view) && isOriginal(view)
+  const judge = (survey: Survey): Verdict<string> => judgeJoin(session, survey, firstEntry !== null)
+  for (;;) {
+    const verdict = await awaitVerdict(session, { sought, judge, onWaiting })
+    if ('found' in verdict) return verdict.found
+    const { index, term } = firstEntry!
     const nonce = session.nonce()
-    const record = { previous: { term: 0, nonce: '' }, nonce, entries: [toReplicaEntry(options.firstEntry)] }
-    const cluster = { layout: LAYOUT, clusterId: session.nonce(), etcdClusterId }
+    const record = { previous: { term: 0, nonce: '' }, nonce, entries: [toReplicaEntry(firstEntry!)] }
+    const cluster = { layout: LAYOUT, clusterId: session.nonce(), etcdClusterId: verdict.vacant.etcdClusterId }
     const success: Operation[] = [
       { kind: 'put', key: keys.cluster, value: encodeValue(cluster) },
       { kind: 'put', key: keys.record(index), value: encodeRecord(record, Number.POSITIVE_INFINITY).value },
       { kind: 'put', key: keys.end, value: encodeValue({ index, term, nonce, logBytes: 0 }) },
     ]
-    await session.transact({ compare: allAbsent(session), success })
+    // After an outage, the survey is too old to act on.
+    const deadlineMs = clock.monotonicMs() + SURVEY_MS
+    const result = await session.transact(
+      { compare: allAbsent(session), success, failure: [{ kind: 'get', key: keys.cluster }] },
+      () => clock.monotonicMs() < deadlineMs,
+    )
+    if (result?.succeeded) return cluster.clusterId
+    if (result?.results[0]?.length === 0) throw occupiedError(session)
   }
 }
 
 /**
- * Makes a restored directory's state the cluster under the prefix, which must be empty, halted or hold an incomplete
- * import. `end` is written last, so no member joins before the snapshot is complete. `onAccepted` runs once the prefix
- * is known to be usable, before anything is written. Throws EtcdClusterError.
+ * Makes a restored directory's state the cluster under the prefix, which must be empty, halted, copied from another
+ * etcd or hold an incomplete import. `end` is written last, so no member joins before the snapshot is complete. Throws
+ * EtcdClusterError.
  */
 export async function importCluster(
   session: EtcdSession,
-  store: Store,
-  self: PeerId,
-  onAccepted: () => Promise<void>,
+  { store, self, onAccepted, onWaiting }: ImportOptions,
 ): Promise<void> {
   const { keys, limits, telemetry } = session
   const { clusterId } = store.recovered.identity
+  const sought = (view: View): boolean => hasCluster(view) && view.control.cluster.clusterId === clusterId
+  const judge = (survey: Survey): Verdict<true> => (survey.views.some(sought) ? { found: true } : vacancy(survey))
+  if ('found' in (await awaitVerdict(session, { sought, judge, onWaiting }))) return onAccepted()
   const { control, clusterId: etcdClusterId } = await read(session)
   if (control.end !== null && control.cluster?.clusterId === clusterId) return onAccepted()
-  if (control.cluster !== null && control.end !== null && control.halted === null)
+  if (control.cluster?.etcdClusterId === etcdClusterId && control.end !== null && control.halted === null)
     throw new EtcdClusterError(
       `cannot import this restored directory: etcd already has cluster ${control.cluster.clusterId} under ${keys.prefix}. Choose another --etcd-prefix, or stop that cluster and delete its keys`,
     )
@@ -85,9 +156,11 @@ export async function importCluster(
     { kind: 'put', key: keys.leader, value: leader },
     { kind: 'delete', key: keys.end },
     { kind: 'delete', key: keys.snapshot },
+    { kind: 'delete', key: keys.move },
     ...[keys.members, keys.log, keys.parts, keys.snapshots].map((range) => ({ kind: 'delete' as const, ...range })),
   ]
   const unchanged = [
+    { key: keys.cluster, value: control.cluster?.stored ?? null },
     { key: keys.leader, value: old },
     { key: keys.end, value: control.end?.stored ?? null },
   ]

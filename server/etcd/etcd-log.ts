@@ -306,9 +306,9 @@ export class EtcdLog implements ReplicatedLog {
       appending: () => this.#role.name === 'leader',
       onControl: (control) => this.#input((started) => this.#onControl(control, started)),
       onProgress: () => this.#input(() => this.#peers.setConfiguration(listener.configuration)),
-      onLostHistory: (reason, progress) =>
+      onLostHistory: (cause, progress) =>
         this.#input(() => {
-          halt.begin(reason, progress)
+          halt.begin(cause, progress)
           this.#stepDown(null)
         }),
     })

@@ -4,13 +4,19 @@
  * read, so that an operator can resume from the most complete one.
  */
 import type { Store } from '../storage/index.js'
-import { RESUME_HELP } from './advice.js'
+import { MOVE_HELP, RESUME_HELP } from './advice.js'
 import { EtcdClusterError, encodeValue } from './control.js'
 import type { LocalCopy } from './local-copy.js'
 import type { EtcdSession } from './session.js'
 
 /** Whether this member is still `reading` etcd's log, has all of it, or has entries that etcd does not have. */
 export type HaltProgress = 'reading' | 'complete' | 'hasLostEntries'
+
+export interface HaltCause {
+  readonly reason: string
+  /** False if etcd only has another id. That is not recorded, so the other members can still confirm a move. */
+  readonly isLoss: boolean
+}
 
 export interface HaltOptions {
   readonly session: EtcdSession
@@ -21,7 +27,8 @@ export interface HaltOptions {
 
 export class Halt {
   readonly #options: HaltOptions
-  #halt: { readonly reason: string; readonly recorded: Promise<void> } | null = null
+  #cause: HaltCause | null = null
+  #recorded: Promise<void> | null = null
   #state: 'reading' | 'applying' | 'exiting' = 'reading'
   #hasLostEntries = false
 
@@ -30,26 +37,27 @@ export class Halt {
   }
 
   get begun(): boolean {
-    return this.#halt !== null
+    return this.#cause !== null
   }
 
-  begin(reason: string, progress: HaltProgress): void {
+  begin(cause: HaltCause, progress: HaltProgress): void {
     this.#hasLostEntries ||= progress === 'hasLostEntries'
-    this.#halt ??= { reason, recorded: this.#record(reason).catch(this.#options.fatal) }
+    if (!this.#cause?.isLoss) this.#cause = cause
+    if (cause.isLoss) this.#recorded ??= this.#record(cause.reason).catch(this.#options.fatal)
     if (progress !== 'reading' && this.#state === 'reading') this.#state = 'applying'
   }
 
   /** Ends the process once everything is applied. */
   advance(): void {
     const { copy, fatal } = this.#options
-    if (this.#halt === null || this.#state !== 'applying' || !copy.allApplied) return
+    if (this.#cause === null || this.#state !== 'applying' || !copy.allApplied) return
     this.#state = 'exiting'
-    const { reason, recorded } = this.#halt
+    const { reason, isLoss } = this.#cause
     const explain = (): string =>
       `the cluster is halted, because etcd was restored or has lost data: ${reason}. ` +
       `This member has ${this.#hasLostEntries ? 'entries that etcd has lost' : 'only what etcd has'}, up to entry ${copy.appliedIndex}. ` +
-      `To resume, ${RESUME_HELP}. Prefer a member with lost entries, and then the highest entry`
-    Promise.all([recorded, copy.checkpoint()]).then(() => fatal(new EtcdClusterError(explain())), fatal)
+      `${isLoss ? 'To resume' : `${MOVE_HELP}. Otherwise`}, ${RESUME_HELP}. Prefer a member with lost entries, and then the highest entry`
+    Promise.all([this.#recorded, copy.checkpoint()]).then(() => fatal(new EtcdClusterError(explain())), fatal)
   }
 
   async #record(reason: string): Promise<void> {

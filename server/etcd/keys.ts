@@ -19,6 +19,8 @@ export class Keys {
   readonly snapshot: string
   readonly members: Range
   readonly joined: string
+  readonly move: string
+  readonly moveAnswers: Range
   readonly end: string
   readonly log: Range
   readonly parts: Range
@@ -35,6 +37,8 @@ export class Keys {
     this.snapshot = `${root}control/snapshot`
     this.members = under(`${root}control/members/`)
     this.joined = `${root}control/joined`
+    this.move = `${root}control/move`
+    this.moveAnswers = under(`${root}control/move/`)
     this.end = `${root}end`
     this.log = under(`${root}log/`)
     this.parts = under(`${root}parts/`)
@@ -60,6 +64,10 @@ export class Keys {
     return `${this.control.key}claims/${name}`
   }
 
+  moveAnswer(peer: string): string {
+    return `${this.moveAnswers.key}${peer}`
+  }
+
   /** A record is stored under the index of its last entry. */
   record(lastIndex: number): string {
     return `${this.log.key}${padded(lastIndex)}`
@@ -68,6 +76,10 @@ export class Keys {
   /** The leading parts of a record that is too large for one request. */
   partsOf(lastIndex: number): string {
     return `${this.parts.key}${padded(lastIndex)}/`
+  }
+
+  allPartsOf(lastIndex: number): Range {
+    return under(this.partsOf(lastIndex))
   }
 
   /** Snapshot folders sort in the order in which they were started. */

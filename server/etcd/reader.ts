@@ -3,11 +3,14 @@
  * the next records, and it is the only source of decisions. The watch is a shortcut: it delivers records that continue
  * the log, and anything else about it just causes a poll.
  */
+import { peerIdOf } from '@leasehold/protocol'
 import type { KeyValue, Operation, ResponseHeader } from '../ports/index.js'
 import type { Store } from '../storage/index.js'
-import { REBUILD_HELP, RESUME_HELP } from './advice.js'
-import { type Control, type EndValue, EtcdClusterError, parseEnd, type Stored } from './control.js'
-import type { HaltProgress } from './halt.js'
+import { REBUILD_HELP } from './advice.js'
+import { ClusterSearch } from './cluster-search.js'
+import { type Control, type EndValue, EtcdClusterError, otherClusterError, parseEnd, type Stored } from './control.js'
+import { confirmation } from './guarded-etcd.js'
+import type { HaltCause, HaltProgress } from './halt.js'
 import type { LocalCopy } from './local-copy.js'
 import { nextPage } from './paging.js'
 import { countParts, decodeRecord, type LogRecord } from './records.js'
@@ -32,7 +35,7 @@ export interface ReaderOptions {
   /** Records or a snapshot arrived. */
   readonly onProgress: () => void
   /** etcd may have lost committed entries. */
-  readonly onLostHistory: (reason: string, progress: HaltProgress) => void
+  readonly onLostHistory: (cause: HaltCause, progress: HaltProgress) => void
   readonly fatal: (error: Error) => void
 }
 
@@ -40,7 +43,10 @@ export class LogReader {
   readonly #options: ReaderOptions
   readonly #session: EtcdSession
   readonly #copy: LocalCopy
+  readonly #search: ClusterSearch
   #control: ClusterControl | null = null
+  /** The last poll contradicted this member's log. Only a write transaction can confirm that. */
+  #doubting = false
   #polling = false
   #pollAgain = false
   /** The largest record in the last page. Before the first page, the largest possible. */
@@ -58,6 +64,9 @@ export class LogReader {
     this.#session = options.session
     this.#copy = options.copy
     this.#recordBytes = options.session.limits.requestBytesMax
+    const { clusterId, memberId, directoryId } = options.store.recovered.identity
+    const self = peerIdOf(memberId, directoryId)
+    this.#search = new ClusterSearch({ ...options, clusterId, self, newestIndex: () => this.#newestIndex })
   }
 
   /** This member has every entry that it knows to exist. */
@@ -136,30 +145,42 @@ export class LogReader {
   }
 
   async #pollOnce(): Promise<void> {
+    const { keys, limits } = this.#session
     const known = this.#newestIndex
     const withLog = !this.#options.appending() && !this.#backlogFull
     const page: Operation[] = withLog
       ? [nextPage(this.#session, this.#copy.position.index, this.#control, this.#recordBytes)]
       : []
-    const result = await this.#session.readControl(...page)
+    const confirming = this.#doubting
+    this.#doubting = false
+    const result = await this.#session.readControl(...page, ...(confirming ? [confirmation(keys)] : []))
     if (result === null) return
+    // The read began after `known` was committed, so an intact etcd cannot return less.
+    const isShort = (result.control.end?.index ?? -1) < known
+    if (isShort && !confirming) return this.#doubt()
+    if (isShort && (await this.#search.findEntry(known)))
+      return this.#session.sleep(limits.retryMsMax).then(() => this.poll())
     const control = this.#checkCluster(result.control)
     this.#control = control
     const { end, halted } = control
-    // The read began after `known` was committed, so an intact etcd cannot return less.
-    if (end.index < known) {
+    if (isShort) {
       const reason = `the log in etcd ends at entry ${end.index}, but ${known} was committed`
-      return this.#options.onLostHistory(reason, end.index < this.#copy.position.index ? 'hasLostEntries' : 'complete')
+      const progress = end.index < this.#copy.position.index ? 'hasLostEntries' : 'complete'
+      return this.#options.onLostHistory({ reason, isLoss: true }, progress)
     }
-    if (end.index === this.#copy.position.index && !this.#copy.endsWith(end)) return this.#diverged()
+    if (end.index === this.#copy.position.index && !this.#copy.endsWith(end)) return this.#diverged(confirming)
     this.knownIndex = Math.max(this.knownIndex, end.index)
     const replaced = `etcd's cluster id has changed from ${control.cluster.etcdClusterId} to ${result.clusterId}`
     const haltReason = halted?.halted ?? (this.#isOurEtcd(result) ? null : replaced)
     if (haltReason === null) this.#options.onControl(control)
-    else this.#options.onLostHistory(haltReason, this.caughtUp ? 'complete' : 'reading')
+    else
+      this.#options.onLostHistory(
+        { reason: haltReason, isLoss: halted !== null },
+        this.caughtUp ? 'complete' : 'reading',
+      )
     if (!withLog || this.#options.appending()) return
     const before = this.#copy.position.index
-    await this.#addPage(result.results[0]!, control)
+    await this.#addPage(result.results[0]!, control, confirming)
     const advanced = this.#copy.position.index > before
     if (this.#copy.position.index < end.index) this.#pollAgain ||= advanced
     else if (haltReason === null) this.#ensureWatch(result.revision, advanced)
@@ -174,11 +195,18 @@ export class LogReader {
     throw otherClusterError(this.#session.keys.prefix, clusterId, control, this.#copy.position.index)
   }
 
-  #diverged(): void {
-    this.#options.onLostHistory("the log in etcd does not continue this member's log", 'hasLostEntries')
+  #doubt(): void {
+    this.#doubting = true
+    this.#pollAgain = true
   }
 
-  async #addPage(page: readonly KeyValue[], control: ClusterControl): Promise<void> {
+  #diverged(confirmed: boolean): void {
+    const reason = "the log in etcd does not continue this member's log"
+    if (confirmed) this.#options.onLostHistory({ reason, isLoss: true }, 'hasLostEntries')
+    else this.#doubt()
+  }
+
+  async #addPage(page: readonly KeyValue[], control: ClusterControl, confirmed: boolean): Promise<void> {
     if (page.length > 0) this.#recordBytes = Math.max(...page.map(({ value }) => value.length))
     let added = false
     for (const found of page) {
@@ -186,7 +214,7 @@ export class LogReader {
       // Its parts were trimmed meanwhile. The next poll shows the snapshot that covers them.
       if (record === null) return
       const outcome = this.#copy.add(record)
-      if (outcome === 'diverges') return this.#diverged()
+      if (outcome === 'diverges') return this.#diverged(confirmed)
       if (outcome === 'gap') break
       added = true
     }
@@ -196,7 +224,7 @@ export class LogReader {
     // Members that have the entry can go on, because the end of the log is intact.
     if (snapshot === null || snapshot.index <= index)
       throw new EtcdClusterError(`entry ${index + 1} is missing from the log in etcd: ${REBUILD_HELP}`)
-    if (snapshot.term < term) this.#diverged()
+    if (snapshot.term < term) this.#diverged(confirmed)
     else if (this.#copy.allApplied) await this.#loadSnapshot(snapshot)
   }
 
@@ -278,19 +306,4 @@ export class LogReader {
     if (this.#watch !== null) this.#watch.deliveredMs = this.#heardMs
     this.#options.onProgress()
   }
-}
-
-/** Explains why a data directory cannot be used with the keys under a prefix. */
-export function otherClusterError(
-  prefix: string,
-  clusterId: string,
-  { cluster }: Control,
-  lastIndex: number,
-): EtcdClusterError {
-  const directory = `this data directory has the log of cluster ${clusterId} up to entry ${lastIndex}`
-  return new EtcdClusterError(
-    cluster === null || cluster.clusterId === clusterId
-      ? `${directory}, but etcd has no log under ${prefix}. Check --etcd and --etcd-prefix. If etcd has lost its data: ${RESUME_HELP}`
-      : `${directory}, but etcd has cluster ${cluster.clusterId} under ${prefix}. Check --etcd and --etcd-prefix. To join that cluster, start with an empty data directory`,
-  )
 }

@@ -12,6 +12,7 @@ import {
   type TransactionResult,
 } from '../ports/index.js'
 import { type Control, parseControl } from './control.js'
+import { GuardedEtcd } from './guarded-etcd.js'
 import { Keys } from './keys.js'
 import { type Attempt, Latency } from './latency.js'
 import { ETCD_LIMITS, type EtcdLimits } from './limits.js'
@@ -33,7 +34,7 @@ const WARNING_INTERVAL_MS = 10_000
 const SILENCES_BEFORE_WARNING = 3
 
 export class EtcdSession {
-  readonly etcd: Etcd
+  readonly etcd: GuardedEtcd
   readonly keys: Keys
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -45,12 +46,10 @@ export class EtcdSession {
   /** When etcd last answered, or the endpoint was last switched. */
   #progressMs = Number.NEGATIVE_INFINITY
   #closed = false
-  /** The newest revision that a response has shown. */
-  revision = 0
 
   constructor({ etcd, prefix, clock, random, telemetry, limits }: SessionOptions) {
-    this.etcd = etcd
     this.keys = new Keys(prefix)
+    this.etcd = new GuardedEtcd(etcd, this.keys)
     this.clock = clock
     this.telemetry = telemetry
     this.limits = { ...ETCD_LIMITS, ...limits }
@@ -61,6 +60,11 @@ export class EtcdSession {
   /** Why requests fail at the moment, or null. */
   get problem(): string | null {
     return this.#failure?.error.message ?? null
+  }
+
+  /** The newest revision that a response has shown. */
+  get revision(): number {
+    return this.etcd.revision
   }
 
   get closed(): boolean {
@@ -189,7 +193,6 @@ export class EtcdSession {
   #onAnswer(result: TransactionResult): TransactionResult | null {
     if (this.#closed) return null
     this.#progressMs = this.clock.monotonicMs()
-    this.revision = Math.max(this.revision, result.revision)
     const failure = this.#failure
     if (failure === null) return result
     if (failure.error.kind !== 'unavailable' && this.#progressMs - failure.atMs < WRITE_PROBLEM_MS) return result

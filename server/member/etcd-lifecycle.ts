@@ -48,7 +48,12 @@ export async function openEtcdLog(
   const self = peerIdOf(memberId, identity.directoryId)
   // Only the directory that a restore created qualifies, not one that has loaded its state from etcd.
   if (placeholder && checkpointIndex === lastIndex && machine.configuration?.voters.join() === self)
-    await importCluster(session, store, self, () => markAsOnEtcd(disk, identity.directoryId))
+    await importCluster(session, {
+      ...options,
+      store,
+      self,
+      onAccepted: () => markAsOnEtcd(disk, identity.directoryId),
+    })
   else if (!(await isOnEtcd(disk, identity.directoryId)))
     throw new PeeringError(
       'this directory belongs to a cluster with built-in Raft: to move that cluster to etcd, take a backup, ' +

@@ -67,6 +67,21 @@ export class EtcdError extends Error {
   }
 }
 
+/** An endpoint belongs to another etcd than this member's. For the caller it is one more endpoint that is unavailable. */
+export class ForeignEtcdError extends EtcdError {
+  readonly endpoint: string
+
+  constructor(endpoint: string, what: string) {
+    super('unavailable', `etcd at ${endpoint} ${what}: rejoin that node to its cluster, or remove it from --etcd`)
+    this.endpoint = endpoint
+  }
+}
+
+/** `running`: the error comes from a voting node of etcd, and not from the network. */
+export type SurveyAnswer =
+  | { readonly endpoint: string; readonly result: TransactionResult }
+  | { readonly endpoint: string; readonly error: EtcdError; readonly running: boolean }
+
 /** Every call ends in bounded time, and rejects only with EtcdError. After a failure, the next endpoint is used. */
 export interface Etcd {
   /** The endpoint that new calls go to. */
@@ -81,6 +96,18 @@ export interface Etcd {
   compact(revision: number): Promise<void>
   /** Sends new calls to the next endpoint, or over a new connection to the only one. Calls in flight continue. */
   switchEndpoint(): void
+  /** Closes the connection to this endpoint, and moves on if it is the current one. Calls in flight continue. */
+  disconnect(endpoint: string): void
+  /**
+   * Accepts only the etcd with this cluster id, or with null any. Elsewhere, calls fail with ForeignEtcdError and
+   * watches end. A connection carries no write before it has shown the id.
+   */
+  pin(clusterId: string | null): void
+  /**
+   * Sends a transaction to every address of every endpoint, whatever is pinned. It opens at least `connections` new
+   * connections in total, because a load balancer may send each to another node. Resolves after the last answer.
+   */
+  survey(transaction: Transaction, connections: number, onAnswer: (answer: SurveyAnswer) => void): Promise<void>
   /** Idempotent. */
   close(): void
 }

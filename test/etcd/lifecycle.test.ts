@@ -1,5 +1,5 @@
 /** The etcd engine's lifecycle on the model: members and their names, lost history, imports and foreign keys. */
-import { LIMITS, memberOf } from '@leasehold/protocol'
+import { ERRORS, LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import type { MemoryDisk } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
@@ -158,10 +158,15 @@ for (const [what, etcdId] of [
     const saved = cluster.etcd.save()
     const token = await leader.acquire('forgotten')
     cluster.etcd.restore(saved, etcdId)
-    const replies: unknown[] = []
-    for (const member of cluster.members) void member.submit(acquire('forgotten', 'other')).then((r) => replies.push(r))
+    const codes: number[] = []
+    for (const member of cluster.members)
+      void member.submit(acquire('forgotten', 'other')).then((r) => codes.push(r.code))
     for (const member of cluster.members) t.match(await member.exited(), HALTED)
-    t.same(replies, [], 'nothing is granted meanwhile')
+    t.strictSame(
+      codes.filter((code) => code !== ERRORS.OUTCOME_UNKNOWN.wire && code !== ERRORS.NO_QUORUM.wire),
+      [],
+      'nothing is granted meanwhile',
+    )
     t.ok(cluster.read(KEYS.leader)!.halted)
     t.match(await leader.launch().exited(), HALTED, 'a restart does not lift the halt')
     await resume(cluster, leader)

@@ -13,6 +13,7 @@ import { leaseCommands } from './lease.js'
 import { poolCommands } from './pool/changes.js'
 import { quotaCommands } from './quota/changes.js'
 import { recover, recoverQuorum } from './recover.js'
+import { recoverEtcd } from './recover-etcd.js'
 import { resize } from './resize/resize.js'
 import { run } from './run.js'
 import { serve } from './serve.js'
@@ -38,5 +39,6 @@ export const commands: readonly Command[] = [
   restore,
   recover,
   recoverQuorum,
+  recoverEtcd,
   completion,
 ]

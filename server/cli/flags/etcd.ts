@@ -7,7 +7,8 @@ import { fileFlag } from './tls.js'
 
 const DEFAULT_PREFIX = '/leasehold/'
 
-export const etcdFlags = {
+/** What any program needs to reach a cluster's keys. */
+export const etcdConnectionFlags = {
   etcd: {
     type: 'string',
     format: 'etcdEndpoints',
@@ -26,6 +27,10 @@ export const etcdFlags = {
   'etcd-key': fileFlag('LEASEHOLD_ETCD_KEY', 'private key for --etcd-cert'),
   'etcd-user': { type: 'string', value: 'NAME', env: 'LEASEHOLD_ETCD_USER', help: 'etcd user to authenticate as' },
   'etcd-password-file': fileFlag('LEASEHOLD_ETCD_PASSWORD_FILE', 'file with the password of --etcd-user'),
+} as const
+
+export const etcdFlags = {
+  ...etcdConnectionFlags,
   'etcd-timeout': {
     type: 'string',
     format: 'etcdTimeout',
@@ -47,7 +52,7 @@ export const etcdFlags = {
   },
 } as const
 
-type EtcdFlagSettings = Settings<typeof etcdFlags>
+type EtcdFlagSettings = Settings<typeof etcdConnectionFlags> & Partial<Settings<typeof etcdFlags>>
 type FlagName = keyof typeof etcdFlags
 
 const TLS_FLAGS = ['etcd-ca', 'etcd-cert', 'etcd-key'] as const
@@ -73,7 +78,7 @@ export function toEtcdSettings(settings: EtcdFlagSettings): { readonly etcd?: Et
     keyFile: settings['etcd-key'],
     user: settings['etcd-user'],
     passwordFile: settings['etcd-password-file'],
-    compact: settings['etcd-compact'],
+    compact: settings['etcd-compact'] ?? false,
     ...(timeout !== undefined && { timeoutMs: parseDuration(timeout) }),
     ...(quotaBytes !== undefined && { quotaBytes }),
   }
@@ -82,7 +87,7 @@ export function toEtcdSettings(settings: EtcdFlagSettings): { readonly etcd?: Et
 
 /** Returns one message per problem. Each value must already be syntactically valid. */
 export function validateEtcdSettings(
-  settings: EtcdFlagSettings & { readonly cluster: string | undefined; readonly 'auto-replace': boolean },
+  settings: EtcdFlagSettings & { readonly cluster?: string | undefined; readonly 'auto-replace'?: boolean },
 ): string[] {
   const isSet = (name: FlagName): boolean => settings[name] !== undefined && settings[name] !== false
   if (settings.etcd === undefined) {

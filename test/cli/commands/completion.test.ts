@@ -49,7 +49,7 @@ t.test('each position in a command line has the right candidates', async (t) => 
     ['run c -- ', [':programs']],
     ['run c -- ls ', [':files']],
     ['lease get --url', ['--url']],
-    ['recover ', ['quorum']],
+    ['recover ', ['quorum', 'etcd']],
     ['nosuch ', []],
   ]
   for (const [line, expected] of cases) t.same(await words(line), expected, line)

@@ -57,6 +57,8 @@ export class EtcdModel {
   committed: (commit: Commit, client: ModelClient | null) => void = () => {}
   /** Why requests were rejected as malformed or too large. A correct engine leaves this empty. */
   readonly invalidRequests: string[] = []
+  /** If it returns a saved state, that state answers the read. etcd can do that after a pause, but never for a write. */
+  staleRead: (transaction: Transaction, client: ModelClient | null) => SavedEtcd | null = () => null
   /** The clients that are not closed. */
   readonly clients = new Set<ModelClient>()
   #store = new Store()
@@ -93,9 +95,7 @@ export class EtcdModel {
   }
 
   connect(options: ModelClientOptions = {}): ModelClient {
-    const client = new ModelClient(this, options)
-    this.clients.add(client)
-    return client
+    return new ModelClient(this, options)
   }
 
   get(range: KeyRange): KeyValue[] {
@@ -119,8 +119,10 @@ export class EtcdModel {
     const exceeds = cost > 0 && this.size.fileBytes + cost > this.quotaBytes
     this.alarm ||= exceeds
     if (exceeds && this.random.next() < 0.5) throw full()
-    const { succeeded, results, commit } = this.#store.execute(transaction)
-    const { header } = this
+    const isRead = [...transaction.success, ...(transaction.failure ?? [])].every(({ kind }) => kind === 'get')
+    const store = (isRead ? this.staleRead(transaction, client)?.store : null) ?? this.#store
+    const { succeeded, results, commit } = store.execute(transaction)
+    const header = { clusterId: this.clusterId, revision: store.revision }
     if (commit !== null) {
       this.committed(commit, client)
       this.#notify()

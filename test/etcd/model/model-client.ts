@@ -3,7 +3,9 @@ import {
   type DatabaseSize,
   type Etcd,
   EtcdError,
+  ForeignEtcdError,
   type KeyRange,
+  type SurveyAnswer,
   type Transaction,
   type TransactionResult,
   type WatchListener,
@@ -14,6 +16,8 @@ import { contains } from './store.js'
 
 export interface ModelClientOptions {
   readonly name?: string
+  /** The etcd behind each endpoint, if they are not all the same. */
+  readonly nodes?: readonly EtcdModel[]
   /**
    * Runs a callback in the client's process. It may delay callbacks, in order, while the process is frozen, and drop
    * them after a crash. Default: run at once.
@@ -28,7 +32,10 @@ const FATES = ['lostRequest', 'lostReply', 'lateExecution', 'duplicateExecution'
 /** The same as in the gRPC client. */
 const DEADLINE_MS = 5_000
 
+const urlOf = (number: number): string => `http://etcd-${number}.invalid:2379`
+
 interface Watch {
+  readonly node: EtcdModel
   readonly range: KeyRange
   readonly listener: WatchListener
   nextRevision: number
@@ -44,19 +51,23 @@ export class ModelClient implements Etcd {
   intercept: (transaction: Transaction) => Fate | Promise<unknown> = () => 'normal'
   endpointSwitches = 0
   readonly #model: EtcdModel
+  readonly #nodes: readonly EtcdModel[]
+  #pinned: string | null = null
   readonly #deliver: (task: () => void) => void
   readonly #watches = new Set<Watch>()
   #outage: Outage = null
   #closed = false
 
-  constructor(model: EtcdModel, { name = 'client', deliver = (task) => task() }: ModelClientOptions) {
+  constructor(model: EtcdModel, { name = 'client', nodes = [model], deliver = (task) => task() }: ModelClientOptions) {
     this.#model = model
+    this.#nodes = nodes
+    for (const node of nodes) node.clients.add(this)
     this.name = name
     this.#deliver = deliver
   }
 
   get endpoint(): string {
-    return `http://etcd-${this.endpointSwitches % 3}.invalid:2379`
+    return urlOf(this.endpointSwitches % (this.#nodes.length > 1 ? this.#nodes.length : 3))
   }
 
   /** Cuts only this client off. */
@@ -69,24 +80,42 @@ export class ModelClient implements Etcd {
   }
 
   transact(transaction: Transaction): Promise<TransactionResult> {
-    return this.#call(() => this.#model.execute(transaction, this), this.intercept(transaction))
+    return this.#callCurrent((node) => node.execute(transaction, this), this.intercept(transaction))
   }
 
   size(): Promise<DatabaseSize> {
-    return this.#call(() => this.#model.size)
+    return this.#callCurrent((node) => node.size)
   }
 
   isCompacted(_key: string, revision: number): Promise<boolean> {
-    return this.#call(() => revision < this.#model.compactedRevision)
+    return this.#callCurrent((node) => revision < node.compactedRevision)
   }
 
   compact(revision: number): Promise<void> {
-    return this.#call(() => this.#model.compact(revision))
+    return this.#callCurrent((node) => node.compact(revision))
+  }
+
+  async survey(transaction: Transaction, _: number, onAnswer: (answer: SurveyAnswer) => void): Promise<void> {
+    const ask = (node: EtcdModel, number: number): Promise<void> =>
+      this.#call(node, () => node.execute(transaction, this)).then(
+        (result) => onAnswer({ endpoint: urlOf(number), result }),
+        (error: EtcdError) => onAnswer({ endpoint: urlOf(number), error, running: node.outage === 'refused' }),
+      )
+    await Promise.all(this.#nodes.map(ask))
+  }
+
+  pin(clusterId: string | null): void {
+    this.#pinned = clusterId
+  }
+
+  disconnect(endpoint: string): void {
+    if (endpoint === this.endpoint) this.switchEndpoint()
   }
 
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void {
-    const nextRevision = revision === 0 ? this.#model.revision + 1 : revision
-    const watch: Watch = { range, listener, nextRevision, state: 'idle' }
+    const node = this.#current
+    const nextRevision = revision === 0 ? node.revision + 1 : revision
+    const watch: Watch = { node, range, listener, nextRevision, state: 'idle' }
     this.#watches.add(watch)
     if (this.#closed) this.#end(watch)
     else this.#update(watch)
@@ -102,7 +131,7 @@ export class ModelClient implements Etcd {
   /** Requests that have been sent are still executed. Call it for a crashed process too. */
   close(): void {
     this.#closed = true
-    this.#model.clients.delete(this)
+    for (const node of [this.#model, ...this.#nodes]) node.clients.delete(this)
     this.breakWatches()
   }
 
@@ -120,8 +149,23 @@ export class ModelClient implements Etcd {
     for (const watch of this.#watches) this.#update(watch)
   }
 
-  get #currentOutage(): Outage {
-    return this.#outage ?? this.#model.outage
+  get #current(): EtcdModel {
+    return this.#nodes[this.endpointSwitches % this.#nodes.length]!
+  }
+
+  #isForeign({ clusterId }: EtcdModel): boolean {
+    return this.#pinned !== null && clusterId !== this.#pinned
+  }
+
+  #callCurrent<Result>(execute: (node: EtcdModel) => Result, aimed?: Fate | Promise<unknown>): Promise<Result> {
+    const [node, endpoint] = [this.#current, this.endpoint]
+    const ifOurs = (): Result => {
+      if (this.#isForeign(node)) throw new ForeignEtcdError(endpoint, `has the cluster id ${node.clusterId}`)
+      return execute(node)
+    }
+    const call = this.#call(node, ifOurs, aimed)
+    if (this.#nodes.length > 1) call.catch(() => this.disconnect(endpoint))
+    return call
   }
 
   #fault<Name extends keyof EtcdFaults>(name: Name): EtcdFaults[Name] {
@@ -138,7 +182,7 @@ export class ModelClient implements Etcd {
     this.#model.timers.after(max > min ? min + this.#model.random.next() * (max - min) : min, task)
   }
 
-  #call<Result>(execute: () => Result, aimed: Fate | Promise<unknown> = 'normal'): Promise<Result> {
+  #call<Result>(node: EtcdModel, execute: () => Result, aimed: Fate | Promise<unknown> = 'normal'): Promise<Result> {
     const { timers, random } = this.#model
     const failure = (reason: string): EtcdError =>
       new EtcdError('unavailable', `etcd at ${this.endpoint} is unavailable (${reason})`)
@@ -152,7 +196,7 @@ export class ModelClient implements Etcd {
       }
     }
     const executeLate = (): void => {
-      timers.after(random.next() * this.#fault('lateMsMax'), () => this.#model.outage === null && attempt())
+      timers.after(random.next() * this.#fault('lateMsMax'), () => node.outage === null && attempt())
     }
     return new Promise((resolve, reject) => {
       const timeOut = (): void => {
@@ -164,7 +208,7 @@ export class ModelClient implements Etcd {
           else this.#deliver(() => (outcome instanceof EtcdError ? reject(outcome) : resolve(outcome)))
         })
       const arrive = (): void => {
-        const outage = this.#currentOutage
+        const outage = this.#outage ?? node.outage
         const isAimed = typeof aimed === 'string' && aimed !== 'normal'
         const fate = isAimed ? aimed : FATES.find((name) => this.#happens(name))
         if (outage === 'refused') reply(failure('no leader'))
@@ -185,8 +229,9 @@ export class ModelClient implements Etcd {
   }
 
   #update(watch: Watch): void {
-    if (this.#currentOutage === 'refused') this.#end(watch)
-    if (watch.state !== 'idle' || this.#currentOutage !== null || watch.nextRevision > this.#model.revision) return
+    const outage = this.#outage ?? watch.node.outage
+    if (outage === 'refused' || this.#isForeign(watch.node)) this.#end(watch)
+    if (watch.state !== 'idle' || outage !== null || watch.nextRevision > watch.node.revision) return
     watch.state = 'sending'
     const lagMs = this.#fault('watchLagMs')
     // A lagging watch reads the history only when it catches up, so a compaction can overtake it.
@@ -196,12 +241,12 @@ export class ModelClient implements Etcd {
 
   #send(watch: Watch): void {
     if (watch.state !== 'sending' || !this.#watches.has(watch)) return
-    const commits = this.#model.since(watch.nextRevision)
+    const commits = watch.node.since(watch.nextRevision)
     if (commits === null) {
       this.#end(watch)
       return
     }
-    const { header } = this.#model
+    const { header } = watch.node
     const puts = commits
       .flatMap((commit) => commit.puts.filter(({ key }) => contains(watch.range, key)))
       .map(({ key, value }) => ({ key, value: Buffer.from(value) }))

@@ -42,7 +42,7 @@ export function connect(t: Test, options: GrpcEtcdOptions): GrpcEtcd {
   return client
 }
 
-export async function etcdctl(etcd: EtcdCluster, ...args: string[]): Promise<string> {
+export async function etcdctl(etcd: Pick<EtcdCluster, 'endpoints'>, ...args: string[]): Promise<string> {
   const all = ['--endpoints', etcd.endpoints.join(), '--command-timeout', '30s', ...args]
   return (await promisify(execFile)('etcdctl', all, { env: { ...process.env, ETCDCTL_API: '3' } })).stdout
 }

@@ -19,7 +19,12 @@ export const FREQUENT_SNAPSHOTS = { snapshotLogBytes: 10_000 } as const
 
 export function etcdEngine(ports: ProcessPorts, etcd: Etcd, setup: EtcdSetup): TestEngine {
   const session = new EtcdSession({ ...ports, ...setup, etcd })
-  const options = { ...ports, ...setup, session, onWaiting: () => ports.telemetry.log('info', 'waiting') }
+  const options = {
+    ...ports,
+    ...setup,
+    session,
+    onWaiting: (reason: string) => ports.telemetry.log('info', 'waiting', { reason }),
+  }
   return {
     initialize: () => joinEtcdCluster(options),
     createLog: (store, machine, transport) => openEtcdLog(options, store, machine, transport),

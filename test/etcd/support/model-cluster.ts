@@ -11,6 +11,8 @@ export const KEYS = new Keys('/leasehold/')
 
 export class ModelCluster extends Cluster {
   readonly etcd = new EtcdModel({ timers: this.time, random: this.random })
+  /** The etcd behind each endpoint, for processes that start from now on. */
+  nodes: readonly EtcdModel[] = [this.etcd]
   /** Applies to processes that start from now on. */
   setup: Partial<EtcdSetup>
   readonly #clients = new Map<Member, ModelClient>()
@@ -19,12 +21,21 @@ export class ModelCluster extends Cluster {
     super({
       replica,
       engine: (ports, member) => {
-        const client = this.etcd.connect({ name: member.name, deliver: (task) => ports.clock.run(task) })
+        const client = this.etcd.connect({
+          name: member.name,
+          nodes: this.nodes,
+          deliver: (task) => ports.clock.run(task),
+        })
         this.#clients.set(member, client)
         return etcdEngine(ports, client, { prefix: KEYS.prefix, ...this.setup })
       },
     })
     this.setup = setup
+  }
+
+  /** Another etcd, which is empty. */
+  createEtcd(clusterId: string): EtcdModel {
+    return new EtcdModel({ timers: this.time, random: this.random, clusterId })
   }
 
   /** The etcd client of the member's current process. */

@@ -1,0 +1,34 @@
+/** Runs `leasehold recover etcd` against the real etcd. Loaded only by that command. */
+import { randomBytes } from 'node:crypto'
+import { EtcdSession, type MoveReport, resumeAfterMove } from '../etcd/index.js'
+import { GrpcEtcd } from '../etcd-client/index.js'
+import { EtcdError, silent } from '../ports/index.js'
+import { realClock } from './clock.js'
+import { checkEtcdCredentials } from './etcd-credentials.js'
+import type { EtcdSettings } from './etcd-engine.js'
+
+/** How long etcd has for the last requests, after the members' time is up. */
+const FINISH_MS = 10_000
+
+/** Throws TlsFileError, EtcdClusterError if the move is rejected, and EtcdError if etcd does not answer in time. */
+export async function resumeOnMovedEtcd(settings: EtcdSettings, waitMs: number): Promise<MoveReport> {
+  await checkEtcdCredentials(settings, realClock.wallMs())
+  const session = new EtcdSession({
+    etcd: new GrpcEtcd(settings),
+    prefix: settings.prefix,
+    clock: realClock,
+    random: { next: Math.random, bytes: randomBytes },
+    telemetry: silent,
+  })
+  // This timer also keeps the process alive, which the clock's timers do not.
+  const tick = setInterval(() => realClock.monotonicMs() >= deadlineMs && session.close(), 100)
+  const deadlineMs = realClock.monotonicMs() + waitMs + FINISH_MS
+  try {
+    const report = await resumeAfterMove(session, waitMs)
+    if (report !== null) return report
+    throw new EtcdError('unavailable', session.problem ?? `etcd at ${session.etcd.endpoint} did not answer in time`)
+  } finally {
+    clearInterval(tick)
+    session.close()
+  }
+}
