@@ -197,6 +197,16 @@ export interface TrimEndings {
   readonly op: typeof INTERNAL_OP.trimEndings
   readonly keepRows: number
 }
+/** Replaces or deletes the stored key set of a JWT issuer. Requires ISSUER_KEYS_FORMAT. */
+export interface StoreKeySet {
+  readonly op: typeof INTERNAL_OP.storeKeySet
+  /** Identifies the issuer and its key URL. Null deletes every set, whatever its version. */
+  readonly source: string | null
+  /** The version to replace, or 0 if there must be none. */
+  readonly ifVersion: number
+  /** Public keys, opaque to the state machine. Null deletes the set. */
+  readonly keys: string | null
+}
 /** Gives later offers this much more time to be claimed, because the log is slow. 0 ends the extension. */
 export interface ExtendOffers {
   readonly op: typeof INTERNAL_OP.extendOffers
@@ -292,6 +302,7 @@ export type InternalCommand =
   | WaiterLost
   | TrimAudit
   | TrimEndings
+  | StoreKeySet
   | ExtendOffers
   | RaiseTokens
   | Configure

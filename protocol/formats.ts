@@ -79,6 +79,9 @@ export const ROLE_CONDITION_FORMAT = 5
 /** Lets a quota change its parent while it has outstanding tokens, and adds `unpaid` to allotments. */
 export const QUOTA_MOVE_FORMAT = 5
 
+/** Stores the key sets that members fetch from JWT issuers. */
+export const ISSUER_KEYS_FORMAT = 5
+
 /** Lets roles name, and callers have, groups that are longer than a name. */
 export const LONG_GROUP_FORMAT = 5
 

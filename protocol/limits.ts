@@ -106,6 +106,10 @@ export const LIMITS = {
   rolePrincipalsMax: 200,
   /** All principals and groups of one role, percent-encoded. One group may use all of it, which no JWT can exceed. */
   rolePrincipalsBytesMax: 51_000,
+  /** Key sets of JWT issuers in the replicated state: enough for a rollout that changes every issuer's URL. */
+  storedKeySetsMax: 64,
+  /** Fits an issuer's 64 keys at 4,096 bits each. */
+  storedKeySetBytesMax: 65_536,
   /** Roles that can be assigned while creating a key. */
   keyRolesMax: 16,
   /** The lifetime of an API key that expires. */

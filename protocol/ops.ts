@@ -60,6 +60,7 @@ export const INTERNAL_OP = {
   configure: 70,
   allocate: 71,
   trimEndings: 72,
+  storeKeySet: 73,
   extendOffers: 74,
 } as const
 

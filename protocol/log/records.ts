@@ -18,7 +18,7 @@
  *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
  *   configure  [70, ...(peer, address, roles)], see peers.ts
  *   allocate   [71, ...draws], see quota/records.ts
- *   trimEndings [72, keepRows]
+ *   trimEndings [72, keepRows]       storeKeySet [73, source, ifVersion, keys]
  *   extendOffers [74, byMs]
  *
  * A command without a request token ends before `scope`. A conditional quotaSet or quotaDelete appends `ifVersion`.
@@ -119,6 +119,8 @@ function commandFields(c: Command): readonly unknown[] {
       return [c.op, c.waiter]
     case INTERNAL_OP.trimEndings:
       return [c.op, c.keepRows]
+    case INTERNAL_OP.storeKeySet:
+      return [c.op, c.source, c.ifVersion, c.keys]
     case INTERNAL_OP.extendOffers:
       return [c.op, c.byMs]
     case INTERNAL_OP.trimAudit:
@@ -272,6 +274,14 @@ function internalOfFields(f: readonly unknown[]): Command {
     case INTERNAL_OP.trimEndings:
       checkCount(f, 2, 'trimEndings')
       return { op: INTERNAL_OP.trimEndings, keepRows: checkNatural(f[1], 'keepRows') }
+    case INTERNAL_OP.storeKeySet:
+      checkCount(f, 4, 'storeKeySet')
+      return {
+        op,
+        source: f[1] === null ? null : checkText(f[1], 'source'),
+        ifVersion: checkNatural(f[2], 'ifVersion'),
+        keys: f[3] === null ? null : checkText(f[3], 'keys'),
+      }
     case INTERNAL_OP.extendOffers:
       checkCount(f, 2, 'extendOffers')
       return { op: INTERNAL_OP.extendOffers, byMs: checkNatural(f[1], 'byMs') }

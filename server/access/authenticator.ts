@@ -47,6 +47,9 @@ const LOCKED = {
   file: 'this member is still enabling authentication from its key file',
 } as const
 
+const NO_ISSUER_KEYS =
+  'this member cannot verify JWTs, because it has no keys of an issuer yet; see "issuer keys refused" in its log'
+
 export class Authenticator {
   readonly #options: AuthenticatorOptions
   readonly #failures: AuthFailureLog
@@ -62,6 +65,12 @@ export class Authenticator {
   get lockedReason(): string | null {
     const { awaits, replica } = this.#options
     return awaits === undefined || replica.state.access.enabled ? null : LOCKED[awaits]
+  }
+
+  /** Why clients should not be sent here, or null. Keys of one issuer suffice, so that another's outage is contained. */
+  get unreadyReason(): string | null {
+    const keyless = this.#options.issuers?.keySets.every(({ keys }) => keys.length === 0)
+    return this.lockedReason ?? (keyless ? NO_ISSUER_KEYS : null)
   }
 
   get awaitsOperator(): boolean {

@@ -4,5 +4,6 @@ export { Authenticator, type AuthenticatorOptions, type Caller } from './authent
 export { type BootstrapKey, installBootstrapKey, type KeyFile, readBootstrapKey } from './bootstrap-key.js'
 export type { IssuerOptions } from './issuer-options.js'
 export type { Issuers } from './issuers.js'
+export { KeySetSync } from './key-set-sync.js'
 export { hashKey, newKey } from './keys.js'
 export { principalOfCertificate } from './principals.js'

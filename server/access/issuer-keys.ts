@@ -44,6 +44,19 @@ export function parseIssuerKeys(file: PemFile): readonly IssuerKey[] {
   return keys
 }
 
+/** The form in which keys are stored: their public parts alone, whatever the order and layout of the issuer's file. */
+export function encodeIssuerKeys(keys: readonly IssuerKey[]): string {
+  const all = keys.map(({ fingerprint, kid, alg }) => JSON.stringify({ spki: fingerprint, kid, alg }))
+  // In ASCII, so that its length is its size.
+  return `[${all.sort().join()}]`.replace(/[^ -~]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
+}
+
+export function decodeIssuerKeys(text: string): readonly IssuerKey[] {
+  return (JSON.parse(text) as { spki: string; kid?: unknown; alg?: string }[]).map(({ spki, kid, alg }) =>
+    issuerKey(createPublicKey({ key: Buffer.from(spki, 'base64'), format: 'der', type: 'spki' }), kid, alg),
+  )
+}
+
 /** Ignores keys that are not for signatures, and keys that cannot be read (RFC 7517, section 5). */
 function parseJwks(text: string): IssuerKey[] {
   const parsed = JSON.parse(text) as JsonWebKey & { keys?: JsonWebKey[] }

@@ -36,6 +36,10 @@ export class Issuers {
     this.#issuers = all.map((options) => new Issuer(options, new KeySet(options, clock, telemetry, report), clock))
   }
 
+  get keySets(): readonly KeySet[] {
+    return this.#issuers.map(({ keySet }) => keySet)
+  }
+
   close(): void {
     for (const { keySet } of this.#issuers) keySet.close()
   }

@@ -2,25 +2,36 @@
  * An issuer's current public keys, from a file or from the network. They are refreshed periodically, and fetched keys
  * also on demand. The last valid keys stay in use for as long as refreshes fail. At most one refresh is in flight.
  */
+import { createHash } from 'node:crypto'
+import { LIMITS } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { CertificateNotices, ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
-import { type IssuerKey, parseIssuerKeys } from './issuer-keys.js'
+import { decodeIssuerKeys, encodeIssuerKeys, type IssuerKey, parseIssuerKeys } from './issuer-keys.js'
 import { type IssuerOptions, isFetched } from './issuer-options.js'
 import { fetchKeySet, readFetchCredentials } from './key-fetch.js'
 import { ACCESS_LIMITS } from './limits.js'
 
 export class KeySet {
-  /** Empty until the first successful fetch, and never after it. */
+  /** Empty until the first successful fetch or fallback, and never after it. */
   keys: readonly IssuerKey[] = []
   /** Whether the latest refresh failed. */
   failing = false
+  /** The number of refreshes that have begun. */
+  refreshes = 0
+  /** The number of the latest successful fetch, and its keys as they are stored. */
+  fetched: { readonly refresh: number; readonly encoded: string } | null = null
   readonly isFetched: boolean
+  /** Identifies the issuer and its key URL. It is a hash, because the URL may contain a secret. */
+  readonly source: string
   readonly #options: IssuerOptions
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #onRefresh: () => void
   readonly #errors = new ErrorDebounce()
   #text: string | null = null
+  /** The stored set that was last tried as a fallback. */
+  #fallback: string | null = null
+  #dueEarly = false
   #startedMs = Number.NEGATIVE_INFINITY
   #reportedMs = 0
   #inFlight: Promise<void> | null = null
@@ -33,6 +44,9 @@ export class KeySet {
 
   constructor(options: IssuerOptions, clock: Clock, telemetry: Telemetry, onRefresh: () => void) {
     this.isFetched = isFetched(options.keys)
+    this.source = createHash('sha256')
+      .update(JSON.stringify([options.issuer, options.keys]))
+      .digest('hex')
     this.#options = options
     this.#clock = clock
     this.#telemetry = telemetry
@@ -47,7 +61,7 @@ export class KeySet {
     } else this.#use(await readPem(this.#options.keys))
     this.#stopTimer = this.#clock.every(ACCESS_LIMITS.issuerReloadMs, () => {
       const due = this.#clock.monotonicMs() - this.#startedMs >= ACCESS_LIMITS.issuerRefetchMs
-      if (due || this.failing || !this.isFetched) void this.refresh()
+      if (due || this.#dueEarly || this.failing || !this.isFetched) void this.refresh()
     })
   }
 
@@ -63,6 +77,26 @@ export class KeySet {
       this.#inFlight = null
     })
     return this.#inFlight
+  }
+
+  /** Makes the next periodic refresh due within `issuerReloadMs`. */
+  refreshEarly(): void {
+    this.#dueEarly = true
+  }
+
+  /** Uses a stored set, if fetches are failing and none has ever succeeded. */
+  fallBackOn(encoded: string): void {
+    if (this.fetched !== null || !this.failing || encoded === this.#fallback) return
+    this.#fallback = encoded
+    const { issuer } = this.#options
+    try {
+      this.keys = decodeIssuerKeys(encoded)
+      this.#telemetry.log('warn', 'stored issuer keys used', { issuer, keys: this.keys.length })
+    } catch (error) {
+      // Another member's OpenSSL may support more key types.
+      const reason = `cannot read the stored keys: ${(error as Error).message}`
+      this.#telemetry.log('warn', 'issuer keys refused', { issuer, reason, keys: this.keys.length, goesOn: true })
+    }
   }
 
   /**
@@ -100,12 +134,15 @@ export class KeySet {
   async #refresh(): Promise<void> {
     if (this.#closed) return
     this.#startedMs = this.#clock.monotonicMs()
+    this.#dueEarly = false
+    this.refreshes++
     const { issuer } = this.#options
     let reason = ''
     try {
       const file = await this.#read()
       if (this.#use(file) || (this.failing && this.isFetched))
         this.#telemetry.log('info', 'issuer keys read', { issuer, file: file.path, keys: this.keys.length })
+      if (this.isFetched) this.#recordFetch()
     } catch (error) {
       reason = (error as Error).message
     }
@@ -114,6 +151,14 @@ export class KeySet {
       this.#telemetry.log('warn', 'issuer keys refused', { issuer, reason, keys: this.keys.length, goesOn: true })
     this.failing = reason !== ''
     this.#onRefresh()
+  }
+
+  #recordFetch(): void {
+    const encoded = encodeIssuerKeys(this.keys)
+    const [bytes, bytesMax] = [encoded.length, LIMITS.storedKeySetBytesMax]
+    if (bytes > bytesMax && encoded !== this.fetched?.encoded)
+      this.#telemetry.log('warn', 'issuer keys too large to store', { issuer: this.#options.issuer, bytes, bytesMax })
+    this.fetched = { refresh: this.refreshes, encoded }
   }
 
   /** A network error may read differently each time, so it is reported at once, and then at intervals. */

@@ -22,6 +22,10 @@ export const ACCESS_LIMITS = {
   issuerFetchTimeoutMs: 5_000,
   issuerResponseBytesMax: 1_048_576,
   issuerRedirectsMax: 3,
+  /** Interval between comparisons of the fetched key sets with the stored ones. */
+  keySetSyncMs: 1_000,
+  /** How long a stored key set outlasts its use by the leader. */
+  unusedKeySetMs: 3_600_000,
   /** Entries in the issuers file. */
   issuersMax: 16,
   /** How far the issuer's clock may be ahead. It does not extend a JWT's expiry. */

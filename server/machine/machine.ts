@@ -54,6 +54,7 @@ import { suspend } from './commands/suspend.js'
 import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerCordon, workerJoin, workerLeave } from './commands/workers.js'
 import type { AllotmentView, ApplyResult, Entry, StoredTable } from './entry.js'
+import type { StoredKeySet } from './issuer-key-sets.js'
 import { drainBacklog } from './leases/backlog-steps.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { healthOf } from './pools/tombstones.js'
@@ -112,6 +113,7 @@ export class Machine {
       state.access.keyTable,
       state.access.roleTable,
       state.backlog.revokes,
+      state.issuerKeySets.table,
     ]
     this.tables = tables
     this.#sizedTables = tables
@@ -212,6 +214,11 @@ export class Machine {
   /** API keys and roles. */
   get access(): AccessView {
     return this.#rawState.access
+  }
+
+  /** The stored keys of JWT issuers. */
+  get issuerKeySets(): readonly StoredKeySet[] {
+    return this.#rawState.issuerKeySets.all()
   }
 
   /** Includes at most `holdersMax` holders. Returns null if the lease is free. */
@@ -455,6 +462,8 @@ function execute(state: State, command: Command): Reply {
       return trimHistoryEvents(state, command)
     case INTERNAL_OP.trimEndings:
       return trimTombstones(state, command)
+    case INTERNAL_OP.storeKeySet:
+      return state.issuerKeySets.store(command, state.meta.row.index)
     case INTERNAL_OP.extendOffers:
       return extendOffers(state, command)
     case INTERNAL_OP.raiseTokens:

@@ -8,6 +8,7 @@ import type { DrawResult, Revocation, WaiterReply } from './entry.js'
 import { EventRecorder } from './event-recorder.js'
 import { RequestRecords } from './idempotency/records.js'
 import { Scopes } from './idempotency/scopes.js'
+import { IssuerKeySets } from './issuer-key-sets.js'
 import { Backlog } from './leases/backlog.js'
 import { Leases } from './leases/leases.js'
 import { Tombstones } from './leases/tombstones.js'
@@ -34,6 +35,7 @@ export class State {
   readonly keyPlans = new KeyPlans()
   readonly pools: Pools
   readonly access = new Access()
+  readonly issuerKeySets = new IssuerKeySets()
   readonly configuration = new ConfigurationTable()
   /** The leader's wall clock in the current entry. */
   wallMs = 0

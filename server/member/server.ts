@@ -6,7 +6,7 @@
 import { randomBytes } from 'node:crypto'
 import type { AddressInfo } from 'node:net'
 import { GROUP_FORMAT } from '@leasehold/protocol'
-import { installBootstrapKey } from '../access/index.js'
+import { installBootstrapKey, KeySetSync } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { createIntake, type Intake } from '../intake/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
@@ -206,6 +206,8 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   await quotas.load()
   const stopBootstrapKey = bootstrapKey && installBootstrapKey(bootstrapKey, replica, realClock, telemetry)
   onClose(async () => stopBootstrapKey?.())
+  const keySetSync = new KeySetSync(auth.issuers?.keySets ?? [], { replica, clock: realClock })
+  onClose(async () => keySetSync.close())
   warnAboutSecurityGaps(config, replica.state.access.enabled, peerListener !== null)
   await engine.awaitReady?.(replica)
   const gatewayUrl = gateway && (await openGateway(gateway, intake, config, onClose))

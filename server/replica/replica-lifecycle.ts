@@ -12,6 +12,7 @@ import {
   GROUP_FORMAT,
   hasEarlyPoolExtension,
   INTERNAL_OP,
+  ISSUER_KEYS_FORMAT,
   isLongGroup,
   isPoolCommand,
   KEY_EXPIRY_FORMAT,
@@ -31,6 +32,7 @@ import {
   ROLE_CONDITION_FORMAT,
   type Run,
   SLOTS_FORMAT,
+  type StoreKeySet,
   type TabReport,
   type Want,
 } from '@leasehold/protocol'
@@ -207,6 +209,11 @@ export class ReplicaLifecycle implements Replica {
     else if (hasEarlyPoolExtension(command, this.#applier.format))
       this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
+  }
+
+  storeKeySet(command: StoreKeySet): void {
+    if (this.#applier.format < ISSUER_KEYS_FORMAT) throw new Error('cannot store keys before every member supports it')
+    if (this.#state === 'serving') this.#applier.submitInternal(command)
   }
 
   /** The disk hangs but may recover. A failed disk is different: the process is exiting, and sends no replies. */

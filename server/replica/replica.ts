@@ -2,7 +2,16 @@
  * The `Replica` interface, through which higher modules submit commands and read the replicated state. Commands are
  * submitted one at a time and replicated in batches. Each recipient is flushed once per batch of replies.
  */
-import type { ChainedEvent, ClientCommand, ClusterMs, PeerId, Run, TabReport, Want } from '@leasehold/protocol'
+import type {
+  ChainedEvent,
+  ClientCommand,
+  ClusterMs,
+  PeerId,
+  Run,
+  StoreKeySet,
+  TabReport,
+  Want,
+} from '@leasehold/protocol'
 import type { LogStatus } from '../log/index.js'
 import type { DrawResult, Revocation } from '../machine/index.js'
 import type { EventPage, EventQuery, HistoryStatus } from '../storage/index.js'
@@ -76,6 +85,8 @@ export interface Replica {
    * the command is rejected (OVERLOADED) and not executed.
    */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void
+  /** Adds the command to the next batch. There is no reply, and it may be lost. Throws before ISSUER_KEYS_FORMAT. */
+  storeKeySet(command: StoreKeySet): void
   /** Stops replying to a disconnected recipient. Its waiters keep their places for a while, for a retry. */
   detach(to: Recipient): void
   /**

@@ -1,12 +1,14 @@
 /** Fetched keys and groups in a cluster of real processes, through an issuer outage, a restart and a key rotation. */
-import { writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
+import { ACCESS_LIMITS } from '#server/access/limits.js'
 import { TestCluster } from '../cli/support/cluster.js'
 import { inProcess, scratch } from '../cli/support/process.js'
-import { eventually } from './fixture.js'
+import { AccessFixture, eventually } from './fixture.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'
 
 t.test('a JWT client keeps its lease while a member has no keys, and while the key rotates', async (t) => {
@@ -18,9 +20,10 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   }
   const admin = newKey()
   const corp = { name: 'corp', issuer: mock.issuer, audience: 'corp', keys: 'discover', groupsClaim: 'groups' }
-  const cluster = new TestCluster(t, [
+  let path = 'keys'
+  const cluster = new TestCluster(t, () => [
     ...['--access-init-file', file('admin', admin), '--jwt-issuers', file('issuers', JSON.stringify([corp]))],
-    ...['--jwt-keys', `${mock.origin}/keys`, '--jwt-issuer', mock.issuer, '--jwt-audience', 'leasehold'],
+    ...['--jwt-keys', `${mock.origin}/${path}`, '--jwt-issuer', mock.issuer, '--jwt-audience', 'leasehold'],
     ...['--jwt-groups-claim', 'groups'],
   ])
   cluster.headers = { authorization: `Bearer ${admin}` }
@@ -51,13 +54,25 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   const evicted = t.rejects(waiting, { code: 'FORBIDDEN', message: /jwt~corp:alice lacks lease hold/ })
   await eventually(async () => JSON.parse((await cli('lease get a --json')).out).waiters === 1)
 
+  // Members store one key set a second.
+  await sleep(3 * ACCESS_LIMITS.keySetSyncMs)
   mock.respond = (response) => response.destroy()
-  await cluster.kill(restarted)
-  cluster.start(restarted)
-  await cluster.settled(...names)
+  const restart = async () => {
+    await cluster.kill(restarted)
+    cluster.start(restarted)
+    await cluster.settled(...names)
+  }
+  path = 'mistyped'
+  await restart()
   t.same([await statusAt(restarted, token), await statusAt(restarted, admin)], [503, 200])
   await t.resolves(lease.renew())
   await t.resolves(connect(join(folder, 'holder'), restarted, follower).get('a'), 'a new client fails over')
+  path = 'keys'
+  await restart()
+  await t.resolves(
+    eventually(async () => (await statusAt(restarted, token)) === 200),
+    'it uses the stored keys',
+  )
   await grant('group:ops')
   await evicted
 
@@ -75,4 +90,50 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
     t.same([status, await statusAt(name, token)], [200, 401], name)
   }
   await t.resolves(lease.renew())
+})
+
+t.test('a server is ready only with keys: stored ones count, but not after a restore or before format 5', async (t) => {
+  const mock = await MockIssuer.start(t)
+  const [issuers, token] = [[mock.options()], await mock.token()]
+  const [held, current] = [
+    await AccessFixture.withAuth(t, { issuers, holdFormat: 4 }),
+    await AccessFixture.withAuth(t, { issuers }),
+  ]
+  const statuses = async (fixture: AccessFixture) => [
+    (await fixture.request(null, 'GET /readyz')).status,
+    (await fixture.request(token, 'GET /v1/access/whoami')).status,
+  ]
+  /** Outlasts a sync: timers fire in order, and a later write commits after the sync's. */
+  const synced = async (fixture: AccessFixture) => {
+    await sleep(ACCESS_LIMITS.keySetSyncMs + 100)
+    await fixture.allow('nobody', 'lease:read')
+  }
+  for (const fixture of [held, current]) await eventually(async () => (await statuses(fixture))[0] === 200)
+  await synced(current)
+  const backup = join(current.folder, 'backup')
+  t.equal((await current.cli(`backup ${backup}`)).code, 0)
+
+  mock.respond = (response) => response.writeHead(503).end()
+  for (const fixture of [held, current]) await fixture.start({ issuers, ...(fixture === held && { holdFormat: 4 }) })
+  await eventually(async () => (await statuses(current))[0] === 200)
+  t.strictSame(
+    [await statuses(held), await statuses(current)],
+    [
+      [503, 503],
+      [200, 200],
+    ],
+  )
+  t.match((await held.request(null, 'GET /readyz')).body.detail, /cannot verify JWTs/)
+
+  await current.stop()
+  const data = join(current.folder, 'data')
+  rmSync(data, { recursive: true })
+  t.equal((await inProcess(['restore', backup, '--name', 'n1', '--data', data])).code, 0)
+  await current.start({ issuers })
+  await synced(current)
+  t.strictSame(await statuses(current), [503, 503])
+  await current.start({
+    issuers: [...issuers, mock.options({ name: 'b', audience: 'b', keys: current.file('keys', mock.keySet) })],
+  })
+  t.strictSame(await statuses(current), [200, 503], 'keys of one issuer suffice')
 })

@@ -156,6 +156,7 @@ t.test('a checkpoint stores the whole state, and loading it restores the state',
       ['accesskeys', 0],
       ['roles', 0],
       ['revokes', 0],
+      ['issuerkeys', 0],
     ],
   )
   d.machine = disk.load({})

@@ -80,6 +80,13 @@ export const accessMutants: readonly Mutant[] = [
     tests: ['test/access/issuers.test.ts'],
   },
   {
+    name: 'access: an earlier fetch replaces the stored issuer keys',
+    claim: 'a key that its issuer withdrew does not come back',
+    find: 'copy.afterRefresh = keySet.refreshes',
+    replace: '',
+    tests: ['test/access/stored-keys.test.ts'],
+  },
+  {
     name: 'access: rights are cached by principal alone',
     claim: 'two JWTs of one subject have the roles of their own groups',
     find: 'let rights = this.#rights.get(key)',

@@ -146,6 +146,12 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ op: fc.constant(INTERNAL_OP.waiterLost), waiter: naturals.map(waiterId) }),
   fc.record({ op: fc.constant(INTERNAL_OP.extendOffers), byMs: naturals }),
   fc.record({ op: fc.constant(INTERNAL_OP.trimEndings), keepRows: naturals }),
+  fc.record({
+    op: fc.constant(INTERNAL_OP.storeKeySet),
+    source: fc.option(texts),
+    ifVersion: naturals,
+    keys: fc.option(texts),
+  }),
   fc.record({ op: fc.constant(INTERNAL_OP.trimAudit), through: naturals.map(auditSeq) }),
   fc.record({ op: fc.constant(INTERNAL_OP.raiseTokens), floor: tokens }),
 )

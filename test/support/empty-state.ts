@@ -9,6 +9,7 @@ export class EmptyState implements AppliedState {
   timeMs = clusterMs(0)
   hasTimers = false
   access = new Machine().access
+  issuerKeySets: AppliedState['issuerKeySets'] = []
   leaseCount = 0
   holders: AppliedState['holders'] = () => []
   memberOfWaiter: AppliedState['memberOfWaiter'] = () => null

@@ -47,7 +47,7 @@ export function checkReadiness(
   mayNameMembers = false,
 ): Unready | null {
   const cause = intake.draining ? 'stopping' : replica.unreadyCause
-  if (cause === null) return guard.lockedReason === null ? null : { code: 'NO_QUORUM', detail: guard.lockedReason }
+  if (cause === null) return guard.unreadyReason === null ? null : { code: 'NO_QUORUM', detail: guard.unreadyReason }
   const { etcd } = replica.status
   if (etcd !== undefined && (cause === 'noLeader' || cause === 'lagging')) {
     const detail = etcd.problem === null ? ETCD_DETAILS[cause] : ETCD_UNUSABLE

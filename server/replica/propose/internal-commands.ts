@@ -30,6 +30,8 @@ export class InternalCommands {
 
   /** Queues an internal command for this member's next batch that has room. */
   add(command: InternalCommand): void {
+    // Key sets are large, and their sender retries, so a batch has at most one.
+    if (command.op === INTERNAL_OP.storeKeySet) this.#pending = this.#pending.filter(({ op }) => op !== command.op)
     this.#pending.push(command)
   }
 

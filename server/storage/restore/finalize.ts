@@ -14,6 +14,7 @@ import {
   type FencingToken,
   fencingToken,
   INTERNAL_OP,
+  ISSUER_KEYS_FORMAT,
   LIMITS,
   type LogIndex,
   logIndex,
@@ -188,6 +189,10 @@ export function firstEntry(
       configureSingleVoter(options),
       ...(format >= BACKUP_RECORD_FORMAT
         ? [{ op: OP.backupRecord, principal: `member:${memberId}`, takenAtMs: 0 }]
+        : []),
+      // An issuer may have withdrawn any of these keys since they were stored.
+      ...(format >= ISSUER_KEYS_FORMAT
+        ? [{ op: INTERNAL_OP.storeKeySet, source: null, ifVersion: 0, keys: null }]
         : []),
     ],
   }

@@ -172,6 +172,7 @@ export class FakeReplica implements Replica {
   onDrawn(): () => void {
     return () => {}
   }
+  storeKeySet(): void {}
   sendToPeer(): boolean {
     return false
   }

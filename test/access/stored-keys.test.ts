@@ -1,0 +1,196 @@
+/** The copy of fetched issuer keys in the replicated state. */
+import type { ServerResponse } from 'node:http'
+import { INTERNAL_OP, LIMITS, type Op, parseCommand } from '@leasehold/protocol'
+import t, { type Test } from 'tap'
+import { type IssuerOptions, KeySetSync } from '#server/access/index.js'
+import { Issuers } from '#server/access/issuers.js'
+import { ACCESS_LIMITS } from '#server/access/limits.js'
+import { realClock } from '#server/member/clock.js'
+import { Driver } from '../machine/driver.js'
+import { RecordingTelemetry } from '../support/real.js'
+import { Trio, type TrioMember } from '../support/trio.js'
+import { MockIssuer, signingKey } from './mock-issuer.js'
+
+const { keySetSyncMs, issuerRefetchMs, unusedKeySetMs } = ACCESS_LIMITS
+const OUTAGE = (response: ServerResponse) => response.writeHead(503).end()
+
+/** A member's keys. It syncs in simulated time, and fetches only at its start and when told to. */
+async function attach(t: Test, member: TrioMember, options: IssuerOptions) {
+  let onTimer = (): void => {}
+  const every = (_periodMs: number, task: () => void) => {
+    onTimer = task
+    return () => {}
+  }
+  const issuers = await Issuers.start(
+    [options],
+    { ...realClock, monotonicMs: () => 0, every },
+    new RecordingTelemetry(),
+  )
+  const keySet = issuers.keySets[0]!
+  await issuers.refresh()
+  const sync = new KeySetSync([keySet], { replica: member.replica, clock: member.running!.machine })
+  t.teardown(() => issuers.close())
+  return {
+    kids: () => keySet.keys.map(({ kid }) => kid),
+    fetch: () => issuers.refresh(),
+    /** Runs the periodic refresh, if one is due early. */
+    async tick(): Promise<void> {
+      const before = keySet.refreshes
+      onTimer()
+      if (keySet.refreshes > before) await issuers.refresh()
+    },
+    close: sync.close,
+  }
+}
+
+async function start(t: Test) {
+  const [mock, trio] = [await MockIssuer.start(t), await Trio.serving()]
+  t.teardown(() => trio.close())
+  const rows = () => trio.leader.replica.state.issuerKeySets
+  /** Lets the members sync, and returns the key ids of each stored set. */
+  const stored = async (): Promise<string[][]> => {
+    await trio.advance(3 * keySetSyncMs)
+    return rows().map(({ keys }) =>
+      JSON.parse(keys)
+        .map(({ kid }: { kid: string }) => kid)
+        .sort(),
+    )
+  }
+  const [a, b] = trio.followers as [TrioMember, TrioMember]
+  return { mock, trio, rows, stored, a, b }
+}
+
+t.test('only a change is written, only public keys, and never an older fetch over a newer one', async (t) => {
+  const { mock, trio, rows, stored, a, b } = await start(t)
+  mock.keys.push(signingKey('second'))
+  const options = mock.options({ keys: `${mock.origin}/keys?secret=hunter2` })
+  mock.respond = (response) => response.end(mock.keySet.replace('{', `{"served":${mock.requests.length},`))
+  const [stale, fresh] = [await attach(t, trio.leader, options), await attach(t, a, options)]
+  t.strictSame(await stored(), [['first', 'second']])
+  const [before] = rows()
+  t.notMatch(JSON.stringify(before), /hunter2|served/)
+  mock.keys.reverse()
+  await fresh.fetch()
+  await stored()
+  t.equal(rows()[0]!.version, before!.version)
+
+  // A partitioned member fetches a key before its withdrawal, and can write only afterward.
+  b.isolate()
+  mock.keys = [signingKey('withdrawn')]
+  const late = await attach(t, b, options)
+  mock.keys = [signingKey('third')]
+  await fresh.fetch()
+  t.strictSame(await stored(), [['third']])
+  trio.links.heal()
+  mock.respond = OUTAGE
+  for (const one of [stale, late]) await one.fetch()
+  await stored()
+  t.strictSame(await stored(), [['third']])
+  t.strictSame(fresh.kids(), ['third'])
+})
+
+t.test('a member that starts in an outage follows the stored set, never the copy on its disk', async (t) => {
+  const { mock, trio, stored, a, b } = await start(t)
+  const writer = await attach(t, b, mock.options())
+  t.strictSame(await stored(), [['first']])
+  await a.stop()
+  mock.keys = [signingKey('second')]
+  await writer.fetch()
+  t.strictSame(await stored(), [['second']])
+
+  mock.respond = OUTAGE
+  a.isolate()
+  await trio.until(a.start())
+  const restarted = await attach(t, a, mock.options())
+  const mistyped = await attach(t, a, mock.options({ keys: `${mock.origin}/kyes` }))
+  const otherIssuer = await attach(t, a, mock.options({ issuer: 'another' }))
+  await stored()
+  t.strictSame([a.replica.state.issuerKeySets[0]!.keys.includes('"first"'), restarted.kids()], [true, []])
+  trio.links.heal()
+  await stored()
+  t.strictSame([restarted.kids(), mistyped.kids(), otherIssuer.kids()], [['second'], [], []])
+
+  mock.respond = null
+  mock.keys = [signingKey('third')]
+  await writer.fetch()
+  await stored()
+  t.strictSame(restarted.kids(), ['third'])
+
+  // Once it has fetched keys itself, the stored ones may be older.
+  mock.keys = [signingKey('fourth')]
+  await restarted.fetch()
+  mock.respond = OUTAGE
+  await restarted.fetch()
+  t.strictSame([await stored(), restarted.kids()], [[['fourth']], ['fourth']])
+})
+
+t.test('a new member that finds other keys fetches again, and a set that is too large deletes the old', async (t) => {
+  const { mock, stored, a, b } = await start(t)
+  await attach(t, a, mock.options())
+  await stored()
+  mock.keys = [signingKey('second')]
+  const joined = await attach(t, b, mock.options())
+  t.strictSame([await stored(), joined.kids()], [[['first']], ['second']])
+  await joined.tick()
+  t.strictSame(await stored(), [['second']])
+  mock.keys = [signingKey('é'.repeat(LIMITS.storedKeySetBytesMax / 2))]
+  await joined.fetch()
+  t.strictSame(await stored(), [])
+  t.strictSame(await stored(), [], 'the other member does not write its older keys')
+})
+
+t.test('the leader deletes a set that it has not used for an hour, unless it lacks keys itself', async (t) => {
+  const { mock, trio, stored, a } = await start(t)
+  const former = await attach(t, a, mock.options())
+  await stored()
+  former.close()
+  let [nowMs, sync] = [0, (): void => {}]
+  const every = (_periodMs: number, task: () => void) => {
+    sync = task
+    return () => {}
+  }
+  const run = async (member: TrioMember, keySets: Issuers['keySets'], ...timesMs: number[]) => {
+    new KeySetSync(keySets, { replica: member.replica, clock: { ...realClock, every, monotonicMs: () => nowMs } })
+    for (nowMs of timesMs) sync()
+    return stored()
+  }
+  mock.respond = OUTAGE
+  const mistyped = await Issuers.start(
+    [mock.options({ keys: `${mock.origin}/kyes` })],
+    realClock,
+    new RecordingTelemetry(),
+  )
+  mistyped.close()
+  t.strictSame(await run(trio.leader, mistyped.keySets, 0, unusedKeySetMs), [['first']])
+  t.strictSame(await run(a, [], 0, unusedKeySetMs), [['first']])
+  t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs - issuerRefetchMs), [['first']])
+  t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs), [])
+})
+
+t.test('the table is bounded, writes are conditional, and no client can send one', async (t) => {
+  const driver = new Driver()
+  const store = (source: string | null, ifVersion: number, keys: string | null) =>
+    driver.at(10_000, { op: INTERNAL_OP.storeKeySet, source, ifVersion, keys })
+  const all = () => driver.machine.issuerKeySets.map(({ source, keys }) => `${source}=${keys}`)
+  store('z', 0, 'one')
+  const { version } = driver.machine.issuerKeySets[0]!
+  for (const [ifVersion, keys] of [
+    [0, 'no'],
+    [version + 1, null],
+    [version, 'two'],
+    [version, 'no'],
+  ] as const)
+    store('z', ifVersion, keys)
+  t.strictSame(all(), ['z=two'])
+  for (let at = 0; at < LIMITS.storedKeySetsMax; at++) {
+    driver.reload()
+    store(`s${at}`, 0, 'k')
+  }
+  t.strictSame(
+    all(),
+    Array.from({ length: LIMITS.storedKeySetsMax }, (_, at) => `s${at}=k`),
+  )
+  store(null, 0, null)
+  t.strictSame(all(), [])
+  t.throws(() => parseCommand(INTERNAL_OP.storeKeySet as Op, ['z', 0, 'k'], { principal: 'admin' } as never))
+})
