@@ -41,7 +41,7 @@ import type { Clock, Telemetry } from '../ports/index.js'
 import type { EventPage, EventQuery, Store } from '../storage/index.js'
 import { Applier } from './apply/applier.js'
 import { ApplyLag } from './apply/apply-lag.js'
-import { HistoryRetention } from './apply/history-retention.js'
+import { countMissing, HistoryRetention } from './apply/history-retention.js'
 import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
 import { StallWatchdog } from './disk/stall-watchdog.js'
 import { etcdRejection } from './etcd-rejection.js'
@@ -336,10 +336,7 @@ export class ReplicaLifecycle implements Replica {
     this.#applier.reportHealth()
     this.#stateLimits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
-    this.#telemetry.gauge(
-      'history_missing_events',
-      this.audit.gaps.reduce((sum, gap) => sum + gap.last - gap.first + 1, 0),
-    )
+    this.#telemetry.gauge('history_missing_events', countMissing(this.audit.gaps))
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status
     this.#telemetry.gauge('apply_lag', commitIndex - this.#applier.appliedIndex)

@@ -144,6 +144,8 @@ t.test('a gap outlasts a backup and a restore, and no reader misses it', async (
     t.strictSame([page.events.at(-1)!.seq, page.gaps], [edge, [gap]])
     t.equal((await get(`order=${order}&after=${page.next}`)).code, 'AUDIT_CORRUPT')
   }
+  const watch = await fetch(`${url}/v1/watch?after=${(await get('limit=1000')).next}`)
+  t.match(await watch.text(), /CURSOR_COMPACTED/)
 })
 
 t.test('members that lack the same events do not wait for each other', async (t) => {

@@ -3,7 +3,7 @@
  * member deletes the same events. Each trim is bounded; the next check continues if more is due.
  */
 import { type AuditSeq, auditSeq } from '@leasehold/protocol'
-import { countEvents, type Store } from '../../storage/index.js'
+import type { SeqRange, Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export interface RetentionOptions {
@@ -14,6 +14,9 @@ export interface RetentionOptions {
 }
 
 type HistoryStore = Pick<Store, 'history' | 'readEvents'>
+
+export const countMissing = (gaps: readonly SeqRange[]): number =>
+  gaps.reduce((sum, { first, last }) => sum + last - first + 1, 0)
 
 export class HistoryRetention {
   readonly #store: HistoryStore
@@ -51,7 +54,7 @@ export class HistoryRetention {
   #lastOverSize(): number {
     const { first, last, bytes, gaps } = this.#store.history
     if (bytes <= this.#bytesMax) return 0
-    const count = last - first + 1 - countEvents(gaps.filter((gap) => gap.first > first))
+    const count = last - first + 1 - countMissing(gaps.filter((gap) => gap.first > first))
     return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / count)) - 1)
   }
 
