@@ -47,7 +47,7 @@ for (const perSegment of [1, 20, 2_000])
     t.ok((await expand(compressed, 1_000)).equals(plain))
   })
 
-for (const format of [2, 3] as const)
+for (const format of [2, 3, 4] as const)
   t.test(`a released backup of format ${format} is read the same, compressed or not`, async (t) => {
     const plain = readFileSync(new ReleasedData(format).backup)
     for (const bytes of [plain, await compress(plain)]) t.ok((await expand(bytes, 777)).equals(plain))
