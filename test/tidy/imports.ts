@@ -49,8 +49,8 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'server/tls': policy(['server/ports'], [], ['node:*']),
   'server/machine': policy([]),
   'server/raft': policy([]),
-  // node:crypto is only for the hash chains, and does no I/O. Storage persists the state machine's types.
-  'server/storage': policy(['server/ports'], ['server/machine'], ['@msgpack/msgpack', 'node:crypto']),
+  // Hashing and compression do no I/O. Storage persists the state machine's types.
+  'server/storage': policy(['server/ports'], ['server/machine'], ['@msgpack/msgpack', 'node:crypto', 'node:zlib']),
   // Owns the sockets between members, as http/ owns the client sockets.
   'server/peers': policy(['server/ports', 'server/tls'], [], ['node:net', 'node:tls']),
   'server/leveldb': policy(['server/storage', 'server/ports'], [], ['level', 'classic-level', 'node:*']),
@@ -86,6 +86,8 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'console/build.mjs': policy([], [], ['esbuild', 'node:*']),
   // An example imports only what a user can.
   examples: policy([], [], ['leasehold', 'node:*']),
+  // The chart's scripts are passed to `node --eval`.
+  'deploy/helm': policy([], [], ['node:*']),
   packaging: ANY,
   bench: ANY,
   test: ANY,
