@@ -11,7 +11,7 @@ import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { acquire } from '../replica/support/commands.js'
 import { acquireMany, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { type ModelCluster, onModel } from './support/model-cluster.js'
+import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 
 t.setTimeout(600_000)
 
@@ -163,9 +163,16 @@ t.test("a fetch resumes after a crash and after its source's death", async (t) =
   let [pages, pagesMax] = [0, 1]
   filterSent(cluster, (kind) => kind !== HISTORY_MESSAGE.page || ++pages <= pagesMax)
   await cluster.start(2)
-  const names = Array.from({ length: 9_000 }, (_, at) => `many-${at}`)
-  await cluster.until(Promise.all(names.map((name) => cluster.leader.submit(acquire(name, 'h', { ttlMs: 3_600_000 })))))
-  names.push(...(await work(cluster.leader)))
+  const { leader } = cluster
+  const names = await work(leader)
+  // The snapshot must omit more than two pages of events.
+  for (let index = Number.POSITIVE_INFINITY; cluster.read(KEYS.snapshot)!.index < index; ) {
+    const more = Array.from({ length: 1_000 }, (_, at) => `many-${names.length + at}`)
+    await cluster.until(Promise.all(more.map((name) => leader.submit(acquire(name, 'h', { ttlMs: 3_600_000 })))))
+    await cluster.advance(200)
+    names.push(...more)
+    if (names.length > 9_000) index = Math.min(index, leader.log.lastIndex)
+  }
   const member = cluster.add().launch()
   await cluster.waitFor('the second page is lost', () => pages === 2)
   const { gaps } = member.replica.audit
