@@ -103,15 +103,17 @@ export class EtcdSession {
         latency.end(request)
         resolve(result)
       }
+      const intervalMs = (): number => this.extend(resendMs, 1.5)
       const setTimer = (delayMs: number, task: () => void): void => {
         for (const attempt of request.attempts) attempt.activeMsMax += delayMs
         cancelTimer = clock.after(delayMs, task)
       }
-      const onSilence = (number: number, silentMs: number): void => {
+      const onSilence = (number: number): void => {
         if (settled || number !== attempts) return
         const down = clock.monotonicMs() - request.startedMs >= limits.timeoutMs
-        // If other requests are answered, the endpoint works. Only one of several requests switches it.
-        const endpointSilent = clock.monotonicMs() - this.#progressMs >= silentMs / 2
+        // If other requests are answered, the endpoint works. Only one of several requests switches it. The latency
+        // may have been measured only after this attempt was sent.
+        const endpointSilent = clock.monotonicMs() - this.#progressMs >= intervalMs() / 2
         if (down || (++silences >= SILENCES_BEFORE_WARNING && endpointSilent)) this.#reportSilence()
         if (endpointSilent) this.#switchEndpoint()
         if (down) resendMs = Math.min(2 * resendMs, limits.resendMsMax)
@@ -133,10 +135,9 @@ export class EtcdSession {
         }
         const number = ++attempts
         const attempt: Attempt = { sentMs: clock.monotonicMs(), activeMsMax: 0 }
-        const silentMs = this.extend(resendMs, 1.5)
         request.attempts.add(attempt)
         // If this process stalled, the answer may be waiting in a socket.
-        setTimer(silentMs, () => clock.soon(() => onSilence(number, silentMs)))
+        setTimer(intervalMs(), () => clock.soon(() => onSilence(number)))
         this.etcd.transact(transaction).then(
           (result) => {
             // An attempt that lost to another one may have been at a frozen node, which says nothing about the rest.

@@ -1,5 +1,6 @@
 /** The etcd engine tells a slow etcd from a leader that is cut off. slow.long.ts sweeps latencies. */
 import t from 'tap'
+import { acquire } from '../replica/support/commands.js'
 import { onModel } from './support/model-cluster.js'
 import { Holder, isReplaced, LATENCY_MS, slowDown, termOf, timeUntil } from './support/slow.js'
 
@@ -20,6 +21,20 @@ for (const what of ['all', 'writes'] as const)
     )
     t.equal(termOf(cluster), term)
   })
+
+t.test('the first late answer ends the search for a faster endpoint', async (t) => {
+  const cluster = await onModel(t, 1)
+  const { leader } = cluster
+  const client = cluster.client(leader)
+  slowDown(cluster, LATENCY_MS)
+  await cluster.advance(LATENCY_MS / 2)
+  void leader.submit(acquire('lease'))
+  await cluster.waitFor('the silence is reported', () => leader.log.status.etcd!.problem !== null)
+  await cluster.waitFor('etcd answers again', () => leader.log.status.etcd!.problem === null)
+  const switches = client.endpointSwitches
+  await cluster.advance(3 * LATENCY_MS)
+  t.equal(client.endpointSwitches, switches)
+})
 
 for (const outage of ['silent', 'refused'] as const)
   t.test(`a leader that alone finds etcd ${outage} is replaced within a second`, async (t) => {
