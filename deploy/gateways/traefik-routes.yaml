@@ -13,13 +13,16 @@ http:
       rule: PathPrefix(`/`)
       middlewares: [by-address]
       service: backend
+    # A router without entryPoints also listens on `checks`. If it took a check, its 200 would admit the request.
     checks-closed:
       entryPoints: [checks]
+      priority: 2000000000
       rule: PathPrefix(`/v1/check/`)
       middlewares: [secret, next-member]
       service: leasehold
     checks-open:
       entryPoints: [checks]
+      priority: 2000000001
       rule: PathPrefix(`/v1/check/`) && Query(`whenUnavailable`, `allow`)
       middlewares: [fail-open, secret, next-member]
       service: leasehold

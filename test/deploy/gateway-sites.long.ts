@@ -220,6 +220,66 @@ async function checkOutage(t: Test, name: GatewayName, port: number): Promise<vo
     t.equal((await user(path)).status, name === 'traefik' ? 502 : 503, `${path} fails closed`)
 }
 
+/** Settings that a site may have in its `server` block, and that checks would inherit. */
+const NGINX_SETTINGS = {
+  'a rewrite of every path': 'rewrite ^/(?!staff/|api/)(.*)$ /app/$1;',
+  'a redirect to a trailing slash': 'rewrite ^(.*[^/])$ $1/ permanent;',
+  'a capture in its name': 'server_name ~^(\\d+); set $first $1; if ($first != 127) { return 410; }',
+  'recursive error pages': 'recursive_error_pages on; error_page 404 429 500 = /error-page;',
+  'variables of its own auth_request': 'auth_request_set $user $upstream_http_x_user;',
+}
+
+async function checkNginxSetting(t: Test, port: number): Promise<void> {
+  for (const path of ['/', '/api/']) {
+    const user = newUser(port)
+    t.strictSame(await statuses(4, () => user(path)), LIMITED, path)
+    const { headers } = await user(path)
+    t.strictSame(
+      ['retry-after', 'ratelimit', 'ratelimit-policy'].filter((name) => !(name in headers)),
+      [],
+    )
+  }
+  t.equal((await newUser(port)('/staff/')).status, 401)
+  t.not((await newUser(port)('/_check/by-key')).status, 204, 'users cannot call a check')
+}
+
+/** The manual's two ways to reach a second location. The backend plays the sign-in service. */
+const NGINX_CHAINS = `
+  location /private/ { auth_request /_check/by-address; try_files /none @private; }
+  location @private { auth_request /sso; proxy_pass http://backend; }
+  location = /sso { internal; proxy_pass http://backend/?status=$http_x_sso; }
+  location /old/ { recursive_error_pages on; error_page 404 = /index; return 404; }
+  location /api/ {`
+
+async function checkNginxChains(t: Test, port: number): Promise<void> {
+  const [user, other] = [newUser(port), newUser(port)]
+  const signIn = (at: number) => user('/private/', { 'x-sso': at % 2 === 0 ? 401 : 200 })
+  t.strictSame(await statuses(4, signIn), [401, 200, 429, 429])
+  t.strictSame(await statuses(4, () => other('/old/')), LIMITED)
+}
+
+/** A router without entry points is on all of them, and the longest rule wins. */
+const TRAEFIK_CATCH_ALL = `  routers:
+    all: { rule: 'HostRegexp("^127.+$") && !PathPrefix("/api/") && !PathPrefix("/a-rule-longer-than-any-other/")', service: backend }
+    limited: { entryPoints: [web], rule: 'Path("/")', priority: 999, middlewares: [by-address], service: backend }
+`
+
+const CADDY_BLOCKS = `(backend) {
+  basic_auth /staff/* {
+    staff ${BCRYPT}
+  }
+  handle_path /api/* {
+    respond "API"
+  }
+  handle {
+    respond "site"
+  }`
+
+async function checkLimited(t: Test, port: number): Promise<void> {
+  const user = newUser(port)
+  for (const path of ['/', '/api/']) t.strictSame(await statuses(4, () => user(path)), LIMITED, path)
+}
+
 const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
 
 t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
@@ -267,6 +327,24 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
       t.strictSame(await statuses(4, () => user('/', PASSWORD)), LIMITED)
     },
   )
+  const variant = (name: GatewayName, title: string, edits: object, run: (t: Test, port: number) => Promise<void>) =>
+    t.test(`${name}: a site with ${title}`, { skip: ports.has(name) ? false : `needs ${name}` }, async (t) =>
+      run(t, await startGateway(t, name, upstreams, { edits: { ...PATIENT[name], ...edits }, files })),
+    )
+  for (const [title, setting] of Object.entries(NGINX_SETTINGS)) {
+    const locations = `${setting}
+      location = /error-page { return 200 "own page"; }
+      location /staff/ { auth_basic staff; auth_basic_user_file passwords; proxy_pass http://backend; }
+      location /api/ {`
+    await variant('nginx', title, { 'location /api/ {': locations }, checkNginxSetting)
+  }
+  await variant('nginx', 'a sign-in service and a fallback', { 'location /api/ {': NGINX_CHAINS }, checkNginxChains)
+  await variant('traefik', 'a router on every entry point', { '  routers:\n': TRAEFIK_CATCH_ALL }, checkLimited)
+  await variant('caddy', 'handle blocks', { '(backend) {': CADDY_BLOCKS }, async (t, port) => {
+    await checkLimited(t, port)
+    const user = newUser(port)
+    t.strictSame(await statuses(3, () => user('/staff/')), [401, 401, 429], 'wrong passwords are limited')
+  })
   await each('uploads and WebSockets', (t, _, port) => checkStreams(t, port))
   await each('preflights', (t, _, port) => checkPreflights(t, port))
   await each('behind a load balancer', (t, _, port) => checkBalancer(t, port))
