@@ -301,6 +301,57 @@ t.test('Argo CD recreates each Job that must run again, in the phase in which He
   t.strictSame(hooks.sort(), ['config PostSync', 'resize Sync', 'shrink PreSync'])
 })
 
+const isArgoHook = ({ metadata }: KubeObject): boolean => 'argocd.argoproj.io/hook' in (metadata.annotations ?? {})
+
+t.test('a finished Job is neither drift nor left behind', { skip }, async (t) => {
+  const values = { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }
+  const tracked = await render(values, { flags: ['--no-hooks'] })
+  t.strictSame(
+    tracked.filter(({ spec }) => spec?.ttlSecondsAfterFinished !== undefined),
+    [],
+    'Flux would recreate a Job that expires',
+  )
+  t.strictSame(
+    tracked.filter(isArgoHook).map(({ metadata }) => metadata.annotations!['argocd.argoproj.io/hook-delete-policy']),
+    ['BeforeHookCreation,HookSucceeded'],
+    'Argo CD does not prune a hook whose name has changed',
+  )
+})
+
+t.test('Argo CD sees a change to what the config Job does, although it does not compare hooks', { skip }, async (t) => {
+  const compared = async (changed: object) =>
+    (await render({ ...REQUIRED_VALUES, ...OPTIONAL_FEATURES, ...changed })).filter((one) => !isArgoHook(one))
+  t.strictNotSame(await compared({ prunePrefix: 'other/' }), await compared({}))
+})
+
+t.test('no tool deletes the claim of the backups', { skip }, async (t) => {
+  const claim = objectOf(await render({ ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }), 'PersistentVolumeClaim')
+  t.strictSame(claim.metadata.annotations, {
+    'helm.sh/resource-policy': 'keep',
+    'argocd.argoproj.io/sync-options': 'Prune=false,Delete=false',
+    'argocd.argoproj.io/compare-options': 'IgnoreExtraneous',
+    'kustomize.toolkit.fluxcd.io/prune': 'disabled',
+  })
+})
+
+t.test(
+  "a release scrapes only itself after Argo CD has overwritten the Services' instance label",
+  { skip },
+  async (t) => {
+    const values = { ...REQUIRED_VALUES, ...OPTIONAL_FEATURES }
+    const [own, other] = [await render(values), await render(values, { release: 'other' })]
+    const { matchLabels } = objectOf(own, 'ServiceMonitor').spec.selector
+    const scraped = [...own, ...other].filter(
+      ({ kind, metadata }) =>
+        kind === 'Service' && selects(matchLabels, { ...metadata.labels, 'app.kubernetes.io/instance': 'application' }),
+    )
+    t.strictSame(
+      scraped.map(({ metadata }) => metadata.name),
+      ['leasehold-peers'],
+    )
+  },
+)
+
 t.test('a release of 0.3.0 keeps its placement, backups and claims', { skip }, async (t) => {
   // With --reuse-values, the installed chart's defaults replace this one's.
   const reused = t.testdir()

@@ -28,6 +28,11 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
+{{/* Selects the Service to scrape. Argo CD may overwrite app.kubernetes.io/instance on resources, though not on pods. */}}
+{{- define "leasehold.scrapeLabels" -}}
+leasehold/peers-of: {{ include "leasehold.name" . | quote }}
+{{- end }}
+
 {{/* Takes (list $ LABELS COMPONENT). The selector's labels take precedence, then LABELS, then commonLabels. */}}
 {{- define "leasehold.mergedLabels" -}}
 {{- $ := first . -}}

@@ -69,6 +69,10 @@ metadata:
   {{- include "leasehold.metadata" (list . "backup" "-backup") | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep
+    {{- /* Argo CD and Flux prune a claim that is no longer rendered, whatever Helm's annotation says. */}}
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .Values.backup.storageClass }}

@@ -34,6 +34,9 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "leasehold.metadata" (list . "config" "-config") | nindent 2 }}
+  annotations:
+    {{- /* Argo CD starts no sync for a change to a hook alone, so the Job's other inputs are repeated here. */}}
+    leasehold/job-inputs: {{ list .Values.prunePrefix $keys | toJson | quote }}
 data:
   {{- /* JSON, because Helm's YAML writes large integers with an exponent. */}}
   config.json: |

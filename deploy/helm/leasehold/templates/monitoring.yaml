@@ -12,7 +12,7 @@ spec:
   {{- /* Only one of the two Services, or every member would be scraped twice. */}}
   selector:
     matchLabels:
-      {{- include "leasehold.selectorLabels" (list . "peers") | nindent 6 }}
+      {{- include "leasehold.scrapeLabels" . | nindent 6 }}
   endpoints:
     - port: client
       path: /metrics

@@ -3,6 +3,7 @@ Makes the voters match the pods. It is no post-upgrade hook: `helm --wait` and A
 and a new pod is not ready until it is added. A Job is immutable and runs once, so each revision gets a new name.
 Under `helm template` the revision is always 1, and an earlier size has an earlier name. Argo CD therefore recreates the
 Job in each sync, along with the pods; Flux and `kubectl apply --prune` have deleted the earlier Job by then.
+It has no TTL: Flux would report the deleted Job as drift, and run it again.
 */ -}}
 {{- define "leasehold.resizeSpec" -}}
 {{- $volumes := include "leasehold.adminVolumes" . -}}
@@ -34,8 +35,7 @@ metadata:
   {{- include "leasehold.metadata" (list . "resize" $suffix) | nindent 2 }}
   annotations:
     argocd.argoproj.io/hook: Sync
-    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation
+    argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
-  ttlSecondsAfterFinished: 86400
   {{- $spec | nindent 2 }}
 {{- end }}

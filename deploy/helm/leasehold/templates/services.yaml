@@ -21,7 +21,9 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "leasehold.metadata" (list . "peers" "-peers") | nindent 2 }}
+  {{- $metadata := include "leasehold.metadata" (list . "peers" "-peers") | fromYaml }}
+  {{- $_ := include "leasehold.scrapeLabels" . | fromYaml | mergeOverwrite $metadata.labels }}
+  {{- toYaml $metadata | nindent 2 }}
 spec:
   clusterIP: None
   {{- /* Members must find each other before any of them can be ready. */}}
