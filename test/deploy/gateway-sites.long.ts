@@ -9,7 +9,7 @@ import { WebSocket, WebSocketServer } from 'ws'
 import { freePorts } from '#bench/system/ports.js'
 import { chromiumMissing, launchBrowser } from '../console/browser.js'
 import { type Received, send } from '../gateway/send.js'
-import { GATEWAYS, type GatewayName, PATIENT, startGateway } from './gateway.js'
+import { GATEWAYS, type GatewayName, PATIENT, startGateway, type Upstreams } from './gateway.js'
 import { BALANCER, SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 
@@ -282,6 +282,28 @@ async function checkLimited(t: Test, port: number): Promise<void> {
 
 const installed = GATEWAYS.filter((name) => programsMissing(name) === false)
 
+/** Starts a gateway for each rule of a site that could capture a check. */
+async function checkOwnRules(t: Test, upstreams: Upstreams, files: Record<string, string>): Promise<void> {
+  const variant = (name: GatewayName, title: string, edits: object, run: (t: Test, port: number) => Promise<void>) =>
+    t.test(`${name}: a site with ${title}`, { skip: installed.includes(name) ? false : `needs ${name}` }, async (t) =>
+      run(t, await startGateway(t, name, upstreams, { edits: { ...PATIENT[name], ...edits }, files })),
+    )
+  for (const [title, setting] of Object.entries(NGINX_SETTINGS)) {
+    const locations = `${setting}
+      location = /error-page { return 200 "own page"; }
+      location /staff/ { auth_basic staff; auth_basic_user_file passwords; proxy_pass http://backend; }
+      location /api/ {`
+    await variant('nginx', title, { 'location /api/ {': locations }, checkNginxSetting)
+  }
+  await variant('nginx', 'a sign-in service and a fallback', { 'location /api/ {': NGINX_CHAINS }, checkNginxChains)
+  await variant('traefik', 'a router on every entry point', { '  routers:\n': TRAEFIK_CATCH_ALL }, checkLimited)
+  await variant('caddy', 'handle blocks', { '(backend) {': CADDY_BLOCKS }, async (t, port) => {
+    await checkLimited(t, port)
+    const user = newUser(port)
+    t.strictSame(await statuses(3, () => user('/staff/')), [401, 401, 429], 'wrong passwords are limited')
+  })
+}
+
 t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
   const { memberPorts, stop, cli } = await startCluster(t, 1)
   const setQuota = async (name: string) =>
@@ -327,24 +349,7 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
       t.strictSame(await statuses(4, () => user('/', PASSWORD)), LIMITED)
     },
   )
-  const variant = (name: GatewayName, title: string, edits: object, run: (t: Test, port: number) => Promise<void>) =>
-    t.test(`${name}: a site with ${title}`, { skip: ports.has(name) ? false : `needs ${name}` }, async (t) =>
-      run(t, await startGateway(t, name, upstreams, { edits: { ...PATIENT[name], ...edits }, files })),
-    )
-  for (const [title, setting] of Object.entries(NGINX_SETTINGS)) {
-    const locations = `${setting}
-      location = /error-page { return 200 "own page"; }
-      location /staff/ { auth_basic staff; auth_basic_user_file passwords; proxy_pass http://backend; }
-      location /api/ {`
-    await variant('nginx', title, { 'location /api/ {': locations }, checkNginxSetting)
-  }
-  await variant('nginx', 'a sign-in service and a fallback', { 'location /api/ {': NGINX_CHAINS }, checkNginxChains)
-  await variant('traefik', 'a router on every entry point', { '  routers:\n': TRAEFIK_CATCH_ALL }, checkLimited)
-  await variant('caddy', 'handle blocks', { '(backend) {': CADDY_BLOCKS }, async (t, port) => {
-    await checkLimited(t, port)
-    const user = newUser(port)
-    t.strictSame(await statuses(3, () => user('/staff/')), [401, 401, 429], 'wrong passwords are limited')
-  })
+  await checkOwnRules(t, upstreams, files)
   await each('uploads and WebSockets', (t, _, port) => checkStreams(t, port))
   await each('preflights', (t, _, port) => checkPreflights(t, port))
   await each('behind a load balancer', (t, _, port) => checkBalancer(t, port))

@@ -24,7 +24,7 @@ export const PATIENT = {
   caddy: { ...PATIENT_CHECKS, 'header_timeout 1s': 'header_timeout 15s', 'health_timeout 1s': 'health_timeout 15s' },
 }
 
-interface Upstreams {
+export interface Upstreams {
   readonly memberPorts: readonly number[]
   readonly backendPort: number
   readonly secret: string
