@@ -6,6 +6,7 @@ import type { ChainedEvent } from '@leasehold/protocol'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
 import { ChaosEtcd } from './etcd.js'
+import { fetchHistory } from './fetch-histories.js'
 import { extendArchive } from './history-archive.js'
 import { ChaosMember } from './member.js'
 import { SmallDisk } from './small-disk.js'
@@ -37,6 +38,8 @@ export class ChaosCluster {
   readonly etcd: ChaosEtcd | null
   /** The event history up to the last call of `archiveHistory`. */
   readonly archive: ChainedEvent[] = []
+  /** The number of oldest events that were lost with the disks of all members. */
+  lostEvents = 0
 
   private constructor(
     members: readonly ChaosMember[],
@@ -125,6 +128,13 @@ export class ChaosCluster {
 
   archiveHistory(): Promise<void> {
     return extendArchive(this.archive, this.members)
+  }
+
+  /** Call after all disks were lost. Members must keep every event that they all have now. */
+  async acceptLostHistory(): Promise<void> {
+    await this.waitUntilServing()
+    const oldest = await Promise.all(this.members.map(async ({ url }) => (await fetchHistory(url))[0]?.seq ?? 1))
+    this.lostEvents = Math.max(...oldest) - 1
   }
 
   others(excluded: ChaosMember): ChaosMember[] {

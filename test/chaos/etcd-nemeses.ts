@@ -20,6 +20,7 @@ import {
   pickFollower,
   withFixedTarget,
 } from './nemeses.js'
+import { OPERATIONS_NEMESES } from './operations-nemeses.js'
 
 /** Longer than etcd's election timeout, and than every timeout of the engine. */
 const SHORT_PAUSE_MS_MAX = 4_000
@@ -72,6 +73,7 @@ const wipes: readonly Nemesis[] = MEMBER_SELECTIONS.map(({ name, target, select 
     await Promise.all(members.map((member) => member.end('SIGKILL')))
     for (const { dataPath } of members) await rm(dataPath, { recursive: true })
     await killAndRestart(members, random)
+    if (members.length === cluster.members.length) await cluster.acceptLostHistory()
   }),
 )
 
@@ -128,7 +130,17 @@ const overlap: Nemesis = withFixedTarget(
   },
 )
 
-const singleFaults = [...kills, ...pauses, ...partitions, ...wipes, transfer, ...nodeFaults, ...etcdPartitions, overlap]
+const singleFaults = [
+  ...kills,
+  ...pauses,
+  ...partitions,
+  ...OPERATIONS_NEMESES,
+  ...wipes,
+  transfer,
+  ...nodeFaults,
+  ...etcdPartitions,
+  overlap,
+]
 
 export const ETCD_NEMESES: readonly Nemesis[] = [
   // Every fault in turn on one cluster, which lives long enough to write snapshots and compact etcd.

@@ -1,23 +1,56 @@
-/** The three etcd nodes of a chaos scenario. In a partitionable network, each has its own namespace. */
-import { rmSync } from 'node:fs'
+/**
+ * The three etcd nodes of a chaos scenario. In a partitionable network, each has its own namespace. Members reach a
+ * node through a relay on the node's host, which can delay its replies.
+ */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { renameSync, rmSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { Keys } from '@leasehold/server/etcd'
 import { EtcdCluster, type EtcdNode } from '#bench/system/etcd-cluster.js'
 import { memberAddress, type Network } from '#bench/system/network.js'
+import { freePorts } from '#bench/system/ports.js'
 import { GrpcEtcd } from '#server/etcd-client/index.js'
-import { atExit } from './exit-hooks.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
+import { atExit, killAtExit } from './exit-hooks.js'
 
 export const ETCD_NODES = 3
 const PREFIX = '/chaos/'
 const LEADER_MS_MAX = 20_000
 const HTTP_TIMEOUT_MS = 1_000
+const RELAY = fileURLToPath(new URL('./relay.child.js', import.meta.url))
+
+interface Relay {
+  readonly url: string
+  readonly child: ChildProcess
+}
+
+async function startRelay(node: EtcdNode, port: number, commandPrefix: readonly string[]): Promise<Relay> {
+  const { hostname, port: etcdPort } = new URL(node.url)
+  const [command, ...args] = [
+    ...commandPrefix,
+    ...WITHOUT_RUNNER,
+    process.execPath,
+    RELAY,
+    hostname,
+    `${port}`,
+    etcdPort,
+  ]
+  const child = spawn(command!, args, { stdio: ['pipe', 'pipe', 'inherit'] })
+  killAtExit(child)
+  await once(child.stdout, 'readable')
+  return { url: `http://${hostname}:${port}`, child }
+}
 
 export class ChaosEtcd {
+  readonly #relays: readonly Relay[]
   readonly #cluster: EtcdCluster
   readonly #firstHost: number
   readonly #cancelExitHook: () => void
 
-  private constructor(cluster: EtcdCluster, firstHost: number) {
+  private constructor(cluster: EtcdCluster, firstHost: number, relays: readonly Relay[]) {
+    this.#relays = relays
     this.#cluster = cluster
     this.#firstHost = firstHost
     this.#cancelExitHook = atExit(() => rmSync(cluster.folder, { recursive: true, force: true }))
@@ -27,7 +60,10 @@ export class ChaosEtcd {
   static async start(network: Network | null, firstHost: number): Promise<ChaosEtcd> {
     const numbers = Array.from({ length: ETCD_NODES }, (_, at) => firstHost + at)
     const hosts = network && numbers.map((host) => ({ ip: memberAddress(host), prefix: network.commandPrefix(host) }))
-    return new ChaosEtcd(await EtcdCluster.start({ nodes: ETCD_NODES, hosts: hosts ?? [] }), firstHost)
+    const cluster = await EtcdCluster.start({ nodes: ETCD_NODES, hosts: hosts ?? [] })
+    const ports = await freePorts(ETCD_NODES)
+    const relays = cluster.nodes.map((node, at) => startRelay(node, ports[at]!, hosts?.[at]?.prefix ?? []))
+    return new ChaosEtcd(cluster, firstHost, await Promise.all(relays))
   }
 
   get nodes(): readonly EtcdNode[] {
@@ -41,8 +77,42 @@ export class ChaosEtcd {
 
   /** The flags that make a member use this etcd. Each member tries a different node first. */
   serveFlags(member: number): string[] {
-    const endpoints = this.nodes.map((_, at) => this.nodes[(member + at) % ETCD_NODES]!.url)
+    const endpoints = this.nodes.map((_, at) => this.#relays[(member + at) % ETCD_NODES]!.url)
     return ['--etcd', endpoints.join(), '--etcd-prefix', PREFIX, '--etcd-compact']
+  }
+
+  /** The node that a member tries first. */
+  firstNodeOf(member: number): EtcdNode {
+    return this.nodes[member % ETCD_NODES]!
+  }
+
+  delayReplies(ms: number): void {
+    for (const { child } of this.#relays) child.stdin!.write(`${ms}\n`)
+  }
+
+  /**
+   * Runs `during` while an empty etcd cluster of one answers at the node's address, as on a rebuilt host. Rejects if
+   * anything was written to it.
+   */
+  async whileRebuilt(node: EtcdNode, during: () => Promise<void>): Promise<void> {
+    const { command, dataPath } = node
+    await node.kill()
+    renameSync(dataPath, `${dataPath}.kept`)
+    node.command = command.with(command.indexOf('--initial-cluster') + 1, `${node.name}=${node.peerUrl}`)
+    const client = new GrpcEtcd({ endpoints: [node.url] })
+    try {
+      await node.start()
+      await during()
+      const { revision } = await client.transact({ success: [] })
+      if (revision !== 1) throw new Error(`members wrote ${revision - 1} times to the rebuilt etcd`)
+    } finally {
+      client.close()
+      await node.kill()
+      rmSync(dataPath, { recursive: true, force: true })
+      renameSync(`${dataPath}.kept`, dataPath)
+      node.command = command
+      await node.start()
+    }
   }
 
   /** Waits until exactly one node reports that it is the leader, and returns it. */
@@ -70,11 +140,13 @@ export class ChaosEtcd {
 
   /** Resumes and restarts nodes. Resolves once the restarted ones serve. */
   async heal(): Promise<void> {
+    this.delayReplies(0)
     for (const node of this.nodes) node.signal('SIGCONT')
     await Promise.all(this.nodes.filter(({ pid }) => pid === null).map((node) => node.start()))
   }
 
   async close(): Promise<void> {
+    for (const { child } of this.#relays) child.kill('SIGKILL')
     await this.#cluster.close()
     this.#cancelExitHook()
   }

@@ -5,7 +5,8 @@ import { completeHistories } from './history-archive.js'
 const events = (first: number, last: number, hash = 'h') =>
   Array.from({ length: last - first + 1 }, (_, at) => ({ seq: auditSeq(first + at), hash: `${hash}${first + at}` }))
 const ARCHIVE = events(1, 100)
-const complete = (held: ReturnType<typeof events>) => completeHistories(ARCHIVE, new Map([['n1', held]]))
+const complete = (held: ReturnType<typeof events>, lostEvents = 50) =>
+  completeHistories(ARCHIVE, new Map([['n1', held]]), lostEvents)
 
 t.test('the archive supplies the events that a member has dropped', async (t) => {
   const { histories, violations } = complete(events(51, 10_050))
@@ -16,6 +17,7 @@ t.test('the archive supplies the events that a member has dropped', async (t) =>
 
 t.test('detects a member that has dropped too many events', async (t) => {
   t.same(complete(events(51, 10_049)).violations, ['history: n1 has only the newest 9999 events'])
+  t.strictSame(complete(events(51, 10_050), 0).violations, ['history: n1 lacks events 1 to 50'])
 })
 
 t.test('detects archived events that were later lost or changed', async (t) => {

@@ -1,6 +1,6 @@
 /**
- * Keeps the events that members may drop during a run. A member that loads a snapshot from etcd gets only the newest
- * events, so after a few faults no member has the whole history that the checkers need.
+ * Keeps the events that members may drop during a run. If all of them lose their disks, only the newest events are
+ * left in etcd, but the checkers need the whole history.
  */
 import type { ChainedEvent } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
@@ -22,17 +22,19 @@ export async function extendArchive(archive: ChainedEvent[], members: readonly C
 }
 
 /**
- * Prepends the archived events that each member has dropped. Reports a member that has dropped too many, or whose
- * events differ from those that were archived earlier.
+ * Prepends the archived events that each member has dropped. Reports a member that has dropped more than the
+ * `lostEvents` that went with all disks, or whose events differ from those that were archived earlier.
  */
 export function completeHistories<Event extends Pick<ChainedEvent, 'seq' | 'hash'>>(
   archive: readonly Event[],
   held: ReadonlyMap<string, readonly Event[]>,
+  lostEvents: number,
 ): { histories: Map<string, Event[]>; violations: string[] } {
   const histories = new Map<string, Event[]>()
   const violations: string[] = []
   for (const [member, events] of held) {
     const dropped = (events[0]?.seq ?? 1) - 1
+    if (dropped > lostEvents) violations.push(`history: ${member} lacks events ${lostEvents + 1} to ${dropped}`)
     if (dropped > 0 && events.length < ETCD_LIMITS.snapshotEvents)
       violations.push(`history: ${member} has only the newest ${events.length} events`)
     const complete = [...archive.slice(0, dropped), ...events]

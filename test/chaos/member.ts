@@ -97,9 +97,21 @@ export class ChaosMember {
   }
 
   /** Acquires a new lease through this member, and returns whether that succeeded. */
-  async acceptsWrite(): Promise<boolean> {
+  async acceptsWrite(timeoutMs = WRITE_TIMEOUT_MS): Promise<boolean> {
     const path = `/v1/leases/probe-${this.name}-${++this.#probes}`
-    return (await this.#send('PUT', path, { holder: 'probe', ttlMs: 100 }))?.ok === true
+    return (await this.#send('PUT', path, { holder: 'probe', ttlMs: 100 }, timeoutMs))?.ok === true
+  }
+
+  /** Returns whether the key's bucket admitted the take. */
+  async take(quota: string, key: string, cost: number): Promise<boolean> {
+    return (await this.#send('POST', `/v1/quotas/${quota}/take`, { key, cost }))?.ok === true
+  }
+
+  /** The tokens that a key has left, or null if the member cannot read them now. */
+  async remaining(quota: string, key: string): Promise<number | null> {
+    const response = await this.#get(`/v1/quotas/${quota}/keys/${key}`)
+    const body = response?.ok ? await response.json().catch(() => null) : null
+    return (body as { remaining: number } | null)?.remaining ?? null
   }
 
   /** Returns whether the write succeeded. Rejects if the quota is invalid. */
@@ -129,9 +141,9 @@ export class ChaosMember {
     return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(HTTP_TIMEOUT_MS) }).catch(() => null)
   }
 
-  #send(method: string, path: string, body: object): Promise<Response | null> {
+  #send(method: string, path: string, body: object, timeoutMs = WRITE_TIMEOUT_MS): Promise<Response | null> {
     const request = { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-    return fetch(`${this.url}${path}`, { ...request, signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) }).catch(() => null)
+    return fetch(`${this.url}${path}`, { ...request, signal: AbortSignal.timeout(timeoutMs) }).catch(() => null)
   }
 
   signal(signal: 'SIGSTOP' | 'SIGCONT'): void {

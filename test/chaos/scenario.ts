@@ -69,7 +69,10 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
     const { injections, violations } = await injectFaults(cluster, load, options)
     const history = await load.stop()
     const held = await fetchHistories(cluster.members)
-    const archived = engine === 'etcd' ? completeHistories(cluster.archive, held) : { histories: held, violations: [] }
+    const archived =
+      engine === 'etcd'
+        ? completeHistories(cluster.archive, held, cluster.lostEvents)
+        : { histories: held, violations: [] }
     const checked = checkChaos(history, archived.histories, () => performance.now())
     const acknowledged = load.acknowledged.reduce((sum, line) => sum + line, 0)
     if (acknowledged < WRITES_PER_FAULT_MIN * injections.length)
