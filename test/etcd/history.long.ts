@@ -97,8 +97,14 @@ t.test('if no peer has the gap, both parts are kept, and it is filled once one r
   }
   await follower.start()
   names.push(...(await work(follower)))
-  await leader.start()
-  await cluster.waitFor('the gap is filled', () => follower.logged('history is complete') === 1)
+  leader.launch()
+  const causes = new Set<string | null>()
+  await cluster.waitFor('the gap is filled', () => {
+    causes.add(follower.replica.unreadyCause)
+    return follower.logged('history is complete') === 1
+  })
+  t.strictSame([...causes], [null], 'the member that was serving stays ready')
+  await cluster.settled()
   for (const member of cluster.members) await assertComplete(t, member, names)
 })
 

@@ -3,8 +3,9 @@
  * requests the newest missing events, one page at a time. Newest first means that each page is verified against the
  * hash of an event that is already here. The store is the only record of progress, so a restart resumes the work.
  *
- * Invariant: `waiting` holds while a responsive peer offers a missing event. After a start or a snapshot, it also holds
- * until each peer has answered or timed out. Peers answer whether or not they are ready, so no two wait for each other.
+ * Invariant: after a start or a snapshot, `waiting` holds until each peer has answered or timed out, and no responsive
+ * one offers a missing event. Peers answer whether or not they are ready, so no two wait for each other. Later offers are
+ * fetched while serving: otherwise, one returning member would make all others unready at once.
  */
 import { type Configuration, HISTORY_FETCH_FORMAT, type PeerId, ProtocolError } from '@leasehold/protocol'
 import type { Links } from '../../log/index.js'
@@ -71,15 +72,17 @@ export class HistoryFetcher {
   readonly #options: FetcherOptions
   readonly #provider: HistoryProvider
   #sources: readonly Source[] = []
-  /** What `store.recovered` was when the peers were last asked anew. A snapshot replaces it. */
+  /** What `store.recovered` was when the peers were last surveyed. A snapshot replaces it. */
   #recovered: Recovered | null = null
   /** Since the last start or snapshot, every peer has answered or timed out. */
   #surveyed = false
+  /** Since then, there has also been a moment with nothing to fetch. */
+  #caughtUp = false
   #inFlight: InFlight | null = null
   #lastId = 0
   #importing = false
   #pausedUntilMs = 0
-  /** Null unless a fetch is under way. */
+  /** Null unless a fetch is in progress. */
   #progress: ProgressLog | null = null
   /** The last missing event when the gaps were last logged. */
   #warnedLast = 0
@@ -93,7 +96,7 @@ export class HistoryFetcher {
   get waiting(): boolean {
     const { history, recovered } = this.#options.store
     if (history.gaps.length === 0) return false
-    return recovered !== this.#recovered || !this.#surveyed || this.#isOffered
+    return recovered !== this.#recovered || !this.#caughtUp
   }
 
   /** Throws NO_QUORUM if another member would make a more complete backup. */
@@ -115,7 +118,9 @@ export class HistoryFetcher {
       }
       this.#request()
     }
-    if (!this.waiting) this.#logOutcome(gaps)
+    if (gaps.length > 0 && (!this.#surveyed || this.#isOffered)) return
+    this.#caughtUp = true
+    this.#logOutcome(gaps)
   }
 
   /** Throws ProtocolError if the message is malformed. */
@@ -166,6 +171,7 @@ export class HistoryFetcher {
       this.#recovered = store.recovered
       this.#sources = []
       this.#surveyed = false
+      this.#caughtUp = false
     }
     const voters = configuration()?.voters ?? []
     // A configuration that omits this member predates it, and gives it no links.
