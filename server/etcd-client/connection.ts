@@ -1,5 +1,5 @@
 /**
- * The connection to one etcd endpoint, with its authentication token. A DNS name or a proxy may lead to several nodes,
+ * The connection to one etcd endpoint, which logs in when needed. A DNS name or a proxy may lead to several nodes,
  * and a frozen node keeps its sockets open. So after a silence, calls go to a new gRPC channel, while those in flight
  * continue on the old one. The first channel to get an answer stays in use.
  */
@@ -9,10 +9,11 @@ import { isIP } from 'node:net'
 import type { PeerCertificate } from 'node:tls'
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js'
 import { EtcdError } from '../ports/index.js'
-import { STALE_TOKEN } from './errors.js'
+import { FROM_ETCD, STALE_TOKEN } from './errors.js'
 import type { LoginBackoff } from './login-backoff.js'
 import { PinnedClient } from './pinned-client.js'
-import { AUTHENTICATE, type Method } from './schema.js'
+import { AUTHENTICATE, type Method, TXN } from './schema.js'
+import type { Token, TokenCache } from './token-cache.js'
 
 /** The files are read for each new connection or token, so replacing them needs no restart. */
 export interface EtcdCredentials {
@@ -33,6 +34,8 @@ interface Channel {
   readonly client: PinnedClient
   /** Calls in flight. Closing the channel would fail those that are still waiting for it to connect. */
   calls: number
+  /** The node that it leads to. Only a connection with a user asks. */
+  node?: Promise<string> | undefined
 }
 
 /** A call failed on a channel that is no longer in use, which says nothing about the one that is. */
@@ -41,10 +44,14 @@ export class ReplacedChannelError extends Error {}
 const DEADLINE_MS_MIN = 5_000
 const DEADLINE_MARGIN_MS = 1_000
 
-/** What the client adds to its user's options for one connection. */
-export interface Route {
-  /** Shared by all connections to the endpoint. */
+/** What all connections to one endpoint share. */
+export interface Logins {
   readonly backoff: LoginBackoff
+  readonly tokens: TokenCache
+}
+
+/** What the client adds to its user's options for one connection. */
+export interface Route extends Logins {
   /** The cluster id that etcd must have, if any. */
   readonly pinned?: () => string | null
   /** One of the IP addresses of the endpoint's name. Default: any. */
@@ -106,7 +113,8 @@ export class Connection {
   #channel: Channel
   /** `silent`: the next call opens a new channel. `dialed`: that one has not answered yet. */
   #state: 'answering' | 'silent' | 'dialed' | 'closed' = 'dialed'
-  #token: Promise<string | null> | null = null
+  /** A node has identified itself, so etcd is running even if the login or the request then times out. */
+  identified = false
 
   /** Throws if a file cannot be read or parsed. */
   constructor(endpoint: string, given: ConnectionOptions & Route) {
@@ -128,25 +136,33 @@ export class Connection {
   }
 
   /** If the token is stale, authenticates again and repeats the request once. */
-  async call<Response>(method: Method<Response>, request: object): Promise<Response> {
-    if (this.#credentials.user === undefined) return this.#call(method, request, null)
-    const pending = this.#currentToken()
-    const token = await pending
-    try {
-      return await this.#call(method, request, token)
-    } catch (error) {
-      const { message } = error as Error
-      // Authentication was enabled meanwhile, and etcd took the client certificate's name for the user.
-      const needsToken = token === null && /permission denied/.test(message)
-      if (!needsToken && !STALE_TOKEN.test(message)) throw error
-      if (this.#token === pending) this.#token = null
-      return this.#call(method, request, await this.#currentToken())
-    }
+  call<Response>(method: Method<Response>, request: object): Promise<Response> {
+    return this.#onChannel(async (channel) => {
+      if (this.#credentials.user === undefined) return this.#call(channel, method, request, null)
+      const node = await this.#nodeOf(channel)
+      for (let repeated = false; ; repeated = true) {
+        const pending = this.#tokenFor(node, channel)
+        const token = await pending
+        try {
+          return await this.#call(channel, method, request, token)
+        } catch (error) {
+          const { message } = error as Error
+          // Authentication was enabled meanwhile, and etcd took the client certificate's name for the user.
+          const stale = STALE_TOKEN.test(message) || (token === null && /permission denied/.test(message))
+          // A node that was restored or rebuilt may have its old ids, and never answer a request with an old token.
+          if (stale || /deadline/i.test(message)) this.#credentials.tokens.forget(node, pending)
+          if (!stale || repeated) throw error
+        }
+      }
+    })
   }
 
-  async stream<Response>({ path, encode, decode }: Method<Response>): Promise<ClientDuplexStream<object, Response>> {
-    const token = this.#credentials.user === undefined ? null : await this.#currentToken()
-    return this.#currentChannel().client.makeBidiStreamRequest(path, encode, decode, metadataOf(token))
+  stream<Response>({ path, encode, decode }: Method<Response>): Promise<ClientDuplexStream<object, Response>> {
+    return this.#onChannel(async (channel) => {
+      const anonymous = this.#credentials.user === undefined
+      const token = anonymous ? null : await this.#tokenFor(await this.#nodeOf(channel), channel)
+      return channel.client.makeBidiStreamRequest(path, encode, decode, metadataOf(token))
+    })
   }
 
   /** Calls that have been sent continue. */
@@ -176,49 +192,79 @@ export class Connection {
     if (channel !== this.#channel && channel.calls === 0) channel.client.close()
   }
 
-  #onCallEnded(channel: Channel, answered: boolean): void {
-    channel.calls--
-    if (answered && (this.#state === 'silent' || this.#state === 'dialed')) {
-      this.#state = 'answering'
-      this.#use(channel)
-    } else this.#closeIfUnused(channel)
+  /** Keeps the channel in use open until `task` has ended, so that a login and its request go to the same node. */
+  async #onChannel<T>(task: (channel: Channel) => Promise<T>): Promise<T> {
+    const channel = this.#currentChannel()
+    channel.calls++
+    try {
+      return await task(channel)
+    } catch (error) {
+      if (channel === this.#channel) throw error
+      const { message, details } = error as Error & { readonly details?: string }
+      throw Object.assign(new ReplacedChannelError(message), { details })
+    } finally {
+      channel.calls--
+      this.#closeIfUnused(channel)
+    }
   }
 
-  #currentToken(): Promise<string | null> {
-    this.#token ??= this.#authenticate().catch((error: unknown) => {
-      this.#token = null
-      throw error
-    })
-    return this.#token
+  /** An empty transaction needs no token, and its header names the node. A node that refuses it stays unnamed. */
+  #nodeOf(channel: Channel): Promise<string> {
+    channel.node ??= this.#send(channel, TXN, {}, null).then(
+      ({ header }) => {
+        this.identified = true
+        return `${header.clusterId}/${header.memberId}`
+      },
+      (error: Error) => {
+        channel.node = undefined
+        if (FROM_ETCD.test(error.message)) return ''
+        throw error
+      },
+    )
+    return channel.node
   }
 
-  /** Null if etcd has authentication disabled. */
-  async #authenticate(): Promise<string | null> {
+  #tokenFor(node: string, channel: Channel): Token {
+    return this.#credentials.tokens.get(node, () => this.#authenticate(channel))
+  }
+
+  async #authenticate(channel: Channel): Token {
     const { user: name, passwordFile, backoff } = this.#credentials
     const password = readPassword(passwordFile)
     try {
-      return (await backoff.attempt(password, () => this.#call(AUTHENTICATE, { name, password }, null))).token
+      return (await backoff.attempt(password, () => this.#call(channel, AUTHENTICATE, { name, password }, null))).token
     } catch (error) {
       if (/authentication is not enabled/.test((error as Error).message)) return null
       throw error
     }
   }
 
-  #call<Response>(
+  /** Unlike an answer to the empty transaction, which needs no quorum, this one shows that the channel is worth keeping. */
+  async #call<Response>(
+    channel: Channel,
+    method: Method<Response>,
+    request: object,
+    token: string | null,
+  ): Promise<Response> {
+    const response = await this.#send(channel, method, request, token)
+    if (this.#state === 'silent' || this.#state === 'dialed') {
+      this.#state = 'answering'
+      this.#use(channel)
+    }
+    return response
+  }
+
+  #send<Response>(
+    { client }: Channel,
     { path, encode, decode }: Method<Response>,
     request: object,
     token: string | null,
   ): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const channel = this.#currentChannel()
       const options = { deadline: Date.now() + this.#deadlineMs }
-      channel.client.makeUnaryRequest(path, encode, decode, request, metadataOf(token), options, (error, response) => {
-        this.#onCallEnded(channel, !error)
-        if (!error) resolve(response as Response)
-        else if (channel === this.#channel) reject(error)
-        else reject(Object.assign(new ReplacedChannelError(error.message), { details: error.details }))
-      })
-      channel.calls++
+      client.makeUnaryRequest(path, encode, decode, request, metadataOf(token), options, (error, response) =>
+        error ? reject(error) : resolve(response as Response),
+      )
     })
   }
 }

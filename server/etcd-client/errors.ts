@@ -4,6 +4,9 @@ import { COMPACT, type Method, STATUS } from './schema.js'
 
 type GrpcError = Error & { readonly details?: string }
 
+/** The error comes from etcd itself, and not from the network or a proxy. */
+export const FROM_ETCD = /etcdserver:|auth:/
+
 /** The token has expired, is unknown after a restart of etcd, or predates a change of roles or passwords. */
 export const STALE_TOKEN =
   /invalid auth token|revision of auth store is old|revision in header is old|user name is empty/

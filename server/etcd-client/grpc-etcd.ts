@@ -15,8 +15,8 @@ import type {
   WatchListener,
 } from '../ports/index.js'
 import { EtcdError } from '../ports/index.js'
-import { Connection, type ConnectionOptions, ReplacedChannelError, type Route } from './connection.js'
-import { toEtcdError } from './errors.js'
+import { Connection, type ConnectionOptions, type Logins, ReplacedChannelError, type Route } from './connection.js'
+import { FROM_ETCD, toEtcdError } from './errors.js'
 import { LoginBackoff, WRONG_PASSWORD } from './login-backoff.js'
 import {
   COMPACT,
@@ -31,6 +31,7 @@ import {
   type WatchResponse,
   type WireHeader,
 } from './schema.js'
+import { TokenCache } from './token-cache.js'
 
 export interface GrpcEtcdOptions extends ConnectionOptions {
   /** URLs that start with http:// or https://. */
@@ -77,14 +78,16 @@ export class GrpcEtcd implements Etcd {
   readonly #connections = new Map<string, Connection>()
   /** Ends each open watch. */
   readonly #watches = new Set<() => void>()
-  readonly #backoffs: ReadonlyMap<string, LoginBackoff>
+  readonly #logins: ReadonlyMap<string, Logins>
   #pinned: string | null = null
   #current = 0
   #closed = false
 
   constructor(options: GrpcEtcdOptions) {
     this.#options = options
-    this.#backoffs = new Map(options.endpoints.map((endpoint) => [endpoint, new LoginBackoff()]))
+    this.#logins = new Map(
+      options.endpoints.map((endpoint) => [endpoint, { backoff: new LoginBackoff(), tokens: new TokenCache() }]),
+    )
   }
 
   get endpoint(): string {
@@ -180,8 +183,8 @@ export class GrpcEtcd implements Etcd {
     return connection
   }
 
-  #connect(endpoint: string, route: Omit<Route, 'backoff'>): Connection {
-    return new Connection(endpoint, { ...this.#options, ...route, backoff: this.#backoffs.get(endpoint)! })
+  #connect(endpoint: string, route: Omit<Route, keyof Logins>): Connection {
+    return new Connection(endpoint, { ...this.#options, ...route, ...this.#logins.get(endpoint)! })
   }
 
   /** If the name cannot be resolved, an ordinary connection reports why. */
@@ -200,7 +203,7 @@ export class GrpcEtcd implements Etcd {
       return { endpoint, result: toResult(await connection.call(TXN, request)) }
     } catch (error) {
       const { message } = error as Error
-      const running = /etcdserver:|auth:/.test(message) && !/for learner/.test(message)
+      const running = (FROM_ETCD.test(message) || connection?.identified === true) && !/for learner/.test(message)
       return { endpoint, error: toEtcdError(endpoint, TXN, error as Error), running }
     } finally {
       connection?.close()
@@ -228,8 +231,7 @@ export class GrpcEtcd implements Etcd {
       // Most errors from etcd itself show that the connection is worth keeping. A node without a leader may be the only
       // one cut off, and behind a load balancer only a new connection can reach another.
       // A node that rejects the password may be a stray with other users.
-      const usable =
-        /etcdserver:|auth:/.test(message) && !/no leader|for learner/.test(message) && !WRONG_PASSWORD.test(message)
+      const usable = FROM_ETCD.test(message) && !/no leader|for learner/.test(message) && !WRONG_PASSWORD.test(message)
       const tryNext = failure.kind === 'unavailable' || (failure.kind === 'denied' && method.path === TXN.path)
       const isCurrent = this.#connections.get(endpoint) === connection && !(error instanceof ReplacedChannelError)
       if (!usable && isCurrent) {

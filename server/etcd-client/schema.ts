@@ -3,7 +3,7 @@ import protobuf from 'protobufjs'
 
 const { root } = protobuf.parse(`
   syntax = "proto2";
-  message Header { optional uint64 clusterId = 1; optional int64 revision = 3; }
+  message Header { optional uint64 clusterId = 1; optional uint64 memberId = 2; optional int64 revision = 3; }
   message KeyValue { optional string key = 1; optional bytes value = 5; }
   message Compare {
     optional int32 target = 2; optional string key = 3; optional int64 version = 4; optional bytes value = 7;
@@ -48,6 +48,7 @@ export interface Int64 {
 }
 
 export interface WireHeader {
+  readonly memberId: Int64
   readonly clusterId: Int64
   readonly revision: Int64
 }
