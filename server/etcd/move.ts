@@ -4,7 +4,8 @@
  * the copy the original.
  *
  * Every member that the copy lists must confirm, and so must its last leader, registered or not. If the log went on
- * after the copy was taken, one of them appended to it, while a lagging member alone would notice nothing.
+ * after the copy was taken, one of them appended to it, while a lagging member alone would notice nothing. The operator
+ * may exempt a member that had stopped cleanly before the copy was taken, and has not run since.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Comparison, Operation, TransactionResult } from '../ports/index.js'
@@ -76,8 +77,15 @@ export interface MoveReport {
 const lossError = (reason: string): EtcdClusterError =>
   new EtcdClusterError(`cannot resume without loss: ${reason}. Return to the old etcd, or ${RESUME_HELP}`)
 
+const mayOmit = ({ leader, members }: Pick<Control, 'leader' | 'members'>, name: string): boolean =>
+  members.get(name)?.stopped === true && members.get(name)?.peer !== leader?.peer
+
 /** The peers that have not confirmed yet. Throws EtcdClusterError if the move cannot succeed. */
-function awaitedPeers({ keys }: EtcdSession, { halted, leader, members, values, end }: Control): PeerId[] {
+function awaitedPeers(
+  { keys }: EtcdSession,
+  { halted, leader, members, values, end }: Control,
+  without: readonly string[],
+): PeerId[] {
   if (halted !== null) throw lossError(`the cluster is halted, because ${halted.halted}`)
   if (leader === null) throw lossError('etcd does not name the last leader')
   for (const [key, value] of values) {
@@ -86,7 +94,13 @@ function awaitedPeers({ keys }: EtcdSession, { halted, leader, members, values, 
     const name = memberOf(key.slice(keys.moveAnswers.key.length) as PeerId)
     throw lossError(`etcd lacks entry ${answer?.index} of member ${name}; its own log ends at entry ${end?.index}`)
   }
-  const required = new Set([leader.peer, ...[...members.values()].map(({ peer }) => peer)])
+  const unfit = without.find((name) => !mayOmit({ leader, members }, name))
+  if (unfit !== undefined)
+    throw new EtcdClusterError(
+      `cannot resume --without ${unfit}: it must be a member that had stopped cleanly, and not the last leader`,
+    )
+  const listed = [...members].filter(([name]) => !without.includes(name))
+  const required = new Set([leader.peer, ...listed.map(([, { peer }]) => peer)])
   return [...required].filter((peer) => !values.has(keys.moveAnswer(peer)))
 }
 
@@ -105,10 +119,15 @@ async function findCopy(session: EtcdSession): Promise<ClusterView> {
 }
 
 /**
- * The command's part. Members have `waitMs` to confirm. Resolves with null if the session is closed first. Throws
- * EtcdClusterError, and then leaves the keys as they were. It can be repeated.
+ * The command's part. Members have `waitMs` to confirm, except those named in `without`.
+ * Resolves with null if the session is closed first. Throws EtcdClusterError, and then leaves the keys as they were. It
+ * can be repeated.
  */
-export async function resumeAfterMove(session: EtcdSession, waitMs: number): Promise<MoveReport | null> {
+export async function resumeAfterMove(
+  session: EtcdSession,
+  waitMs: number,
+  without: readonly string[] = [],
+): Promise<MoveReport | null> {
   const { keys, clock, etcd } = session
   const deadlineMs = clock.monotonicMs() + waitMs
   if ((await session.transact({ success: [{ kind: 'get', key: keys.end }] })) === null) return null
@@ -117,7 +136,7 @@ export async function resumeAfterMove(session: EtcdSession, waitMs: number): Pro
   const { stored, ...cluster } = view.control.cluster
   const report = { clusterId: cluster.clusterId, etcdClusterId, lastIndex: view.control.end.index, confirmedBy: [] }
   if (isOriginal(view) && view.control.halted === null) return report
-  awaitedPeers(session, view.control)
+  awaitedPeers(session, view.control, without)
   etcd.pin(etcdClusterId)
   const challenge = encodeValue({ nonce: session.nonce() })
   const unmoved: Comparison = { key: keys.cluster, value: stored }
@@ -136,9 +155,9 @@ export async function resumeAfterMove(session: EtcdSession, waitMs: number): Pro
       if (control.cluster?.etcdClusterId === etcdClusterId) return { ...report, confirmedBy }
       if (!sameBytes(control.values.get(keys.move), challenge))
         throw new EtcdClusterError('another "leasehold recover etcd" has started meanwhile: wait for its result')
-      const awaited = awaitedPeers(session, control)
+      const awaited = awaitedPeers(session, control, without)
       if (awaited.length > 0 && clock.monotonicMs() < deadlineMs) continue
-      if (awaited.length > 0) throw unconfirmedError(awaited)
+      if (awaited.length > 0) throw unconfirmedError(awaited, control)
       const answered = [...control.values.keys()].filter((key) => key.startsWith(keys.moveAnswers.key))
       confirmedBy = answered.map((key) => memberOf(key.slice(keys.moveAnswers.key.length) as PeerId))
       const unchanged = [keys.leader, keys.end].map((key) => ({ key, value: control.values.get(key) ?? null }))
@@ -154,8 +173,16 @@ export async function resumeAfterMove(session: EtcdSession, waitMs: number): Pro
   }
 }
 
-const unconfirmedError = (peers: readonly PeerId[]): EtcdClusterError =>
-  new EtcdClusterError(
-    `${peers.map(memberOf).sort().join(', ')} did not confirm that etcd has every entry. Stop the old etcd, start each member ` +
-      `with its data directory and the new --etcd, and try again. If a directory is lost, ${RESUME_HELP}`,
+function unconfirmedError(peers: readonly PeerId[], control: Control): EtcdClusterError {
+  const names = peers.map(memberOf).sort()
+  const stopped = names.filter((name) => mayOmit(control, name))
+  const advice = [
+    'Stop the old etcd, start each member with its data directory and the new --etcd, and try again',
+    stopped.length > 0 &&
+      `For members that were stopped for good before the snapshot, add ${stopped.map((name) => `--without ${name}`).join(' ')}`,
+    stopped.length < names.length && `If a directory is lost, ${RESUME_HELP}`,
+  ]
+  return new EtcdClusterError(
+    `${names.join(', ')} did not confirm that etcd has every entry. ${advice.filter(Boolean).join('. ')}`,
   )
+}

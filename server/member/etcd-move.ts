@@ -11,7 +11,11 @@ import type { EtcdSettings } from './etcd-engine.js'
 const FINISH_MS = 10_000
 
 /** Throws TlsFileError, EtcdClusterError if the move is rejected, and EtcdError if etcd does not answer in time. */
-export async function resumeOnMovedEtcd(settings: EtcdSettings, waitMs: number): Promise<MoveReport> {
+export async function resumeOnMovedEtcd(
+  settings: EtcdSettings,
+  waitMs: number,
+  without: readonly string[],
+): Promise<MoveReport> {
   await checkEtcdCredentials(settings, realClock.wallMs())
   const session = new EtcdSession({
     etcd: new GrpcEtcd(settings),
@@ -24,7 +28,7 @@ export async function resumeOnMovedEtcd(settings: EtcdSettings, waitMs: number):
   const tick = setInterval(() => realClock.monotonicMs() >= deadlineMs && session.close(), 100)
   const deadlineMs = realClock.monotonicMs() + waitMs + FINISH_MS
   try {
-    const report = await resumeAfterMove(session, waitMs)
+    const report = await resumeAfterMove(session, waitMs, without)
     if (report !== null) return report
     throw new EtcdError('unavailable', session.problem ?? `etcd at ${session.etcd.endpoint} did not answer in time`)
   } finally {

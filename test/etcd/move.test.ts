@@ -14,10 +14,14 @@ t.setTimeout(180_000)
 
 const WAIT_MS = 3_500
 
-function recoverEtcd(cluster: ModelCluster, nodes: readonly EtcdModel[] = cluster.nodes): Promise<MoveReport | null> {
+function recoverEtcd(
+  cluster: ModelCluster,
+  nodes: readonly EtcdModel[] = cluster.nodes,
+  without: readonly string[] = [],
+): Promise<MoveReport | null> {
   const ports = { clock: new TestMachine(cluster.time), random: cluster.random, telemetry: silent }
   const session = new EtcdSession({ ...ports, etcd: cluster.etcd.connect({ nodes }), prefix: KEYS.prefix })
-  return cluster.until(resumeAfterMove(session, WAIT_MS).finally(() => session.close()))
+  return cluster.until(resumeAfterMove(session, WAIT_MS, without).finally(() => session.close()))
 }
 
 const everything = (etcd: EtcdModel): unknown => etcd.get({ key: '/', end: '0' })
@@ -154,4 +158,22 @@ t.test('a member that has confirmed returns to the old etcd only after the comma
   t.strictSame(revisions, [revision])
   await cluster.settled()
   t.ok(await leader.acquire('on the old etcd'))
+})
+
+t.test('a member that was replaced just before the move can be left out, but no other', async (t) => {
+  const cluster = await onModel(t, 3)
+  const [{ leader }, [replaced, crashed]] = [cluster, cluster.followers]
+  await leader.acquire('kept')
+  await replaced.stop()
+  crashed.kill()
+  await leader.stop()
+  cluster.etcd.restore(cluster.etcd.save(), 'beef')
+  for (const member of [leader, crashed]) member.launch()
+  const recover = (...without: string[]) => recoverEtcd(cluster, cluster.nodes, without)
+  await t.rejects(recover(), new RegExp(`add --without ${replaced.name}$`))
+  for (const name of [leader.name, crashed.name, 'unknown'])
+    await t.rejects(recover(replaced.name, name), new RegExp(`^cannot resume --without ${name}:`))
+  t.strictSame((await recover(replaced.name))?.confirmedBy, [leader.name, crashed.name].sort())
+  await cluster.settled()
+  t.strictSame(await leader.held(['kept']), ['kept'])
 })

@@ -17,6 +17,12 @@ export const recoverEtcd = command({
     ...etcdConnectionFlags,
     etcd: { ...etcdConnectionFlags.etcd, help: 'client URLs of the new etcd (required)' },
     wait: { type: 'string', format: 'duration', default: '30s', help: 'how long the members have to confirm' },
+    without: {
+      type: 'string',
+      many: true,
+      value: 'NAME',
+      help: 'do not wait for this member, which stopped cleanly before the snapshot and has not run since; may be repeated',
+    },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
   validate: (settings) => (settings.etcd === undefined ? [] : validateEtcdSettings(settings)),
@@ -29,10 +35,12 @@ export const recoverEtcd = command({
     const { etcd } = toEtcdSettings(settings)
     if (etcd === undefined) throw new UsageError(['--etcd is required: give the client URLs of the new etcd'])
     const { resumeOnMovedEtcd } = await import('../../member/etcd-move.js')
-    const report = await resumeOnMovedEtcd(etcd, parseDuration(settings.wait)).catch((error: Error) => {
-      const code = EXIT_CODES[error.name]
-      throw code === undefined ? error : new CliError(code, error.message)
-    })
+    const report = await resumeOnMovedEtcd(etcd, parseDuration(settings.wait), settings.without).catch(
+      (error: Error) => {
+        const code = EXIT_CODES[error.name]
+        throw code === undefined ? error : new CliError(code, error.message)
+      },
+    )
     const { clusterId, etcdClusterId, lastIndex, confirmedBy } = report
     if (settings.json) io.out(`${JSON.stringify(report)}\n`)
     else if (confirmedBy.length === 0) io.out(`Cluster ${clusterId} already belongs in etcd ${etcdClusterId}.\n`)

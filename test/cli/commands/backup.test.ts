@@ -135,3 +135,9 @@ t.test('a backup is compressed from format 5, but never the HTTP response, which
     t.equal((await (await fetch(`${url}/v1/cluster/backup`)).text()).slice(0, 8), 'LHBACKUP')
   }
 })
+
+t.test('restore asks for a file if it is given a directory', async (t) => {
+  const folder = scratch(t)
+  const { code, err } = await leasehold(['restore', folder, '--data', join(folder, 'data')])
+  t.strictSame([code, err.includes(`${folder} is a directory: name one backup`), readdirSync(folder)], [1, true, []])
+})

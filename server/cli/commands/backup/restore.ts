@@ -1,6 +1,6 @@
 /** `leasehold restore`: bootstraps a new cluster from a backup. */
 import { createReadStream } from 'node:fs'
-import { access } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { bootstrapFlag, memberFlags, validateBootstrapAddress } from '../../flags/member.js'
 import { CliError, command, EXIT } from '../../framework/command.js'
 import { newClusterOptions, newClusterReport } from '../recover.js'
@@ -25,10 +25,7 @@ export const restore = command({
     'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
   ],
   async run({ settings, operands: [path = ''], io }) {
-    if (path !== '-')
-      await access(path).catch((error: Error) => {
-        throw new CliError(EXIT.rejected, `${path}: ${error.message}`)
-      })
+    if (path !== '-') await expectFile(path)
     const { restoreBackup, StorageError } = await import('../../../storage/index.js')
     const { LevelDisk } = await import('../../../leveldb/disk.js')
     const options = await newClusterOptions(settings)
@@ -46,3 +43,14 @@ export const restore = command({
     }
   },
 })
+
+async function expectFile(path: string): Promise<void> {
+  const stats = await stat(path).catch((error: Error) => {
+    throw new CliError(EXIT.rejected, `${path}: ${error.message}`)
+  })
+  if (stats.isDirectory())
+    throw new CliError(
+      EXIT.rejected,
+      `${path} is a directory: name one backup in it; "backup --verify" shows the latest`,
+    )
+}
