@@ -201,7 +201,7 @@ export class Connection {
     } catch (error) {
       if (channel === this.#channel) throw error
       const { message, details } = error as Error & { readonly details?: string }
-      throw Object.assign(new ReplacedChannelError(message), { details })
+      throw Object.assign(new ReplacedChannelError(message, { cause: error }), { details })
     } finally {
       channel.calls--
       this.#closeIfUnused(channel)

@@ -63,6 +63,7 @@ const reasonOf = (error: GrpcError): string =>
 
 export function toEtcdError(endpoint: string, method: Method<unknown>, error: GrpcError): EtcdError {
   if (error instanceof EtcdError) return error
+  if (error.cause instanceof EtcdError) return error.cause
   const reason = reasonOf(error)
   const hungUp = HUNG_UP.test(error.details ?? '')
   const fallback = hungUp ? HUNG_UP_ADVICE[endpoint.startsWith('https:') ? 'https' : 'http'] : 'is unavailable'

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
-import type { SurveyAnswer } from '#server/ports/index.js'
+import { ForeignEtcdError, type SurveyAnswer } from '#server/ports/index.js'
 import { connect, enableAuth, eventually, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)
@@ -83,6 +83,17 @@ t.test('one URL that leads to a frozen node, and then to another etcd', WITH_ETC
   for (const client of [loggedIn, starting]) client.switchEndpoint()
   t.equal((await put(starting, KEY)).succeeded, true, 'a new channel does not wait for the login on the old one')
   t.equal((await put(loggedIn, KEY)).succeeded, true, "a new channel does not use the other etcd's token")
+})
+
+t.test('an error on a replaced channel keeps its kind and its message', WITH_ETCD, async (t) => {
+  const { endpoints } = await startEtcd(t)
+  const client = connect(t, { endpoints, user: USER, ...PATIENT })
+  client.pin('1')
+  const first = failureOf(put(client, KEY))
+  client.switchEndpoint()
+  const errors = await Promise.all([first, failureOf(put(client, KEY))])
+  t.equal(errors[0] instanceof ForeignEtcdError, true)
+  t.equal(String(errors[0]), String(errors[1]))
 })
 
 t.test('a node that was rebuilt with its old ids ignores the old token', WITH_ETCD, async (t) => {
