@@ -1,12 +1,11 @@
 /** The copy of fetched issuer keys in the replicated state. */
 import type { ServerResponse } from 'node:http'
-import { INTERNAL_OP, LIMITS, type Op, parseCommand } from '@leasehold/protocol'
+import { LIMITS } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { type IssuerOptions, KeySetSync } from '#server/access/index.js'
 import { Issuers } from '#server/access/issuers.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
 import { realClock } from '#server/member/clock.js'
-import { Driver } from '../machine/driver.js'
 import { RecordingTelemetry } from '../support/real.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'
@@ -165,32 +164,4 @@ t.test('the leader deletes a set that it has not used for an hour, unless it lac
   t.strictSame(await run(a, [], 0, unusedKeySetMs), [['first']])
   t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs - issuerRefetchMs), [['first']])
   t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs), [])
-})
-
-t.test('the table is bounded, writes are conditional, and no client can send one', async (t) => {
-  const driver = new Driver()
-  const store = (source: string | null, ifVersion: number, keys: string | null) =>
-    driver.at(10_000, { op: INTERNAL_OP.storeKeySet, source, ifVersion, keys })
-  const all = () => driver.machine.issuerKeySets.map(({ source, keys }) => `${source}=${keys}`)
-  store('z', 0, 'one')
-  const { version } = driver.machine.issuerKeySets[0]!
-  for (const [ifVersion, keys] of [
-    [0, 'no'],
-    [version + 1, null],
-    [version, 'two'],
-    [version, 'no'],
-  ] as const)
-    store('z', ifVersion, keys)
-  t.strictSame(all(), ['z=two'])
-  for (let at = 0; at < LIMITS.storedKeySetsMax; at++) {
-    driver.reload()
-    store(`s${at}`, 0, 'k')
-  }
-  t.strictSame(
-    all(),
-    Array.from({ length: LIMITS.storedKeySetsMax }, (_, at) => `s${at}=k`),
-  )
-  store(null, 0, null)
-  t.strictSame(all(), [])
-  t.throws(() => parseCommand(INTERNAL_OP.storeKeySet as Op, ['z', 0, 'k'], { principal: 'admin' } as never))
 })

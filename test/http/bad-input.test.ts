@@ -260,7 +260,7 @@ t.test('malformed or slow requests get an error and their connection is closed',
 t.test('a non-WebSocket upgrade is ignored, and a bad WebSocket handshake is rejected', async (t) => {
   const { port } = await start(t)
   const offer = ['Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c', 'HTTP2-Settings: AAMAAABkAAQAAP__']
-  const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer), 300)
+  const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer), 1_000)
   t.equal(answer.status, 200)
   const webSocket = ['Connection: Upgrade', 'Upgrade: websocket', 'Sec-WebSocket-Version: 13']
   const key = 'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=='

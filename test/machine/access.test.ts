@@ -68,6 +68,8 @@ t.test('each access change is rejected or emits an event, except that a no-op em
     [create('c', 'two'), 'keyCreated two'],
     [create('d', 'two'), 'LIMIT_REACHED'],
     [{ kind: 'rescue', hash: hash('e') }, 'keyCreated admin'],
+    [{ kind: 'roleSet', name: 'r', rules: MANAGE, principals: null, ifVersion: 0 }, 'VERSION_CHANGED'],
+    [{ kind: 'roleDelete', name: 'r', ifVersion: 1 }, 'VERSION_CHANGED'],
     [role('r', MANAGE), 'roleSet r'],
     [drop('admin'), 'roleDeleted admin'],
     [drop('admin'), 'ROLE_NOT_FOUND'],

@@ -285,3 +285,12 @@ t.test(
     t.same(applyAt(700, record(0)), { sinceMs: 700, takenAtMs: null }, 'a restore')
   },
 )
+
+t.test('the extension of offers is stored until it ends', async (t) => {
+  const d = new Driver()
+  d.at(10_000, configure([peer('n1')]), admitRun('n1', 'first', FORMATS.max))
+  for (const byMs of [4_000, 0]) {
+    d.execute(10_000, { op: INTERNAL_OP.extendOffers, byMs })
+    t.equal(reloaded(d.machine).offerExtensionMs, byMs)
+  }
+})

@@ -69,7 +69,8 @@ t.test('a stored row with an unknown shape is rejected', async (t) => {
     table(new Machine(), name).load(key, fields, 1)
     for (const bad of [
       fields.slice(0, -1),
-      [...fields, 1],
+      // An allotment may have one more field, `unpaid`.
+      name === 'tabs' ? [...fields, 1, 1] : [...fields, 1],
       fields.with(0, true),
       fields.with(-1, 1.5),
       fields.with(Math.min(4, fields.length - 1), {}),

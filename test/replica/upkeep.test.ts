@@ -425,6 +425,7 @@ t.test('stages are reported once per batch', async (t) => {
     'apply_lag',
     'cluster_pace',
     'disk_low',
+    'history_missing_events',
     'leases',
     'log_entries',
     'state_budget_bytes',

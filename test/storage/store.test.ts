@@ -8,7 +8,7 @@ t.test('a new directory opens empty', async (t) => {
   const { store } = await openOn(await bootstrapped(new MemoryDisk()))
   t.match(store.recovered, { checkpointIndex: 0, firstIndex: 1, lastIndex: 0, lastTimeMs: 0 })
   t.match(store.recovered.identity, { clusterId: 'cluster-1', memberId: 'n1', directoryId: 'directory-1' })
-  t.same(store.history, { first: 1, last: 0, bytes: 0, oldestMs: 0 })
+  t.strictSame(store.history, { first: 1, last: 0, bytes: 0, oldestMs: 0, gaps: [] })
   t.equal(store.staged, false)
   await store.close()
   await store.close()

@@ -191,3 +191,7 @@ t.test('formats 3 and 4 write the rows that 0.3.0 wrote', async (t) => {
   t.strictSame([3, 4].map(digestOfExits), ['52fc3edab245bf8b', '22368bc7311185c3'])
   t.not(digestOfExits(5), digestOfExits(4))
 })
+
+t.test('a pool that does not exist has no health', async (t) => {
+  t.equal(new PoolFixture().machine.poolHealth('missing'), null)
+})
