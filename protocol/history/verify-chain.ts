@@ -25,7 +25,7 @@ export class ChainVerifier {
     this.#chainHash = chainHash
   }
 
-  /** Checks the next event in order. Returns false once the chain is broken. `afterGap`: it starts the chain anew. */
+  /** Checks the next event, which starts a new chain if it is `afterGap`. Returns false once the chain is broken. */
   add(event: EventBody, afterGap = false): boolean {
     if (this.broken !== null) return false
     const why = afterGap ? findHashProblem(event, this.#chainHash) : this.#findProblem(event)

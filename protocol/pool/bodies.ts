@@ -14,8 +14,8 @@
  *   poolWatch [name]  (the request ID identifies the watch; see frames.ts)    poolUnwatch [watchId]
  *
  * Fields marked `?` are extensions, omitted unless used. If the cluster does not support `supersedes`, `probe`,
- * `disposed` or `crashed` yet, it replies INVALID_ARGUMENT and the client continues without. The others have no fallback.
- * `supersedes` may be null.
+ * `disposed` or `crashed` yet, it replies INVALID_ARGUMENT and the client continues without. The others have no
+ * fallback. `supersedes` may be null.
  *
  * In the log: op, principal, name, the fields that follow `name` above, and the request token if there is one.
  */

@@ -67,7 +67,9 @@ export class Authenticator {
     return awaits === undefined || replica.state.access.enabled ? null : LOCKED[awaits]
   }
 
-  /** Why clients should not be sent here, or null. Keys of one issuer suffice, so that another's outage is contained. */
+  /**
+   * Why clients should not be sent here, or null. Keys of one issuer suffice, so that another's outage is contained.
+   */
   get unreadyReason(): string | null {
     const keyless = this.#options.issuers?.keySets.every(({ keys }) => keys.length === 0)
     return this.lockedReason ?? (keyless ? NO_ISSUER_KEYS : null)

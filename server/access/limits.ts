@@ -7,7 +7,9 @@ export const ACCESS_LIMITS = {
   cachedTokensMax: 10_000,
   /** Total size of the groups in that cache. */
   cachedGroupsBytesMax: 16_777_216,
-  /** One JWT's short groups, and also its long ones, when encoded. Each of its acquires carries them through the log. */
+  /**
+   * One JWT's short groups, and also its long ones, when encoded. Each of its acquires carries them through the log.
+   */
   groupsBytesMax: 32_768,
   issuerKeysMax: 64,
   /** Interval between reads of a key file, and between fetches while they fail. */

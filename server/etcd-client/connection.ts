@@ -239,7 +239,9 @@ export class Connection {
     }
   }
 
-  /** Unlike an answer to the empty transaction, which needs no quorum, this one shows that the channel is worth keeping. */
+  /**
+   * Unlike an answer to the empty transaction, which needs no quorum, this one shows that the channel is worth keeping.
+   */
   async #call<Response>(
     channel: Channel,
     method: Method<Response>,

@@ -1,6 +1,6 @@
 /**
- * A gRPC client that talks only to the etcd with a given cluster id. Only responses carry that id, so on a new socket an
- * empty transaction goes ahead of anything that writes.
+ * A gRPC client that talks only to the etcd with a given cluster id. Only responses carry that id, so on a new socket
+ * an empty transaction goes ahead of anything that writes.
  */
 import { type CallOptions, type Client, connectivityState, type Metadata } from '@grpc/grpc-js'
 import { ForeignEtcdError } from '../ports/index.js'

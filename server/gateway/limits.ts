@@ -16,7 +16,9 @@ export const GATEWAY_LIMITS = {
 
   /** Default time for a decision, as in the library's middleware. */
   timeoutMs: 250,
-  /** The default with `whenUnavailable=deny`. It outlasts a leadership transfer, but not the gateways' timeout of 1 s. */
+  /**
+   * The default with `whenUnavailable=deny`. It outlasts a leadership transfer, but not the gateways' timeout of 1 s.
+   */
   timeoutMsFailingClosed: 800,
   timeoutMsMax: 10_000,
   requestMs: 10_000,

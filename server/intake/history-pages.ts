@@ -1,4 +1,7 @@
-/** Paged history reads, for sessions and HTTP. A cursor after which events are missing is an error, unless the reader opts out. */
+/**
+ * Paged history reads, for sessions and HTTP. A cursor after which events are missing is an error, unless the reader
+ * opts out.
+ */
 import {
   auditSeq,
   type ChainedEvent,

@@ -1,4 +1,6 @@
-/** The last key set that a member fetched from each JWT issuer. `server/access/key-set-sync.ts` writes and reads them. */
+/**
+ * The last key set that a member fetched from each JWT issuer. `server/access/key-set-sync.ts` writes and reads them.
+ */
 import { LIMITS, type Reply, type StoreKeySet } from '@leasehold/protocol'
 import { nameBytes, ROW_BYTES, textBytes } from './heap-bytes.js'
 import { DONE } from './replies.js'
@@ -30,7 +32,9 @@ export class IssuerKeySets {
     return this.#rows()
   }
 
-  /** Has no effect unless the version matches. A full table drops its oldest set, which a member that uses it rewrites. */
+  /**
+   * Has no effect unless the version matches. A full table drops its oldest set, which a member that uses it rewrites.
+   */
   store({ source, ifVersion, keys }: StoreKeySet, version: number): Reply {
     if (source === null) {
       for (const row of this.#rows()) this.#remove(row)

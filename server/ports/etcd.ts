@@ -67,7 +67,9 @@ export class EtcdError extends Error {
   }
 }
 
-/** An endpoint belongs to another etcd than this member's. For the caller it is one more endpoint that is unavailable. */
+/**
+ * An endpoint belongs to another etcd than this member's. For the caller it is one more endpoint that is unavailable.
+ */
 export class ForeignEtcdError extends EtcdError {
   readonly endpoint: string
 

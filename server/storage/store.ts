@@ -67,8 +67,8 @@ export interface Store {
   stageTrimLog(first: LogIndex): LogIndex
   stageTrimHistory(through: AuditSeq): void
   /**
-   * Sets the first event that the cluster retains: earlier ones leave the archive, and later ones that are missing count
-   * as gaps. Call it after opening, after installing a snapshot, and whenever it changes.
+   * Sets the first event that the cluster retains: earlier ones leave the archive, and later ones that are missing
+   * count as gaps. Call it after opening, after installing a snapshot, and whenever it changes.
    */
   setHistoryFloor(first: AuditSeq): void
   /** True if there are staged changes that no flush has taken yet. */
@@ -89,8 +89,8 @@ export interface Store {
   readEvents(query: EventQuery): Promise<EventPage>
   readonly history: HistoryStatus
   /**
-   * Copies the durable history into the archive, which installing a snapshot keeps. It frees the old rows as it goes, so
-   * flushes must continue. `onProgress` receives the last event copied. After a crash, it resumes where it stopped.
+   * Copies the durable history into the archive, which installing a snapshot keeps. It frees the old rows as it goes,
+   * so flushes must continue. `onProgress` receives the last event copied. After a crash, it resumes where it stopped.
    */
   archiveHistory(onProgress: (seq: number) => void): Promise<void>
   /** Encodes the newest events of the range, at most 1 MiB, for `importEvents`. Null or AUDIT_CORRUPT if it cannot. */

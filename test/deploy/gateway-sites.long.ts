@@ -1,4 +1,7 @@
-/** Adds the shipped rate limits to sites with passwords, error pages, uploads and browsers, and checks that these still work. */
+/**
+ * Adds the shipped rate limits to sites with passwords, error pages, uploads and browsers, and checks that these still
+ * work.
+ */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type OutgoingHttpHeaders } from 'node:http'

@@ -4,8 +4,8 @@
  * hash of an event that is already here. The store is the only record of progress, so a restart resumes the work.
  *
  * Invariant: after a start or a snapshot, `waiting` holds until each peer has answered or timed out, and no responsive
- * one offers a missing event. Peers answer whether or not they are ready, so no two wait for each other. Later offers are
- * fetched while serving: otherwise, one returning member would make all others unready at once.
+ * one offers a missing event. Peers answer whether or not they are ready, so no two wait for each other. Later offers
+ * are fetched while serving: otherwise, one returning member would make all others unready at once.
  */
 import { type Configuration, HISTORY_FETCH_FORMAT, type PeerId, ProtocolError } from '@leasehold/protocol'
 import type { Links } from '../../log/index.js'

@@ -19,7 +19,9 @@ export interface Allotment extends Row, Timer {
   drawn: number
   spent: number
   returned: number
-  /** Outstanding tokens that a new ancestor lacked when the quota moved under it. No ancestor gets a refund for them. */
+  /**
+   * Outstanding tokens that a new ancestor lacked when the quota moved under it. No ancestor gets a refund for them.
+   */
   unpaid: number
 }
 

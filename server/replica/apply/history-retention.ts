@@ -58,7 +58,10 @@ export class HistoryRetention {
     return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / count)) - 1)
   }
 
-  /** The last event before the cutoff. Event times never decrease, so a binary search finds it. A gap expires with the event after it. */
+  /**
+   * The last event before the cutoff. Event times never decrease, so a binary search finds it. A gap expires with the
+   * event after it.
+   */
   async #lastBeforeCutoff(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
     let expired = first - 1
     let retained = Math.min(last, first + REPLICA_LIMITS.historyTrimEventsMax) + 1

@@ -1,7 +1,7 @@
 /**
- * Reads pages of the live history. Each page does bounded work, so it may be short or empty and still have a next page. A
- * query by name consults the index blocks and reads only matching segments. Corrupt events are never skipped: the read
- * fails with AUDIT_CORRUPT.
+ * Reads pages of the live history. Each page does bounded work, so it may be short or empty and still have a next page.
+ * A query by name consults the index blocks and reads only matching segments. Corrupt events are never skipped: the
+ * read fails with AUDIT_CORRUPT.
  */
 import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'

@@ -55,7 +55,9 @@ export async function planHistory(salvage: Salvage, last: number): Promise<Histo
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 
-/** Copies the archive's pages that verify. Later events would get the numbers of those that the state does not include. */
+/**
+ * Copies the archive's pages that verify. Later events would get the numbers of those that the state does not include.
+ */
 async function copyArchive(salvage: Salvage, loader: BulkLoader, { last }: HistoryPlan): Promise<void> {
   for await (const [key, value] of salvage.rows(KIND.segment, ARCHIVE_PREFIX)) {
     const page = tryDecode(() => decodePage(readRow(key, value, 'A page of the history archive')))

@@ -190,7 +190,9 @@ const fullVolumes: [what: string, files: Record<string, Uint8Array>, left: strin
   ],
 ]
 
-/** Runs backups into a small file system that starts with these files. Returns their exit codes and what it then holds. */
+/**
+ * Runs backups into a small file system that starts with these files. Returns their exit codes and what it then holds.
+ */
 async function backUpToFullVolume(t: Test, files: Record<string, Uint8Array>, at: string[], runs = 1) {
   const [before, volume, after] = [scratch(t), scratch(t), scratch(t)]
   const idleSince = new Date(Date.now() - 300_000)

@@ -1,4 +1,6 @@
-/** `cluster resize --dry-run` and its confirmation, against a mock of the membership routes. See also resize.long.ts. */
+/**
+ * `cluster resize --dry-run` and its confirmation, against a mock of the membership routes. See also resize.long.ts.
+ */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'

@@ -57,7 +57,9 @@ export class EtcdModel {
   committed: (commit: Commit, client: ModelClient | null) => void = () => {}
   /** Why requests were rejected as malformed or too large. A correct engine leaves this empty. */
   readonly invalidRequests: string[] = []
-  /** If it returns a saved state, that state answers the read. etcd can do that after a pause, but never for a write. */
+  /**
+   * If it returns a saved state, that state answers the read. etcd can do that after a pause, but never for a write.
+   */
   staleRead: (transaction: Transaction, client: ModelClient | null) => SavedEtcd | null = () => null
   /** The clients that are not closed. */
   readonly clients = new Set<ModelClient>()

@@ -1,4 +1,6 @@
-/** A compressed backup holds exactly the bytes of the uncompressed one, and is small enough for the chart's defaults. */
+/**
+ * A compressed backup holds exactly the bytes of the uncompressed one, and is small enough for the chart's defaults.
+ */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'

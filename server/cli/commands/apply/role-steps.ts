@@ -2,8 +2,8 @@
  * Orders the writes of roles so that every grant precedes every revocation. Pure.
  *
  * Invariant: after each write, the roles give all of the old rights or all of the new ones, and no right that is in
- * neither. Comparing rights principal by principal would not be enough, because a JWT's subject may move from one of its
- * groups to another, and only the issuer knows its groups.
+ * neither. Comparing rights principal by principal would not be enough, because a JWT's subject may move from one of
+ * its groups to another, and only the issuer knows its groups.
  *
  * One role that both grants and revokes is written between the grants and the revocations. Each further one needs an
  * interim step that grants. A role gives all of its rules to all of its principals, so it can be extended in place only

@@ -57,7 +57,9 @@ export class SpaceFreer {
     for (const [id, names] of clusters) if (id !== cluster) yield* await this.#expendableOf(names)
   }
 
-  /** Takes one cluster's backups, oldest first. Returns the damaged ones after its newest intact one, then those before. */
+  /**
+   * Takes one cluster's backups, oldest first. Returns the damaged ones after its newest intact one, then those before.
+   */
   async #expendableOf(names: readonly string[]): Promise<string[]> {
     const damaged: string[] = []
     for (const [at, name] of [...names.entries()].reverse()) {

@@ -145,7 +145,9 @@ class Resizer {
     }
   }
 
-  /** Asks about the unlisted voters that are not confirmed yet, and returns whether it did. Throws if the user declines. */
+  /**
+   * Asks about the unlisted voters that are not confirmed yet, and returns whether it did. Throws if the user declines.
+   */
   async #confirmRemovals(members: readonly Member[]): Promise<boolean> {
     const names = members
       .filter(({ id, voter }) => voter && !this.#goal.voters.has(id) && !this.#confirmed.has(id))
