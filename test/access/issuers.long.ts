@@ -80,15 +80,17 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   mock.respond = null
   const rotated = await mock.token({ groups })
   file('holder', rotated)
-  for (const name of [follower, restarted]) {
+  // Until its own fetch succeeds, a member rejects no JWT for good, even if it has the new keys from the stored set.
+  const verdictAt = async (name: string, token: string) => {
     let status = 503
-    // A member whose latest fetch failed does not wait for the next one.
     await eventually(async () => {
-      status = await statusAt(name, rotated)
+      status = await statusAt(name, token)
       return status !== 503
     })
-    t.same([status, await statusAt(name, token)], [200, 401], name)
+    return status
   }
+  for (const name of [follower, restarted])
+    t.strictSame([await verdictAt(name, rotated), await verdictAt(name, token)], [200, 401], name)
   await t.resolves(lease.renew())
 })
 
