@@ -3,7 +3,7 @@
  * lost its lease without noticing (a process pause, a suspended machine), and does not depend on any clock. Holders that
  * share a lease are fenced per slot: see token.ts.
  */
-import { brandError, LeaseLostError } from '../errors.js'
+import { brandError, LeaseholdError, LeaseLostError } from '../errors.js'
 import { checkedGrant, fenceKeys, type TokenLike } from './token.js'
 
 /** Storage for the highest fencing token of each resource. It must be kept with the resource that it protects. */
@@ -49,6 +49,7 @@ export interface Fence {
    *
    * @throws {@link FencedError} if the token has been superseded.
    * @throws `INVALID_ARGUMENT` if the token is not a positive safe integer, or `slot` is not below `slots`.
+   * @throws `INTERNAL` if the store returns something other than an integer.
    */
   check(resource: string, token: TokenLike): Promise<void>
 }
@@ -71,12 +72,20 @@ export function createFence(store: FenceStore): Fence {
       const { own, other, anySlot } = fenceKeys(resource, grant)
       // Record before reading, so that of two concurrent checks at least one observes the other.
       if (anySlot !== null) await store.raise(anySlot, grant.token)
-      let highest = await store.raise(own, grant.token)
-      if (store.storedToken !== undefined) highest = Math.max(highest, await store.storedToken(other))
-      else if (typeof token !== 'number') highest = Math.max(highest, await store.raise(other, LOWEST_TOKEN))
+      const stored = [await store.raise(own, grant.token)]
+      if (store.storedToken !== undefined) stored.push((await store.storedToken(other)) ?? 0)
+      else if (typeof token !== 'number') stored.push(await store.raise(other, LOWEST_TOKEN))
+      const highest = Math.max(...stored.map((value) => checkedStored(resource, value)))
       if (grant.token < highest) throw new FencedError(resource, grant.token, highest)
     },
   }
+}
+
+/** Database drivers return a BIGINT as a number, string or bigint. Anything else would let every token pass. */
+function checkedStored(resource: string, value: unknown): number {
+  if (/^-?\d+$/.test(String(value))) return Number(value)
+  const detail = `the fence store returned ${String(value)} for ${resource}: it must return the highest fencing token`
+  throw new LeaseholdError('INTERNAL', detail, { executed: 'no' })
 }
 
 /** Creates an in-memory store, for tests and for resources that do not outlive the process. */

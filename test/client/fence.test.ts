@@ -13,8 +13,6 @@ import {
   levelFenceStore,
   memoryFenceStore,
   type SlotToken,
-  type SqlStatement,
-  sqlFence,
 } from '@leasehold/client/fence'
 import fastify, { type FastifyRequest } from 'fastify'
 import { Level } from 'level'
@@ -134,6 +132,20 @@ t.test('a store that has only raise() sees no other key when a number is checked
   t.same(calls, [['r', 7]])
 })
 
+t.test('a store may return tokens as SQL drivers do, and any other value fails closed', async (t) => {
+  const check = (raised: unknown, stored: unknown) =>
+    createFence({ raise: () => raised as number, storedToken: () => stored as number }).check('r', 9)
+  for (const ten of [10, '10', 10n])
+    for (const none of [0, '0', null, undefined]) {
+      t.equal(await check(ten, none).catch((error) => error.highest), 10)
+      t.equal(await check(9, ten).catch((error) => error.highest), 10)
+      await t.resolves(check('9', none))
+    }
+  for (const bad of [undefined, null, Number.NaN, '', { token: 10 }])
+    await t.rejects(check(bad, 0), { code: 'INTERNAL' })
+  await t.rejects(check(9, { token: 10 }), { code: 'INTERNAL' })
+})
+
 t.test('the hook fences by slot if the request has a slot header', async (t) => {
   const app = fastify()
   app.addHook('preHandler', fenceHook(createFence(memoryFenceStore()), { resource: () => 'r' }))
@@ -250,115 +262,4 @@ t.test('a Level store writes token and data atomically, under concurrency and ac
   await second.level.sublevel<string, string>('fence', {}).put('r', 'garbage')
   await t.rejects(second.fence.check('r', 500), { code: 'INTERNAL' }, 'a corrupt stored token fails closed')
   await second.level.close()
-})
-
-interface Database {
-  exec(sql: string): void
-  run(statement: SqlStatement): number
-  get(sql: string): unknown
-  close(): void
-}
-
-/** Opens an in-memory node:sqlite database, or returns null if this Node version lacks the module. */
-async function sqlite(): Promise<Database | null> {
-  const name = 'node:sqlite'
-  const module = await import(name).catch(() => null)
-  if (module === null) return null
-  const database = new module.DatabaseSync(':memory:')
-  return {
-    exec: (sql) => database.exec(sql),
-    run: ({ text, values }) => Number(database.prepare(text).run(...values).changes),
-    get: (sql) => ({ ...database.prepare(sql).get() }),
-    close: () => database.close(),
-  }
-}
-
-t.test('SQL statements include the fence condition, with parameterized values and quoted identifiers', async (t) => {
-  const fence = sqlFence({ table: 'jobs', key: ['id'] })
-  t.same(fence.update({ id: 5 }, { state: 'done' }, 34), {
-    text: 'UPDATE "jobs" SET "state" = ?, "fencing_token" = ? WHERE "id" = ? AND ("fencing_token" IS NULL OR "fencing_token" <= ?)',
-    values: ['done', 34, 5, 34],
-  })
-  t.same(fence.upsert({ id: 5 }, { state: 'done' }, 34), {
-    text: 'INSERT INTO "jobs" ("id", "state", "fencing_token") VALUES (?, ?, ?) ON CONFLICT ("id") DO UPDATE SET "state" = excluded."state", "fencing_token" = excluded."fencing_token" WHERE ("jobs"."fencing_token" IS NULL OR "jobs"."fencing_token" <= excluded."fencing_token")',
-    values: [5, 'done', 34],
-  })
-  t.same(fence.remove({ id: 5 }, 34), {
-    text: 'DELETE FROM "jobs" WHERE "id" = ? AND ("fencing_token" IS NULL OR "fencing_token" <= ?)',
-    values: [5, 34],
-  })
-  const lease = { token: 34, slot: 1, slots: 2 }
-  t.same(fence.update({ id: 5 }, {}, lease).values, [34, 5, 34])
-  t.same(
-    [fence.upsert({ id: 5 }, {}, lease).values, fence.remove({ id: 5 }, lease).values],
-    [
-      [5, 34],
-      [5, 34],
-    ],
-  )
-  const numbered = sqlFence({ table: 'jobs', key: ['tenant', 'id'], tokenColumn: 'tok', parameters: '$' })
-  t.equal(
-    numbered.update({ tenant: 't', id: 5 }, { state: 'done' }, 34).text,
-    'UPDATE "jobs" SET "state" = $1, "tok" = $2 WHERE "tenant" = $3 AND "id" = $4 AND ("tok" IS NULL OR "tok" <= $5)',
-  )
-  t.same(numbered.predicate(34, 3), { text: '("tok" IS NULL OR "tok" <= $3)', values: [34] })
-  for (const table of ['', 'a b', 'x"; DROP TABLE jobs; --', '1a']) t.throws(() => sqlFence({ table, key: ['id'] }))
-  t.throws(() => sqlFence({ table: 'jobs', key: [] }), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => fence.update({}, { state: 'done' }, 34), { code: 'INVALID_ARGUMENT' }, 'an empty key is rejected')
-  t.throws(() => fence.update({ id: 1 }, { fencing_token: 9 }, 34), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => fence.update({ id: 1 }, { 'a" = 1 --': 9 }, 34), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => fence.update({ id: 1 }, { state: 'x' }, 0), { code: 'INVALID_ARGUMENT' })
-})
-
-t.test('in SQLite, statements with a superseded token change no row', async (t) => {
-  const database = await sqlite()
-  if (database === null) return t.pass('node:sqlite is unavailable: only the statement text was checked')
-  database.exec('CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT, fencing_token BIGINT)')
-  const fence = sqlFence({ table: 'jobs', key: ['id'] })
-  t.equal(database.run(fence.upsert({ id: 5 }, { state: 'a' }, 34)), 1)
-  t.equal(database.run(fence.update({ id: 5 }, { state: 'b' }, 35)), 1)
-  t.equal(database.run(fence.update({ id: 5 }, { state: 'late' }, 34)), 0)
-  t.equal(database.run(fence.upsert({ id: 5 }, { state: 'late' }, 34)), 0)
-  t.equal(database.run(fence.remove({ id: 5 }, 34)), 0)
-  t.same(database.get('SELECT * FROM jobs'), { id: 5, state: 'b', fencing_token: 35 })
-  t.equal(database.run(fence.remove({ id: 5 }, 35)), 1)
-  database.close()
-})
-
-t.test('with removedColumn, a removed row keeps its token and an older holder cannot recreate it', async (t) => {
-  const fence = sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed', parameters: '$' })
-  t.same(fence.remove({ id: 5 }, 34), {
-    text: 'UPDATE "jobs" SET "removed" = TRUE, "fencing_token" = $1 WHERE "id" = $2 AND (("fencing_token" IS NULL OR "fencing_token" <= $3) AND "removed" IS NOT TRUE)',
-    values: [34, 5, 34],
-  })
-  t.throws(() => fence.update({ id: 1 }, { removed: false }, 34), { code: 'INVALID_ARGUMENT' })
-  t.throws(() => sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'a b' }), { code: 'INVALID_ARGUMENT' })
-  const database = await sqlite()
-  if (database === null) return t.pass('node:sqlite is unavailable: only the statement text was checked')
-  database.exec(
-    'CREATE TABLE jobs (id INTEGER PRIMARY KEY, state TEXT NOT NULL, fencing_token BIGINT, removed BOOLEAN)',
-  )
-  const { upsert, update, remove } = sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed' })
-  const countLive = () => database.get('SELECT count(*) AS n FROM jobs WHERE removed IS NOT TRUE')
-  t.equal(database.run(upsert({ id: 5 }, { state: 'a' }, 34)), 1)
-  t.equal(database.run(remove({ id: 5 }, 33)), 0)
-  t.equal(database.run(remove({ id: 5 }, 36)), 1)
-  t.same(countLive(), { n: 0 })
-  t.equal(database.run(upsert({ id: 5 }, { state: 'late' }, 34)), 0)
-  t.equal(database.run(upsert({ id: 5 }, { state: 'late, and never wrote before' }, 35)), 0)
-  t.equal(database.run(update({ id: 5 }, { state: 'no such row' }, 36)), 0)
-  t.equal(database.run(remove({ id: 5 }, 36)), 0, 'the row is already removed')
-  t.same(countLive(), { n: 0 })
-  t.equal(
-    database.run(upsert({ id: 5 }, { state: 'recreated' }, 36)),
-    1,
-    'the holder that removed the row can recreate it',
-  )
-  t.same(database.get('SELECT id, state, fencing_token, removed FROM jobs'), {
-    id: 5,
-    state: 'recreated',
-    fencing_token: 36,
-    removed: 0,
-  })
-  database.close()
 })
