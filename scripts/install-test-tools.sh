@@ -4,22 +4,28 @@
 # Kubernetes, Helm, Traefik, Caddy and the Python tools need micromamba. Add ~/.cache/leasehold-tools/bin to PATH.
 set -euo pipefail
 
-# Each entry is PROGRAM:PACKAGE.
+# Each entry is PROGRAM:PACKAGE. PROGRAM may be a glob.
 wanted=(
   strace:strace ip:iproute2 etcd:etcd-server etcdctl:etcd-client
   nginx:nginx haproxy:haproxy promtool:prometheus systemd-analyze:systemd chromium:chromium
+  '/usr/lib/postgresql/*/bin/initdb:postgresql' mariadbd:mariadb-server-core zsh:zsh
 )
 [ "${1:-}" = --tests-only ] || wanted+=(/usr/share/zookeeper/bin/zkServer.sh:zookeeper java:default-jre-headless redis-server:redis-server)
 
 packages=()
 for entry in "${wanted[@]}"; do
-  PATH=$PATH:/usr/sbin command -v "${entry%%:*}" >/dev/null || packages+=("${entry##*:}")
+  PATH=$PATH:/usr/sbin command -v ${entry%%:*} >/dev/null || packages+=("${entry##*:}")
 done
 if [ ${#packages[@]} -gt 0 ]; then
   as_root=$([ "$(id -u)" = 0 ] || echo sudo -n)
   $as_root apt-get update -qq
-  # RUNLEVEL=1 keeps the packages from starting services.
-  $as_root env RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive \
+  # Keep the packages from starting services, unless the machine has its own policy.
+  policy=/usr/sbin/policy-rc.d
+  if [ ! -e $policy ]; then
+    trap '$as_root rm -f $policy' EXIT
+    printf '#!/bin/sh\nexit 101\n' | $as_root install -m 755 /dev/stdin $policy
+  fi
+  $as_root env DEBIAN_FRONTEND=noninteractive \
     apt-get install -qq -y --no-install-recommends "${packages[@]}" >/dev/null
 fi
 

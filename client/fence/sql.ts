@@ -1,5 +1,5 @@
 /**
- * Builds fenced SQL statements for PostgreSQL and SQLite. The token check is part of each statement's WHERE clause, so
+ * Builds fenced SQL statements for PostgreSQL, MySQL, MariaDB and SQLite. The token check is part of each statement, so
  * the database checks and writes atomically. Values are parameterized; identifiers are validated and quoted.
  */
 
@@ -18,9 +18,14 @@ export interface SqlStatement {
 
 /** Options of {@link sqlFence}. */
 export interface SqlFenceOptions {
+  /**
+   * The database; `'mysql'` includes MariaDB. Without it, statements are standard SQL, which PostgreSQL and SQLite
+   * accept. Never omit it for MySQL, which reads a standard quoted name as a string.
+   */
+  readonly dialect?: 'postgres' | 'mysql' | 'sqlite' | undefined
   /** Name of the table, without a schema. */
   readonly table: string
-  /** The columns that uniquely identify a row. */
+  /** The columns that uniquely identify a row. They must be NOT NULL: a NULL key conflicts with no row. */
   readonly key: readonly string[]
   /**
    * The BIGINT column that stores the row's highest fencing token. It is NULL until the first fenced write.
@@ -34,13 +39,15 @@ export interface SqlFenceOptions {
    */
   readonly removedColumn?: string | undefined
   /**
-   * Placeholder style: `'?'` for SQLite, or `'$'` for PostgreSQL's `$1`, `$2`, and so on.
-   * @defaultValue `'?'`
+   * Placeholder style: `'?'`, or `'$'` for `$1`, `$2`, and so on.
+   * @defaultValue `'$'` if `dialect` is `'postgres'`, otherwise `'?'`
    */
   readonly parameters?: '?' | '$' | undefined
 }
 
 type Row = Readonly<Record<string, SqlValue>>
+/** Adds a value to a statement, and returns its placeholder. */
+type Bind = (value: SqlValue) => string
 
 /**
  * Builds statements that change a row only if its stored fencing token is not higher than `token`. If a statement
@@ -55,7 +62,10 @@ type Row = Readonly<Record<string, SqlValue>>
 export interface SqlFence {
   /** Builds a fenced UPDATE of the columns in `set`. A soft-deleted row counts as missing. */
   update(key: Row, set: Row, token: TokenLike): SqlStatement
-  /** Builds an INSERT that becomes a fenced update if the key exists. It also restores a soft-deleted row. */
+  /**
+   * Builds an INSERT that becomes a fenced update if the key exists. It also restores a soft-deleted row. In MySQL, it
+   * fails with error 1242 (`ER_SUBQUERY_NO_1_ROW`) if it is fenced, or if another row has one of its unique values.
+   */
   upsert(key: Row, set: Row, token: TokenLike): SqlStatement
   /** Builds a fenced DELETE or, with `removedColumn`, an UPDATE that soft-deletes the row and stores the token. */
   remove(key: Row, token: TokenLike): SqlStatement
@@ -67,6 +77,7 @@ export interface SqlFence {
 }
 
 const OPTIONS: KnownOptions<SqlFenceOptions> = {
+  dialect: true,
   table: true,
   key: true,
   tokenColumn: true,
@@ -74,17 +85,25 @@ const OPTIONS: KnownOptions<SqlFenceOptions> = {
   parameters: true,
 }
 
+const DIALECTS = ['postgres', 'mysql', 'sqlite']
+
+/**
+ * Raises an error when evaluated. MySQL's upsert has no WHERE clause, and drivers count a row that it leaves unchanged
+ * as affected, so only an error can report that it was fenced.
+ */
+const MYSQL_ERROR = '(SELECT 1 UNION SELECT 2)'
+
 const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
 
 /**
  * Creates a builder of fenced statements for one table.
  *
- * @throws `INVALID_ARGUMENT` if `key` is empty, or if a table or column name is not a plain identifier: at most 63
- * letters, digits and underscores, not starting with a digit.
+ * @throws `INVALID_ARGUMENT` if `dialect` is unknown, `key` is empty, or a table or column name is not a plain
+ * identifier: at most 63 letters, digits and underscores, not starting with a digit.
  *
  * @example
  * ```ts
- * const jobs = sqlFence({ table: 'jobs', key: ['id'], parameters: '$' })
+ * const jobs = sqlFence({ dialect: 'postgres', table: 'jobs', key: ['id'] })
  * const { text, values } = jobs.update({ id: 5 }, { state: 'done' }, lease.token)
  * const { rowCount } = await pg.query(text, [...values])
  * if (rowCount === 0) throw new Error('fenced, or no such job')
@@ -92,89 +111,99 @@ const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
  */
 export function sqlFence(options: SqlFenceOptions): SqlFence {
   checkOptionNames(PROCESS_WARNINGS, 'sqlFence', options, OPTIONS)
-  const table = quoted(options.table)
-  const tokenName = options.tokenColumn ?? 'fencing_token'
-  const column = quoted(tokenName)
-  const removed = options.removedColumn === undefined ? null : quoted(options.removedColumn)
-  const managedColumns = new Set([tokenName, options.removedColumn])
-  const numbered = options.parameters === '$'
+  const { dialect, tokenColumn = 'fencing_token', removedColumn } = options
+  if (dialect !== undefined && !DIALECTS.includes(dialect))
+    throw invalidArgument(`dialect must be one of ${DIALECTS.join(', ')}, not ${JSON.stringify(dialect)}`)
   if (options.key.length === 0) throw invalidArgument('key must name at least one column')
+  // MySQL and SQLite ignore the case of column names, and can read a name in double quotes as a string.
+  const standard = dialect !== 'mysql' && dialect !== 'sqlite'
+  const quoted = (name: string) => quotedWith(standard ? '"' : '`', name)
+  const folded = (name: string | undefined) => (standard ? name : name?.toLowerCase())
+  const table = quoted(options.table)
+  const column = quoted(tokenColumn)
+  const removed = removedColumn === undefined ? null : quoted(removedColumn)
   const keyNames = new Set(options.key)
+  const reservedNames = new Set([...keyNames, tokenColumn, removedColumn].map(folded))
+  const numbered = options.parameters === undefined ? dialect === 'postgres' : options.parameters === '$'
 
-  const statement = statementBuilder(numbered)
-  const where = (key: Row, bind: (value: SqlValue) => string) =>
-    checkedKey(key)
-      .map((name) => `${quoted(name)} = ${bind(key[name]!)}`)
-      .join(' AND ')
-  /** SQL condition: the row is neither fenced nor soft-deleted. */
-  const writable = (token: string) =>
-    removed === null ? notFenced(column, token) : `(${notFenced(column, token)} AND ${removed} IS NOT TRUE)`
-  const checkedKey = (key: Row): string[] => {
+  const statement = (write: (bind: Bind) => string, first = 1): SqlStatement => {
+    const values: SqlValue[] = []
+    const text = write((value) => {
+      // SQLite has no boolean type, and its drivers reject one.
+      values.push(dialect === 'sqlite' && typeof value === 'boolean' ? Number(value) : value)
+      return numbered ? `$${first + values.length - 1}` : '?'
+    })
+    return { text, values }
+  }
+  const checkedKey = (key: Row): Row => {
     const names = Object.keys(key)
     if (names.length !== keyNames.size || names.some((name) => !keyNames.has(name)))
       throw invalidArgument(`the key has the columns ${options.key.join(', ')}, not ${names.join(', ')}`)
-    return names
+    return key
   }
-  const checkedSet = (set: Row): string[] => {
-    const names = Object.keys(set)
-    const reserved = names.find((name) => keyNames.has(name) || managedColumns.has(name))
+  const checkedSet = (set: Row): Row => {
+    const reserved = Object.keys(set).find((name) => reservedNames.has(folded(name)))
     if (reserved !== undefined) throw invalidArgument(`${reserved} is set by the fence itself`)
-    return names
+    return set
+  }
+  const withToken = (set: Row, token: TokenLike): Row => ({ ...checkedSet(set), [tokenColumn]: checkedToken(token) })
+  const equalities = (row: Row, bind: Bind) =>
+    Object.entries(row).map(([name, value]) => `${quoted(name)} = ${bind(value)}`)
+  /** SQL condition: the row is neither fenced nor soft-deleted. */
+  const writable = (token: TokenLike, bind: Bind) => {
+    const condition = notFenced(column, bind(checkedToken(token)))
+    return removed === null ? condition : `(${condition} AND ${removed} IS NOT TRUE)`
+  }
+  const where = (key: Row, token: TokenLike, bind: Bind) =>
+    `WHERE ${[...equalities(checkedKey(key), bind), writable(token, bind)].join(' AND ')}`
+
+  /** The clause of an upsert that applies if the row exists. */
+  const onConflict = (key: Row, set: Row, token: number, bind: Bind): string => {
+    const restore = removed === null ? [] : [`${removed} = FALSE`]
+    if (dialect === 'mysql') {
+      const changes = [...equalities(set, bind), ...restore]
+      // The conflict may be on any unique index, so the key is compared too.
+      const allowed = [...equalities(key, bind), notFenced(column, bind(token))].join(' AND ')
+      changes.push(`${column} = IF(${allowed}, ${bind(token)}, ${MYSQL_ERROR})`)
+      return `ON DUPLICATE KEY UPDATE ${changes.join(', ')}`
+    }
+    const changes = [...Object.keys(set).map(quoted), column].map((name) => `${name} = excluded.${name}`)
+    const target = Object.keys(key).map(quoted).join(', ')
+    const allowed = notFenced(`${table}.${column}`, `excluded.${column}`)
+    return `ON CONFLICT (${target}) DO UPDATE SET ${[...changes, ...restore].join(', ')} WHERE ${allowed}`
   }
 
   return {
-    predicate(token, first = 1) {
-      const placeholder = numbered ? `$${first}` : '?'
-      return { text: writable(placeholder), values: [checkedToken(token)] }
-    },
+    predicate: (token, first) => statement((bind) => writable(token, bind), first),
     update: (key, set, token) =>
-      statement((bind) => {
-        const changes = checkedSet(set).map((name) => `${quoted(name)} = ${bind(set[name]!)}`)
-        changes.push(`${column} = ${bind(checkedToken(token))}`)
-        return `UPDATE ${table} SET ${changes.join(', ')} WHERE ${where(key, bind)} AND ${writable(bind(checkedToken(token)))}`
-      }),
+      statement(
+        (bind) =>
+          `UPDATE ${table} SET ${equalities(withToken(set, token), bind).join(', ')} ${where(key, token, bind)}`,
+      ),
     upsert: (key, set, token) =>
       statement((bind) => {
-        const row: Row = { ...key, ...set, [tokenName]: checkedToken(token) }
-        const changed = [...checkedSet(set), tokenName].map((name) => `${quoted(name)} = excluded.${quoted(name)}`)
-        if (removed !== null) changed.push(`${removed} = FALSE`)
-        const target = checkedKey(key).map(quoted).join(', ')
-        const names = Object.keys(row).map(quoted).join(', ')
-        const placeholders = Object.values(row).map(bind).join(', ')
-        const condition = notFenced(`${table}.${column}`, `excluded.${column}`)
-        return `INSERT INTO ${table} (${names}) VALUES (${placeholders}) ON CONFLICT (${target}) DO UPDATE SET ${changed.join(', ')} WHERE ${condition}`
+        const row = { ...checkedKey(key), ...withToken(set, token) }
+        const names = Object.keys(row).map(quoted).join(', ') + (removed === null ? '' : `, ${removed}`)
+        const values = Object.values(row).map(bind).join(', ') + (removed === null ? '' : ', FALSE')
+        return `INSERT INTO ${table} (${names}) VALUES (${values}) ${onConflict(key, set, checkedToken(token), bind)}`
       }),
     remove: (key, token) =>
       statement((bind) => {
-        if (removed === null)
-          return `DELETE FROM ${table} WHERE ${where(key, bind)} AND ${writable(bind(checkedToken(token)))}`
-        const marks = `${removed} = TRUE, ${column} = ${bind(checkedToken(token))}`
-        return `UPDATE ${table} SET ${marks} WHERE ${where(key, bind)} AND ${writable(bind(checkedToken(token)))}`
+        if (removed === null) return `DELETE FROM ${table} ${where(key, token, bind)}`
+        return `UPDATE ${table} SET ${removed} = TRUE, ${column} = ${bind(checkedToken(token))} ${where(key, token, bind)}`
       }),
   }
 }
-
-/** Returns a statement builder. Its callback argument binds a value and returns the placeholder for it. */
-const statementBuilder =
-  (numbered: boolean) =>
-  (write: (bind: (value: SqlValue) => string) => string): SqlStatement => {
-    const values: SqlValue[] = []
-    const bind = (value: SqlValue) => {
-      values.push(value)
-      return numbered ? `$${values.length}` : '?'
-    }
-    return { text: write(bind), values }
-  }
 
 const checkedToken = (token: TokenLike): number => checkedGrant(token).token
 
 /** SQL condition: no higher fencing token has been stored. */
 const notFenced = (subject: string, token: string) => `(${subject} IS NULL OR ${subject} <= ${token})`
 
-function quoted(name: string): string {
+function quotedWith(quote: string, name: string): string {
   if (!IDENTIFIER.test(name))
     throw invalidArgument(`${JSON.stringify(name)} is not a valid identifier: use letters, digits and underscores`)
-  return `"${name}"`
+  return quote + name + quote
 }
 
 function invalidArgument(detail: string): LeaseholdError {

@@ -113,7 +113,7 @@ const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
 void (rateLimit satisfies Unset<RateLimit.FetchRateLimitOptions>)
 const address: Unset<RateLimit.AddressKeyOptions> = { v6: _ }
 const hook: Unset<Fence.FenceHookOptions<Fence.RequestLike>> = { header: _, slotHeader: _ }
-const sql: Unset<Fence.SqlFenceOptions> = { tokenColumn: _, removedColumn: _, parameters: _ }
+const sql: Unset<Fence.SqlFenceOptions> = { dialect: _, tokenColumn: _, removedColumn: _, parameters: _ }
 
 const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
 const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }

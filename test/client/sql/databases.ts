@@ -1,0 +1,172 @@
+/** Throwaway databases behind one interface. Each server listens only on a Unix socket in its own temporary folder. */
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { createRequire, isBuiltin } from 'node:module'
+import { tmpdir } from 'node:os'
+import { delimiter, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { SqlFenceOptions, SqlValue } from '@leasehold/client/fence'
+import type { ResultSetHeader, RowDataPacket } from 'mysql2'
+import type { Test } from 'tap'
+import { killAtExit } from '../../chaos/exit-hooks.js'
+
+export interface Connection {
+  /** Runs a statement, and returns the driver's count of affected rows. */
+  run(text: string, values?: readonly SqlValue[]): Promise<number>
+  rows(text: string): Promise<Record<string, unknown>[]>
+  close(): unknown
+}
+
+export type Connect = () => Promise<Connection>
+
+export interface Database {
+  readonly options: Pick<SqlFenceOptions, 'dialect' | 'parameters'>
+  /** The column type for a lease name. */
+  readonly nameType: string
+  /** The statements that begin a transaction, for each isolation level. */
+  readonly transactions: readonly (readonly string[])[]
+  /** Returns a row while a statement waits for a lock. Null if statements fail instead of waiting. */
+  readonly lockWaits: string | null
+  /** Matches the errors after which a transaction must be retried. */
+  readonly conflict: RegExp
+  readonly connect: Connect
+}
+
+const require = createRequire(import.meta.url)
+const LEVELS = ['READ UNCOMMITTED', 'READ COMMITTED', 'REPEATABLE READ', 'SERIALIZABLE']
+/** The servers refuse to run as root, so root runs them as `nobody`. */
+const USER = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : null
+
+/** Debian keeps PostgreSQL's server programs off the PATH. */
+const POSTGRES_HOME = '/usr/lib/postgresql'
+const FOLDERS = [
+  ...(existsSync(POSTGRES_HOME) ? readdirSync(POSTGRES_HOME) : []).map((version) =>
+    join(POSTGRES_HOME, version, 'bin'),
+  ),
+  ...(process.env.PATH ?? '').split(delimiter),
+  '/usr/sbin',
+]
+const pathOf = (program: string) => FOLDERS.map((folder) => join(folder, program)).find(existsSync)
+
+/** The reason to skip a test that needs this server program, or null. */
+export const serverMissing = (program: string): string | null =>
+  pathOf(program) === undefined ? `needs ${program}: run scripts/install-test-tools.sh` : null
+
+function createFolder(t: Test): string {
+  const folder = mkdtempSync(join(tmpdir(), 'leasehold-sql-'))
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }))
+  if (USER !== null) chownSync(folder, USER.uid, USER.gid)
+  return folder
+}
+
+/** Runs a server until the test ends. Resolves with its first connection. */
+async function serve(t: Test, cwd: string, program: string, args: string[], connect: Connect): Promise<Connection> {
+  const server = spawn(pathOf(program)!, args, { ...USER, cwd, stdio: ['ignore', 'ignore', 'pipe'] })
+  killAtExit(server)
+  const closed = once(server, 'close')
+  // Both servers shut down on SIGQUIT without waiting for clients.
+  t.teardown(() => server.kill('SIGQUIT') && closed)
+  let log = ''
+  server.stderr.setEncoding('utf8').on('data', (text: string) => {
+    log += text
+  })
+  while (server.exitCode === null && server.signalCode === null) {
+    const connection = await connect().catch(() => sleep(50, null))
+    if (connection !== null) return connection
+  }
+  throw new Error(`${program} exited: ${log}`)
+}
+
+export async function startPostgres(t: Test): Promise<Database> {
+  const { Client } = require('pg') as typeof import('pg')
+  const folder = createFolder(t)
+  const init = ['--pgdata=.', '--username=test', '--auth=trust', '--no-locale', '--encoding=UTF8', '--no-sync']
+  execFileSync(pathOf('initdb')!, init, { ...USER, cwd: folder, stdio: 'pipe' })
+  const connect: Connect = async () => {
+    const client = new Client({ host: folder, port: 5432, user: 'test', database: 'postgres', ssl: false })
+    await client.connect()
+    return {
+      run: async (text, values = []) => (await client.query(text, [...values])).rowCount ?? 0,
+      rows: async (text) => (await client.query(text)).rows,
+      close: () => client.end(),
+    }
+  }
+  const args = ['-D', folder, '-k', folder, '--port=5432', '--listen_addresses=', '--fsync=off']
+  await (await serve(t, folder, 'postgres', args, connect)).close()
+  return {
+    options: { dialect: 'postgres' },
+    nameType: 'VARCHAR(255)',
+    transactions: LEVELS.map((level) => [`BEGIN ISOLATION LEVEL ${level}`]),
+    lockWaits: 'SELECT 1 FROM pg_locks WHERE NOT granted',
+    conflict: /could not serialize|deadlock detected/,
+    connect,
+  }
+}
+
+/** mysql2 prepares statements on the server in `execute`, and substitutes the values itself in `query`. */
+export async function startMariaDb(t: Test): Promise<Record<'execute' | 'query', Database>> {
+  const { createConnection } = require('mysql2/promise') as typeof import('mysql2/promise')
+  const folder = createFolder(t)
+  const socketPath = join(folder, 'socket')
+  const open = async (method: 'execute' | 'query', database = ''): Promise<Connection> => {
+    const client = await createConnection({ socketPath, database })
+    return {
+      run: async (text, values = []) =>
+        (await client[method as 'execute']<ResultSetHeader>(text, [...values]))[0].affectedRows,
+      rows: async (text) => (await client.query<RowDataPacket[]>(text))[0],
+      close: () => client.end(),
+    }
+  }
+  const args = ['--no-defaults', `--datadir=${folder}`, `--tmpdir=${folder}`, `--socket=${socketPath}`]
+  args.push('--skip-networking', '--skip-grant-tables', '--innodb-flush-log-at-trx-commit=0')
+  const first = await serve(t, folder, 'mariadbd', args, () => open('query'))
+  await first.run('CREATE DATABASE fence CHARACTER SET utf8mb4')
+  await first.close()
+  const through = (method: 'execute' | 'query'): Database => ({
+    options: { dialect: 'mysql' },
+    nameType: 'VARBINARY(255)',
+    transactions: LEVELS.map((level) => [`SET TRANSACTION ISOLATION LEVEL ${level}`, 'START TRANSACTION']),
+    lockWaits: "SHOW GLOBAL STATUS WHERE Variable_name = 'Innodb_row_lock_current_waits' AND Value > 0",
+    conflict: /Deadlock found|Record has changed/,
+    connect: () => open(method, 'fence'),
+  })
+  return { execute: through('execute'), query: through('query') }
+}
+
+export const nodeSqliteMissing = (): string | false => !isBuiltin('node:sqlite') && 'needs node:sqlite (Node 22.13)'
+
+const SQLITE_DRIVERS = {
+  'node:sqlite'(path: string): Connection {
+    const database = new (require('node:sqlite').DatabaseSync)(path)
+    return {
+      run: async (text, values = []) => database.prepare(text).run(...values).changes,
+      rows: async (text) => database.prepare(text).all(),
+      close: () => database.close(),
+    }
+  },
+  'node-sqlite3-wasm'(path: string): Connection {
+    const database = new (require('node-sqlite3-wasm').Database)(path)
+    return {
+      run: async (text, values = []) => database.run(text, values).changes,
+      rows: async (text) => database.all(text),
+      close: () => database.close(),
+    }
+  },
+}
+
+export function createSqlite(t: Test, driver: keyof typeof SQLITE_DRIVERS): Database {
+  const path = join(createFolder(t), 'fence.db')
+  return {
+    options: { dialect: 'sqlite' },
+    nameType: 'TEXT',
+    transactions: [['BEGIN DEFERRED'], ['BEGIN IMMEDIATE'], ['BEGIN EXCLUSIVE']],
+    lockWaits: null,
+    conflict: /database is locked/,
+    async connect() {
+      const connection = SQLITE_DRIVERS[driver](path)
+      await connection.run('PRAGMA synchronous = OFF')
+      return connection
+    },
+  }
+}

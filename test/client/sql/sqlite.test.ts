@@ -1,0 +1,28 @@
+/** The SQL fence on SQLite, and the arguments that it rejects. */
+import { type SqlFenceOptions, sqlFence } from '@leasehold/client/fence'
+import t from 'tap'
+import { createSqlite, nodeSqliteMissing } from './databases.js'
+import { checkSqlFence } from './suite.js'
+
+const skip = nodeSqliteMissing()
+
+t.test('node:sqlite', { skip }, (t) => checkSqlFence(t, createSqlite(t, 'node:sqlite')))
+t.test('node-sqlite3-wasm', (t) => checkSqlFence(t, createSqlite(t, 'node-sqlite3-wasm')))
+
+t.test('invalid names, keys and tokens are rejected', async (t) => {
+  const fence = (options: Partial<SqlFenceOptions> = {}) =>
+    sqlFence({ table: 'jobs', key: ['id'], removedColumn: 'removed', ...options })
+  const invalid = [
+    ...['', 'a b', 'x"; DROP TABLE jobs; --', 'x`', '1a'].map((table) => () => fence({ table })),
+    ...['id', 'fencing_token', 'removed', 'a" = 1 --'].map(
+      (name) => () => fence().update({ id: 1 }, { [name]: 9 }, 34),
+    ),
+    () => fence({ dialect: 'sqlite' }).upsert({ id: 1 }, { FENCING_TOKEN: 9 }, 34),
+    () => fence({ dialect: 'oracle' as 'mysql' }),
+    () => fence({ key: [] }),
+    () => fence({ removedColumn: 'a b' }),
+    () => fence().update({}, { state: 'done' }, 34),
+    () => fence().update({ id: 1 }, { state: 'done' }, 0),
+  ]
+  for (const call of invalid) t.throws(call, { code: 'INVALID_ARGUMENT' })
+})
