@@ -17,9 +17,9 @@ export type ClusterMs = Branded<'ClusterMs'>
 /** Unix time in milliseconds. Informational only: no decision depends on it. */
 export type WallMs = Branded<'WallMs'>
 /** Sequence number of a history event. The first event is 1; 0 means "before the first". */
-export type AuditSeq = Branded<'AuditSeq'>
+export type HistorySeq = Branded<'HistorySeq'>
 /** An incarnation number: identifies one process lifetime of a member. Assigned cluster-wide, starting at 1. */
-export type Run = Branded<'Run'>
+export type Incarnation = Branded<'Run'>
 /** Identifies a queued acquire in the state machine. */
 export type WaiterId = Branded<'WaiterId'>
 
@@ -28,6 +28,6 @@ export const term = (n: number) => n as Term
 export const logIndex = (n: number) => n as LogIndex
 export const clusterMs = (n: number) => n as ClusterMs
 export const wallMs = (n: number) => n as WallMs
-export const auditSeq = (n: number) => n as AuditSeq
-export const run = (n: number) => n as Run
+export const historySeq = (n: number) => n as HistorySeq
+export const incarnation = (n: number) => n as Incarnation
 export const waiterId = (n: number) => n as WaiterId

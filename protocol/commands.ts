@@ -5,7 +5,7 @@
 
 import type { Groups } from './access/groups.js'
 import type { AccessCommand } from './access/records.js'
-import type { AuditSeq, ClusterMs, FencingToken, Run, WaiterId } from './brands.js'
+import type { ClusterMs, FencingToken, HistorySeq, Incarnation, WaiterId } from './brands.js'
 import type { INTERNAL_OP, OP } from './ops.js'
 import type { Configuration, MemberFields } from './peers.js'
 import type { PoolCommand } from './pool/commands.js'
@@ -168,19 +168,19 @@ export type ClientCommand =
   | BackupRecord
 
 /** A time entry: a no-op that advances cluster time. It is not a Raft heartbeat. */
-export interface Beat {
-  readonly op: typeof INTERNAL_OP.beat
+export interface Noop {
+  readonly op: typeof INTERNAL_OP.noop
 }
 /** Continues an expiry sweep that an earlier entry left unfinished. */
 export interface Sweep {
   readonly op: typeof INTERNAL_OP.sweep
 }
 /**
- * Registers a new incarnation ("run") of a member. It gets the next incarnation number, and the waiters of the member's
+ * Registers a new incarnation of a member. It gets the next incarnation number, and the waiters of the member's
  * earlier incarnations are marked lost. Idempotent by nonce, so it can be retried until the reply arrives.
  */
-export interface AdmitRun extends MemberFields {
-  readonly op: typeof INTERNAL_OP.admitRun
+export interface Register extends MemberFields {
+  readonly op: typeof INTERNAL_OP.register
 }
 /** A waiter's connection closed. The waiter is kept for a while, so that a retry of the request can resume it. */
 export interface WaiterLost {
@@ -188,13 +188,13 @@ export interface WaiterLost {
   readonly waiter: WaiterId
 }
 /** Deletes the history up to and including this event, on every member. */
-export interface TrimAudit {
-  readonly op: typeof INTERNAL_OP.trimAudit
-  readonly through: AuditSeq
+export interface TrimHistory {
+  readonly op: typeof INTERNAL_OP.trimHistory
+  readonly through: HistorySeq
 }
 /** Drops the oldest tombstones of ended grants, to keep them within their share of the memory budget. */
-export interface TrimEndings {
-  readonly op: typeof INTERNAL_OP.trimEndings
+export interface TrimTombstones {
+  readonly op: typeof INTERNAL_OP.trimTombstones
   readonly keepRows: number
 }
 /** Replaces or deletes the stored key set of a JWT issuer. Requires ISSUER_KEYS_FORMAT. */
@@ -225,14 +225,14 @@ export interface Configure {
 }
 
 /**
- * A member's usage report for a tab: an allotment of quota tokens granted to it in advance. The counts are cumulative
+ * A member's usage report for an allotment: quota tokens granted to it in advance. The counts are cumulative
  * over the allotment, so a report may be duplicated or lost. `spent` tokens were admitted, and `returned` tokens can no
  * longer be spent. The rest may still be spent.
  */
-export interface TabReport {
+export interface UsageReport {
   readonly quota: string
   /** Identifies the allotment, by the draw that opened it. */
-  readonly tab: number
+  readonly allotmentId: number
   readonly spent: number
   readonly returned: number
 }
@@ -241,28 +241,28 @@ export interface TabReport {
  * A request for `tokens`. `weight` determines its share when tokens are scarce. `least` is the smallest useful grant: a
  * take that costs five needs five, and 1 accepts any amount.
  */
-export type Claim = readonly [tokens: number, weight: number, least: number]
+export type Demand = readonly [tokens: number, weight: number, least: number]
 /**
- * A `least` that marks a claim as a pure prefetch, which no request is waiting for. The leader gives it only what the
- * other claims leave over. The state machine treats it as 1.
+ * A `least` that marks a demand as a pure prefetch, which no request is waiting for. The leader gives it only what the
+ * other demands leave over. The state machine treats it as 1.
  */
 export const IN_ADVANCE = 0
 
-/** One member's claims on one quota. */
+/** One member's demands on one quota. */
 export interface Want {
   readonly quota: string
-  readonly claims: readonly Claim[]
-  /** If the first claims are queued takes, how long each has waited. Read only by the leader, and not logged. */
+  readonly demands: readonly Demand[]
+  /** If the first demands are queued takes, how long each has waited. Read only by the leader, and not logged. */
   readonly waitedMs?: readonly number[]
 }
 
-/** A prefetch of quota tokens: all of one member's current claims and usage reports. */
+/** A prefetch of quota tokens: all of one member's current demands and usage reports. */
 export interface Draw {
   readonly member: string
-  readonly run: Run
+  readonly incarnation: Incarnation
   /** Counts from 1 within the incarnation. A draw is applied at most once, and never after a later one. */
   readonly seq: number
-  readonly reports: readonly TabReport[]
+  readonly reports: readonly UsageReport[]
   readonly wants: readonly Want[]
 }
 
@@ -273,15 +273,15 @@ export interface Reserved {
 }
 
 /**
- * A member's oldest queued take on a quota, which is its first claim if it draws now. That member's claims on the quota
- * are granted in full or not at all, because a queued take keeps its place and cannot use a partial grant.
+ * A member's oldest queued take on a quota, which is its first demand if it draws now. That member's demands on the
+ * quota are granted in full or not at all, because a queued take keeps its place and cannot use a partial grant.
  */
 export interface Priority {
   readonly member: string
   readonly quota: string
   /** Tokens that the take needs. */
   readonly cost: number
-  /** The part of `cost` that is set aside for the take. No other claim may use these tokens. */
+  /** The part of `cost` that is set aside for the take. No other demand may use these tokens. */
   readonly credit: number
 }
 
@@ -296,12 +296,12 @@ export interface Allocate {
 }
 
 export type InternalCommand =
-  | Beat
+  | Noop
   | Sweep
-  | AdmitRun
+  | Register
   | WaiterLost
-  | TrimAudit
-  | TrimEndings
+  | TrimHistory
+  | TrimTombstones
   | StoreKeySet
   | ExtendOffers
   | RaiseTokens

@@ -50,7 +50,7 @@ export const POOL_EXIT_FORMAT = 5
 export const PRIORITY_FORMAT = 4
 
 /** Lets the leader drop old tombstones of grants to stay within the memory budget. */
-export const TRIM_ENDINGS_FORMAT = 4
+export const TRIM_TOMBSTONES_FORMAT = 4
 
 /** Lets a follower forward a membership change to the leader. */
 export const FORWARDED_CHANGE_FORMAT = 4

@@ -16,14 +16,14 @@ export * from './history/bodies.js'
 export * from './history/canonical.js'
 export type {
   AccessEvent,
-  AuditCause,
-  AuditEvent,
-  AuditType,
   ChainedEvent,
+  EventCause,
+  EventType,
+  HistoryEvent,
   PoolEvent,
   QuotaEvent,
 } from './history/events.js'
-export { AUDIT_TYPES, isOfLease, isOfPool, revisionOfEvent } from './history/events.js'
+export { EVENT_TYPES, isOfLease, isOfPool, revisionOfEvent } from './history/events.js'
 export * from './history/verify-chain.js'
 export * from './log/records.js'
 export * from './peers.js'

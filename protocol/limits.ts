@@ -31,8 +31,8 @@ export const LIMITS = {
   handoverDrainMsMax: HOUR_MS,
 
   // tombstones of ended grants
-  endingKeptMs: HOUR_MS,
-  endingsMax: 131_072,
+  tombstoneKeptMs: HOUR_MS,
+  tombstonesMax: 131_072,
 
   // idempotency
   retentionMs: 10 * MINUTE_MS,
@@ -67,9 +67,9 @@ export const LIMITS = {
   quotaGrantMs: 5 * SECOND_MS,
   /** Quotas in one draw. */
   drawQuotasMax: 1_024,
-  /** Claims on one quota in one draw. */
-  drawClaimsMax: 64,
-  /** Reports, wants and claims in one draw, combined. */
+  /** Demands on one quota in one draw. */
+  drawDemandsMax: 64,
+  /** Reports, wants and demands in one draw, combined. */
   drawRowsMax: 8_192,
   /** Quotas in one atomic take. */
   takeItemsMax: 8,
@@ -164,7 +164,7 @@ export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number })
   const invariants: [boolean, string][] = [
     [l.ttlMsMin <= l.ttlMsDefault && l.ttlMsDefault <= l.ttlMsMax, 'the default ttl lies within its bounds'],
     [l.claimWithinMs < l.lostWaiterKeptMs, 'an offer expires before a lost waiter is dropped'],
-    [l.waitMsMax + l.lostWaiterKeptMs <= l.endingKeptMs + l.retentionMs, 'a wait ends within the retention period'],
+    [l.waitMsMax + l.lostWaiterKeptMs <= l.tombstoneKeptMs + l.retentionMs, 'a wait ends within the retention period'],
     [2 * l.metaBytesMax + 4 * l.nameBytesMax < l.httpBodyBytesMax, 'the largest command fits an HTTP body'],
     [l.httpBodyBytesMax < l.frameBytesMax, 'the largest command fits a frame'],
     [l.frameRequestsMax <= 65_535 && l.repliesMax <= 65_535, 'the count of a frame is a u16'],

@@ -50,16 +50,16 @@ export const OP = {
 
 /** Operations that only members append to the log. */
 export const INTERNAL_OP = {
-  /** A no-op, not a heartbeat. It advances cluster time, or takes the place of a command that the leader rejected. */
-  beat: 64,
+  /** Advances cluster time, or takes the place of a command that the leader rejected. */
+  noop: 64,
   sweep: 65,
-  admitRun: 66,
+  register: 66,
   waiterLost: 67,
-  trimAudit: 68,
+  trimHistory: 68,
   raiseTokens: 69,
   configure: 70,
   allocate: 71,
-  trimEndings: 72,
+  trimTombstones: 72,
   storeKeySet: 73,
   extendOffers: 74,
 } as const

@@ -164,7 +164,7 @@ export type ExceededFields = readonly [
 /** take, code INVALID_ARGUMENT, if the cost exceeds `most`, the largest cost that the quota can ever admit. */
 export type NeverFields = readonly [detail: string, retryAfterMs: number, cost: number, most: number]
 /**
- * draw, code OK: the client's allotment ("tab") of this quota from this member.
+ * draw, code OK: the client's allotment of this quota from this member.
  *
  * - `granted`: cumulative over the allotment. All of it is valid for `validMs` from when the request was sent, less the
  *   allowance for clock drift.
@@ -178,7 +178,7 @@ export type NeverFields = readonly [detail: string, retryAfterMs: number, cost: 
  *   and `shadow` is false. See the `paused` push for what a client must do.
  */
 export type DrawnFields = readonly [
-  tab: number,
+  allotmentId: number,
   granted: number,
   validMs: number,
   retryAfterMs: number,
@@ -204,14 +204,14 @@ export type WorkerFields = readonly [
   worker: string,
   stampMs: ClusterMs,
 ]
-/** shardAssign and shardGet, code OK. In an isolated pool, the worker IDs are in slot order, with '' for a vacancy. */
+/** shardAssign and shardGet, code OK. An isolated pool orders the worker IDs by place, with '' for a vacancy. */
 export type ShardFields = readonly [workers: readonly string[], version: number, flags: readonly ShardFlag[]]
 /**
  * A way in which a shard is degraded.
  *
  * - `short`: it has fewer workers than the shard size.
  * - `uneven`: it is not balanced across zones, because a zone has too few workers.
- * - `vacant`: in an isolated pool, one of its slots currently has no worker.
+ * - `vacant`: in an isolated pool, one of its places currently has no worker.
  */
 export type ShardFlag = 'short' | 'uneven' | 'vacant'
 /** A pool in a read reply. `spec` is encoded by poolFields. Members of 0.2.0 send nothing after it. */
@@ -237,7 +237,9 @@ export type FreedFields = readonly [freed: boolean]
 /** poolWatch, code OK. Maps follow in separate frames (pool/frames.ts), which identify the pool by this epoch. */
 export type PoolWatchFields = readonly [epoch: number]
 
-/** A quota in a read reply. `spec` is encoded by quotaFields. `pausedMs` includes its ancestors, and is omitted if 0. */
+/**
+ * A quota in a read reply. `spec` is encoded by quotaFields. `pausedMs` includes its ancestors, and is omitted if 0.
+ */
 export type QuotaRow = readonly [
   name: string,
   version: number,

@@ -1,5 +1,5 @@
 /** History events as the HTTP API returns them, and their conversion to the form that is hashed. */
-import { auditSeq, clusterMs, fencingToken, term, wallMs } from '../brands.js'
+import { clusterMs, fencingToken, historySeq, term, wallMs } from '../brands.js'
 import type { ChainedEvent } from './events.js'
 
 /** An element of `events` in a history page, and the data of a watch message. */
@@ -23,7 +23,7 @@ export interface HistoryBody {
 
 export function chainedEvent(body: EventBody): ChainedEvent {
   return {
-    seq: auditSeq(body.seq),
+    seq: historySeq(body.seq),
     type: body.type,
     name: body.name,
     holder: body.holder,

@@ -6,13 +6,13 @@
  *
  * It is MessagePack with every number and header in its shortest form, so any language produces the same bytes.
  */
-import { auditSeq, clusterMs, fencingToken, term, wallMs } from '../brands.js'
+import { clusterMs, fencingToken, historySeq, term, wallMs } from '../brands.js'
 import { pack, packShared } from '../codec/pack.js'
 import type { LossReason } from '../errors.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue, ProtocolError } from '../protocol-error.js'
 import { checkBoolean, checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
-import { AUDIT_CAUSES, AUDIT_TYPES, type AuditEvent, type ChainedEvent } from './events.js'
+import { type ChainedEvent, EVENT_CAUSES, EVENT_TYPES, type HistoryEvent } from './events.js'
 
 const EVENT_VERSION = 1
 const EVENT_FIELDS = 15
@@ -20,8 +20,8 @@ const EVENT_FIELDS = 15
 const toRecord = <T extends string>(values: readonly T[]) =>
   Object.fromEntries(values.map((value) => [value, true])) as Record<T, true>
 
-const TYPES = toRecord(AUDIT_TYPES)
-const CAUSES = toRecord(AUDIT_CAUSES)
+const TYPES = toRecord(EVENT_TYPES)
+const CAUSES = toRecord(EVENT_CAUSES)
 // A Record, so that a reason added to errors.ts but not here does not compile.
 const REASONS: Record<LossReason, true> = {
   expired: true,
@@ -36,7 +36,7 @@ const REASONS: Record<LossReason, true> = {
 }
 
 /** The canonical fields of an event, which the hash chain covers. */
-export function eventFields(event: AuditEvent): readonly unknown[] {
+export function eventFields(event: HistoryEvent): readonly unknown[] {
   return [
     EVENT_VERSION,
     event.seq,
@@ -57,11 +57,11 @@ export function eventFields(event: AuditEvent): readonly unknown[] {
 }
 
 /** Decodes canonical fields. Throws ProtocolError if they are malformed or unknown to this version. */
-export function eventFromFields(fields: readonly unknown[]): AuditEvent {
+export function eventFromFields(fields: readonly unknown[]): HistoryEvent {
   checkCount(fields, EVENT_FIELDS, 'event')
   if (fields[0] !== EVENT_VERSION) throw invalidValue('event version', `${EVENT_VERSION}`, fields[0])
   return {
-    seq: auditSeq(checkNatural(fields[1], 'seq')),
+    seq: historySeq(checkNatural(fields[1], 'seq')),
     type: checkOneOf(TYPES, fields[2], 'type'),
     name: checkText(fields[3], 'name'),
     holder: checkText(fields[4], 'holder'),
@@ -79,12 +79,12 @@ export function eventFromFields(fields: readonly unknown[]): AuditEvent {
 }
 
 /** The canonical encoding of an event, in a new buffer. */
-export function eventBytes(event: AuditEvent): Uint8Array {
+export function eventBytes(event: HistoryEvent): Uint8Array {
   return pack(eventFields(event))
 }
 
 /** Like eventBytes, but in the shared buffer: valid until anything else is encoded, so copy it immediately. */
-export function sharedEventBytes(event: AuditEvent): Uint8Array {
+export function sharedEventBytes(event: HistoryEvent): Uint8Array {
   return packShared(eventFields(event))
 }
 

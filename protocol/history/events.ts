@@ -1,8 +1,8 @@
 /**
- * History ("audit") events: every change to a lease, quota spec, pool, API key or role, in log order. The state machine
+ * History events: every change to a lease, quota spec, pool, API key or role, in log order. The state machine
  * emits them, and storage chains them: hash = SHA-256(previous hash, canonical bytes). See eventBytes.
  */
-import type { AuditSeq, ClusterMs, FencingToken, Term, WallMs } from '../brands.js'
+import type { ClusterMs, FencingToken, HistorySeq, Term, WallMs } from '../brands.js'
 import type { LossReason } from '../errors.js'
 import { CONTROLS_REVISION, FIRST_REVISION } from '../wire/revision.js'
 
@@ -22,10 +22,10 @@ const POOL_EVENTS = [
 ] as const
 export type PoolEvent = (typeof POOL_EVENTS)[number]
 
-const POOL_EVENT_SET: ReadonlySet<AuditType> = new Set(POOL_EVENTS)
+const POOL_EVENT_SET: ReadonlySet<EventType> = new Set(POOL_EVENTS)
 
 /** Whether this is a pool event. Clients that predate pools cannot parse those. */
-export const isOfPool = ({ type }: Pick<AuditEvent, 'type'>): boolean => POOL_EVENT_SET.has(type)
+export const isOfPool = ({ type }: Pick<HistoryEvent, 'type'>): boolean => POOL_EVENT_SET.has(type)
 
 /** Events about API keys and roles, served only over HTTP. `name` is the principal or role; `holder` is the key ID. */
 const ACCESS_EVENTS = ['keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'] as const
@@ -34,25 +34,25 @@ export type AccessEvent = (typeof ACCESS_EVENTS)[number]
 const LEASE_EVENTS = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred'] as const
 
 /** Whether this is a lease event. A quota, pool, principal or role may have the same name as a lease. */
-export const isOfLease = ({ type }: Pick<AuditEvent, 'type'>): boolean => LEASE_EVENTS.some((known) => known === type)
+export const isOfLease = ({ type }: Pick<HistoryEvent, 'type'>): boolean => LEASE_EVENTS.some((known) => known === type)
 
 const QUOTA_EVENTS = ['quotaSet', 'quotaDeleted', 'quotaPaused', 'quotaResumed', 'keyBlocked', 'keyUnblocked'] as const
 export type QuotaEvent = (typeof QUOTA_EVENTS)[number]
 
-export const AUDIT_TYPES = [...LEASE_EVENTS, ...QUOTA_EVENTS, ...POOL_EVENTS, ...ACCESS_EVENTS] as const
+export const EVENT_TYPES = [...LEASE_EVENTS, ...QUOTA_EVENTS, ...POOL_EVENTS, ...ACCESS_EVENTS] as const
 /** What happened in a history event. */
-export type AuditType = (typeof AUDIT_TYPES)[number]
+export type EventType = (typeof EVENT_TYPES)[number]
 
-const CONTROL_EVENTS: ReadonlySet<AuditType> = new Set([
+const CONTROL_EVENTS: ReadonlySet<EventType> = new Set([
   ...(['quotaPaused', 'quotaResumed', 'keyBlocked', 'keyUnblocked'] as const),
   ...(['workerCordoned', 'workerUncordoned', 'shardSized'] as const),
 ])
 
 /** The first revision of the session protocol whose clients can parse this event. */
-export const revisionOfEvent = ({ type }: Pick<AuditEvent, 'type'>): number =>
+export const revisionOfEvent = ({ type }: Pick<HistoryEvent, 'type'>): number =>
   CONTROL_EVENTS.has(type) ? CONTROLS_REVISION : FIRST_REVISION
 
-export const AUDIT_CAUSES = [
+export const EVENT_CAUSES = [
   'acquire',
   'claim',
   'release',
@@ -67,13 +67,13 @@ export const AUDIT_CAUSES = [
   'access',
 ] as const
 /** What triggered a history event. */
-export type AuditCause = (typeof AUDIT_CAUSES)[number]
+export type EventCause = (typeof EVENT_CAUSES)[number]
 
 /** One entry of the cluster's history. */
-export interface AuditEvent {
+export interface HistoryEvent {
   /** Position in the history, starting at 1. */
-  readonly seq: AuditSeq
-  readonly type: AuditType
+  readonly seq: HistorySeq
+  readonly type: EventType
   /** The lease, quota or pool that changed. For access events, the key's principal or the role. */
   readonly name: string
   /** The lease holder, worker ID, tenant or key ID. Empty for changes to the spec of a quota or pool. */
@@ -82,7 +82,7 @@ export interface AuditEvent {
   readonly token: FencingToken
   /** If a grant ended, the reason reported to its holder; `expired` if an API key expired. Otherwise null. */
   readonly reason: LossReason | null
-  readonly cause: AuditCause
+  readonly cause: EventCause
   /** The principal that requested the change. For an automatic change such as expiry, the owner of the grant. */
   readonly principal: string
   /** Unix time in milliseconds. Informational only: order events by `seq`. */
@@ -97,7 +97,7 @@ export interface AuditEvent {
 }
 
 /** A history event with its hash and its predecessor's, both SHA-256 in lower-case hex. */
-export interface ChainedEvent extends AuditEvent {
+export interface ChainedEvent extends HistoryEvent {
   readonly previousHash: string
   readonly hash: string
 }

@@ -14,21 +14,21 @@
  *   quotaPause [35, principal, name, durationMs, scope, key, lowest, knownMs]
  *   keyBlock   [36, principal, name, key, durationMs, scope, key, lowest, knownMs]
  *   backupRecord [40, principal, takenAtMs]
- *   beat       [64]              sweep [65]        admitRun [66, member, nonce, url, peerUrl, formatMax]
- *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
+ *   noop       [64]              sweep [65]        register [66, member, nonce, url, peerUrl, formatMax]
+ *   waiterLost [67, waiter]      trimHistory [68, through]        raiseTokens [69, floor]
  *   configure  [70, ...(peer, address, roles)], see peers.ts
  *   allocate   [71, ...draws], see quota/records.ts
- *   trimEndings [72, keepRows]       storeKeySet [73, source, ifVersion, keys]
+ *   trimTombstones [72, keepRows]       storeKeySet [73, source, ifVersion, keys]
  *   extendOffers [74, byMs]
  *
  * A command without a request token ends before `scope`. A conditional quotaSet or quotaDelete appends `ifVersion`.
  * An acquire appends `slots` if it is above 1, and a revoke its `token` if it has one.
- * An acquire, quotaSet or quotaDelete ends with the caller's `groups`, if any: the only optional last field that is text.
- * admitRun omits `formatMax` if the process supports only the first format.
+ * An acquire, quotaSet or quotaDelete ends with the caller's `groups`, if any: the only optional last field that is
+ * text. register omits `formatMax` if the process supports only the first format.
  */
 
 import { accessFields, accessOfFields } from '../access/records.js'
-import { auditSeq, fencingToken, waiterId } from '../brands.js'
+import { fencingToken, historySeq, waiterId } from '../brands.js'
 import { pack, unpack } from '../codec/pack.js'
 import type { Acquire, Command, QuotaDelete, QuotaSet, Revoke, WithGroups } from '../commands.js'
 import { INTERNAL_OP, OP } from '../ops.js'
@@ -110,20 +110,20 @@ function commandFields(c: Command): readonly unknown[] {
     case OP.workerCordon:
     case OP.shardSizeSet:
       return poolCommandFields(c)
-    case INTERNAL_OP.beat:
+    case INTERNAL_OP.noop:
     case INTERNAL_OP.sweep:
       return [c.op]
-    case INTERNAL_OP.admitRun:
+    case INTERNAL_OP.register:
       return [c.op, ...memberFields(c)]
     case INTERNAL_OP.waiterLost:
       return [c.op, c.waiter]
-    case INTERNAL_OP.trimEndings:
+    case INTERNAL_OP.trimTombstones:
       return [c.op, c.keepRows]
     case INTERNAL_OP.storeKeySet:
       return [c.op, c.source, c.ifVersion, c.keys]
     case INTERNAL_OP.extendOffers:
       return [c.op, c.byMs]
-    case INTERNAL_OP.trimAudit:
+    case INTERNAL_OP.trimHistory:
       return [c.op, c.through]
     case INTERNAL_OP.raiseTokens:
       return [c.op, c.floor]
@@ -261,19 +261,19 @@ function revokeOfFields(f: readonly unknown[]): Revoke {
 function internalOfFields(f: readonly unknown[]): Command {
   const op = f[0]
   switch (op) {
-    case INTERNAL_OP.beat:
+    case INTERNAL_OP.noop:
     case INTERNAL_OP.sweep:
-      checkCount(f, 1, 'beat or sweep')
+      checkCount(f, 1, 'noop or sweep')
       return { op }
-    case INTERNAL_OP.admitRun:
-      checkCount(f, f.length === 6 ? 6 : 5, 'admitRun')
+    case INTERNAL_OP.register:
+      checkCount(f, f.length === 6 ? 6 : 5, 'register')
       return { op, ...memberOfFields(f, 1) }
     case INTERNAL_OP.waiterLost:
       checkCount(f, 2, 'waiterLost')
       return { op, waiter: waiterId(checkNatural(f[1], 'waiter')) }
-    case INTERNAL_OP.trimEndings:
-      checkCount(f, 2, 'trimEndings')
-      return { op: INTERNAL_OP.trimEndings, keepRows: checkNatural(f[1], 'keepRows') }
+    case INTERNAL_OP.trimTombstones:
+      checkCount(f, 2, 'trimTombstones')
+      return { op: INTERNAL_OP.trimTombstones, keepRows: checkNatural(f[1], 'keepRows') }
     case INTERNAL_OP.storeKeySet:
       checkCount(f, 4, 'storeKeySet')
       return {
@@ -285,9 +285,9 @@ function internalOfFields(f: readonly unknown[]): Command {
     case INTERNAL_OP.extendOffers:
       checkCount(f, 2, 'extendOffers')
       return { op: INTERNAL_OP.extendOffers, byMs: checkNatural(f[1], 'byMs') }
-    case INTERNAL_OP.trimAudit:
-      checkCount(f, 2, 'trimAudit')
-      return { op, through: auditSeq(checkNatural(f[1], 'through')) }
+    case INTERNAL_OP.trimHistory:
+      checkCount(f, 2, 'trimHistory')
+      return { op, through: historySeq(checkNatural(f[1], 'through')) }
     case INTERNAL_OP.raiseTokens:
       checkCount(f, 2, 'raiseTokens')
       return { op, floor: decodeToken(f[1]) }

@@ -4,24 +4,24 @@
  * client receives the same bytes. Numbers are big-endian. A string is a u8 length and a field of the given width.
  *
  *   map        u8 version, u8 7, u16 0, f64 epoch, f64 version, u64 digest, f64 clusterMs, u32 everyMs,
- *              name (255), spec, u8 count, 32 slots for zones (32), u16 count, workersMax slots for workers
+ *              name (255), spec, u8 count, 32 entries for zones (32), u16 count, workersMax entries for workers
  *   worker     id (workerBytesMax), u8 zone, u16 weight, u16 weightBefore, u32 since (seconds)
- *   states     u8 version, u8 8, u16 0, f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits per worker slot
+ *   states     u8 version, u8 8, u16 0, f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits per worker entry
  *
  * Sessions of CONTROLS_REVISION get more, in the same frames. A pool with routing fields (spec.ts) sets the ROUTING bit
  * in the spec, and its map continues:
  *
- *   routing    u8 metaBytesMax, u16 count, u16 sizedTenantsMax, workersMax slots for meta (metaBytesMax),
- *              sizedTenantsMax slots for sizes
+ *   routing    u8 metaBytesMax, u16 count, u16 sizedTenantsMax, workersMax entries for meta (metaBytesMax),
+ *              sizedTenantsMax entries for sizes
  *   size       tenant (255), u8 size, u8 earlier size, u32 until
  *
  * If the pool has a lookback, the history comes last:
  *
- *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count, departuresMax slots; times in seconds
+ *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count, departuresMax entries; times in seconds
  *   departure  id (workerBytesMax), zone (32), u16 weight, u32 until
  *
- * Their states end with one bit per worker slot for cordons, and the header's u16 is the offset of those bits. They get
- * the state REMOVED for a worker that is no longer in the current map. Others get `forgotten`.
+ * Their states end with one bit per worker entry for cordons, and the header's u16 is the offset of those bits. They
+ * get the state REMOVED for a worker that is no longer in the current map. Others get `forgotten`.
  *
  * The digest covers the map except for its times and its history. States apply to the map with the same digest. So a
  * map that was saved without its routing part is not mistaken for the whole one.

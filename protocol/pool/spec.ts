@@ -117,7 +117,7 @@ export interface PoolWorker {
   readonly zone: string
   readonly weight: number
   readonly state: WorkerState
-  /** In an isolated pool, the slot that this worker occupies; shards refer to slots. -1 in a stateless pool. */
+  /** In an isolated pool, the place that this worker occupies; shards refer to places. -1 in a stateless pool. */
   readonly place: number
   /** Cluster time since which the worker has been in the map continuously with this weight. */
   readonly sinceMs: number
@@ -221,8 +221,8 @@ export interface PoolView {
 
 /** What a pool's warnings need beyond its view and its map. It is not sent to clients. */
 export interface PoolHealth {
-  /** Number of waiting workers for which the map has no slot. */
-  readonly withoutSlot: number
+  /** Number of waiting workers for which the map has no place. */
+  readonly unplaced: number
   /** Number of tombstones from disposals, if the pool has enough tombstones to leave a tenant no worker; else 0. */
   readonly strandingDisposals: number
 }

@@ -7,7 +7,7 @@
  *   keyBlock    [seq, lowest, knownMs, name, key, durationMs]  0 unblocks. Requires CONTROLS_REVISION
  *   take        [mode, ...(quota, cost, key)]                  see TAKE; key is null except for a per-key quota
  *               [mode + 4, ...(quota, cost, key, plan)]        if any item has a plan
- *   draw        [quota, wanted, least, tab, spent, returned]   tab 0: no allotment yet, so nothing to report
+ *   draw        [quota, wanted, least, allotmentId, spent, returned]   allotmentId is 0 if there is none yet
  *               [...the same, waitMs]                          only if the member sends `pollMs`, see DrawnFields
  *   keyChange   [quota, key, tokens, request]                  negative tokens are refunded; null resets the key
  *   quotaGet    [name]          quotaList [prefix, after, limit]          quotaTop [name, limit]
@@ -51,7 +51,7 @@ export interface DrawRequest {
   /** The smallest useful grant. At most `wanted`. */
   readonly least: number
   /** ID of the client's allotment, or 0 if it has none yet. */
-  readonly tab: number
+  readonly allotmentId: number
   readonly spent: number
   readonly returned: number
   /**
@@ -70,9 +70,9 @@ export interface DrawRequest {
 export const DRAW_STOCK = -1
 
 /**
- * Adjusts one key of a per-key quota: settles the actual cost of some work, or resets the key. A charge needs no earlier
- * take, may put the key in debt, and also applies during a pause or a block. A key that is mapped to another quota has
- * no bucket to adjust.
+ * Adjusts one key of a per-key quota: settles the actual cost of some work, or resets the key. A charge needs no
+ * earlier take, may put the key in debt, and also applies during a pause or a block. A key that is mapped to another
+ * quota has no bucket to adjust.
  */
 export interface KeyChange {
   readonly quota: string
@@ -129,7 +129,7 @@ export function parseDraw(fields: readonly unknown[]): DrawRequest {
     quota: checkName(fields[0], 'quota'),
     wanted,
     least: checkInteger(fields[2], 'least', 0, wanted),
-    tab: checkNatural(fields[3], 'tab'),
+    allotmentId: checkNatural(fields[3], 'allotmentId'),
     spent: checkNatural(fields[4], 'spent'),
     returned: checkNatural(fields[5], 'returned'),
     ...(fields.length === 7 && { waitMs: checkInteger(fields[6], 'waitMs', DRAW_STOCK, Number.MAX_SAFE_INTEGER) }),

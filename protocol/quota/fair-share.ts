@@ -1,5 +1,5 @@
 /**
- * Weighted max-min fair division of whole tokens. No claimant gets more than it wants, and one that gets less has at
+ * Weighted max-min fair division of whole tokens. No consumer gets more than it wants, and one that gets less has at
  * least as much per weight as any other. Uses water-filling: the smallest demands per weight are met first, and the
  * others share the rest (Bertsekas and Gallager, Data Networks, 6.5.2). Tokens left over by rounding go to the largest
  * remainders, with ties broken by index.
@@ -19,7 +19,7 @@ export function share(available: number, wants: readonly number[], weights: read
   let served = 0
   for (; served < order.length; served++) {
     const at = order[served]!
-    // The remaining claimants want at least as much per weight, so if this one cannot be satisfied, none can.
+    // The remaining consumers want at least as much per weight, so if this one cannot be satisfied, none can.
     if (compareProducts(wants[at]!, weight, left, weights[at]!) > 0) break
     shares[at] = wants[at]!
     left -= wants[at]!
@@ -29,17 +29,17 @@ export function share(available: number, wants: readonly number[], weights: read
   return shares
 }
 
-/** Divides `left` in proportion to weight, among claimants that cannot be fully satisfied. */
+/** Divides `left` in proportion to weight, among consumers that cannot be fully satisfied. */
 function divide(
   left: number,
-  claimants: readonly number[],
+  consumers: readonly number[],
   weight: number,
   weights: readonly number[],
   shares: number[],
 ): void {
   const rests: { readonly at: number; readonly rest: number }[] = []
   let leftover = left
-  for (const at of claimants) {
+  for (const at of consumers) {
     const { whole, rest } = mulDiv(left, weights[at]!, weight)
     shares[at] = whole
     leftover -= whole

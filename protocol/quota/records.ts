@@ -2,13 +2,14 @@
  * Encoding of draws (token prefetches) in the log and between members. It is flat, so that a command stays an array of
  * scalars. Below, `n × (...)` is a count followed by that many groups.
  *
- *   draw       [member, run, seq, n × (quota, tab, spent, returned), n × (quota, n × (tokens, weight, least))]
+ *   draw       [member, incarnation, seq, n × (quota, allotmentId, spent, returned),
+ *               n × (quota, n × (tokens, weight, least))]
  *              between members, if takes are queued, followed by [true, n × (index of the want, n × (waitedMs))]
  *   allocate   [71, n × (draw), n × (quota, reserved tokens)]
  *              from format 4, if there are priorities, followed by [n × (member, quota, cost, credit)]
  */
-import { run } from '../brands.js'
-import type { Allocate, Claim, Draw, Priority, Reserved, TabReport, Want } from '../commands.js'
+import { incarnation } from '../brands.js'
+import type { Allocate, Demand, Draw, Priority, Reserved, UsageReport, Want } from '../commands.js'
 import { LIMITS } from '../limits.js'
 import { INTERNAL_OP } from '../ops.js'
 import { invalidArgument, ProtocolError } from '../protocol-error.js'
@@ -58,12 +59,12 @@ export function drawFields(draw: Draw): readonly (Field | true)[] {
 export function drawOfFields(f: readonly unknown[]): Draw {
   const reader = new FieldReader(f, 0)
   const draw = readDraw(reader)
-  const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
-  const claimsMax = draw.wants.reduce((sum, { claims }) => Math.max(sum, claims.length), 0)
-  if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || claimsMax > drawClaimsMax) {
+  const { drawQuotasMax, drawDemandsMax, drawRowsMax } = LIMITS
+  const demandsMax = draw.wants.reduce((sum, { demands }) => Math.max(sum, demands.length), 0)
+  if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || demandsMax > drawDemandsMax) {
     throw new ProtocolError(
       'TOO_LARGE',
-      `a draw must have at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
+      `a draw must have at most ${drawQuotasMax} quotas, and ${drawDemandsMax} demands on each`,
     )
   }
   if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw must have at most ${drawRowsMax} rows`)
@@ -75,36 +76,36 @@ export function drawOfFields(f: readonly unknown[]): Draw {
   return { ...draw, wants }
 }
 
-/** The size of a draw: its number of reports, wants and claims. */
+/** The size of a draw: its number of reports, wants and demands. */
 export function rowsOf({ reports, wants }: Draw): number {
-  return wants.reduce((sum, { claims }) => sum + 1 + claims.length, reports.length)
+  return wants.reduce((sum, { demands }) => sum + 1 + demands.length, reports.length)
 }
 
-function pushDraw(fields: Field[], { member, run, seq, reports, wants }: Draw): void {
-  fields.push(member, run, seq, reports.length)
-  for (const { quota, tab, spent, returned } of reports) fields.push(quota, tab, spent, returned)
+function pushDraw(fields: Field[], { member, incarnation, seq, reports, wants }: Draw): void {
+  fields.push(member, incarnation, seq, reports.length)
+  for (const { quota, allotmentId, spent, returned } of reports) fields.push(quota, allotmentId, spent, returned)
   fields.push(wants.length)
-  for (const { quota, claims } of wants) {
-    fields.push(quota, claims.length)
-    for (const [tokens, weight, least] of claims) fields.push(tokens, weight, least)
+  for (const { quota, demands } of wants) {
+    fields.push(quota, demands.length)
+    for (const [tokens, weight, least] of demands) fields.push(tokens, weight, least)
   }
 }
 
 function readDraw(reader: FieldReader): Draw {
-  const claim = (): Claim => [reader.natural('tokens'), reader.positive('weight'), reader.natural('least')]
+  const demand = (): Demand => [reader.natural('tokens'), reader.positive('weight'), reader.natural('least')]
   return {
     member: reader.text('member'),
-    run: run(reader.natural('run')),
+    incarnation: incarnation(reader.natural('incarnation')),
     seq: reader.natural('seq'),
     reports: reader.list(
-      (): TabReport => ({
+      (): UsageReport => ({
         quota: reader.text('quota'),
-        tab: reader.natural('tab'),
+        allotmentId: reader.natural('allotmentId'),
         spent: reader.natural('spent'),
         returned: reader.natural('returned'),
       }),
     ),
-    wants: reader.list((): Want => ({ quota: reader.text('quota'), claims: reader.list(claim) })),
+    wants: reader.list((): Want => ({ quota: reader.text('quota'), demands: reader.list(demand) })),
   }
 }
 

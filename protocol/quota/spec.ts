@@ -55,7 +55,7 @@ export interface QuotaSpec {
    */
   readonly weight: number
   /**
-   * The percentage of the parent's tokens on which this quota has first claim. Siblings may total at most 100.
+   * The percentage of the parent's tokens on which this quota has priority. Siblings may total at most 100.
    * @defaultValue 0
    */
   readonly guaranteedPercent: number

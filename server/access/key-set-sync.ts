@@ -16,7 +16,7 @@ import type { KeySet } from './key-set.js'
 import { ACCESS_LIMITS } from './limits.js'
 
 export interface KeySetSyncOptions {
-  readonly replica: Pick<Replica, 'state' | 'run' | 'ready' | 'leads' | 'storeKeySet'>
+  readonly replica: Pick<Replica, 'state' | 'incarnation' | 'ready' | 'leads' | 'storeKeySet'>
   readonly clock: Clock
 }
 
@@ -48,7 +48,7 @@ export class KeySetSync {
 
   #sync(): void {
     const { replica } = this.#options
-    if (replica.run === null || replica.state.format < ISSUER_KEYS_FORMAT) return
+    if (replica.incarnation === null || replica.state.format < ISSUER_KEYS_FORMAT) return
     const stored = new Map(replica.state.issuerKeySets.map((one) => [one.source, one]))
     for (const copy of this.#copies) {
       const { keySet } = copy

@@ -10,12 +10,12 @@ import {
   FORMATS,
   fencingToken,
   INTERNAL_OP,
+  incarnation,
   LIMITS,
   type LogIndex,
   logIndex,
   memberOf,
   type PeerId,
-  run,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -129,7 +129,7 @@ export class Leader {
     this.#control = control
     const commands = this.#reconfigure()
     if (commands.length > 0) this.#appendCommands(commands)
-    else if (knocked) this.#appendCommands([{ op: INTERNAL_OP.beat }])
+    else if (knocked) this.#appendCommands([{ op: INTERNAL_OP.noop }])
     this.#unregisterAbsent()
   }
 
@@ -167,7 +167,7 @@ export class Leader {
   #appendCommands(commands: readonly Command[]): void {
     const { session, leader } = this.#options
     const stamp = { timeMs: this.#lastTimeMs, wallMs: wallMs(session.clock.wallMs()) }
-    this.append([{ ...stamp, member: memberOf(leader.peer), run: run(0), batch: 0, commands }])
+    this.append([{ ...stamp, member: memberOf(leader.peer), incarnation: incarnation(0), batch: 0, commands }])
   }
 
   #reconfigure(): Command[] {

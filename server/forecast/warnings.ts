@@ -38,9 +38,9 @@ export function poolWarnings(
   return [...warnings, { kind: 'frozen', detail }]
 }
 
-function checkFull({ spec, down, forgotten }: PoolView, { withoutSlot }: PoolHealth): PoolWarning[] {
-  if (withoutSlot === 0) return []
-  const workers = withoutSlot === 1 ? 'one new worker has' : `${withoutSlot} new workers have`
+function checkFull({ spec, down, forgotten }: PoolView, { unplaced }: PoolHealth): PoolWarning[] {
+  if (unplaced === 0) return []
+  const workers = unplaced === 1 ? 'one new worker has' : `${unplaced} new workers have`
   const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its slots: raise workersMax, or remove them with \`leasehold pool leave\``
   return [{ kind: 'full', detail }]
 }

@@ -3,10 +3,10 @@
  * that moment, so a role that has changed never grants anything. A denial never depends on whether a name exists.
  */
 import {
-  type AuditEvent,
   GROUP_FORMAT,
   type Groups,
   groupList,
+  type HistoryEvent,
   isLongGroup,
   isOfPool,
   LONG_GROUP_FORMAT,
@@ -125,12 +125,12 @@ export class AuthContext {
   }
 
   /** For history reads. Access changes, whatever their name, require permission to read the whole history. */
-  mayReadEvent({ cause, name }: AuditEvent): boolean {
+  mayReadEvent({ cause, name }: HistoryEvent): boolean {
     return this.may('history:read', cause === 'access' ? '' : name)
   }
 
   /** For watches. A principal that may read an object may also watch it change. */
-  mayWatchEvent(event: AuditEvent): boolean {
+  mayWatchEvent(event: HistoryEvent): boolean {
     if (this.mayReadEvent(event)) return true
     if (event.cause === 'access') return false
     return this.may(isOfPool(event) ? 'pool:read' : event.cause === 'quota' ? 'quota:read' : 'lease:read', event.name)

@@ -3,11 +3,11 @@
  * opts out.
  */
 import {
-  auditSeq,
   type ChainedEvent,
   decodeCursor,
   encodeCursor,
   type HistoryQuery,
+  historySeq,
   isOfPool,
   LIMITS,
   ProtocolError,
@@ -25,7 +25,7 @@ import type { Intake } from './intake.js'
  * Throws ProtocolError INVALID_ARGUMENT or CURSOR_COMPACTED; rejects with NO_QUORUM.
  */
 export function catchUpTo(replica: Replica, cursor: string | null): Promise<void> | null {
-  if (cursor === null || decodeCursor(cursor, replica.status.clusterId) <= replica.audit.last) return null
+  if (cursor === null || decodeCursor(cursor, replica.status.clusterId) <= replica.history.last) return null
   return replica.readBarrier()
 }
 
@@ -71,7 +71,7 @@ export async function readHistoryPage(
   if (query.name === null) auth.authorizeAny(['history:read'], query.prefix ?? '')
   else auth.authorize('history:read', query.name)
   await catchUpTo(replica, query.cursor)
-  const { first, last, gaps } = replica.audit
+  const { first, last, gaps } = replica.history
   const cursorSeq = query.cursor === null ? null : decodeCursor(query.cursor, clusterId)
   if (cursorSeq !== null && cursorSeq + 1 < first) {
     const fate = gapAt(replica, cursorSeq + 1) === undefined ? 'were trimmed' : 'are missing on this member'
@@ -107,11 +107,11 @@ async function readForward(replica: Replica, query: PageQuery, cursorSeq: number
   }
 }
 
-const gapAt = ({ audit }: Replica, seq: number): SeqRange | undefined =>
-  audit.gaps.find(({ first, last }) => first <= seq && seq <= last)
+const gapAt = ({ history }: Replica, seq: number): SeqRange | undefined =>
+  history.gaps.find(({ first, last }) => first <= seq && seq <= last)
 
 function gapError({ status }: Replica, { first, last }: SeqRange, resumeSeq: number): ProtocolError {
-  const cursor = encodeCursor(status.clusterId, auditSeq(resumeSeq))
+  const cursor = encodeCursor(status.clusterId, historySeq(resumeSeq))
   return new ProtocolError(
     'AUDIT_CORRUPT',
     `events ${first} to ${last} are missing on this member; try another member, or skip them with the cursor ${cursor}`,
@@ -120,7 +120,7 @@ function gapError({ status }: Replica, { first, last }: SeqRange, resumeSeq: num
 
 /** The sequence number of the first event in the query's range. */
 async function findFirstSeq(replica: Replica, { sinceMs }: PageQuery): Promise<number> {
-  return sinceMs === undefined ? Math.max(1, replica.audit.first) : findSeqAtTime(replica, sinceMs)
+  return sinceMs === undefined ? Math.max(1, replica.history.first) : findSeqAtTime(replica, sinceMs)
 }
 
 /** The sequence number just after the query's range. */
@@ -134,11 +134,11 @@ async function findEndSeq(replica: Replica, { untilMs }: PageQuery): Promise<num
 /** The sequence number of the first event at or after `wallMs`, or of the next event to be written if there is none. */
 async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> {
   // Binary search: time increases with the sequence number.
-  let before = Math.max(1, replica.audit.first) - 1
-  let notBefore = replica.audit.last + 1
+  let before = Math.max(1, replica.history.first) - 1
+  let notBefore = replica.history.last + 1
   while (notBefore - before > 1) {
     const middle = Math.floor((before + notBefore) / 2)
-    const { events } = await replica.readEvents({ after: auditSeq(middle - 1), limit: 1, skipGaps: true })
+    const { events } = await replica.readEvents({ after: historySeq(middle - 1), limit: 1, skipGaps: true })
     if (events[0] !== undefined && events[0].wallMs < wallMs) before = middle
     else notBefore = middle
   }
@@ -149,12 +149,12 @@ async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> 
 async function readBackward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
   const { limit } = query
   const first = await findFirstSeq(replica, query)
-  const before = Math.min(cursorSeq ?? replica.audit.last + 1, await findEndSeq(replica, query))
+  const before = Math.min(cursorSeq ?? replica.history.last + 1, await findEndSeq(replica, query))
   const gap = before > first ? gapAt(replica, before - 1) : undefined
   if (gap !== undefined && query.skipGaps !== true) throw gapError(replica, gap, gap.first)
   const end = gap?.first ?? before
   const span = query.name === null && query.prefix === null ? limit : BACKWARD_SCAN_EVENTS
-  const start = Math.max(first, end - span, (replica.audit.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
+  const start = Math.max(first, end - span, (replica.history.gaps.findLast(({ last }) => last < end)?.last ?? 0) + 1)
   const events: ChainedEvent[] = []
   for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
     const page: EventPage = await replica.readEvents(eventQuery({ ...query, limit: LIMITS.pageMax }, after))
@@ -163,9 +163,9 @@ async function readBackward(replica: Replica, query: PageQuery, cursorSeq: numbe
   }
   const page = events.reverse().slice(0, limit)
   if (events.length > limit) return { events: page, next: page.at(-1)!.seq }
-  return { events: page, next: start <= first ? null : auditSeq(start) }
+  return { events: page, next: start <= first ? null : historySeq(start) }
 }
 
 function eventQuery({ limit, name, prefix }: HistoryQuery, after: number): EventQuery {
-  return { after: auditSeq(after), limit, ...(name !== null && { name }), ...(prefix !== null && { prefix }) }
+  return { after: historySeq(after), limit, ...(name !== null && { name }), ...(prefix !== null && { prefix }) }
 }

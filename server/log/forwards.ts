@@ -3,7 +3,7 @@
  * batch is identified by its origin's incarnation (`run`) and a sequence number. A leader accepts only batches
  * addressed to its own term. Otherwise a delayed message could be appended in a term that its sender never saw.
  */
-import type { Draw, LogIndex, Run, Term } from '@leasehold/protocol'
+import type { Draw, Incarnation, LogIndex, Term } from '@leasehold/protocol'
 
 export const FORWARD = { batch: 1, rejection: 2, health: 3, draw: 4, peerMessage: 5 } as const
 
@@ -14,7 +14,7 @@ export interface ForwardedBatch {
   /** The id of the member that sealed the batch. */
   readonly member: string
   /** The origin's incarnation. `run` and `batch` are both 0 in a request to register an incarnation. */
-  readonly run: Run
+  readonly incarnation: Incarnation
   readonly batch: number
   /** The output of `encodeCommands`. */
   readonly body: Uint8Array
@@ -35,7 +35,7 @@ export interface ForwardRejection {
   readonly kind: typeof FORWARD.rejection
   /** The term in the rejected message. */
   readonly term: Term
-  readonly run: Run
+  readonly incarnation: Incarnation
   readonly batch: number
   readonly reason: RejectionReason
 }

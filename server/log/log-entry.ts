@@ -7,9 +7,9 @@ import {
   type Command,
   encodeCommands,
   INTERNAL_OP,
+  type Incarnation,
   type LogIndex,
   logIndex,
-  type Run,
   type Term,
   type WallMs,
 } from '@leasehold/protocol'
@@ -22,7 +22,7 @@ export interface Draft {
   readonly wallMs: WallMs
   /** The member that the batch came from. `run` is its incarnation and `batch` its sequence number, or both are 0. */
   readonly member: string
-  readonly run: Run
+  readonly incarnation: Incarnation
   readonly batch: number
   readonly commands: readonly Command[]
   /** The output of `encodeCommands`, if it is already available. */
@@ -43,10 +43,22 @@ export function toReplicaEntry(entry: Entry): ReplicaEntry {
 }
 
 function createEntry(draft: Draft, term: Term, index: LogIndex): ReplicaEntry {
-  const { timeMs, wallMs, member, run, batch, commands } = draft
+  const { timeMs, wallMs, member, incarnation, batch, commands } = draft
   const body = draft.body ?? encodeCommands(commands)
   const bytes = body.length + HEAD_BYTES
-  return { term, index, timeMs, wallMs, member, run, batch, commands, body, bytes, reconfigures: isConfigEntry(draft) }
+  return {
+    term,
+    index,
+    timeMs,
+    wallMs,
+    member,
+    incarnation,
+    batch,
+    commands,
+    body,
+    bytes,
+    reconfigures: isConfigEntry(draft),
+  }
 }
 
 /** Counts the commands of entries that have not been applied yet. */

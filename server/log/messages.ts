@@ -6,7 +6,7 @@
  *   preVote, vote            [kind, term, lastIndex, lastTerm, transfer]
  *   preVoteReply, voteReply  [kind, term, granted, commit, commitTerm]
  *   append                   [kind, term, previousIndex, previousTerm, commit, entries]
- *     an entry               [term, index, timeMs, wallMs, member, run, batch, body]
+ *     an entry               [term, index, timeMs, wallMs, member, incarnation, batch, body]
  *   appendReply              [kind, term, accepted, index, hintIndex, hintTerm]
  *   heartbeat                [kind, term, commit, round]            heartbeatReply  [kind, term, round]
  *   snapshot                 [kind, term, index, lastTerm]          snapshotReply   [kind, term, installed, index]
@@ -14,8 +14,8 @@
  *   readIndex                [kind, term, read]                     readIndexReply  [kind, term, read, index]
  *   ackCheck                 [kind, term, index, entryTerm]         lost            [kind, term, index]
  *
- *   batch                    [kind, term, member, run, batch, body, true if authentication is enabled]
- *   rejection                [kind, term, run, batch, reason]
+ *   batch                    [kind, term, member, incarnation, batch, body, true if authentication is enabled]
+ *   rejection                [kind, term, incarnation, batch, reason]
  *   health                   [kind, term, applied, diskLow, budgetBytes if any]
  *   draw                     [kind, term, ...drawFields(draw)]
  *   peerMessage              [kind, term, body]
@@ -35,11 +35,11 @@ import {
   decodeCommands,
   drawFields,
   drawOfFields,
+  incarnation,
   LIMITS,
   logIndex,
   ProtocolError,
   pack,
-  run,
   term,
   unpack,
   wallMs,
@@ -83,13 +83,13 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.kind,
         forward.term,
         forward.member,
-        forward.run,
+        forward.incarnation,
         forward.batch,
         checkBodySize(forward.body),
         ...(forward.authEnabled ? [true] : []),
       ])
     case FORWARD.rejection:
-      return pack([forward.kind, forward.term, forward.run, forward.batch, forward.reason])
+      return pack([forward.kind, forward.term, forward.incarnation, forward.batch, forward.reason])
     case FORWARD.health:
       return pack([
         forward.kind,
@@ -115,7 +115,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         kind: FORWARD.batch,
         term: termAt(f, 1),
         member: checkText(f[2], 'member'),
-        run: runAt(f, 3),
+        incarnation: incarnationAt(f, 3),
         batch: checkNatural(f[4], 'batch'),
         body: bodyAt(f, 5),
         ...(f[6] === true && { authEnabled: true }),
@@ -125,7 +125,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
       return {
         kind: FORWARD.rejection,
         term: termAt(f, 1),
-        run: runAt(f, 2),
+        incarnation: incarnationAt(f, 2),
         batch: checkNatural(f[3], 'batch'),
         reason: reasonAt(f, 4),
       }
@@ -183,7 +183,16 @@ function messageFields(m: Message<ReplicaEntry>): Fields {
 
 export function entriesFields(entries: readonly ReplicaEntry[]): Fields {
   if (entries.length > MESSAGE_LIMITS.entriesMax) throw new RangeError(`${entries.length} entries in one message`)
-  return entries.map((e) => [e.term, e.index, e.timeMs, e.wallMs, e.member, e.run, e.batch, checkBodySize(e.body)])
+  return entries.map((e) => [
+    e.term,
+    e.index,
+    e.timeMs,
+    e.wallMs,
+    e.member,
+    e.incarnation,
+    e.batch,
+    checkBodySize(e.body),
+  ])
 }
 
 function checkBodySize(body: Uint8Array): Uint8Array {
@@ -276,7 +285,7 @@ export function decodeEntry(value: unknown): ReplicaEntry {
     timeMs: clusterMs(checkNatural(f[2], 'timeMs')),
     wallMs: wallMs(checkNatural(f[3], 'wallMs')),
     member: checkText(f[4], 'member'),
-    run: runAt(f, 5),
+    incarnation: incarnationAt(f, 5),
     batch: checkNatural(f[6], 'batch'),
     commands: decodeBody(body),
     body,
@@ -301,8 +310,8 @@ function termAt(f: Fields, at: number) {
 function indexAt(f: Fields, at: number) {
   return logIndex(checkNatural(f[at], 'index'))
 }
-function runAt(f: Fields, at: number) {
-  return run(checkNatural(f[at], 'run'))
+function incarnationAt(f: Fields, at: number) {
+  return incarnation(checkNatural(f[at], 'incarnation'))
 }
 
 function bodyAt(f: Fields, at: number): Uint8Array {

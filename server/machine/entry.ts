@@ -1,13 +1,13 @@
 /** The state machine's interface types: log entries, the results of applying them, and tables as storage sees them. */
 import type {
-  AuditEvent,
   ClusterMs,
   Command,
   FencingToken,
+  HistoryEvent,
+  Incarnation,
   LogIndex,
   LossReason,
   Reply,
-  Run,
   Term,
   WaiterId,
   WallMs,
@@ -24,7 +24,7 @@ export interface Entry {
   /** The member whose clients sent these commands. */
   readonly member: string
   /** That member's incarnation, or 0 for the leader's own entries, such as time entries. */
-  readonly run: Run
+  readonly incarnation: Incarnation
   /**
    * The batch's number within the incarnation, starting at 1, or 0 if it is not deduplicated. A numbered batch executes
    * only if its incarnation is current and its number is above the last executed one, so it is safe to resend.
@@ -56,7 +56,7 @@ export interface DrawOutcome {
   /** The version of the quota's spec, or 0 if there is no such shared quota and nothing was granted. */
   readonly version: number
   /** The id of the member's allotment, which is the seq of the draw that opened it, or 0 if there is none. */
-  readonly tab: number
+  readonly allotmentId: number
   /** Tokens granted by this draw. A grant extends the whole allotment to `endMs`. */
   readonly granted: number
   /** Total tokens granted to the allotment so far. */
@@ -76,7 +76,7 @@ export interface DrawOutcome {
 /** The result of a draw that this entry executed. A duplicate draw has none. */
 export interface DrawResult {
   readonly member: string
-  readonly run: Run
+  readonly incarnation: Incarnation
   readonly seq: number
   /** In the order of the draw's `wants`. */
   readonly outcomes: readonly DrawOutcome[]
@@ -86,9 +86,9 @@ export interface DrawResult {
 export interface AllotmentView {
   readonly quota: string
   readonly member: string
-  readonly run: Run
+  readonly incarnation: Incarnation
   /** The allotment's id: the seq of the draw that opened it. */
-  readonly tab: number
+  readonly id: number
   /** Cumulative tokens: drawn = spent + returned + outstanding. */
   readonly drawn: number
   readonly spent: number
@@ -106,7 +106,7 @@ export interface ApplyResult {
   readonly revoked: readonly Revocation[]
   readonly drawn: readonly DrawResult[]
   /** In order, with consecutive `seq` numbers. */
-  readonly events: readonly AuditEvent[]
+  readonly events: readonly HistoryEvent[]
   /** The sweep hit its per-entry limit, so the leader should append a sweep entry immediately. */
   readonly moreDue: boolean
 }

@@ -1,14 +1,14 @@
 /** Collects the history events of the entry being applied, in order. Storage hashes them later. */
 import type {
   AccessEvent,
-  AuditCause,
-  AuditEvent,
-  AuditType,
+  EventCause,
+  EventType,
+  HistoryEvent,
   LossReason,
   PoolEvent,
   QuotaEvent,
 } from '@leasehold/protocol'
-import { auditSeq, fencingToken } from '@leasehold/protocol'
+import { fencingToken, historySeq } from '@leasehold/protocol'
 import type { MetaTable } from './cluster/meta.js'
 import type { Entry } from './entry.js'
 import type { Lease } from './leases/lease.js'
@@ -16,7 +16,7 @@ import type { Lease } from './leases/lease.js'
 export class EventRecorder {
   readonly #meta: MetaTable
   #entry: Entry | null = null
-  #events: AuditEvent[] = []
+  #events: HistoryEvent[] = []
 
   constructor(meta: MetaTable) {
     this.#meta = meta
@@ -29,16 +29,16 @@ export class EventRecorder {
 
   /** Emits a lease event. Pass the row as it was before an end, or as it is after a grant or an offer. */
   emit(
-    type: AuditType,
+    type: EventType,
     lease: Lease,
     reason: LossReason | null,
-    cause: AuditCause,
+    cause: EventCause,
     principal: string,
     vacant: boolean,
   ): void {
     const entry = this.#entry!
     this.#events.push({
-      seq: auditSeq(++this.#meta.row.auditLast),
+      seq: historySeq(++this.#meta.row.historyLast),
       type,
       name: lease.name,
       holder: lease.holder,
@@ -66,25 +66,25 @@ export class EventRecorder {
   }
 
   /** Emits an event for an API key or a role. Its `token` is the log index of the change. */
-  emitAccess(type: AccessEvent, name: string, holder: string, principal: string, reason?: LossReason): AuditEvent {
+  emitAccess(type: AccessEvent, name: string, holder: string, principal: string, reason?: LossReason): HistoryEvent {
     return this.#emitOther({ type, name, holder, cause: 'access', principal }, this.#entry!.index, reason)
   }
 
   #emitOther(
-    what: Pick<AuditEvent, 'type' | 'name' | 'holder' | 'cause' | 'principal'>,
+    what: Pick<HistoryEvent, 'type' | 'name' | 'holder' | 'cause' | 'principal'>,
     token: number,
     reason: LossReason | null = null,
-  ): AuditEvent {
+  ): HistoryEvent {
     const { type, name, holder, cause, principal } = what
     const { wallMs, timeMs: clusterMs, member, term } = this.#entry!
-    const seq = auditSeq(++this.#meta.row.auditLast)
+    const seq = historySeq(++this.#meta.row.historyLast)
     const which = { seq, type, name, holder, token: fencingToken(token), reason, cause, principal }
     const event = { ...which, wallMs, clusterMs, member, term, renewals: 0, vacant: false }
     this.#events.push(event)
     return event
   }
 
-  end(): readonly AuditEvent[] {
+  end(): readonly HistoryEvent[] {
     return this.#events
   }
 }

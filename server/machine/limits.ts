@@ -8,10 +8,10 @@ export const MACHINE_LIMITS = {
   waitersPerNameMax: LIMITS.waitersPerNameMax,
   claimWithinMs: LIMITS.claimWithinMs,
   lostWaiterKeptMs: LIMITS.lostWaiterKeptMs,
-  endingKeptMs: LIMITS.endingKeptMs,
-  endingsMax: LIMITS.endingsMax,
-  /** Tombstones per stored row. Must divide endingsMax. */
-  endingsPerRow: 256,
+  tombstoneKeptMs: LIMITS.tombstoneKeptMs,
+  tombstonesMax: LIMITS.tombstonesMax,
+  /** Tombstones per stored row. Must divide tombstonesMax. */
+  tombstonesPerRow: 256,
   renewalsPerRow: 256,
   retentionMs: LIMITS.retentionMs,
   recordsPerPrincipalMax: LIMITS.recordsPerPrincipalMax,
@@ -42,8 +42,8 @@ export type MachineLimits = { readonly [Name in keyof typeof MACHINE_LIMITS]: nu
 /** Throws RangeError if the limits are inconsistent. */
 export function assertMachineLimits(l: MachineLimits): void {
   const relations: [boolean, string][] = [
-    [l.endingsMax % l.endingsPerRow === 0, 'endingsPerRow must divide endingsMax'],
-    [l.endingsMax >= 2 * l.endingsPerRow, 'endingsMax must allow at least two rows'],
+    [l.tombstonesMax % l.tombstonesPerRow === 0, 'tombstonesPerRow must divide tombstonesMax'],
+    [l.tombstonesMax >= 2 * l.tombstonesPerRow, 'tombstonesMax must allow at least two rows'],
     [l.renewalsPerRow >= 1, 'renewalsPerRow must be at least 1'],
     [l.sweepPerEntryMax >= 1, 'sweepPerEntryMax must be at least 1'],
     [l.backlogPerEntryMax >= 1, 'backlogPerEntryMax must be at least 1'],

@@ -6,15 +6,15 @@
  * from them on first use.
  */
 import {
-  type AuditSeq,
-  auditSeq,
   type ClusterMs,
   type Command,
   type Configuration,
   type FencingToken,
   type Flow,
   FORMATS,
+  type HistorySeq,
   type HolderView,
+  historySeq,
   INTERNAL_OP,
   type LeaseView,
   LIMITS,
@@ -400,9 +400,9 @@ export class Machine {
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
   /** The retained range of history events. It is empty if first > last. */
-  get historyRange(): { readonly first: AuditSeq; readonly last: AuditSeq } {
+  get historyRange(): { readonly first: HistorySeq; readonly last: HistorySeq } {
     const meta = this.#state.meta.row
-    return { first: auditSeq(meta.auditFirst), last: auditSeq(meta.auditLast) }
+    return { first: historySeq(meta.historyFirst), last: historySeq(meta.historyLast) }
   }
 }
 
@@ -451,16 +451,16 @@ function execute(state: State, command: Command): Reply {
       return accessChange(state, command)
     case OP.backupRecord:
       return recordBackup(state, command)
-    case INTERNAL_OP.beat:
+    case INTERNAL_OP.noop:
     case INTERNAL_OP.sweep:
       return DONE // Applying the entry has already advanced time and swept.
-    case INTERNAL_OP.admitRun:
+    case INTERNAL_OP.register:
       return registerIncarnation(state, command)
     case INTERNAL_OP.waiterLost:
       return waiterLost(state, command)
-    case INTERNAL_OP.trimAudit:
+    case INTERNAL_OP.trimHistory:
       return trimHistoryEvents(state, command)
-    case INTERNAL_OP.trimEndings:
+    case INTERNAL_OP.trimTombstones:
       return trimTombstones(state, command)
     case INTERNAL_OP.storeKeySet:
       return state.issuerKeySets.store(command, state.meta.row.index)

@@ -11,8 +11,8 @@ export const QUOTA_LIMITS = {
   allotmentsPerSessionMax: 1_024,
   /** Maximum number of client allotments per member. */
   allotmentsMax: 100_000,
-  /** Maximum number of claims in one draw. Further claims wait for the next draw. */
-  claimsPerDrawMax: 4_096,
+  /** Maximum number of demands in one draw. Further demands wait for the next draw. */
+  demandsPerDrawMax: 4_096,
 
   // Draws
 
@@ -113,7 +113,7 @@ export const QUOTA_LIMITS = {
 export function assertQuotaLimits(l: { readonly [K in keyof typeof QUOTA_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
     [
-      2 * LIMITS.drawQuotasMax + l.claimsPerDrawMax + LIMITS.drawQuotasMax <= LIMITS.drawRowsMax,
+      2 * LIMITS.drawQuotasMax + l.demandsPerDrawMax + LIMITS.drawQuotasMax <= LIMITS.drawRowsMax,
       'a full draw is within the row limit',
     ],
     [l.cycleMsMin <= l.cycleMsMax, 'the minimum cycle does not exceed the maximum'],
@@ -133,7 +133,7 @@ export function assertQuotaLimits(l: { readonly [K in keyof typeof QUOTA_LIMITS]
     [2 * l.syncMs < l.keyPeerTimeoutMs, 'one late tick does not time a member out'],
     [l.keyResendMs < l.unavailableMs, 'a request is resent before it times out'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`quota limits disagree: ${claim}`)
+  for (const [holds, demand] of relations) if (!holds) throw new RangeError(`quota limits disagree: ${demand}`)
 }
 
 assertQuotaLimits(QUOTA_LIMITS)

@@ -4,7 +4,8 @@
  * and bypass the log.
  *
  * A token of a shared quota is spent or granted only after its draw is committed, and before its allotment expires on
- * this member's clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
+ * this member's clock, allowing for drift. A token that a client may still spend is never reported as spent or
+ * returned.
  */
 import {
   DRAW_STOCK,
@@ -39,7 +40,7 @@ import {
 } from './replies.js'
 import { Account, refillWaitMs } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
-import { collectClaims } from './shared/claims.js'
+import { collectDemands } from './shared/demands.js'
 import { QueueService } from './shared/queue-service.js'
 import { PauseNotifier, pausedMsOf, suspensionOf } from './suspensions.js'
 import { QuotaValidator } from './validation.js'
@@ -155,7 +156,7 @@ export class MemberQuotas implements QuotaService {
   ): void {
     const nowMs = this.#clock.monotonicMs()
     const target = { to, id, attempt }
-    const { quota, least, tab: allotmentId, spent, returned } = request
+    const { quota, least, allotmentId, spent, returned } = request
     const rejection =
       this.#draining && request.wanted > 0 ? SHUTTING_DOWN : this.#validator.validateDraw(quota, Math.max(1, least))
     // A cost that is too large gets an empty grant that reports the maximum: the client's other takes may cost less.
@@ -425,16 +426,16 @@ export class MemberQuotas implements QuotaService {
     else this.#clock.next(fire)
   }
 
-  /** Sends a draw with usage reports, prefetches, and the claims of waiting requests and of queues due by `dueMs`. */
+  /** Sends a draw with usage reports, prefetches, and the demands of waiting requests and of queues due by `dueMs`. */
   #sendDraw(nowMs: number, dueMs = nowMs): void {
-    const { run, drawing, state } = this.#replica
-    if (this.#drawSeq !== 0 || this.#closed || drawing || run === null || state.format < QUOTA_FORMAT) return
+    const { incarnation, drawing, state } = this.#replica
+    if (this.#drawSeq !== 0 || this.#closed || drawing || incarnation === null || state.format < QUOTA_FORMAT) return
     const members = Math.max(1, state.configuration?.voters.length ?? 1)
     const busy = this.#draining ? [] : this.#accounts.all()
     const queued = [...this.#queues.accounts].filter(
       ({ queue, waiting }) => waiting > 0 || queue.dueMs <= Math.max(nowMs, dueMs),
     )
-    const { wants, requests: claimed } = collectClaims(queued, this.#pending.all, busy, members, nowMs)
+    const { wants, requests: covered } = collectDemands(queued, this.#pending.all, busy, members, nowMs)
     const reports = []
     for (const account of this.#accounts.all()) {
       account.freeAt(nowMs)
@@ -447,7 +448,7 @@ export class MemberQuotas implements QuotaService {
     // The allotment's lifetime is measured from here, however late or often the draw is transmitted.
     this.#drawSentMs = nowMs
     this.#drawSeq = this.#replica.draw(reports, [...wants.values()])
-    for (const pending of claimed) pending.drawSeq = this.#drawSeq
+    for (const pending of covered) pending.drawSeq = this.#drawSeq
   }
 
   #handleDrawn(drawn: DrawResult | null): void {
@@ -492,7 +493,7 @@ export class MemberQuotas implements QuotaService {
 
   /**
    * Called when a snapshot has replaced the state, so the outcome of the draw in flight is unknown. Its tokens are
-   * abandoned to expire, and its requests are claimed for again.
+   * abandoned to expire, and its requests are requested again.
    */
   #abandonDraw(nowMs: number): void {
     if (this.#drawSeq === 0 || this.#replica.drawing) return
@@ -526,9 +527,9 @@ export class MemberQuotas implements QuotaService {
     this.#telemetry.gauge('quota_admitted_shadow', this.#dispenser.shadowAdmissions)
     this.#telemetry.gauge('quota_admitted_unavailable', this.#dispenser.unavailableAdmissions)
     const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.#joinsQueueDraw(one, nowMs)
-    const unclaimed = this.#drawSeq === 0 && this.#pending.all.some(needsDraw)
+    const unsent = this.#drawSeq === 0 && this.#pending.all.some(needsDraw)
     if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
-    else if (unclaimed) this.#scheduleDraw()
+    else if (unsent) this.#scheduleDraw()
     for (const account of this.#queues.accounts) this.#scheduleQueueDraw(account, nowMs)
     if (active) return
     this.#stopTicking?.()

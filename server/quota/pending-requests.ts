@@ -25,7 +25,7 @@ export interface TokenRequest {
   readonly session: object | null
   /** The responses that it still waits for, as a bit set of AWAITING. */
   awaiting: number
-  /** The sequence number of the draw that claims its tokens, or 0 if none does yet. */
+  /** The sequence number of the draw that demands its tokens, or 0 if none does yet. */
   drawSeq: number
   /** The sequence number of the per-key batch that includes it, or 0 if none does yet. */
   keySeq: number

@@ -12,6 +12,7 @@ import {
   GROUP_FORMAT,
   hasEarlyPoolExtension,
   INTERNAL_OP,
+  type Incarnation,
   ISSUER_KEYS_FORMAT,
   isLongGroup,
   isPoolCommand,
@@ -30,10 +31,9 @@ import {
   QUOTA_CONTROL_FORMAT,
   QUOTA_FORMAT,
   ROLE_CONDITION_FORMAT,
-  type Run,
   SLOTS_FORMAT,
   type StoreKeySet,
-  type TabReport,
+  type UsageReport,
   type Want,
 } from '@leasehold/protocol'
 import { FORWARD, LOG_LIMITS, type ReplicatedLog } from '../log/index.js'
@@ -253,8 +253,8 @@ export class ReplicaLifecycle implements Replica {
   get drift(): number {
     return this.#clockRate.drift
   }
-  get run(): Run | null {
-    return this.#applier.draws.run
+  get incarnation(): Incarnation | null {
+    return this.#applier.draws.incarnation
   }
   get leaderPeer(): PeerId | null {
     return this.#applier.draws.leader
@@ -262,7 +262,7 @@ export class ReplicaLifecycle implements Replica {
   get leads(): boolean {
     return this.#applier.draws.leads
   }
-  draw(reports: readonly TabReport[], wants: readonly Want[]): number {
+  draw(reports: readonly UsageReport[], wants: readonly Want[]): number {
     if (this.#applier.format < QUOTA_FORMAT) throw new Error('cannot draw before every member supports quotas')
     return this.#applier.draws.draw(reports, wants)
   }
@@ -282,7 +282,7 @@ export class ReplicaLifecycle implements Replica {
   readEvents(query: EventQuery): Promise<EventPage> {
     return this.#store.readEvents(query)
   }
-  get audit() {
+  get history() {
     return this.#store.history
   }
   subscribe(subscriber: Subscriber): () => void {
@@ -323,7 +323,7 @@ export class ReplicaLifecycle implements Replica {
     this.#retention.findTrimPoint(this.state.timeMs).then(
       (through) => {
         if (through === null || this.#state !== 'serving' || !this.#log.leading) return
-        this.#applier.submitInternal({ op: INTERNAL_OP.trimAudit, through })
+        this.#applier.submitInternal({ op: INTERNAL_OP.trimHistory, through })
       },
       (error) => this.#telemetry.log('error', 'history trim failed', { reason: String(error) }),
     )
@@ -336,7 +336,7 @@ export class ReplicaLifecycle implements Replica {
     this.#applier.reportHealth()
     this.#stateLimits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
-    this.#telemetry.gauge('history_missing_events', countMissing(this.audit.gaps))
+    this.#telemetry.gauge('history_missing_events', countMissing(this.history.gaps))
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status
     this.#telemetry.gauge('apply_lag', commitIndex - this.#applier.appliedIndex)

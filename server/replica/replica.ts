@@ -6,10 +6,10 @@ import type {
   ChainedEvent,
   ClientCommand,
   ClusterMs,
+  Incarnation,
   PeerId,
-  Run,
   StoreKeySet,
-  TabReport,
+  UsageReport,
   Want,
 } from '@leasehold/protocol'
 import type { LogStatus } from '../log/index.js'
@@ -115,7 +115,7 @@ export interface Replica {
   /** Resolves once a read of the state sees everything acknowledged before the call. */
   readBarrier(): Promise<void>
   /** This process's incarnation; null until it is registered. */
-  readonly run: Run | null
+  readonly incarnation: Incarnation | null
   /** Null if no leader is known. */
   readonly leaderPeer: PeerId | null
   /** Whether this member believes that it is the leader. Cheaper than `status`. */
@@ -125,7 +125,7 @@ export interface Replica {
    * applied, executes once, and its result goes to `onDrawn`. Returns its sequence number. Throws if another draw is in
    * flight or this process is not registered yet.
    */
-  draw(reports: readonly TabReport[], wants: readonly Want[]): number
+  draw(reports: readonly UsageReport[], wants: readonly Want[]): number
   /** A draw is in flight. */
   readonly drawing: boolean
   /** The fraction by which to shorten a duration granted in cluster time, to allow for clock drift. */
@@ -138,7 +138,7 @@ export interface Replica {
   onPeerMessage(listener: PeerMessageListener): () => void
   readEvents(query: EventQuery): Promise<EventPage>
   /** The history events that this member has, and those that it lacks. */
-  readonly audit: Pick<HistoryStatus, 'first' | 'last' | 'gaps'>
+  readonly history: Pick<HistoryStatus, 'first' | 'last' | 'gaps'>
   /** Subscribes to events from now on. Returns a function that unsubscribes. */
   subscribe(subscriber: Subscriber): () => void
   /** Reports each entry's revoked grants immediately, so that their holders can be notified. */

@@ -4,12 +4,12 @@
  * event is skipped or repeated, and one watch's reading never holds up another's.
  */
 import {
-  type AuditSeq,
-  auditSeq,
   type ChainedEvent,
   decodeCursor,
   type ErrorCode,
   encodeCursor,
+  type HistorySeq,
+  historySeq,
   ProtocolError,
   type WatchQuery,
 } from '@leasehold/protocol'
@@ -105,16 +105,16 @@ export class WatchFeed {
     }
   }
 
-  #startSeq(cursor: string | null): AuditSeq {
-    const { audit, status } = this.replica
-    if (cursor === null) return audit.last
+  #startSeq(cursor: string | null): HistorySeq {
+    const { history, status } = this.replica
+    if (cursor === null) return history.last
     const seq = decodeCursor(cursor, status.clusterId)
-    if (seq + 1 < audit.first || seq > audit.last)
+    if (seq + 1 < history.first || seq > history.last)
       throw new ProtocolError(
         'CURSOR_COMPACTED',
         'cursor: the events after it are not available; start over without one',
       )
-    return auditSeq(seq)
+    return historySeq(seq)
   }
 
   #catchUp(): void {
@@ -141,10 +141,10 @@ export class Watch {
   readonly #feed: WatchFeed
   readonly #sink: WatchSink
   /** Every event up to this one was delivered or filtered out. */
-  #seq: AuditSeq
+  #seq: HistorySeq
   #state: 'live' | 'behind' | 'paging' | 'closed' = 'behind'
 
-  constructor(feed: WatchFeed, query: WatchFilter, seq: AuditSeq, sink: WatchSink) {
+  constructor(feed: WatchFeed, query: WatchFilter, seq: HistorySeq, sink: WatchSink) {
     this.#feed = feed
     this.#query = query
     this.group = `${query.pools} ${query.access} ${query.revision} ${query.prefix}`
@@ -160,7 +160,7 @@ export class Watch {
   /** Call when the sink accepts events again. */
   wake(): void {
     if (this.#state !== 'behind') return
-    if (this.#seq >= this.#feed.replica.audit.last) {
+    if (this.#seq >= this.#feed.replica.history.last) {
       this.#state = 'live'
       return
     }
@@ -196,7 +196,7 @@ export class Watch {
     return events.filter((event) => event.name.startsWith(this.#query.prefix) && isSupported(this.#query, event))
   }
 
-  deliverLive(events: readonly ChainedEvent[], through: AuditSeq): void {
+  deliverLive(events: readonly ChainedEvent[], through: HistorySeq): void {
     if (this.#state !== 'live' || through <= this.#seq) return
     if (this.#sink.congested) {
       this.#state = 'behind'
@@ -213,12 +213,12 @@ export class Watch {
     if (this.#state !== 'paging') return
     const { replica } = this.#feed
     const { prefix } = this.#query
-    const through = replica.audit.last
-    if (this.#seq + 1 < replica.audit.first) {
+    const through = replica.history.last
+    if (this.#seq + 1 < replica.history.first) {
       this.#end('CURSOR_COMPACTED', 'events that this watch had not seen yet were trimmed')
       return
     }
-    if (replica.audit.gaps.some(({ last }) => last > this.#seq)) {
+    if (replica.history.gaps.some(({ last }) => last > this.#seq)) {
       this.#end('CURSOR_COMPACTED', 'events that this watch had not seen yet are missing on this member')
       return
     }
@@ -229,7 +229,7 @@ export class Watch {
         ...(prefix !== '' && { prefix }),
       })
       if (this.#state !== 'paging') return
-      this.#seq = page.next ?? auditSeq(Math.max(through, this.#seq, page.events.at(-1)?.seq ?? 0))
+      this.#seq = page.next ?? historySeq(Math.max(through, this.#seq, page.events.at(-1)?.seq ?? 0))
       this.#state = 'behind'
       const events = this.filter(page.events)
       if (events.length > 0) this.#deliver(events)

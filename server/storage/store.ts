@@ -2,7 +2,7 @@
  * The Store interface: durable storage for the log, state and history, with one writer and one synced batch in flight.
  * Callers stage changes and then call `flush`, which atomically writes everything staged so far.
  */
-import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } from '@leasehold/protocol'
+import type { ChainedEvent, ClusterMs, HistoryEvent, HistorySeq, LogIndex, Term } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../machine/index.js'
 import type { StorageError } from './errors.js'
 import type { Identity } from './format/identity.js'
@@ -54,7 +54,7 @@ export interface Store {
    * Hash-chains and stages events, and returns the new ones with their hashes. Events reproduced by replay must be
    * passed in too: they are not staged again, but compared with the stored ones, and a mismatch throws a StorageError.
    */
-  stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[]
+  stageEvents(events: readonly HistoryEvent[]): readonly ChainedEvent[]
   /**
    * Stages the changes of all tables, which must reflect entry `applied`. Throws a StorageError if `applied` is past
    * the recovered log and replay has produced fewer events than are stored.
@@ -65,12 +65,12 @@ export interface Store {
    * first index. Throws if that would delete an entry above the synced checkpoint.
    */
   stageTrimLog(first: LogIndex): LogIndex
-  stageTrimHistory(through: AuditSeq): void
+  stageTrimHistory(through: HistorySeq): void
   /**
    * Sets the first event that the cluster retains: earlier ones leave the archive, and later ones that are missing
    * count as gaps. Call it after opening, after installing a snapshot, and whenever it changes.
    */
-  setHistoryFloor(first: AuditSeq): void
+  setHistoryFloor(first: HistorySeq): void
   /** True if there are staged changes that no flush has taken yet. */
   readonly staged: boolean
   readonly flushing: boolean
@@ -121,8 +121,8 @@ export interface Store {
 
 export interface HistoryStatus {
   /** The oldest event that this member has. It has none if `first > last`. */
-  readonly first: AuditSeq
-  readonly last: AuditSeq
+  readonly first: HistorySeq
+  readonly last: HistorySeq
   /** Approximate, like `oldestMs`. */
   readonly bytes: number
   readonly oldestMs: ClusterMs
@@ -180,7 +180,7 @@ export class NotInLogError extends RangeError {
 }
 
 export interface EventQuery {
-  readonly after: AuditSeq
+  readonly after: HistorySeq
   readonly limit: number
   readonly name?: string
   readonly prefix?: string
@@ -191,7 +191,7 @@ export interface EventQuery {
 export interface EventPage {
   readonly events: readonly ChainedEvent[]
   /** The `after` of the next page, or null at the current end. A short or empty page can still have a next page. */
-  readonly next: AuditSeq | null
+  readonly next: HistorySeq | null
 }
 
 export interface StoreOptions {

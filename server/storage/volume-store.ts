@@ -3,11 +3,11 @@
  * at a time, each with the superblock. A failed write calls `fatal`, and nothing is acknowledged after it.
  */
 import {
-  type AuditEvent,
-  type AuditSeq,
-  auditSeq,
   type ChainedEvent,
   type ClusterMs,
+  type HistoryEvent,
+  type HistorySeq,
+  historySeq,
   type LogIndex,
   logIndex,
   term,
@@ -140,7 +140,7 @@ export class VolumeStore implements Store {
     this.#hardStateChanged = true
   }
 
-  stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[] {
+  stageEvents(events: readonly HistoryEvent[]): readonly ChainedEvent[] {
     const { history } = this.#rows
     const chained = history.stage(events)
     if (history.staged) {
@@ -165,8 +165,8 @@ export class VolumeStore implements Store {
     checkpoint.rows = state.digest.rows
     checkpoint.digestLow = state.digest.digestLow
     checkpoint.digestHigh = state.digest.digestHigh
-    checkpoint.auditSeq = seq
-    checkpoint.auditHash = hash
+    checkpoint.historySeq = seq
+    checkpoint.historyHash = hash
   }
 
   stageTrimLog(wanted: LogIndex): LogIndex {
@@ -189,7 +189,7 @@ export class VolumeStore implements Store {
     for (let index = from; index <= to; index += 1) batch.del(seqKey(this.#rows.live, KIND.entry, index))
   }
 
-  stageTrimHistory(through: AuditSeq): void {
+  stageTrimHistory(through: HistorySeq): void {
     const { history } = this.#rows
     if (through < history.first) return
     history.trim(through)
@@ -197,7 +197,7 @@ export class VolumeStore implements Store {
     this.#purgeHistory()
   }
 
-  setHistoryFloor(first: AuditSeq): void {
+  setHistoryFloor(first: HistorySeq): void {
     this.#retained.floor = first
     this.#archive.trim(first)
   }
@@ -206,8 +206,8 @@ export class VolumeStore implements Store {
     const retained = this.#retained
     for await (const seq of retained.archiveLive()) {
       if (this.#failed || this.#closing !== null || retained !== this.#retained) return
-      const through = Math.min(seq, this.#rows.superblock.checkpoint.auditSeq - LIVE_EVENTS_KEPT)
-      if (through > 0) this.stageTrimHistory(auditSeq(through))
+      const through = Math.min(seq, this.#rows.superblock.checkpoint.historySeq - LIVE_EVENTS_KEPT)
+      if (through > 0) this.stageTrimHistory(historySeq(through))
       onProgress(seq)
     }
   }

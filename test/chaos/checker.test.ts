@@ -1,4 +1,4 @@
-import { auditSeq } from '@leasehold/protocol'
+import { historySeq } from '@leasehold/protocol'
 import t from 'tap'
 import type { Outcome, RecordedRequest } from '../kill/history.js'
 import { checkChaos, compareHistories } from './checker.js'
@@ -90,7 +90,7 @@ t.test('a request with an unknown outcome may take effect late or never', async 
 })
 
 t.test('detects event histories that differ or are missing', async (t) => {
-  const event = (seq: number, hash: string) => ({ seq: auditSeq(seq), hash })
+  const event = (seq: number, hash: string) => ({ seq: historySeq(seq), hash })
   const differ = (...histories: [string, ReturnType<typeof event>[]][]) => compareHistories(new Map(histories))
   t.same(differ(), ['history: no events'])
   t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'b')]]), [/^history: event 1 of n2 differs/])

@@ -1,9 +1,9 @@
-import { auditSeq } from '@leasehold/protocol'
+import { historySeq } from '@leasehold/protocol'
 import t from 'tap'
 import { completeHistories } from './history-archive.js'
 
 const events = (first: number, last: number, hash = 'h') =>
-  Array.from({ length: last - first + 1 }, (_, at) => ({ seq: auditSeq(first + at), hash: `${hash}${first + at}` }))
+  Array.from({ length: last - first + 1 }, (_, at) => ({ seq: historySeq(first + at), hash: `${hash}${first + at}` }))
 const ARCHIVE = events(1, 100)
 const complete = (held: ReturnType<typeof events>, lostEvents = 50) =>
   completeHistories(ARCHIVE, new Map([['n1', held]]), lostEvents)

@@ -1,12 +1,12 @@
 /** Watches under broken connections, slow readers, and termination by the server. */
 import type { LeaseEvent } from '@leasehold/client'
 import {
-  auditSeq,
   type ChainedEvent,
   chainedFields,
   clusterMs,
   ERRORS,
   fencingToken,
+  historySeq,
   OP,
   type Push,
   term,
@@ -17,7 +17,7 @@ import { failure } from './support/assertions.js'
 import { FakeWorld, type Received } from './support/fake.js'
 
 const event = (seq: number): ChainedEvent => ({
-  seq: auditSeq(seq),
+  seq: historySeq(seq),
   type: 'granted',
   name: 'n',
   holder: 'h',

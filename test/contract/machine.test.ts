@@ -1,15 +1,15 @@
 /** Runs the lease contract against the bare state machine, with one log entry per request. */
 import {
-  type AuditEvent,
   type Command,
   clusterMs,
+  type HistoryEvent,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   OP,
   parseCommand,
   QUEUED,
   type Reply,
-  run,
   term,
   type WaiterId,
   wallMs,
@@ -21,14 +21,14 @@ import type { Connection, ContractTarget, PendingReply } from './target.js'
 
 class MachineTarget implements ContractTarget {
   readonly #machine = new Machine()
-  readonly #events: AuditEvent[] = []
+  readonly #events: HistoryEvent[] = []
   readonly #waiting = new Map<WaiterId, (reply: Reply) => void>()
   #index = 0
   #timeMs = 0
 
   constructor() {
     this.#machine.buildIndexes()
-    this.#apply({ op: INTERNAL_OP.admitRun, member: 'm', nonce: '1', url: '', peerUrl: '', formatMax: 1 })
+    this.#apply({ op: INTERNAL_OP.register, member: 'm', nonce: '1', url: '', peerUrl: '', formatMax: 1 })
   }
 
   #apply(command: Command): Reply {
@@ -38,7 +38,7 @@ class MachineTarget implements ContractTarget {
       timeMs: clusterMs(this.#timeMs),
       wallMs: wallMs(0),
       member: 'm',
-      run: run(0),
+      incarnation: incarnation(0),
       batch: 0,
       commands: [command],
     }
@@ -75,7 +75,7 @@ class MachineTarget implements ContractTarget {
     const endMs = this.#timeMs + ms
     while (this.#timeMs < endMs) {
       this.#timeMs = Math.min(endMs, this.#timeMs + 250)
-      this.#apply({ op: INTERNAL_OP.beat })
+      this.#apply({ op: INTERNAL_OP.noop })
     }
   }
   async lease(name: string) {

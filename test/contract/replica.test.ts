@@ -1,5 +1,5 @@
 /** Runs the lease contract against a replica on an in-memory disk, including batching, flushes and time entries. */
-import { auditSeq, parseCommand } from '@leasehold/protocol'
+import { historySeq, parseCommand } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
@@ -38,7 +38,7 @@ class ReplicaTarget implements ContractTarget {
     return this.#fixture.replica.state.list({ prefix, after: null, limit: 1_000 }).leases
   }
   async history(name: string) {
-    return (await this.#fixture.replica.readEvents({ after: auditSeq(0), limit: 1_000, name })).events
+    return (await this.#fixture.replica.readEvents({ after: historySeq(0), limit: 1_000, name })).events
   }
   close(): Promise<void> {
     return this.#fixture.close()

@@ -1,5 +1,5 @@
 /** Runs the lease contract against three in-memory members. Connections and reconnections go round-robin. */
-import { auditSeq, type LeaseView, parseCommand } from '@leasehold/protocol'
+import { historySeq, type LeaseView, parseCommand } from '@leasehold/protocol'
 import t from 'tap'
 import { Inbox } from '../support/replica-fixture.js'
 import { Trio } from '../support/trio.js'
@@ -51,7 +51,7 @@ class TrioTarget implements ContractTarget {
     return (await this.#replicaForRead()).state.list({ prefix, after: null, limit: 1_000 }).leases
   }
   async history(name: string) {
-    return (await (await this.#replicaForRead()).readEvents({ after: auditSeq(0), limit: 1_000, name })).events
+    return (await (await this.#replicaForRead()).readEvents({ after: historySeq(0), limit: 1_000, name })).events
   }
   close(): Promise<void> {
     return this.#trio.close()

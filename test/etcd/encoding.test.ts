@@ -1,5 +1,5 @@
 /** Property tests of what the etcd engine stores and sends: log records, control values and peer reports. */
-import { clusterMs, logIndex, ProtocolError, run, term, wallMs } from '@leasehold/protocol'
+import { clusterMs, incarnation, logIndex, ProtocolError, term, wallMs } from '@leasehold/protocol'
 import { EtcdClusterError, Keys } from '@leasehold/server/etcd'
 import { entriesFromDrafts } from '@leasehold/server/log'
 import t from 'tap'
@@ -19,7 +19,7 @@ const leaseNames = fc.array(fc.stringMatching(/^[a-z]{1,40}$/), { maxLength: 4 }
 const records: fc.Arbitrary<LogRecord> = fc
   .tuple(fc.record(leadership), nonce, fc.integer({ min: 1 }), fc.array(leaseNames, { minLength: 1, maxLength: 4 }))
   .map(([previous, nonce, first, batches]) => {
-    const stamp = { timeMs: clusterMs(first), wallMs: wallMs(first), member: 'n1', run: run(1) }
+    const stamp = { timeMs: clusterMs(first), wallMs: wallMs(first), member: 'n1', incarnation: incarnation(1) }
     const drafts = batches.map((names, at) => ({
       ...stamp,
       batch: at + 1,

@@ -1,7 +1,7 @@
 /** On etcd, the history survives snapshots, restarts and replacements, and a gap is never hidden. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { auditSeq, type ChainedEvent, type HistoryBody, INTERNAL_OP } from '@leasehold/protocol'
+import { type ChainedEvent, type HistoryBody, historySeq, INTERNAL_OP } from '@leasehold/protocol'
 import { CHANNEL } from '@leasehold/server/ports'
 import { backupBytes, type EventPage } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
@@ -26,7 +26,7 @@ async function eventsOf({ replica, cluster }: Member): Promise<ChainedEvent[]> {
   const events: ChainedEvent[] = []
   for (let after: number | null = 0; after !== null; ) {
     const page: EventPage = await cluster.until(
-      replica.readEvents({ after: auditSeq(after), limit: 1_000, skipGaps: true }),
+      replica.readEvents({ after: historySeq(after), limit: 1_000, skipGaps: true }),
     )
     events.push(...page.events)
     after = page.next
@@ -35,7 +35,7 @@ async function eventsOf({ replica, cluster }: Member): Promise<ChainedEvent[]> {
 }
 
 async function assertComplete(t: Test, member: Member, names: readonly string[]): Promise<void> {
-  t.strictSame(member.replica.audit.gaps, [], `${member.name} has no gap`)
+  t.strictSame(member.replica.history.gaps, [], `${member.name} has no gap`)
   const events = await eventsOf(member)
   t.strictSame(
     events.filter(({ type }) => type === 'granted').map(({ name }) => name),
@@ -90,7 +90,10 @@ t.test('if no peer has the gap, both parts are kept, and it is filled once one r
   for (const _restart of [1, 2]) {
     await follower.start()
     await cluster.advance(100)
-    t.strictSame([follower.replica.audit.first, follower.replica.audit.gaps.map(({ first }) => first)], [1, [last + 1]])
+    t.strictSame(
+      [follower.replica.history.first, follower.replica.history.gaps.map(({ first }) => first)],
+      [1, [last + 1]],
+    )
     t.equal(follower.logged('history is incomplete'), 1)
     await t.rejects(follower.replica.readEvents({ after: last, limit: 1 }), { code: 'AUDIT_CORRUPT' })
     await follower.stop()
@@ -117,7 +120,7 @@ t.test('a gap outlasts a backup and a restore, and no reader misses it', async (
   await work(leader)
   await leader.stop()
   await follower.start()
-  const gap = follower.replica.audit.gaps[0]!
+  const gap = follower.replica.history.gaps[0]!
   const [file, data] = [join(scratch(t), 'backup'), join(scratch(t), 'data')]
   await writeFile(file, backupBytes(await cluster.until(follower.log.currentSnapshot())))
   t.equal(follower.logged('the backup lacks history'), 1)
@@ -161,7 +164,7 @@ t.test('members that lack the same events do not wait for each other', async (t)
   for (const member of cluster.members) member.launch()
   await cluster.settled()
   for (const { replica } of cluster.members)
-    t.strictSame(replica.audit.gaps, [{ first: 1, last: replica.audit.first - 1 }])
+    t.strictSame(replica.history.gaps, [{ first: 1, last: replica.history.first - 1 }])
 })
 
 t.test("a fetch resumes after a crash and after its source's death", async (t) => {
@@ -181,7 +184,7 @@ t.test("a fetch resumes after a crash and after its source's death", async (t) =
   }
   const member = cluster.add().launch()
   await cluster.waitFor('the second page is lost', () => pages === 2)
-  const { gaps } = member.replica.audit
+  const { gaps } = member.replica.history
   await cluster.advance(FETCH_LIMITS.unlinkedMs + 1_000)
   t.equal(member.replica.unreadyCause, 'fetchingHistory')
   t.equal(member.replica.ready, true, 'connected clients stay')
@@ -189,7 +192,7 @@ t.test("a fetch resumes after a crash and after its source's death", async (t) =
   member.kill()
   member.launch()
   await cluster.waitFor('it asks again', () => pages === 3)
-  t.strictSame(member.replica.audit.gaps, gaps, 'the first page was kept')
+  t.strictSame(member.replica.history.gaps, gaps, 'the first page was kept')
   const source = String(member.telemetry.logs.find(({ event }) => event === 'fetching history')!.fields!.from)
   pagesMax = Number.POSITIVE_INFINITY
   cluster.members.find(({ name }) => source.startsWith(`${name}@`))!.kill()
@@ -210,7 +213,7 @@ t.test('a peer that offers history and never sends it delays readiness only once
     t.equal(member.replica.unreadyCause, null)
   }
   hung = false
-  await cluster.waitFor('the gap is filled', () => member.replica.audit.gaps.length === 0)
+  await cluster.waitFor('the gap is filled', () => member.replica.history.gaps.length === 0)
   await assertComplete(t, member, names)
 })
 
@@ -236,10 +239,13 @@ t.test('history is fetched while the format is held, and trimmed events are not'
   await follower.stop()
   await work(leader)
   await cluster.waitFor('the log accepts an entry', () => leader.log.ready)
-  leader.log.append([leader.draft('trim', [{ op: INTERNAL_OP.trimAudit, through: auditSeq(70) }])])
+  leader.log.append([leader.draft('trim', [{ op: INTERNAL_OP.trimHistory, through: historySeq(70) }])])
   await work(leader)
   await follower.start()
-  t.strictSame([follower.replica.status.format, follower.replica.audit.first, follower.replica.audit.gaps], [4, 71, []])
+  t.strictSame(
+    [follower.replica.status.format, follower.replica.history.first, follower.replica.history.gaps],
+    [4, 71, []],
+  )
   t.strictSame(await eventsOf(follower), await eventsOf(leader))
 })
 

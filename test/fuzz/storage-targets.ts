@@ -30,7 +30,7 @@ const stamp = {
   timeMs: protocol.clusterMs(10),
   wallMs: protocol.wallMs(10),
   member: 'n1',
-  run: protocol.run(0),
+  incarnation: protocol.incarnation(0),
   batch: 0,
 }
 const entry = {
@@ -95,7 +95,7 @@ export const TARGETS: Targets = {
   backup: { ...restoreTarget, samples: [Buffer.concat(parts)] },
   'snapshot head': { ...restoreTarget, samples: [head], wrap: (input) => buildBackup(input, rows) },
   'snapshot rows': { ...restoreTarget, samples: [rows], wrap: (input) => buildBackup(head, input) },
-  'audit event': {
+  'history event': {
     samples: [protocol.eventBytes(events[0]!)],
     bytesMax: 1_048_576,
     rejections: [CorruptionError],

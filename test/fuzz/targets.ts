@@ -24,7 +24,7 @@ export const BATCH = pack([
   [OP.acquire, 'p', 'jobs/a', 'host-2', 10_000, 5_000, 0, 0, null],
   [OP.renew, 'p', 'jobs/a', 1],
   [OP.quotaSet, 'p', 'api', ...quotaFields(checkQuotaSpec(SPEC))],
-  [INTERNAL_OP.beat],
+  [INTERNAL_OP.noop],
 ])
 
 export function u32(value: number): Buffer {

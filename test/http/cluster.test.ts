@@ -1,4 +1,11 @@
-import { type Configuration, checkConfiguration, FORMATS, logIndex, ProtocolError, run } from '@leasehold/protocol'
+import {
+  type Configuration,
+  checkConfiguration,
+  FORMATS,
+  incarnation,
+  logIndex,
+  ProtocolError,
+} from '@leasehold/protocol'
 import type { ChangeOutcome, ClusterChange, MemberStatus, PeerPort } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
@@ -22,8 +29,16 @@ class Member extends FakeReplica {
     super()
     this.state.configuration = configuration
     this.state.members = [
-      { id: 'm1', run: run(1), nonce: 'a', batch: 0, url: '', peerUrl: 'h1:7421', formatMax: 1 },
-      { id: 'm2', run: run(2), nonce: 'b', batch: 0, url: 'http://h2:7420', peerUrl: 'h2:7421', formatMax: 1 },
+      { id: 'm1', incarnation: incarnation(1), nonce: 'a', batch: 0, url: '', peerUrl: 'h1:7421', formatMax: 1 },
+      {
+        id: 'm2',
+        incarnation: incarnation(2),
+        nonce: 'b',
+        batch: 0,
+        url: 'http://h2:7420',
+        peerUrl: 'h2:7421',
+        formatMax: 1,
+      },
     ]
   }
   override get status(): MemberStatus {

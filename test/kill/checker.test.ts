@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 import {
-  type AuditEvent,
-  auditSeq,
   type ChainedEvent,
   clusterMs,
   eventBytes,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -13,15 +13,21 @@ import t from 'tap'
 import { checkKillHistory, localDeadlineMs } from './checker.js'
 import type { KillHistory, KillOp, Outcome, RecordedRequest } from './history.js'
 
-type Line = readonly [type: AuditEvent['type'], cause: AuditEvent['cause'], name: string, holder: string, token: number]
+type Line = readonly [
+  type: HistoryEvent['type'],
+  cause: HistoryEvent['cause'],
+  name: string,
+  holder: string,
+  token: number,
+]
 
 function chainEvents(lines: readonly Line[]): ChainedEvent[] {
   let previousHash = '0'.repeat(64)
   return lines.map(([type, cause, name, holder, token], i) => {
     const ending =
       type === 'released' || type === 'expired' || type === 'revoked' || type === 'transferred' ? type : null
-    const event: AuditEvent = {
-      seq: auditSeq(i + 1),
+    const event: HistoryEvent = {
+      seq: historySeq(i + 1),
       type,
       name,
       holder,

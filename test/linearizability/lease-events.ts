@@ -2,10 +2,10 @@
  * Checks a cluster's lease events by replaying them. Events carry neither `slot` nor `slots`, so those come from the
  * requests and replies that clients saw. Lock-delays leave no events, and are not counted.
  */
-import type { AuditEvent } from '@leasehold/protocol'
+import type { HistoryEvent } from '@leasehold/protocol'
 import { type SlotTerms, slotViolation, UNKNOWN_TERMS } from './slot-rule.js'
 
-export type LeaseEvent = Pick<AuditEvent, 'type' | 'cause' | 'name' | 'vacant'> & {
+export type LeaseEvent = Pick<HistoryEvent, 'type' | 'cause' | 'name' | 'vacant'> & {
   readonly seq: number
   readonly token: number
 }

@@ -4,10 +4,10 @@ import {
   unpack as decodeFields,
   encodeCommands,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   ProtocolError,
   pack,
-  run,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -41,7 +41,7 @@ const entries: fc.Arbitrary<ReplicaEntry> = fc
     timeMs: natural.map(clusterMs),
     wallMs: natural.map(wallMs),
     member: fc.string({ unit: 'grapheme', maxLength: 20 }),
-    run: natural.map(run),
+    incarnation: natural.map(incarnation),
     batch: fc.oneof(fc.constant(0), natural),
     commands: fc.array(commands, { maxLength: 4 }),
   })
@@ -96,14 +96,14 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     kind: kinds(FORWARD.batch),
     term: terms,
     member: fc.string({ unit: 'grapheme', maxLength: 20 }),
-    run: natural.map(run),
+    incarnation: natural.map(incarnation),
     batch: natural,
     body: fc.uint8Array({ maxLength: 300 }),
   }),
   fc.record({
     kind: kinds(FORWARD.rejection),
     term: terms,
-    run: natural.map(run),
+    incarnation: natural.map(incarnation),
     batch: natural,
     reason: fc.constantFrom(...Object.values(REJECTION)),
   }),
@@ -194,7 +194,7 @@ const entry = (commands: readonly Command[], batch = 0): ReplicaEntry =>
     timeMs: clusterMs(5),
     wallMs: wallMs(6),
     member: 'n1',
-    run: run(2),
+    incarnation: incarnation(2),
     batch,
     commands,
   })
@@ -209,7 +209,7 @@ const append = (entries: readonly ReplicaEntry[]): Message<ReplicaEntry> => ({
 
 t.test('a body is sent without re-encoding, and decoded as a view of the input', async (t) => {
   const body = encodeCommands([{ op: INTERNAL_OP.sweep }])
-  const bytes = encodeMessage(append([{ ...entry([{ op: INTERNAL_OP.beat }]), body }]))
+  const bytes = encodeMessage(append([{ ...entry([{ op: INTERNAL_OP.noop }]), body }]))
   const decoded = decodeMessage(bytes)
   if (decoded.kind !== MESSAGE.append) return t.fail('no append')
   t.same(decoded.entries[0]!.commands, [{ op: INTERNAL_OP.sweep }], 'the body, not the commands, was sent')
@@ -219,7 +219,7 @@ t.test('a body is sent without re-encoding, and decoded as a view of the input',
 t.test('a decoded entry has the derived fields that the Raft core needs', async (t) => {
   const configuration = { voters: ['n1@d1'], outgoing: [], learners: [], addresses: { 'n1@d1': 'h:1' } }
   const configure = { op: INTERNAL_OP.configure, configuration }
-  const decoded = decodeMessage(encodeMessage(append([entry([configure]), entry([{ op: INTERNAL_OP.beat }])])))
+  const decoded = decodeMessage(encodeMessage(append([entry([configure]), entry([{ op: INTERNAL_OP.noop }])])))
   if (decoded.kind !== MESSAGE.append) return t.fail('no append')
   t.same(
     decoded.entries.map(({ reconfigures }) => reconfigures),
@@ -233,7 +233,14 @@ t.test('an oversized message throws RangeError on encoding, and is rejected on d
   t.throws(() => encodeMessage(append(many)), RangeError)
   const large = { ...entry([]), body: new Uint8Array(MESSAGE_LIMITS.bodyBytesMax + 1) }
   t.throws(() => encodeMessage(append([large])), RangeError)
-  const forward = { kind: FORWARD.batch, term: term(1), member: 'm', run: run(1), batch: 1, body: large.body }
+  const forward = {
+    kind: FORWARD.batch,
+    term: term(1),
+    member: 'm',
+    incarnation: incarnation(1),
+    batch: 1,
+    body: large.body,
+  }
   t.throws(() => encodeForward(forward), RangeError)
   const fields = [3, 9, 5, 6, 'n1', 2, 0, Uint8Array.of(0x90)]
   const over = pack([MESSAGE.append, 3, 8, 2, 7, new Array(MESSAGE_LIMITS.entriesMax + 1).fill(fields)])

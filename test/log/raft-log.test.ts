@@ -1,4 +1,4 @@
-import { clusterMs, INTERNAL_OP, logIndex, run, term, wallMs } from '@leasehold/protocol'
+import { clusterMs, INTERNAL_OP, incarnation, logIndex, term, wallMs } from '@leasehold/protocol'
 import { type Draft, type LogListener, RaftLog } from '@leasehold/server/log'
 import { silent } from '@leasehold/server/ports'
 import t from 'tap'
@@ -10,9 +10,9 @@ const timeEntry = (timeMs: number): Draft => ({
   timeMs: clusterMs(timeMs),
   wallMs: wallMs(0),
   member: 'm',
-  run: run(0),
+  incarnation: incarnation(0),
   batch: 0,
-  commands: [{ op: INTERNAL_OP.beat }],
+  commands: [{ op: INTERNAL_OP.noop }],
 })
 
 /** A single-member log on a fake store, whose flushes the test can hold and release. */

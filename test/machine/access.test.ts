@@ -20,7 +20,7 @@ import { AuthContext } from '#server/intake/auth-context.js'
 import { authorizeCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
 import { FakeDisk } from './disk.js'
-import { acquire, admitRun, request, stored } from './driver.js'
+import { acquire, register, request, stored } from './driver.js'
 import { KeyModel } from './model/access-keys.js'
 import { must } from './model/invariants.js'
 import { per, QuotaFixture, remove, set, specOf } from './quotas/fixture.js'
@@ -239,7 +239,7 @@ t.test("a key from before groups keeps its roles, never shares them with a group
   const { access } = f.machine
   const member = new AuthContext({ state: f.machine }, 'jwt:one', { by: 'token', groups: 'group:b' })
   t.equal(member.may('lease:hold', 'a/x'), false, 'groups grant nothing before the upgrade has finished')
-  f.do(admitRun('n1', undefined, GROUP_FORMAT))
+  f.do(register('n1', undefined, GROUP_FORMAT))
   t.equal(member.may('lease:hold', 'a/x'), true)
   const rolesOf = (principal: string, groups = '') => access.rightsOf(principal, groups).roles.map(({ name }) => name)
   const accepts = (change: AccessChange) => f.do(accessCommand(change)).code === OK

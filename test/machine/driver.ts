@@ -1,21 +1,21 @@
 /** Command builders, and a driver that applies commands to one machine at given times. */
 import {
   type Acquire,
-  type AdmitRun,
   type Command,
   clusterMs,
   ERRORS,
   type ErrorCode,
   fencingToken,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   OP,
+  type Register,
   type Release,
   type Renew,
   type Reply,
   type RequestToken,
   type Revoke,
-  run,
   type Transfer,
   term,
   waiterId,
@@ -23,7 +23,7 @@ import {
 } from '@leasehold/protocol'
 import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
-export const timeEntry: Command = { op: INTERNAL_OP.beat }
+export const timeEntry: Command = { op: INTERNAL_OP.noop }
 
 export const acquire = (name: string, holder: string, more: Partial<Acquire> = {}): Acquire => ({
   op: OP.acquire,
@@ -72,8 +72,8 @@ export const cancelWait = (principal: string, scope: string, key: number | strin
 export const waiterLost = (waiter: number): Command => ({ op: INTERNAL_OP.waiterLost, waiter: waiterId(waiter) })
 let starts = 0
 /** Registers a new incarnation of the member, or repeats a registration if its nonce is given. */
-export const admitRun = (member: string, nonce = `start-${++starts}`, formatMax = 1): AdmitRun => ({
-  op: INTERNAL_OP.admitRun,
+export const register = (member: string, nonce = `start-${++starts}`, formatMax = 1): Register => ({
+  op: INTERNAL_OP.register,
   member,
   nonce,
   url: `http://${member}:7420`,
@@ -120,7 +120,7 @@ export class Driver {
   term = 1
   member = 'n1'
   /** The incarnation of the next entries. If `batch` is 0, they are not deduplicated. */
-  run = 0
+  incarnation = 0
   batch = 0
 
   /** Starts at 10 s of cluster time, after the first hold of the expiry watermark. */
@@ -138,7 +138,7 @@ export class Driver {
       timeMs: clusterMs(timeMs),
       wallMs: wallMs(1_700_000_000_000 + timeMs),
       member: this.member,
-      run: run(this.run),
+      incarnation: incarnation(this.incarnation),
       batch: this.batch,
       commands,
     }

@@ -16,8 +16,8 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
   })
 }
 
-t.test('trimEndings drops the oldest rows of tombstones, but never the newest', async (t) => {
-  const driver = new Driver({ endingsPerRow: 2 })
+t.test('trimTombstones drops the oldest rows of tombstones, but never the newest', async (t) => {
+  const driver = new Driver({ tombstonesPerRow: 2 })
   driver.at(10_000, ...Array.from({ length: 16 }, (_, n) => TOMBSTONES.command(n)))
   const rowBytes = driver.machine.tombstonesSize.bytes / 4
   for (const [keepRows, rows] of [
@@ -26,7 +26,7 @@ t.test('trimEndings drops the oldest rows of tombstones, but never the newest', 
     [2, 2],
     [0, 1],
   ] as const) {
-    driver.at(10_000, { op: INTERNAL_OP.trimEndings, keepRows })
+    driver.at(10_000, { op: INTERNAL_OP.trimTombstones, keepRows })
     t.same(driver.machine.tombstonesSize, { rows, bytes: rows * rowBytes })
   }
 })

@@ -2,9 +2,9 @@ import { OK } from '@leasehold/protocol'
 import t from 'tap'
 import {
   acquire,
-  admitRun,
   codeOf,
   Driver,
+  register,
   release,
   reloaded,
   renew,
@@ -101,7 +101,7 @@ t.test('an old fencing token gets the reason why its grant ended', async (t) => 
 t.test(
   'without a tombstone the reason is superseded if the lease has a newer grant, and otherwise unknown',
   async (t) => {
-    const d = new Driver({ endingKeptMs: 1_000 })
+    const d = new Driver({ tombstoneKeptMs: 1_000 })
     d.at(10_000, acquire('a', 'h1'), release('a', 1), acquire('b', 'h1', { ttlMs: 60_000 }))
     t.same(d.execute(11_000, renew('a', 1)).fields, [1, 'released'], 'the tombstone has not expired yet')
     t.same(d.execute(11_001, renew('a', 1)).fields, [1, 'unknown'], 'the lease is free')
@@ -121,7 +121,7 @@ t.test('the fencing token of another lease is unknown, whether its grant is live
 })
 
 t.test('tombstones are limited and dropped a row at a time', async (t) => {
-  const d = new Driver({ endingsMax: 4, endingsPerRow: 2 })
+  const d = new Driver({ tombstonesMax: 4, tombstonesPerRow: 2 })
   for (let token = 1; token <= 7; token++) d.at(10_000, acquire('a', 'h1'), release('a', token))
   t.same(
     [1, 2, 3, 4, 5, 6, 7].map((token) => d.execute(10_001, release('a', token)).code === OK),
@@ -293,12 +293,12 @@ t.test('string interning never mixes up holders or metadata', async (t) => {
 
 t.test('a reloaded machine has the same state and continues from it', async (t) => {
   const d = new Driver()
-  d.at(10_000, acquire('a', 'h1'), acquire('b', 'h2', { ttlMs: 60_000 }), admitRun('n1'))
+  d.at(10_000, acquire('a', 'h1'), acquire('b', 'h2', { ttlMs: 60_000 }), register('n1'))
   const before = stored(d.machine)
   d.reload()
   t.same(stored(d.machine), before)
   t.same(d.execute(10_500, acquire('c', 'h3')).fields[0], 3, 'fencing tokens continue')
-  t.same(d.execute(10_500, admitRun('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
+  t.same(d.execute(10_500, register('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
   t.same(d.execute(11_000, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.same(d.execute(11_001, renew('b', 2)).code, OK)
 })
@@ -306,7 +306,7 @@ t.test('a reloaded machine has the same state and continues from it', async (t) 
 t.test('a live fencing token is found however unevenly the live tokens are spread', async (t) => {
   const scattered = (n: number) => (Math.imul(n, 0x9e3779b1) >>> 0) / 2 ** 32
   for (let round = 0; round < 40; round++) {
-    const limits = { endingKeptMs: 1 }
+    const limits = { tombstoneKeptMs: 1 }
     const d = new Driver(limits)
     const live = new Map<number, string>()
     const tokens = 20 + round * 5

@@ -2,7 +2,7 @@
  * A microbenchmark of the state machine: throughput with batches of 500 commands, and the heap size of a million
  * leases. It asserts nothing. Run it with `node --expose-gc test/dist/machine/measure.js`.
  */
-import { type Command, clusterMs, fencingToken, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
+import { type Command, clusterMs, fencingToken, incarnation, logIndex, OP, term, wallMs } from '@leasehold/protocol'
 import { type ApplyResult, Machine } from '@leasehold/server/machine'
 import { acquire, reloaded } from './driver.js'
 
@@ -15,7 +15,7 @@ class Bench {
   #index = 0
   apply(commands: readonly Command[]): ApplyResult {
     const stamp = { term: term(1), index: logIndex(++this.#index), timeMs: clusterMs(this.timeMs), wallMs: wallMs(0) }
-    return this.machine.apply({ ...stamp, member: 'n1', run: run(0), batch: 0, commands })
+    return this.machine.apply({ ...stamp, member: 'n1', incarnation: incarnation(0), batch: 0, commands })
   }
 }
 

@@ -1,8 +1,19 @@
-import { type Command, clusterMs, FORMATS, INTERNAL_OP, logIndex, OK, OP, run, term, wallMs } from '@leasehold/protocol'
+import {
+  type Command,
+  clusterMs,
+  FORMATS,
+  INTERNAL_OP,
+  incarnation,
+  logIndex,
+  OK,
+  OP,
+  term,
+  wallMs,
+} from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { FakeDisk } from './disk.js'
-import { acquire, admitRun, codeOf, Driver, release, reloaded, request, stored, timeEntry } from './driver.js'
+import { acquire, codeOf, Driver, register, release, reloaded, request, stored, timeEntry } from './driver.js'
 
 const LEASE = acquire('a', 'h')
 const peer = (member: string, directory = 'd') => `${member}@${directory}`
@@ -21,8 +32,8 @@ const configure = (voters: string[], learners: string[] = [], outgoing: string[]
 /** A driver in which n1 is registered as incarnation 1. */
 function registered(): Driver {
   const d = new Driver()
-  t.same(d.execute(10_000, admitRun('n1', 'first')), { code: OK, fields: [1] })
-  d.run = 1
+  t.same(d.execute(10_000, register('n1', 'first')), { code: OK, fields: [1] })
+  d.incarnation = 1
   return d
 }
 
@@ -52,13 +63,13 @@ t.test('a batch that arrives after a later one is not executed, and gaps are all
 
 t.test('a batch from an old or unknown incarnation is not executed', async (t) => {
   const d = registered()
-  t.same(d.execute(10_001, admitRun('n1', 'second')).fields, [2])
+  t.same(d.execute(10_001, register('n1', 'second')).fields, [2])
   d.batch = 9
   for (const run of [0, 1, 3]) {
-    d.run = run
+    d.incarnation = run
     t.notOk(d.at(10_002, LEASE).executed, `run ${run}`)
   }
-  d.run = 2
+  d.incarnation = 2
   d.member = 'n2'
   t.notOk(d.at(10_002, LEASE).executed, "another member's incarnation")
   d.member = 'n1'
@@ -78,7 +89,7 @@ t.test('an entry whose batch is not executed still sweeps', async (t) => {
 t.test('an unnumbered batch is always executed', async (t) => {
   const d = registered()
   for (const run of [0, 1, 77]) {
-    d.run = run
+    d.incarnation = run
     d.batch = 0
     t.ok(d.at(10_001, timeEntry).executed)
   }
@@ -88,9 +99,9 @@ t.test('a repeated registration returns the same incarnation and keeps its waite
   const d = registered()
   d.batch = 1
   d.at(10_001, LEASE, acquire('a', 'h2', { waitMs: 60_000, ttlMs: 60_000, request: request(1, 10_000) }))
-  t.notOk(d.at(10_002, admitRun('n1', 'first')).executed, 'the batch number is a duplicate')
+  t.notOk(d.at(10_002, register('n1', 'first')).executed, 'the batch number is a duplicate')
   d.batch = 0
-  t.same(d.execute(10_002, admitRun('n1', 'first')), { code: OK, fields: [1] })
+  t.same(d.execute(10_002, register('n1', 'first')), { code: OK, fields: [1] })
   d.at(10_900, acquire('z', 'z'))
   d.batch = 1
   t.notOk(d.at(10_900, timeEntry).executed, 'its last batch is still known')
@@ -100,14 +111,14 @@ t.test('a repeated registration returns the same incarnation and keeps its waite
 
 t.test("each member's latest incarnation survives a reload", async (t) => {
   const d = registered()
-  d.at(10_001, admitRun('n3'), admitRun('n2', 'x'), admitRun('n1', 'second'))
-  d.run = 4
+  d.at(10_001, register('n3'), register('n2', 'x'), register('n1', 'second'))
+  d.incarnation = 4
   d.batch = 7
   d.at(10_002, timeEntry)
   const wanted = [
-    { id: 'n1', run: 4, nonce: 'second', batch: 7, url: 'http://n1:7420', peerUrl: 'n1:7421' },
-    { id: 'n2', run: 3, nonce: 'x', batch: 0 },
-    { id: 'n3', run: 2 },
+    { id: 'n1', incarnation: 4, nonce: 'second', batch: 7, url: 'http://n1:7420', peerUrl: 'n1:7421' },
+    { id: 'n2', incarnation: 3, nonce: 'x', batch: 0 },
+    { id: 'n3', incarnation: 2 },
   ]
   t.match(d.machine.members, wanted)
   const before = stored(d.machine)
@@ -131,9 +142,9 @@ t.test('the last batch number survives a reload, even if nothing else in the row
 
 t.test('at the member limit, new members are rejected and known ones can still register', async (t) => {
   const d = new Driver({ membersMax: 2 })
-  t.same([d.execute(10_000, admitRun('n1')).fields, d.execute(10_000, admitRun('n2')).fields], [[1], [2]])
-  t.equal(d.execute(10_001, admitRun('n3')).code, codeOf('LIMIT_REACHED'))
-  t.same(d.execute(10_002, admitRun('n2')).fields, [3])
+  t.same([d.execute(10_000, register('n1')).fields, d.execute(10_000, register('n2')).fields], [[1], [2]])
+  t.equal(d.execute(10_001, register('n3')).code, codeOf('LIMIT_REACHED'))
+  t.same(d.execute(10_002, register('n2')).fields, [3])
 })
 
 t.test('the configuration starts as null, follows the last change, and survives a reload', async (t) => {
@@ -161,13 +172,13 @@ t.test(
   'a member removed from the configuration is dropped with its waiters; one that changes its role is kept',
   async (t) => {
     const d = registered()
-    d.at(10_000, admitRun('n2'), admitRun('n3'), acquire('a', 'h', { ttlMs: 60_000 }))
+    d.at(10_000, register('n2'), register('n3'), acquire('a', 'h', { ttlMs: 60_000 }))
     d.member = 'n2'
-    d.run = 2
+    d.incarnation = 2
     d.batch = 1
     d.at(10_001, acquire('a', 'w', { waitMs: 60_000 }))
     d.batch = 2
-    d.run = 2
+    d.incarnation = 2
     d.at(10_002, configure([peer('n1'), peer('n3')], [], [peer('n1'), peer('n2'), peer('n3')]))
     t.equal(d.machine.members.length, 3, 'an outgoing voter is kept')
     d.batch = 3
@@ -180,12 +191,12 @@ t.test(
     t.notOk(d.at(10_004, timeEntry).executed)
     d.batch = 0
     t.equal(d.at(15_100, timeEntry).settled.length, 1, 'its waiter is evicted')
-    t.same(d.execute(15_200, admitRun('n2')).fields, [4], 'it can return as a new incarnation')
+    t.same(d.execute(15_200, register('n2')).fields, [4], 'it can return as a new incarnation')
   },
 )
 
 const three = () => configure([peer('n1'), peer('n2'), peer('n3')])
-const supports = (member: string, formatMax: number) => admitRun(member, undefined, formatMax)
+const supports = (member: string, formatMax: number) => register(member, undefined, formatMax)
 
 /** A machine that supports format 3, with three members of which n1 and n2 have registered with format 3. */
 function twoOfThree(): Driver {
@@ -269,15 +280,15 @@ t.test(
     let machine = new Machine()
     let index = 0
     const applyAt = (nowMs: number, ...commands: Command[]) => {
-      const stamp = { timeMs: clusterMs(0), wallMs: wallMs(nowMs), member: 'n1', run: run(0), batch: 0 }
+      const stamp = { timeMs: clusterMs(0), wallMs: wallMs(nowMs), member: 'n1', incarnation: incarnation(0), batch: 0 }
       machine.apply({ term: term(1), index: logIndex(++index), ...stamp, commands })
       machine = reloaded(machine)
       return machine.backup
     }
     const record = (takenAtMs: number): Command => ({ op: OP.backupRecord, principal: 'p', takenAtMs })
-    t.equal(applyAt(100, configure([peer('n1')]), admitRun('n1', 'a', 3)), null)
-    t.same(applyAt(200, admitRun('n1', 'b', 4)), { sinceMs: 200, takenAtMs: null })
-    t.same(applyAt(300, admitRun('n1', 'c', 4)), { sinceMs: 200, takenAtMs: null }, 'a restart does not reset it')
+    t.equal(applyAt(100, configure([peer('n1')]), register('n1', 'a', 3)), null)
+    t.same(applyAt(200, register('n1', 'b', 4)), { sinceMs: 200, takenAtMs: null })
+    t.same(applyAt(300, register('n1', 'c', 4)), { sinceMs: 200, takenAtMs: null }, 'a restart does not reset it')
     t.match(applyAt(400, record(350)), { takenAtMs: 350 })
     t.match(applyAt(500, record(340)), { takenAtMs: 350 }, 'a slower, older backup')
     t.match(applyAt(600, record(9_000)), { takenAtMs: 600 }, "the member's clock is ahead")
@@ -288,7 +299,7 @@ t.test(
 
 t.test('the extension of offers is stored until it ends', async (t) => {
   const d = new Driver()
-  d.at(10_000, configure([peer('n1')]), admitRun('n1', 'first', FORMATS.max))
+  d.at(10_000, configure([peer('n1')]), register('n1', 'first', FORMATS.max))
   for (const byMs of [4_000, 0]) {
     d.execute(10_000, { op: INTERNAL_OP.extendOffers, byMs })
     t.equal(reloaded(d.machine).offerExtensionMs, byMs)

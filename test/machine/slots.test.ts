@@ -156,7 +156,7 @@ t.test('a retry gets the same slot, and a mismatch if its slots differ', async (
 })
 
 t.test('a token without a tombstone is superseded only if it is older than every holder', async (t) => {
-  const d = new Driver({ endingKeptMs: 10 })
+  const d = new Driver({ tombstoneKeptMs: 10 })
   d.at(T, ...times(4, () => ask('a', 9)), release('s', 1), release('s', 3))
   t.same(
     d.at(T + 100, renew('s', 1), renew('s', 3)).replies.map(({ fields }) => fields[1]),

@@ -1,4 +1,4 @@
-import { auditSeq, INTERNAL_OP, QUEUED } from '@leasehold/protocol'
+import { historySeq, INTERNAL_OP, QUEUED } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { FakeDisk } from './disk.js'
@@ -87,7 +87,7 @@ t.test('a stored row with an unknown shape is rejected', async (t) => {
 
 t.test('trimming the history only moves forward, and never past the last event', async (t) => {
   const d = new Driver()
-  const trim = (through: number) => ({ op: INTERNAL_OP.trimAudit, through: auditSeq(through) })
+  const trim = (through: number) => ({ op: INTERNAL_OP.trimHistory, through: historySeq(through) })
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'), acquire('c', 'h'), trim(2))
   t.same(d.machine.historyRange, { first: 3, last: 3 })
   d.at(10_001, trim(1))

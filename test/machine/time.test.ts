@@ -106,6 +106,6 @@ t.test('a reloaded machine reports its last index, term and fencing token', asyn
 })
 
 t.test('inconsistent limits are rejected', async (t) => {
-  t.throws(() => new Machine({ endingsMax: 5, endingsPerRow: 2 }), /endingsPerRow must divide endingsMax/)
+  t.throws(() => new Machine({ tombstonesMax: 5, tombstonesPerRow: 2 }), /tombstonesPerRow must divide tombstonesMax/)
   t.throws(() => new Machine({ holdMs: 10_000 }), /holdMs must be less than holdEveryMs/)
 })

@@ -2,10 +2,10 @@ import { INTERNAL_OP, OFFERED, OK, PRESENCE_FORMAT, QUEUED } from '@leasehold/pr
 import t from 'tap'
 import {
   acquire,
-  admitRun,
   cancelWait,
   codeOf,
   Driver,
+  register,
   release,
   renew,
   request,
@@ -166,7 +166,7 @@ t.test('a waiter that reconnected to another member is unaffected by the loss of
   t.same(d.execute(10_500, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'it reconnects to n2 first')
   d.member = 'n1'
   d.at(11_000, waiterLost(1))
-  d.at(15_000, admitRun('n1'))
+  d.at(15_000, register('n1'))
   t.same(d.at(19_000, timeEntry).settled, [])
   t.equal(d.at(20_000, release('a', 1)).settled[0]!.waiter, 1, 'it kept its position')
   d.member = 'n2'
@@ -216,7 +216,7 @@ t.test('a restart disconnects only the waiters of that member', async (t) => {
   d.at(10_002, wait('h3', 2), wait('h4', 3))
   d.member = 'n3'
   d.at(10_003, wait('h4', 3))
-  d.at(11_000, admitRun('n2'))
+  d.at(11_000, register('n2'))
   d.reload()
   const { settled } = d.at(16_000, timeEntry)
   t.same(
@@ -338,7 +338,7 @@ t.test('a waiter without a request token times out, is evicted and gets offers l
 function heldInPresence(): Driver {
   const d = new Driver()
   const configuration = { voters: ['n1@d'], outgoing: [], learners: [], addresses: { 'n1@d': 'n1:7421' } }
-  d.at(10_000, { op: INTERNAL_OP.configure, configuration }, admitRun('n1', 'first', PRESENCE_FORMAT))
+  d.at(10_000, { op: INTERNAL_OP.configure, configuration }, register('n1', 'first', PRESENCE_FORMAT))
   d.at(10_000, acquire('a', 'h1', { ttlMs: 10_000 }))
   return d
 }

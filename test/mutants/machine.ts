@@ -143,7 +143,7 @@ export const machineMutants: readonly Mutant[] = [
   {
     name: 'machine: a batch from another incarnation is executed',
     claim: 'only batches from the current incarnation of a member are executed',
-    find: 'member === undefined || member.run !== entry.run ||',
+    find: 'member === undefined || member.incarnation !== entry.incarnation ||',
     replace: 'member === undefined ||',
     tests: ['test/machine/members.test.ts', 'test/machine/property.long.ts'],
   },

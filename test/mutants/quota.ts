@@ -5,15 +5,15 @@ export const quotaMutants: readonly Mutant[] = [
   {
     name: 'quota: an expired allotment is refunded',
     claim: 'the remainder of an expired allotment counts as spent',
-    find: 'this.#settle(tab, left, 0, 0)',
-    replace: 'this.#settle(tab, left, left, 0)',
+    find: 'this.#settle(allotment, left, 0, 0)',
+    replace: 'this.#settle(allotment, left, left, 0)',
     tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
   },
   {
     name: 'quota: a new parent is refunded tokens that it never paid',
     claim: 'moving a quota adds no tokens to its new ancestors',
-    find: 'const unpaid = Math.min(tab.unpaid, refund)',
-    replace: 'const unpaid = Math.min(tab.unpaid, 0 * refund)',
+    find: 'const unpaid = Math.min(allotment.unpaid, refund)',
+    replace: 'const unpaid = Math.min(allotment.unpaid, 0 * refund)',
     tests: ['test/machine/quotas/move.test.ts'],
   },
   {
@@ -26,14 +26,14 @@ export const quotaMutants: readonly Mutant[] = [
   {
     name: 'quota: a repeated draw is executed again',
     claim: 'a draw is executed at most once, in order',
-    find: 'if (last.run === run && seq <= last.seq) return false',
-    replace: 'if (last.run === run && seq < 0 * last.seq) return false',
+    find: 'if (last.incarnation === incarnation && seq <= last.seq) return false',
+    replace: 'if (last.incarnation === incarnation && seq < 0 * last.seq) return false',
     tests: ['test/machine/quotas/quotas.test.ts'],
   },
   {
     name: 'quota: a previous incarnation may still draw',
     claim: 'only the current incarnation of a member may draw',
-    find: 'if (this.#members.get(member)?.run !== run) return false',
+    find: 'if (this.#members.get(member)?.incarnation !== incarnation) return false',
     replace: 'if (this.#members.get(member) === undefined) return false',
     tests: ['test/machine/quotas/quotas.test.ts'],
   },
@@ -75,10 +75,10 @@ export const quotaMutants: readonly Mutant[] = [
   {
     name: 'quota: a member restart refills the buckets',
     claim: 'no interval admits more than the burst plus the refill',
-    find: 'last.run = run',
+    find: 'last.incarnation = incarnation',
     replace:
-      'if (last.run !== run) for (const one of this.table.values()) for (const bucket of one.buckets) ' +
-      'bucket.micro = bucket.bandwidth.burst * MICRO\nlast.run = run',
+      'if (last.incarnation !== incarnation) for (const one of this.table.values()) for (const bucket of one.buckets) ' +
+      'bucket.micro = bucket.bandwidth.burst * MICRO\nlast.incarnation = incarnation',
     tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
   },
   {

@@ -112,9 +112,9 @@ t.test('demands below the fair share are met, and the rest is divided by weight'
 })
 
 t.test('shares are weighted max-min fair', async () => {
-  const claims = fc.array(fc.tuple(fc.nat(40), fc.integer({ min: 1, max: 5 })), { minLength: 1, maxLength: 8 })
+  const demands = fc.array(fc.tuple(fc.nat(40), fc.integer({ min: 1, max: 5 })), { minLength: 1, maxLength: 8 })
   fc.assert(
-    fc.property(fc.nat(150), claims, (available, all) => {
+    fc.property(fc.nat(150), demands, (available, all) => {
       const wants = all.map(([want]) => want)
       const weights = all.map(([, weight]) => weight)
       const shares = share(available, wants, weights)

@@ -6,7 +6,7 @@ t.test('assertLimits rejects inconsistent limits', async (t) => {
     [{ ttlMsDefault: LIMITS.ttlMsMax + 1 }, /default ttl/],
     [{ ttlMsDefault: LIMITS.ttlMsMin - 1 }, /default ttl/],
     [{ claimWithinMs: LIMITS.lostWaiterKeptMs }, /an offer expires before/],
-    [{ waitMsMax: 2 * LIMITS.endingKeptMs }, /a wait ends within/],
+    [{ waitMsMax: 2 * LIMITS.tombstoneKeptMs }, /a wait ends within/],
     [{ httpBodyBytesMax: 3_000 }, /largest command fits an HTTP body/],
     [{ frameBytesMax: LIMITS.httpBodyBytesMax }, /largest command fits a frame/],
     [{ frameRequestsMax: 65_536 }, /count of a frame is a u16/],

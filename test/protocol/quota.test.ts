@@ -2,18 +2,19 @@
 import {
   type Allocate,
   burstOf,
-  type Claim,
   type Command,
   checkQuotaKey,
   checkQuotaSpec,
   classOf,
   clusterMs,
+  type Demand,
   type Draw,
   decodeCommands,
   drawFields,
   drawOfFields,
   encodeCommands,
   INTERNAL_OP,
+  incarnation,
   LIMITS,
   OP,
   parseCommand,
@@ -30,7 +31,6 @@ import {
   rateLimitPolicy,
   retryAfter,
   rowsOf,
-  run,
   TAKE,
   takeFields,
   takeItem,
@@ -157,7 +157,7 @@ t.test('take, draw, top and keyChange bodies are parsed and validated', async (t
   t.equal(planOf({ ...KEYED, plans: manyPlans(1) }, 'p0')?.bandwidths.length, 1)
   t.equal(planOf({ ...KEYED, plans: manyPlans(1) }, 'toString'), undefined)
   t.same(takeItem('a', 3, 'k'), { quota: 'a', cost: 3, key: 'k' })
-  t.same(parseDraw(['a', 7, 5, 1, 2, 3]), { quota: 'a', wanted: 7, least: 5, tab: 1, spent: 2, returned: 3 })
+  t.same(parseDraw(['a', 7, 5, 1, 2, 3]), { quota: 'a', wanted: 7, least: 5, allotmentId: 1, spent: 2, returned: 3 })
   t.match(parseDraw(['a', 7, 5, 1, 2, 3, 900]), { least: 5, waitMs: 900 })
   assertRejected(t, () => parseDraw(['a', 7, 5, 1, 2, 3, -2]), 'INVALID_ARGUMENT', /^waitMs must be/)
   t.same(checkQuotaSpec({ bandwidths: KEYED.bandwidths, parent: undefined, weight: undefined }).weight, 1)
@@ -211,16 +211,16 @@ t.test('draws round-trip in the log and between members', async (t) => {
   const natural = fc.nat(1_000_000)
   const draw: fc.Arbitrary<Draw> = fc.record({
     member: fc.constantFrom('n1', 'n2'),
-    run: natural.map(run),
+    incarnation: natural.map(incarnation),
     seq: natural,
     reports: fc.array(
-      fc.record({ quota: fc.constantFrom('a', 'b'), tab: natural, spent: natural, returned: natural }),
+      fc.record({ quota: fc.constantFrom('a', 'b'), allotmentId: natural, spent: natural, returned: natural }),
       { maxLength: 4 },
     ),
     wants: fc.array(
       fc.record({
         quota: fc.constantFrom('a', 'b'),
-        claims: fc.array(fc.tuple(natural, fc.integer({ min: 1, max: 9 }), natural), { maxLength: 3 }),
+        demands: fc.array(fc.tuple(natural, fc.integer({ min: 1, max: 9 }), natural), { maxLength: 3 }),
       }),
       { maxLength: 4 },
     ),
@@ -236,17 +236,23 @@ t.test('draws round-trip in the log and between members', async (t) => {
   )
   const one = drawFields({
     member: 'n1',
-    run: run(1),
+    incarnation: incarnation(1),
     seq: 1,
     reports: [],
-    wants: [{ quota: 'a', claims: [[1, 1, 1]] }],
+    wants: [{ quota: 'a', demands: [[1, 1, 1]] }],
   })
   assertRejected(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /is truncated/)
 })
 
 t.test('waiting times are sent between members, and priorities are logged', async (t) => {
-  const plain: Want = { quota: 'a', claims: [[1, 1, 1]] }
-  const draw: Draw = { member: 'n1', run: run(1), seq: 1, reports: [], wants: [plain, { ...plain, quota: 'b' }] }
+  const plain: Want = { quota: 'a', demands: [[1, 1, 1]] }
+  const draw: Draw = {
+    member: 'n1',
+    incarnation: incarnation(1),
+    seq: 1,
+    reports: [],
+    wants: [plain, { ...plain, quota: 'b' }],
+  }
   const waiting: Draw = { ...draw, wants: [plain, { ...plain, quota: 'b', waitedMs: [70, 0] }] }
   t.same(drawOfFields(drawFields(waiting)), waiting)
   t.same(drawFields(waiting).slice(0, drawFields(draw).length), drawFields(draw), 'older members ignore the rest')
@@ -256,27 +262,27 @@ t.test('waiting times are sent between members, and priorities are logged', asyn
 })
 
 t.test('a draw from another member that exceeds the limits is rejected as too large', async (t) => {
-  const many = (count: number, claims: number) =>
+  const many = (count: number, demands: number) =>
     Array.from({ length: count }, (_, n) => ({
       quota: `q${n}`,
-      claims: Array.from({ length: claims }, (): Claim => [1, 1, 1]),
+      demands: Array.from({ length: demands }, (): Demand => [1, 1, 1]),
     }))
   const draw = (wants: readonly Want[], reports = 0): Draw => ({
     member: 'n1',
-    run: run(1),
+    incarnation: incarnation(1),
     seq: 1,
     wants,
-    reports: Array.from({ length: reports }, (_, n) => ({ quota: `q${n}`, tab: 1, spent: 0, returned: 0 })),
+    reports: Array.from({ length: reports }, (_, n) => ({ quota: `q${n}`, allotmentId: 1, spent: 0, returned: 0 })),
   })
-  const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
-  for (const valid of [draw([]), draw(many(drawQuotasMax, 3), drawQuotasMax), draw(many(100, drawClaimsMax))]) {
+  const { drawQuotasMax, drawDemandsMax, drawRowsMax } = LIMITS
+  for (const valid of [draw([]), draw(many(drawQuotasMax, 3), drawQuotasMax), draw(many(100, drawDemandsMax))]) {
     t.same(drawOfFields([...drawFields(valid), 'later']), valid)
     t.ok(rowsOf(valid) <= drawRowsMax)
   }
   for (const large of [
     draw(many(drawQuotasMax + 1, 1)),
     draw([], drawQuotasMax + 1),
-    draw(many(1, drawClaimsMax + 1)),
+    draw(many(1, drawDemandsMax + 1)),
     draw(many(drawQuotasMax, 8)),
   ]) {
     t.throws(() => drawOfFields(drawFields(large)), { code: 'TOO_LARGE' })

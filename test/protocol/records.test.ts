@@ -1,6 +1,4 @@
 import {
-  type AuditEvent,
-  auditSeq,
   type Command,
   chainedFields,
   chainedFromFields,
@@ -15,10 +13,12 @@ import {
   eventFields,
   eventFromFields,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
+  incarnation,
   LIMITS,
   logIndex,
   OP,
-  run,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -122,8 +122,8 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[5, 'p', 'n', 's']], /^token must be/],
     [[[5, 'p', 'n', 's', 1]], /^revoke or quotaDelete takes 7 fields, not 5$/],
     [[[6, 'p', 's']], /^cancelWait takes 4 fields, not 3$/],
-    [[[64, 0]], /^beat or sweep takes 1 fields, not 2$/],
-    [[[66]], /^admitRun takes 5 fields, not 1$/],
+    [[[64, 0]], /^noop or sweep takes 1 fields, not 2$/],
+    [[[66]], /^register takes 5 fields, not 1$/],
     [[[66, 0, 'n', '', '']], /^member must be a string/],
     [[[66, 'n1@d', 'n', '', '']], /^member must not contain '@'$/],
     [[[66, 'n1', '', '', '']], /^nonce must be 1 to 64 bytes of visible ASCII/],
@@ -131,7 +131,7 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[66, 'n1', 'n', 0, '']], /^url must be a string/],
     [[[66, 'n1', 'n', '', null]], /^peerUrl must be a string/],
     [[[66, 'n1', 'n', '', '', 1]], /^formatMax must be a whole number from 2 /],
-    [[[66, 'n1', 'n', '', '', 2, 3]], /^admitRun takes 5 fields, not 7$/],
+    [[[66, 'n1', 'n', '', '', 2, 3]], /^register takes 5 fields, not 7$/],
     [[[70]], /^voters must not be empty$/],
     [[[70, 'n1@d', 'a:1']], /^a configuration takes three fields per peer$/],
     [[[70, 5, 'a:1', 1]], /^peer must be a string/],
@@ -143,7 +143,7 @@ t.test('a malformed or unknown command is rejected', async (t) => {
     [[[70, 'n1', 'a:1', 1]], /^voters must be MEMBER@DIRECTORY/],
     [[[67, 'x']], /^waiter must be/],
     [[[67]], /^waiterLost takes 2 fields/],
-    [[[68]], /^trimAudit takes 2 fields/],
+    [[[68]], /^trimHistory takes 2 fields/],
     [[[69, 0]], /^token must be/],
     [[[69]], /^raiseTokens takes 2 fields/],
     [[[64, [[]]]], /nested deeper than 2/],
@@ -154,8 +154,8 @@ t.test('a malformed or unknown command is rejected', async (t) => {
   assertRejected(t, () => decodeCommands(new Uint8Array(0)), 'INVALID_ARGUMENT', /the input is empty/)
 })
 
-const event: AuditEvent = {
-  seq: auditSeq(70_000),
+const event: HistoryEvent = {
+  seq: historySeq(70_000),
   type: 'expired',
   name: 'billing/leader',
   holder: 'host-1',
@@ -248,7 +248,7 @@ t.test('a cursor round-trips, and is valid only in its own cluster', async (t) =
 })
 
 t.test('branded numbers are plain numbers at run time', async (t) => {
-  t.same([term(1), logIndex(2), clusterMs(3), run(4)], [1, 2, 3, 4])
+  t.same([term(1), logIndex(2), clusterMs(3), incarnation(4)], [1, 2, 3, 4])
 })
 
 t.test('the size bound of a command covers its encoding', async (t) => {

@@ -2,15 +2,15 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import {
-  type AuditCause,
-  type AuditEvent,
-  type AuditType,
-  auditSeq,
   type Command,
   type Configuration,
   clusterMs,
   type ErrorCode,
+  type EventCause,
+  type EventType,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
   INTERNAL_OP,
   LIMITS,
   type LossReason,
@@ -133,9 +133,9 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ op: fc.constant(OP.revoke), ...target, request: fc.option(requestTokens) }),
   fc.record({ op: fc.constant(OP.cancelWait), principal: names, scope: texts, key: keys }),
   fc.record({ op: fc.constant(OP.backupRecord), principal: names, takenAtMs: naturals }),
-  fc.record({ op: fc.constantFrom(INTERNAL_OP.beat, INTERNAL_OP.sweep) }),
+  fc.record({ op: fc.constantFrom(INTERNAL_OP.noop, INTERNAL_OP.sweep) }),
   fc.record({
-    op: fc.constant(INTERNAL_OP.admitRun),
+    op: fc.constant(INTERNAL_OP.register),
     member: memberIds,
     nonce: visibleAscii(LIMITS.nonceBytesMax),
     url: texts,
@@ -145,19 +145,19 @@ export const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ op: fc.constant(INTERNAL_OP.configure), configuration: configurations }),
   fc.record({ op: fc.constant(INTERNAL_OP.waiterLost), waiter: naturals.map(waiterId) }),
   fc.record({ op: fc.constant(INTERNAL_OP.extendOffers), byMs: naturals }),
-  fc.record({ op: fc.constant(INTERNAL_OP.trimEndings), keepRows: naturals }),
+  fc.record({ op: fc.constant(INTERNAL_OP.trimTombstones), keepRows: naturals }),
   fc.record({
     op: fc.constant(INTERNAL_OP.storeKeySet),
     source: fc.option(texts),
     ifVersion: naturals,
     keys: fc.option(texts),
   }),
-  fc.record({ op: fc.constant(INTERNAL_OP.trimAudit), through: naturals.map(auditSeq) }),
+  fc.record({ op: fc.constant(INTERNAL_OP.trimHistory), through: naturals.map(historySeq) }),
   fc.record({ op: fc.constant(INTERNAL_OP.raiseTokens), floor: tokens }),
 )
 
-const types: AuditType[] = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred']
-const causes: AuditCause[] = [
+const types: EventType[] = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred']
+const causes: EventCause[] = [
   'acquire',
   'claim',
   'release',
@@ -170,8 +170,8 @@ const causes: AuditCause[] = [
 ]
 const reasons: LossReason[] = ['expired', 'released', 'revoked', 'transferred', 'superseded', 'unknown']
 
-export const events: fc.Arbitrary<AuditEvent> = fc.record({
-  seq: naturals.map(auditSeq),
+export const events: fc.Arbitrary<HistoryEvent> = fc.record({
+  seq: naturals.map(historySeq),
   type: fc.constantFrom(...types),
   name: names,
   holder: names,

@@ -26,7 +26,7 @@ t.test('waiting takes share one draw fairly, and an all-or-nothing take never ge
   t.same(replica.wants, [
     {
       quota: 'q',
-      claims: [
+      demands: [
         [10, 1, 10],
         [2, 1, 2],
         [50, 1, 1],
@@ -64,7 +64,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
   take(1)
   cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   t.ok(cluster.draws > 1)
-  t.match(replica.reports, [{ quota: 'q', tab: 1, spent: 15, returned: 0 }])
+  t.match(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 15, returned: 0 }])
 })
 
 t.test('a smaller take is not denied because a larger one was, and free tokens are not claimed again', async (t) => {
@@ -82,7 +82,7 @@ t.test('a smaller take is not denied because a larger one was, and free tokens a
   )
   t.equal(calls[1]!.outcome, null, 'thirty are left')
   cluster.clock.advance(QUOTA_LIMITS.cycleMsMax)
-  t.match(replica.wants, [{ quota: 'q', claims: [[16, 1, 16]] }])
+  t.match(replica.wants, [{ quota: 'q', demands: [[16, 1, 16]] }])
   replica.completeDraw({ q: 16 })
   t.match(calls[1]!.outcome, { code: OK, fields: [20] })
 })
@@ -107,16 +107,16 @@ t.test('idle tokens are returned, and all free tokens are returned on close', as
   cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 9 })
   cluster.clock.advance(200)
-  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
+  t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 5, returned: 0 }])
   replica.completeDraw({})
   cluster.clock.advance(QUOTA_LIMITS.idleMs + 200)
-  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 5, returned: 4 }])
+  t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 5, returned: 4 }])
   replica.completeDraw({})
   take(8)
   cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 10 })
   const closed = cluster.services[0]!.close(cluster.nowMs + 1_000)
-  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 13, returned: 6 }])
+  t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 13, returned: 6 }])
   t.match(take(1).outcome, { code: ERRORS.SHUTTING_DOWN.wire })
   replica.completeDraw({})
   await closed
@@ -131,7 +131,7 @@ t.test('after a snapshot hides the outcome of a draw, waiting takes are claimed 
   t.equal(calls.outcome, null)
   cluster.clock.advance(50)
   t.equal(cluster.draws, 2)
-  t.same(replica.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
+  t.same(replica.wants, [{ quota: 'q', demands: [[5, 1, 5]] }])
   replica.completeDraw({ q: 5 })
   t.match(calls.outcome, { code: OK, fields: [5] })
 })
@@ -149,16 +149,19 @@ t.test('tokens are not spent after their allotment expires', async (t) => {
   t.not(take(1).outcome?.code, OK)
 })
 
-t.test('claims that do not fit one draw go into the next ones, and no take is rejected', async (t) => {
+t.test('demands that do not fit one draw go into the next ones, and no take is rejected', async (t) => {
   const { w: cluster, replica } = setup()
   cluster.set('big', { bandwidths: [{ tokens: 100_000, perMs: 1_000 }] })
   const names = Array.from({ length: LIMITS.drawQuotasMax + 10 }, (_, n) => `q${n}`)
   for (const name of names) cluster.set(name, PLAIN)
-  const calls = Array.from({ length: QUOTA_LIMITS.claimsPerDrawMax + 100 }, () => cluster.take(0, [['big', null]]))
+  const calls = Array.from({ length: QUOTA_LIMITS.demandsPerDrawMax + 100 }, () => cluster.take(0, [['big', null]]))
   calls.push(...names.map((name) => cluster.take(0, [[name, null]])))
   cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   for (let draws = 1; draws < 4; draws++) {
-    const wanted = replica.wants.map(({ quota, claims }) => [quota, claims.reduce((sum, [tokens]) => sum + tokens, 0)])
+    const wanted = replica.wants.map(({ quota, demands }) => [
+      quota,
+      demands.reduce((sum, [tokens]) => sum + tokens, 0),
+    ])
     t.ok(wanted.length <= LIMITS.drawQuotasMax, `${wanted.length} quotas`)
     replica.completeDraw(Object.fromEntries(wanted))
     cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
@@ -189,8 +192,8 @@ t.test('a multi-quota take is all or nothing, and deadlines are enforced', async
   ])
   cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   t.same(replica.wants, [
-    { quota: 'q', claims: [[7, 1, 7]] },
-    { quota: 'r', claims: [[5, 1, 5]] },
+    { quota: 'q', demands: [[7, 1, 7]] },
+    { quota: 'r', demands: [[5, 1, 5]] },
   ])
   replica.completeDraw({ q: 7, r: 4 }, 100)
   t.ok(isDenied(both.outcome!))
@@ -217,7 +220,7 @@ t.test('a client that cannot ask to be queued is queued while others wait', asyn
       paused: () => {},
       draw: () =>
         cluster.services[0]!.draw(
-          { quota: 'q', wanted: 1, least: 1, tab: 0, spent: 0, returned: 0, ...queue },
+          { quota: 'q', wanted: 1, least: 1, allotmentId: 0, spent: 0, returned: 0, ...queue },
           to,
           to,
           1,

@@ -71,7 +71,7 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
         flush() {},
         paused: (_quota: string, pausedMs: number) => void session.pushes.push(pausedMs),
         draw(wanted: number, waitMs = 0) {
-          const request = { quota, wanted, least: wanted, tab: 0, spent: 0, returned: 0, waitMs }
+          const request = { quota, wanted, least: wanted, allotmentId: 0, spent: 0, returned: 0, waitMs }
           serviceOf(member).draw(request, session, session, 1, 1, deadline())
         },
       }

@@ -200,7 +200,7 @@ t.test('the event feed matches the stored history under load', async (t) => {
   await fixture.clock.run(1_500)
   const fed: number[] = []
   fixture.replica.subscribe({ events: (events) => fed.push(...events.map(({ seq }) => seq)) })
-  const from = fixture.replica.audit.last
+  const from = fixture.replica.history.last
   const inbox = new Inbox()
   for (let i = 0; i < 300; i++) {
     inbox.submit(fixture.replica, acquire(`n/${i % 20}`, `h${i}`, { ttlMs: 100 }))

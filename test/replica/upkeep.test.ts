@@ -1,10 +1,10 @@
 import {
-  type AuditEvent,
-  auditSeq,
   type ChainedEvent,
   clusterMs,
   ERRORS,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
   INTERNAL_OP,
   logIndex,
   OK,
@@ -33,8 +33,8 @@ import { Recorder, renewal, startFakeReplica, waitingFor } from './support/fakes
 
 const NEVER = Number.POSITIVE_INFINITY
 
-const event = (seq: number, over: Partial<AuditEvent> = {}): AuditEvent => ({
-  seq: auditSeq(seq),
+const event = (seq: number, over: Partial<HistoryEvent> = {}): HistoryEvent => ({
+  seq: historySeq(seq),
   type: 'granted',
   name: 'a',
   holder: 'h',
@@ -273,7 +273,7 @@ t.test('the feed delivers committed events in order, and drops and notifies a su
 t.test('the history is trimmed by age and by size', async (t) => {
   const events = Array.from({ length: 1_000 }, (_, i) => ({ ...event(i + 1), previousHash: '', hash: '' }))
   const store = {
-    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
+    history: { first: historySeq(1), last: historySeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
     readEvents: async ({ after, limit }: { after: number; limit: number }) => ({
       events: events.slice(after, after + limit) as ChainedEvent[],
       next: null,
@@ -287,15 +287,15 @@ t.test('the history is trimmed by age and by size', async (t) => {
   t.equal(await bySize.findTrimPoint(0), 100)
   const both = await Promise.all([byAge.findTrimPoint(5_400), byAge.findTrimPoint(5_400)])
   t.same(both, [399, null], 'one check at a time')
-  store.history = { first: auditSeq(1_001), last: auditSeq(1_000), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
+  store.history = { first: historySeq(1_001), last: historySeq(1_000), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
   t.equal(await byAge.findTrimPoint(9_000_000), null, 'an empty history needs no trim')
 })
 
 t.test('a gap expires with the event after it, and does not count toward the size', async (t) => {
   const store = {
     history: {
-      first: auditSeq(1),
-      last: auditSeq(1_000),
+      first: historySeq(1),
+      last: historySeq(1_000),
       bytes: 20_000,
       oldestMs: clusterMs(1),
       gaps: [{ first: 101, last: 900 }],
@@ -313,7 +313,7 @@ t.test('a gap expires with the event after it, and does not count toward the siz
 
 t.test('a history that cannot be read is still trimmed by size', async (t) => {
   const store = {
-    history: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
+    history: { first: historySeq(1), last: historySeq(1_000), bytes: 100_000, oldestMs: clusterMs(1), gaps: [] },
     readEvents: () => Promise.reject(new ProtocolError('AUDIT_CORRUPT', 'damaged')),
   }
   t.equal(await new HistoryRetention(store, { auditAgeMs: 5_000, auditBytes: 90_000 }).findTrimPoint(9_000_000), 100)
@@ -327,10 +327,10 @@ t.test('a history that cannot be read is still trimmed by size', async (t) => {
 
 t.test('a history trim is a log command, and takes effect when it is applied', async (t) => {
   const { clock, store, machine } = await startFakeReplica({ auditBytes: 50 })
-  store.history = { first: auditSeq(1), last: auditSeq(10), bytes: 100, oldestMs: clusterMs(0), gaps: [] }
+  store.history = { first: historySeq(1), last: historySeq(10), bytes: 100, oldestMs: clusterMs(0), gaps: [] }
   await clock.run(1_100)
-  t.same(machine.applied.at(-1)!.commands, [{ op: INTERNAL_OP.trimAudit, through: 5 }])
-  t.same(store.auditTrims, [5])
+  t.same(machine.applied.at(-1)!.commands, [{ op: INTERNAL_OP.trimHistory, through: 5 }])
+  t.same(store.historyTrims, [5])
 })
 
 t.test('close finishes accepted commands, rejects new ones, notifies waiters and writes a checkpoint', async (t) => {

@@ -3,9 +3,9 @@
  * event checkers. Unlike a simulation, it takes milliseconds and has no reference model that would fail first.
  */
 import {
-  type AuditEvent,
   type ClientCommand,
   fencingToken,
+  type HistoryEvent,
   OFFERED,
   OK,
   OP,
@@ -54,7 +54,7 @@ export function checkMachineHistory(seed: number): { violations: string[]; holde
   type Call = ReturnType<ClientHistory['recordCall']>
   const waiting = new Map<number, Call>()
   const terms = new Map<number, SlotTerms>()
-  const events: AuditEvent[] = []
+  const events: HistoryEvent[] = []
   /** Tokens that clients know, and have not released or transferred. */
   let tokens: number[] = []
   const onReply = (call: Call, { code, fields }: Reply): void => {

@@ -55,7 +55,7 @@ export function createPlan(rng: Prng, sizes: readonly number[], engine: EngineNa
     limits: {
       ...MACHINE_LIMITS,
       sweepPerEntryMax: rng.pick([1, 2, 256]),
-      endingsPerRow: rng.pick([2, 256]),
+      tombstonesPerRow: rng.pick([2, 256]),
       renewalsPerRow: rng.pick([2, 16, 256]),
       recordsPerPrincipalMax: rng.pick([20, 100_000]),
     },

@@ -3,7 +3,7 @@
  * must complete, and all members must converge.
  */
 
-import { auditSeq, type ChainedEvent } from '@leasehold/protocol'
+import { type ChainedEvent, historySeq } from '@leasehold/protocol'
 import { countEvents } from '@leasehold/server/storage'
 import { LOG_LIMITS } from '#server/log/index.js'
 import { PoolOracle } from '../machine/model/pools.js'
@@ -367,8 +367,8 @@ class Simulation implements ClientEnvironment {
       // Use the state that it serves from: a machine restored from a snapshot may not have applied an entry yet.
       digests.add(digestTables((host.replica.state as WatchedMachine).tables))
       const events: ChainedEvent[] = []
-      for (let after: number | null = Math.max(0, host.replica.audit.first - 1); after !== null; ) {
-        const page = await host.replica.readEvents({ after: auditSeq(after), limit: 1_000, skipGaps: true })
+      for (let after: number | null = Math.max(0, host.replica.history.first - 1); after !== null; ) {
+        const page = await host.replica.readEvents({ after: historySeq(after), limit: 1_000, skipGaps: true })
         events.push(...page.events)
         after = page.next
       }
@@ -377,7 +377,7 @@ class Simulation implements ClientEnvironment {
         events.length >= Math.min(last, this.#engine.eventsKept) && (events.at(-1)?.seq ?? 0) === last,
         () => `${name} has ${events.length} of ${last} events`,
       )
-      const missing = countEvents(host.replica.audit.gaps)
+      const missing = countEvents(host.replica.history.gaps)
       invariants.check(
         events.length + missing === last,
         () => `${name} has ${events.length} of ${last} events, and reports ${missing} as missing`,

@@ -1,5 +1,5 @@
 /** The history archive keeps events across snapshots, crashes and damage, and accepts only pages that fit its chain. */
-import { auditSeq, type ChainedEvent, logIndex } from '@leasehold/protocol'
+import { type ChainedEvent, historySeq, logIndex } from '@leasehold/protocol'
 import { countEvents, type EventPage, intersectRanges, MemoryDisk, subtractRanges } from '@leasehold/server/storage'
 import t from 'tap'
 import { ARCHIVE_PREFIX } from '#server/storage/format/key-layout.js'
@@ -22,7 +22,7 @@ async function catchUp(peer: Peer, source: Peer): Promise<void> {
   const chunks: Uint8Array[] = []
   for await (const chunk of (await source.store.snapshot(10)).chunks()) chunks.push(Uint8Array.from(chunk))
   await installSnapshot(peer, chunks)
-  peer.store.setHistoryFloor(auditSeq(1))
+  peer.store.setHistoryFloor(historySeq(1))
 }
 
 async function fill({ store }: Peer, source: Peer): Promise<void> {
@@ -34,7 +34,7 @@ async function reopen(disk: MemoryDisk): Promise<Peer> {
   disk.crash()
   const peer = new Peer(disk.mount(), 'n1')
   await peer.open()
-  peer.store.setHistoryFloor(auditSeq(1))
+  peer.store.setHistoryFloor(historySeq(1))
   return peer
 }
 
@@ -89,9 +89,9 @@ t.test('a page ends at a gap, and a snapshot carries both parts', async (t) => {
   await catchUp(peer, source)
   await installSnapshot(copy, await readChunks(peer.store))
   for (const { store } of [peer, copy]) {
-    t.strictSame(await store.readEvents({ after: auditSeq(0), limit: 1_000 }), { events: all.slice(0, 40), next: 40 })
+    t.strictSame(await store.readEvents({ after: historySeq(0), limit: 1_000 }), { events: all.slice(0, 40), next: 40 })
     for (const after of [40, 189]) {
-      const query = { after: auditSeq(after), limit: 1_000 }
+      const query = { after: historySeq(after), limit: 1_000 }
       await t.rejects(store.readEvents(query), { code: 'AUDIT_CORRUPT', message: /41 to 190 are missing/ })
       t.strictSame(await store.readEvents({ ...query, skipGaps: true }), { events: all.slice(190), next: null })
     }
@@ -117,14 +117,14 @@ t.test('trimming hides archived events, shrinks gaps, and deletes the rows', asy
   const disk = new MemoryDisk()
   const peer = await memberAt(20, disk)
   await catchUp(peer, source)
-  peer.store.setHistoryFloor(auditSeq(40))
-  t.strictSame((await peer.store.readEvents({ after: auditSeq(0), limit: 9 })).events, [all[39]])
-  peer.store.setHistoryFloor(auditSeq(100))
+  peer.store.setHistoryFloor(historySeq(40))
+  t.strictSame((await peer.store.readEvents({ after: historySeq(0), limit: 9 })).events, [all[39]])
+  peer.store.setHistoryFloor(historySeq(100))
   t.strictSame([peer.store.history.first, peer.store.history.gaps], [191, [{ first: 100, last: 190 }]])
   await fill(peer, source)
   t.strictSame(await allEvents(peer.store), all.slice(99))
-  peer.store.setHistoryFloor(auditSeq(191))
-  await peer.store.readEvents({ after: auditSeq(0), limit: 1 })
+  peer.store.setHistoryFloor(historySeq(191))
+  await peer.store.readEvents({ after: historySeq(0), limit: 1 })
   await peer.store.close()
   t.strictSame(archiveRows(disk), [])
 })
@@ -153,20 +153,20 @@ t.test('any damaged row of the history becomes a gap that a peer fills', async (
 t.test('archiving frees the live rows as it goes, and resumes after a crash', async (t) => {
   const disk = new MemoryDisk()
   const first = await withEvents(await memberAt(0, disk), 21_000)
-  const { hash } = (await first.store.readEvents({ after: auditSeq(20_999), limit: 1 })).events[0]!
+  const { hash } = (await first.store.readEvents({ after: historySeq(20_999), limit: 1 })).events[0]!
   const crash = (seq: number): void => {
     if (seq > 5_000) throw new Error('crash')
   }
   await t.rejects(first.store.archiveHistory(crash), /crash/)
   await first.flush()
   const peer = await reopen(disk)
-  t.equal((await peer.store.snapshot()).head.auditFirst, 21_000 - 16_384 + 1)
+  t.equal((await peer.store.snapshot()).head.historyFirst, 21_000 - 16_384 + 1)
   const copied: number[] = []
   await peer.store.archiveHistory((seq) => copied.push(seq))
   t.strictSame([copied, peer.store.history.first, peer.store.history.gaps], [[12_288, 16_384, 20_480, 21_000], 1, []])
   let end: ChainedEvent | undefined
   for (let after: number | null = 0; after !== null; ) {
-    const page: EventPage = await peer.store.readEvents({ after: auditSeq(after), limit: 10_000 })
+    const page: EventPage = await peer.store.readEvents({ after: historySeq(after), limit: 10_000 })
     t.equal(page.events[0]!.previousHash, end?.hash ?? '0'.repeat(64))
     ;[end, after] = [page.events.at(-1), page.next]
   }

@@ -1,5 +1,5 @@
 /** Reading a long history: index blocks, bounded pages, trimming and localized corruption. */
-import { auditSeq, type ProtocolError } from '@leasehold/protocol'
+import { historySeq, type ProtocolError } from '@leasehold/protocol'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
 import { allEvents, bootstrapped, eventOf, openOn } from './support/fixtures.js'
@@ -52,14 +52,14 @@ t.test('reads a long history by page, name and prefix, before and after a restar
     t.same(seqs(await allEvents(now, { name: 'rare' })), RARE)
     t.same(seqs(await allEvents(now, { prefix: 'rar' })), RARE)
     t.same(await allEvents(now, { name: 'absent' }), [])
-    const page = await now.readEvents({ after: auditSeq(4_242), limit: 10 })
+    const page = await now.readEvents({ after: historySeq(4_242), limit: 10 })
     t.same(
       seqs(page.events),
       Array.from({ length: 10 }, (_, at) => 4_243 + at),
     )
     t.equal(page.next, 4_252)
-    t.equal((await now.readEvents({ after: auditSeq(EVENTS - 1), limit: 10 })).next, null)
-    t.same(await now.readEvents({ after: auditSeq(EVENTS), limit: 10 }), { events: [], next: null })
+    t.equal((await now.readEvents({ after: historySeq(EVENTS - 1), limit: 10 })).next, null)
+    t.same(await now.readEvents({ after: historySeq(EVENTS), limit: 10 }), { events: [], next: null })
   }
 })
 
@@ -78,7 +78,7 @@ t.test('a query by name uses the index and reads only matching segments', async 
 
 t.test('a page does bounded work, and the next page resumes where it stopped', async (t) => {
   const { store } = await longHistory()
-  const page = await store.readEvents({ after: auditSeq(0), limit: 1_000, prefix: 'absent' })
+  const page = await store.readEvents({ after: historySeq(0), limit: 1_000, prefix: 'absent' })
   t.same(page.events, [])
   t.ok(page.next !== null && page.next < EVENTS, `stopped after ${page.next}`)
   t.same(seqs(await allEvents(store, { prefix: 'rare' }, 2)), RARE)
@@ -101,7 +101,7 @@ t.test('events are readable while staged and while their batch is in flight', as
 t.test('trimming hides events at once and deletes their rows later', async (t) => {
   const { disk, store, flush } = await longHistory()
   const before = { segments: rowsOf(disk, 'a').length, blocks: rowsOf(disk, 'f').length, bytes: store.history.bytes }
-  store.stageTrimHistory(auditSeq(10_000))
+  store.stageTrimHistory(historySeq(10_000))
   t.equal(store.history.first, 10_001)
   t.ok(store.history.bytes < 0.7 * before.bytes, 'trimmed bytes are not counted')
   t.same(seqs(await allEvents(store, {}, 1_000))[0], 10_001)
@@ -127,10 +127,10 @@ t.test('a corrupt segment fails only the pages that include it, with AUDIT_CORRU
   flipped[200]! ^= 4
   for (const damage of [flipped, null]) {
     disk.damageRow(key, damage)
-    const page = await again.readEvents({ after: auditSeq(at + BATCH), limit: 5 })
+    const page = await again.readEvents({ after: historySeq(at + BATCH), limit: 5 })
     t.same(seqs(page.events)[0], at + BATCH + 1)
-    t.equal((await again.readEvents({ after: auditSeq(at - 7), limit: 5 })).events.length, 5)
-    const error = await again.readEvents({ after: auditSeq(at - 2), limit: 5 }).catch((error: ProtocolError) => error)
+    t.equal((await again.readEvents({ after: historySeq(at - 7), limit: 5 })).events.length, 5)
+    const error = await again.readEvents({ after: historySeq(at - 2), limit: 5 }).catch((error: ProtocolError) => error)
     t.match(error, { code: 'AUDIT_CORRUPT' })
     t.same(seqs(await allEvents(again, { name: 'rare' })), RARE)
   }

@@ -1,8 +1,8 @@
-import { auditSeq, type ChainedEvent, clusterMs, fencingToken, term, wallMs } from '@leasehold/protocol'
+import { type ChainedEvent, clusterMs, fencingToken, historySeq, term, wallMs } from '@leasehold/protocol'
 
 /** Builds a history event with dummy hashes. */
 export const event = (seq: number, name = `n${seq}`): ChainedEvent => ({
-  seq: auditSeq(seq),
+  seq: historySeq(seq),
   type: 'granted',
   name,
   holder: 'h',

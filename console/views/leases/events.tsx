@@ -1,5 +1,5 @@
 /** The loaded events of a lease as a table, newest first. */
-import type { AuditCause, AuditType } from '@leasehold/protocol'
+import type { EventCause, EventType } from '@leasehold/protocol'
 import type { JSX } from 'preact'
 import { setParams, type ViewProps } from '../../app/route.js'
 import { formatNumber } from '../../ui/format.js'
@@ -11,14 +11,14 @@ import type { Feed } from './history-feed.js'
 import { preciseTime } from './timeline.js'
 
 const PAGE_SIZE = 20
-const CLASSES: Partial<Record<AuditType, string>> = {
+const CLASSES: Partial<Record<EventType, string>> = {
   granted: 'info',
   released: 'good',
   transferred: 'span-transferred',
   expired: 'warn',
   revoked: 'bad',
 }
-const CAUSES: Partial<Record<AuditCause, string>> = {
+const CAUSES: Partial<Record<EventCause, string>> = {
   acquire: 'Acquired without waiting',
   claim: 'Claimed its offer',
   release: 'By its holder',

@@ -65,10 +65,10 @@ function printRecovery({ report, damagedPath }: Recovery, json: boolean, io: Io)
   if (report === null) io.out('Finished an earlier recovery that was interrupted.\n')
   else {
     const { stateRows, logEntries, auditFirst, auditLast } = report.kept
-    const audit = auditFirst > auditLast ? 'no history' : `the history from event ${auditFirst} to ${auditLast}`
+    const history = auditFirst > auditLast ? 'no history' : `the history from event ${auditFirst} to ${auditLast}`
     const lost = report.lost.length === 0 ? ['Nothing: the damaged data was no longer needed.'] : report.lost
     io.out(`Lost:\n${lost.map((line) => `  ${line}\n`).join('')}`)
-    io.out(`Kept: ${stateRows} rows of state, ${logEntries} log entries after them, ${audit}.\n`)
+    io.out(`Kept: ${stateRows} rows of state, ${logEntries} log entries after them, ${history}.\n`)
     io.out(`Fencing tokens resume at ${report.tokenFloor}.\n`)
   }
   io.out(`The damaged files are in ${damagedPath}. The server can be started.\n`)

@@ -1,9 +1,9 @@
 /** Formats history events as text. */
-import type { AuditType, EventBody } from '@leasehold/protocol'
+import type { EventBody, EventType } from '@leasehold/protocol'
 import { keyText, printable } from './output.js'
 
 /** Event types whose `token` is a version, shown as `v3`. */
-const VERSIONED: ReadonlySet<AuditType> = new Set([
+const VERSIONED: ReadonlySet<EventType> = new Set([
   ...(['quotaSet', 'quotaDeleted', 'poolSet', 'poolDeleted', 'shardAssigned', 'shardFreed'] as const),
   ...(['quotaPaused', 'quotaResumed', 'keyBlocked', 'keyUnblocked', 'shardSized'] as const),
   ...(['keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'] as const),

@@ -2,7 +2,7 @@
  * Shared schemas, and those for leases, history and the cluster. They both validate requests and generate
  * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
-import { AUDIT_TYPES, ERRORS, type ErrorCode, LIMITS } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, EVENT_TYPES, LIMITS } from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
 import { Type } from './builder.js'
 
@@ -165,7 +165,7 @@ export const Waiters = Type.Object({
 export const HistoryEvent = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
   cursor: Type.String({ description: 'Pass as `after` to continue after this event' }),
-  type: Enum(AUDIT_TYPES, 'The kind of change'),
+  type: Enum(EVENT_TYPES, 'The kind of change'),
   name: Name,
   holder: Type.String({
     description: 'The lease holder, worker, tenant, API key ID, or rate-limit key whose plan changed; otherwise empty',

@@ -4,7 +4,7 @@
  *
  * A batch from an earlier incarnation, or numbered at or below the last executed one, must never be executed.
  */
-import type { AdmitRun, Run } from '@leasehold/protocol'
+import type { Incarnation, Register } from '@leasehold/protocol'
 import type { Entry } from '../entry.js'
 import type { MachineLimits } from '../limits.js'
 import type { Row } from '../tables/dirty-rows.js'
@@ -15,7 +15,7 @@ import type { MetaTable } from './meta.js'
 interface Member extends Row {
   readonly id: string
   /** The number of the current incarnation. */
-  run: number
+  incarnation: number
   /** The nonce with which that incarnation registered. */
   nonce: string
   /** The number of the last executed batch, or 0. Never decreases within an incarnation. */
@@ -27,17 +27,17 @@ interface Member extends Row {
 }
 
 /** A read-only copy of a member's row. */
-export type MemberView = Readonly<Omit<Member, keyof Row | 'run'>> & { readonly run: Run }
+export type MemberView = Readonly<Omit<Member, keyof Row | 'incarnation'>> & { readonly incarnation: Incarnation }
 
 const codec: Codec<Member> = {
   name: 'members',
   keyOf: (member) => member.id,
-  encode: (m) => [m.run, m.nonce, m.batch, m.url, m.peerUrl, ...formatField(m.formatMax)],
+  encode: (m) => [m.incarnation, m.nonce, m.batch, m.url, m.peerUrl, ...formatField(m.formatMax)],
   decode: (id, fields) => ({
     saved: 0,
     change: -1,
     id,
-    run: fields.int(),
+    incarnation: fields.int(),
     nonce: fields.text(),
     batch: fields.int(),
     url: fields.text(),
@@ -67,22 +67,22 @@ export class Members {
   acceptBatch(entry: Entry): boolean {
     if (entry.batch === 0) return true
     const member = this.table.get(entry.member)
-    if (member === undefined || member.run !== entry.run || entry.batch <= member.batch) return false
+    if (member === undefined || member.incarnation !== entry.incarnation || entry.batch <= member.batch) return false
     member.batch = entry.batch
     this.table.touch(member)
     return true
   }
 
   /** Registers a new incarnation of the member. */
-  register({ member: id, nonce, url, peerUrl, formatMax }: AdmitRun): Member {
-    const run = ++this.#meta.row.incarnations
+  register({ member: id, nonce, url, peerUrl, formatMax }: Register): Member {
+    const incarnation = ++this.#meta.row.incarnations
     const known = this.table.get(id)
     if (known === undefined) {
-      const member: Member = { saved: 0, change: -1, id, run, nonce, batch: 0, url, peerUrl, formatMax }
+      const member: Member = { saved: 0, change: -1, id, incarnation, nonce, batch: 0, url, peerUrl, formatMax }
       this.table.insert(id, member)
       return member
     }
-    Object.assign(known, { run, nonce, batch: 0, url, peerUrl, formatMax })
+    Object.assign(known, { incarnation, nonce, batch: 0, url, peerUrl, formatMax })
     this.table.touch(known)
     return known
   }
@@ -94,8 +94,8 @@ export class Members {
 
   views(): readonly MemberView[] {
     const views: MemberView[] = []
-    for (const { id, run, nonce, batch, url, peerUrl, formatMax } of this.table.values())
-      views.push({ id, run: run as Run, nonce, batch, url, peerUrl, formatMax })
+    for (const { id, incarnation, nonce, batch, url, peerUrl, formatMax } of this.table.values())
+      views.push({ id, incarnation: incarnation as Incarnation, nonce, batch, url, peerUrl, formatMax })
     return views.sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 }

@@ -11,9 +11,9 @@ interface Meta extends Row {
   waiter: number
   /** The last sequence number issued to order request outcomes, ack marks and allotments. */
   order: number
-  /** The retained range of history events is [auditFirst, auditLast]. It is empty if first > last. */
-  auditFirst: number
-  auditLast: number
+  /** The retained range of history events is [historyFirst, historyLast]. It is empty if first > last. */
+  historyFirst: number
+  historyLast: number
   /** The number of incarnations registered so far, across all members. */
   incarnations: number
   /** The term of the last applied entry. `index` and `timeMs` are from the same entry. */
@@ -43,8 +43,8 @@ const codec: Codec<Meta> = {
     m.token,
     m.waiter,
     m.order,
-    m.auditFirst,
-    m.auditLast,
+    m.historyFirst,
+    m.historyLast,
     m.incarnations,
     m.term,
     m.index,
@@ -61,8 +61,8 @@ const codec: Codec<Meta> = {
     token: fields.int(),
     waiter: fields.int(),
     order: fields.int(),
-    auditFirst: fields.int(),
-    auditLast: fields.int(),
+    historyFirst: fields.int(),
+    historyLast: fields.int(),
     incarnations: fields.int(),
     term: fields.int(),
     index: fields.int(),
@@ -84,8 +84,8 @@ export class MetaTable extends Table<Meta> {
     token: 0,
     waiter: 0,
     order: 0,
-    auditFirst: 1,
-    auditLast: 0,
+    historyFirst: 1,
+    historyLast: 0,
     incarnations: 0,
     term: 0,
     index: 0,

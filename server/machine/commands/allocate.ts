@@ -23,10 +23,10 @@ export function allocate(state: State, { draws, reserved, priorities = [] }: All
     const row = quotas.table.get(quota)
     if (row !== undefined) quotas.refill(row)
   }
-  for (const { run, reports } of accepted) {
-    for (const { quota, tab, spent, returned } of reports) {
-      const open = quotas.allotment(run, quota)
-      if (open?.tab === tab) quotas.report(open, spent, returned)
+  for (const { incarnation, reports } of accepted) {
+    for (const { quota, allotmentId, spent, returned } of reports) {
+      const open = quotas.allotment(incarnation, quota)
+      if (open?.id === allotmentId) quotas.report(open, spent, returned)
     }
   }
   const fairShare = new FairShare(quotas)
@@ -37,7 +37,7 @@ export function allocate(state: State, { draws, reserved, priorities = [] }: All
   let at = 0
   for (const draw of accepted) {
     const outcomes = draw.wants.map(({ quota }) => grant(state, draw, quota, shares[at++]!))
-    state.drawn.push({ member: draw.member, run: draw.run, seq: draw.seq, outcomes })
+    state.drawn.push({ member: draw.member, incarnation: draw.incarnation, seq: draw.seq, outcomes })
   }
   return DONE
 }
@@ -49,14 +49,24 @@ function grant(state: State, draw: Draw, name: string, share: Share): DrawOutcom
   const quota = quotas.get(name)
   if (quota === null || quota.spec.perKey) {
     const endMs = 0 as ClusterMs
-    return { quota: name, version: 0, tab: 0, granted: 0, drawn: 0, endMs, validMs, retryAfterMs: 0, available: 0 }
+    return {
+      quota: name,
+      version: 0,
+      allotmentId: 0,
+      granted: 0,
+      drawn: 0,
+      endMs,
+      validMs,
+      retryAfterMs: 0,
+      available: 0,
+    }
   }
   const chain = quotas.chain(quota)
-  const allotment = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.allotment(draw.run, name)
+  const allotment = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.allotment(draw.incarnation, name)
   return {
     quota: name,
     version: quota.version,
-    tab: allotment?.tab ?? 0,
+    allotmentId: allotment?.id ?? 0,
     granted: tokens,
     drawn: allotment?.drawn ?? 0,
     endMs: (allotment?.endMs ?? 0) as ClusterMs,

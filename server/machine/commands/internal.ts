@@ -1,12 +1,12 @@
 /** Handles the internal commands, which members propose and clients cannot. */
 import type {
-  AdmitRun,
   Configure,
   ExtendOffers,
   RaiseTokens,
+  Register,
   Reply,
-  TrimAudit,
-  TrimEndings,
+  TrimHistory,
+  TrimTombstones,
   WaiterLost,
 } from '@leasehold/protocol'
 import { BACKUP_RECORD_FORMAT, checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
@@ -18,15 +18,15 @@ import type { State } from '../state.js'
  * Registers a member's incarnation and replies with its number. A repeated nonce gets the same number. Fails with
  * LIMIT_REACHED if the member is new and the table is full.
  */
-export function registerIncarnation(state: State, command: AdmitRun): Reply {
+export function registerIncarnation(state: State, command: Register): Reply {
   const { members } = state
   const known = members.get(command.member)
-  if (known?.nonce === command.nonce) return { code: OK, fields: [known.run] }
+  if (known?.nonce === command.nonce) return { code: OK, fields: [known.incarnation] }
   if (known === undefined && members.isFull) return rejected('LIMIT_REACHED', 'too many members are registered')
   disconnectWaitersOf(state, command.member)
-  const { run } = members.register(command)
+  const { incarnation } = members.register(command)
   raiseFormat(state)
-  return { code: OK, fields: [run] }
+  return { code: OK, fields: [incarnation] }
 }
 
 /**
@@ -58,14 +58,14 @@ export function waiterLost(state: State, command: WaiterLost): Reply {
   return DONE
 }
 
-export function trimHistoryEvents(state: State, command: TrimAudit): Reply {
+export function trimHistoryEvents(state: State, command: TrimHistory): Reply {
   const meta = state.meta.row
-  meta.auditFirst = Math.max(meta.auditFirst, Math.min(command.through, meta.auditLast) + 1)
+  meta.historyFirst = Math.max(meta.historyFirst, Math.min(command.through, meta.historyLast) + 1)
   return DONE
 }
 
 /** Drops the oldest tombstone rows, but never the newest. */
-export function trimTombstones({ tombstones }: State, { keepRows }: TrimEndings): Reply {
+export function trimTombstones({ tombstones }: State, { keepRows }: TrimTombstones): Reply {
   while (tombstones.table.size > Math.max(keepRows, 1)) tombstones.sweepOne()
   return DONE
 }

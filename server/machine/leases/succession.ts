@@ -2,7 +2,7 @@
  * Ends grants and passes leases to the next waiter. Every grant ends here, which guarantees that it leaves a tombstone,
  * emits an event, and is offered to the queue before a new request can take it.
  */
-import { type AuditCause, type AuditType, fencingToken, type LossReason, PRESENCE_FORMAT } from '@leasehold/protocol'
+import { type EventCause, type EventType, fencingToken, type LossReason, PRESENCE_FORMAT } from '@leasehold/protocol'
 import { OUTCOME } from '../idempotency/record.js'
 import { heldBy, offered, rejected } from '../replies.js'
 import type { State } from '../state.js'
@@ -11,9 +11,9 @@ import { slotsWanted, type Waiter } from './waiter.js'
 
 /** How a grant ended. */
 interface GrantEnd {
-  readonly type: AuditType
+  readonly type: EventType
   readonly reason: LossReason
-  readonly cause: AuditCause
+  readonly cause: EventCause
   readonly principal: string
 }
 
@@ -143,7 +143,7 @@ function dequeue(state: State, lease: Lease): Waiter | null {
   }
 }
 
-function offerOrFree(state: State, lease: Lease, waiter: Waiter | null, cause: AuditCause, slot?: number): void {
+function offerOrFree(state: State, lease: Lease, waiter: Waiter | null, cause: EventCause, slot?: number): void {
   if (waiter !== null && waiter.slots === undefined && lease.share === undefined) {
     state.leases.replace(lease, LEASE_STATE.offered, state.nextToken(), offerEndMs(state, waiter), waiter)
     announceOffer(state, lease, waiter, cause)
@@ -155,7 +155,7 @@ function offerOrFree(state: State, lease: Lease, waiter: Waiter | null, cause: A
 }
 
 /** Offers `slot`, or the lowest free one, to a waiter that has left its queue. The lease must have room for it. */
-export function offer(state: State, waiter: Waiter, cause: AuditCause, slot?: number): void {
+export function offer(state: State, waiter: Waiter, cause: EventCause, slot?: number): void {
   const endMs = offerEndMs(state, waiter)
   const lease = state.leases.add(waiter.name, LEASE_STATE.offered, state.nextToken(), endMs, waiter, slot)
   announceOffer(state, lease, waiter, cause)
@@ -165,7 +165,7 @@ function offerEndMs({ time, limits, meta }: State, waiter: Waiter): number {
   return time.nowMs + Math.min(limits.claimWithinMs + meta.row.offerExtensionMs, waiter.ttlMs)
 }
 
-function announceOffer(state: State, lease: Lease, waiter: Waiter, cause: AuditCause): void {
+function announceOffer(state: State, lease: Lease, waiter: Waiter, cause: EventCause): void {
   state.events.emit('offered', lease, null, cause, waiter.principal, false)
   if (waiter.record !== null) state.records.settle(waiter.record, OUTCOME.granted, lease.token)
   state.settle(waiter.id, offered(lease, state.time.nowMs, false))

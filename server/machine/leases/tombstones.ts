@@ -26,13 +26,13 @@ export class Tombstones {
 
   constructor(limits: MachineLimits) {
     this.#limits = limits
-    this.#chains = new Float64Array(Math.ceil(limits.endingsMax / CHAIN_LENGTH)).fill(-1)
+    this.#chains = new Float64Array(Math.ceil(limits.tombstonesMax / CHAIN_LENGTH)).fill(-1)
   }
 
   add(tombstone: Tombstone): void {
     let row = this.#newest
-    if (row === null || row.size >= this.#limits.endingsPerRow) {
-      const full = this.table.size + 1 > this.#limits.endingsMax / this.#limits.endingsPerRow
+    if (row === null || row.size >= this.#limits.tombstonesPerRow) {
+      const full = this.table.size + 1 > this.#limits.tombstonesMax / this.#limits.tombstonesPerRow
       row = new TombstoneRow(row === null ? 0 : row.number + 1, full ? this.sweepOne() : undefined)
       this.#newest = row
       this.table.insert(String(row.number), row)
@@ -46,11 +46,11 @@ export class Tombstones {
 
   /** An expired tombstone counts as missing, even before it is swept. */
   find(token: number, nowMs: number): Tombstone | null {
-    const { endingsPerRow } = this.#limits
+    const { tombstonesPerRow } = this.#limits
     let at = this.#chains[token % this.#chains.length]!
-    while (at >= this.#first * endingsPerRow) {
-      const row = this.table.get(String(Math.floor(at / endingsPerRow)))!
-      const index = at % endingsPerRow
+    while (at >= this.#first * tombstonesPerRow) {
+      const row = this.table.get(String(Math.floor(at / tombstonesPerRow)))!
+      const index = at % tombstonesPerRow
       at = row.earlierAt(index)
       if (row.tokenAt(index) !== token) continue
       const tombstone = row.at(index)
@@ -83,10 +83,10 @@ export class Tombstones {
   #link(row: TombstoneRow, index: number): void {
     const chain = row.tokenAt(index) % this.#chains.length
     row.link(index, this.#chains[chain]!)
-    this.#chains[chain] = row.number * this.#limits.endingsPerRow + index
+    this.#chains[chain] = row.number * this.#limits.tombstonesPerRow + index
   }
 
   #isExpired(atMs: number, nowMs: number): boolean {
-    return nowMs - atMs > this.#limits.endingKeptMs
+    return nowMs - atMs > this.#limits.tombstoneKeptMs
   }
 }

@@ -128,7 +128,7 @@ export function healthOf(state: State, pool: Pool): PoolHealth {
   const tombstones = pool.workers.filter(isTombstone)
   const strands = pool.spec.class === 'stateless' && tombstones.length >= smallestReachOf(pool)
   return {
-    withoutSlot: Math.max(0, newcomers - slotsForNewcomers(state, pool)),
+    unplaced: Math.max(0, newcomers - slotsForNewcomers(state, pool)),
     strandingDisposals: strands ? tombstones.filter(mayBeOrderly).length : 0,
   }
 }

@@ -10,9 +10,9 @@ import type { Codec } from '../tables/table.js'
 export interface Allotment extends Row, Timer {
   readonly quota: string
   readonly member: string
-  readonly run: number
+  readonly incarnation: number
   /** The allotment's id: the seq of the draw that opened it. */
-  readonly tab: number
+  readonly id: number
   /** Unique; breaks ties between equal expiry times. */
   readonly serial: number
   /** Cumulative tokens: spent + returned <= drawn. */
@@ -26,18 +26,18 @@ export interface Allotment extends Row, Timer {
 }
 
 /** Incarnation numbers are unique across members. */
-export const allotmentKey = (run: number, quota: string): string => `${run}/${quota}`
+export const allotmentKey = (incarnation: number, quota: string): string => `${incarnation}/${quota}`
 
 export const outstandingOf = ({ drawn, spent, returned }: Allotment): number => drawn - spent - returned
 
 export const allotmentCodec: Codec<Allotment> = {
   name: 'tabs',
-  keyOf: (allotment) => allotmentKey(allotment.run, allotment.quota),
+  keyOf: (allotment) => allotmentKey(allotment.incarnation, allotment.quota),
   encode: (t) => [
     t.quota,
     t.member,
-    t.run,
-    t.tab,
+    t.incarnation,
+    t.id,
     t.serial,
     t.drawn,
     t.spent,
@@ -52,8 +52,8 @@ export const allotmentCodec: Codec<Allotment> = {
     slot: 0,
     quota: fields.text(),
     member: fields.text(),
-    run: fields.int(),
-    tab: fields.int(),
+    incarnation: fields.int(),
+    id: fields.int(),
     serial: fields.int(),
     drawn: fields.int(),
     spent: fields.int(),
@@ -66,7 +66,7 @@ export const allotmentCodec: Codec<Allotment> = {
 /** A member's last executed draw, used to reject duplicates. */
 export interface LastDraw extends Row {
   readonly member: string
-  run: number
+  incarnation: number
   /** Never decreases within an incarnation. */
   seq: number
 }
@@ -74,6 +74,6 @@ export interface LastDraw extends Row {
 export const lastDrawCodec: Codec<LastDraw> = {
   name: 'drawers',
   keyOf: (last) => last.member,
-  encode: (last) => [last.run, last.seq],
-  decode: (member, fields) => ({ saved: 0, change: -1, member, run: fields.int(), seq: fields.int() }),
+  encode: (last) => [last.incarnation, last.seq],
+  decode: (member, fields) => ({ saved: 0, change: -1, member, incarnation: fields.int(), seq: fields.int() }),
 }

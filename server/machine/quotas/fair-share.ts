@@ -2,12 +2,12 @@
  * Divides scarce quota tokens by exact weighted max-min fairness, from the root of each quota tree down.
  *
  * A quota's tokens are split among its children, each demanding the total of its subtree: guaranteed shares first, then
- * the rest by weight. Claims on the quota itself count as one more child of weight 1, and split that share by their own
- * weights. No claim gets more than its quota and every ancestor has. Finally, shares too small to use are
+ * the rest by weight. Demands on the quota itself count as one more child of weight 1, and split that share by their
+ * own weights. No demand gets more than its quota and every ancestor has. Finally, shares too small to use are
  * redistributed (minimum-grant.ts).
  */
 import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
-import { type ClaimState, grant, leftIn, type QuotaNode } from './claim-tree.js'
+import { type DemandState, grant, leftIn, type QuotaNode } from './demand-tree.js'
 import { enforceMinimumGrant } from './minimum-grant.js'
 import { availableOf, type Quota } from './quota.js'
 import type { Quotas } from './quotas.js'
@@ -15,7 +15,7 @@ import type { Quotas } from './quotas.js'
 /** The result for one want. */
 export interface Share {
   tokens: number
-  /** The smallest shortfall among the want's claims, or 0 if all were met. */
+  /** The smallest shortfall among the want's demands, or 0 if all were met. */
   shortfall: number
   /** Tokens that the want could have had in addition. */
   left: number
@@ -29,26 +29,26 @@ export class FairShare {
   readonly #quotas: Quotas
   readonly #nodes = new Map<string, QuotaNode>()
   readonly #roots: QuotaNode[] = []
-  readonly #allClaims: ClaimState[] = []
+  readonly #allDemands: DemandState[] = []
   /** Each want's node, or null if its quota is missing or per-key. */
   readonly #wants: (QuotaNode | null)[] = []
-  /** The claims of each want, by member and quota. */
-  readonly #claimsByWant = new Map<string, readonly ClaimState[]>()
+  /** The demands of each want, by member and quota. */
+  readonly #demandsByWant = new Map<string, readonly DemandState[]>()
 
   constructor(quotas: Quotas) {
     this.#quotas = quotas
   }
 
   /** Adds a want. Wants are numbered from 0 in call order. One for a missing or per-key quota gets nothing. */
-  addWant(member: string, { quota: name, claims }: Want): void {
+  addWant(member: string, { quota: name, demands }: Want): void {
     const quota = this.#quotas.get(name)
     const node = quota === null || quota.spec.perKey ? null : this.#nodeOf(quota)
     const want = this.#wants.push(node) - 1
     if (node === null) return
-    const from = this.#allClaims.length
-    for (const [tokens, weight, least] of claims) {
+    const from = this.#allDemands.length
+    for (const [tokens, weight, least] of demands) {
       if (tokens === 0) continue
-      const claim = {
+      const demand = {
         node,
         want,
         tokens,
@@ -58,35 +58,35 @@ export class FairShare {
         whole: false,
         granted: 0,
       }
-      node.claims.push(claim)
-      this.#allClaims.push(claim)
+      node.demands.push(demand)
+      this.#allDemands.push(demand)
     }
-    this.#claimsByWant.set(`${member} ${name}`, this.#allClaims.slice(from))
+    this.#demandsByWant.set(`${member} ${name}`, this.#allDemands.slice(from))
   }
 
   /**
-   * Sets tokens aside for one claim. They stay in the buckets until it can be met in full. Call after `addWant` and
+   * Sets tokens aside for one demand. They stay in the buckets until it can be met in full. Call after `addWant` and
    * before `reserve`.
    */
   prioritize({ member, quota: name, cost, credit }: Priority): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
     const chain = chainOf(this.#nodeOf(quota))
-    const claims = this.#claimsByWant.get(`${member} ${name}`) ?? []
-    for (const one of claims) one.whole = true
-    const [claim] = claims
-    const tokens = Math.min(credit, claim?.least ?? cost, ...chain.map(({ available }) => available))
+    const demands = this.#demandsByWant.get(`${member} ${name}`) ?? []
+    for (const one of demands) one.whole = true
+    const [demand] = demands
+    const tokens = Math.min(credit, demand?.least ?? cost, ...chain.map(({ available }) => available))
     for (const node of chain) {
       if (node.available < cost) node.contended = true
       node.available -= tokens
     }
-    if (claim === undefined) return
-    claim.credit += tokens
-    claim.tokens -= tokens
-    claim.least -= tokens
+    if (demand === undefined) return
+    demand.credit += tokens
+    demand.tokens -= tokens
+    demand.least -= tokens
   }
 
-  /** Withholds tokens from all claims in this round. */
+  /** Withholds tokens from all demands in this round. */
   reserve({ quota: name, tokens }: Reserved): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
@@ -99,7 +99,7 @@ export class FairShare {
       computeDemand(root)
       distribute(root, root.demand, root.available)
     }
-    enforceMinimumGrant(this.#allClaims, rotation)
+    enforceMinimumGrant(this.#allDemands, rotation)
     const shares = this.#wants.map(
       (node): Share => ({
         tokens: 0,
@@ -108,7 +108,7 @@ export class FairShare {
         contended: chainOf(node).some(({ contended }) => contended),
       }),
     )
-    for (const { want, tokens, least, credit, granted } of this.#allClaims) {
+    for (const { want, tokens, least, credit, granted } of this.#allDemands) {
       const one = shares[want]!
       one.tokens += granted < least ? granted : granted + credit
       if (granted === tokens) continue
@@ -128,7 +128,7 @@ export class FairShare {
       quota,
       parent,
       children: [],
-      claims: [],
+      demands: [],
       demand: 0,
       available: availableOf(quota),
       left: 0,
@@ -143,7 +143,7 @@ export class FairShare {
 
 const chainOf = (node: QuotaNode | null): readonly QuotaNode[] => (node === null ? [] : [node, ...chainOf(node.parent)])
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
-const wantedBy = ({ claims }: QuotaNode): number => claims.reduce((all, { tokens }) => all + tokens, 0)
+const wantedBy = ({ demands }: QuotaNode): number => demands.reduce((all, { tokens }) => all + tokens, 0)
 
 /** Computes each node's demand bottom-up, capped at its available tokens. */
 function computeDemand(node: QuotaNode): void {
@@ -157,7 +157,7 @@ function computeDemand(node: QuotaNode): void {
 
 /** Distributes `tokens`, at most the subtree's demand, top-down. `ceiling` is the most that the subtree may get. */
 function distribute(node: QuotaNode, tokens: number, ceiling: number): void {
-  const { children, claims } = node
+  const { children, demands } = node
   node.left = ceiling
   const base = tokens < node.demand ? tokens : node.available
   const guaranteed = children.map(({ quota }) => floorPercent(base, quota.spec.guaranteedPercent))
@@ -172,10 +172,10 @@ function distribute(node: QuotaNode, tokens: number, ceiling: number): void {
   }
   const own = share(
     rest[children.length]!,
-    claims.map((claim) => claim.tokens),
-    claims.map(({ weight }) => weight),
+    demands.map((demand) => demand.tokens),
+    demands.map(({ weight }) => weight),
   )
-  for (const [at, claim] of claims.entries()) grant(claim, own[at]!)
+  for (const [at, demand] of demands.entries()) grant(demand, own[at]!)
 }
 
 /** Exact, because percent * tokens is below 2^53 for any bucket. */

@@ -3,7 +3,7 @@
  * ancestors, and they are outstanding in all of them. Allotments expire on cluster time, not on the expiry watermark,
  * so an election does not extend them.
  */
-import { type ClusterMs, type Draw, type Flow, MICRO, type QuotaView, type Run } from '@leasehold/protocol'
+import { type ClusterMs, type Draw, type Flow, type Incarnation, MICRO, type QuotaView } from '@leasehold/protocol'
 import type { Members } from '../cluster/members.js'
 import type { MetaTable } from '../cluster/meta.js'
 import { TimerWheel } from '../collections/timer-wheel.js'
@@ -36,7 +36,7 @@ export class Quotas {
   readonly #members: Members
   /** Excludes deleted quotas. */
   readonly #names = new OrderedNames()
-  readonly #allotmentTimers = new TimerWheel<Allotment>((tab) => tab.serial)
+  readonly #allotmentTimers = new TimerWheel<Allotment>((allotment) => allotment.serial)
   readonly #deletedTimers = new TimerWheel<Quota>((quota) => quota.version)
   readonly #spendRates = new WeakMap<Quota, SpendRate>()
   /** The time by which every bucket is full if no more tokens are taken. */
@@ -59,7 +59,7 @@ export class Quotas {
       this.#trackRefill(quota)
     }
     for (const name of live.sort()) this.#names.add(name)
-    for (const tab of this.allotments.values()) this.#allotmentTimers.add(tab)
+    for (const allotment of this.allotments.values()) this.#allotmentTimers.add(allotment)
     this.suspensions.buildIndexes()
   }
 
@@ -155,10 +155,10 @@ export class Quotas {
     }
     if (shortfall === 0) return
     // Any allotment of the subtree may return the tokens that were not paid for, so each is marked with all of them.
-    for (const tab of this.allotments.values()) {
-      if (outstandingOf(tab) === 0 || !this.chain(this.table.get(tab.quota)!).includes(quota)) continue
-      tab.unpaid = Math.min(tab.unpaid + shortfall, outstandingOf(tab))
-      this.allotments.touch(tab)
+    for (const allotment of this.allotments.values()) {
+      if (outstandingOf(allotment) === 0 || !this.chain(this.table.get(allotment.quota)!).includes(quota)) continue
+      allotment.unpaid = Math.min(allotment.unpaid + shortfall, outstandingOf(allotment))
+      this.allotments.touch(allotment)
     }
   }
 
@@ -195,15 +195,15 @@ export class Quotas {
   // Draws
 
   /** Returns whether the draw should execute. If so, records it as the member's last one. */
-  acceptDraw({ member, run, seq }: Draw): boolean {
-    if (this.#members.get(member)?.run !== run) return false
+  acceptDraw({ member, incarnation, seq }: Draw): boolean {
+    if (this.#members.get(member)?.incarnation !== incarnation) return false
     const last = this.lastDraws.get(member)
     if (last === undefined) {
-      this.lastDraws.insert(member, { saved: 0, change: -1, member, run, seq })
+      this.lastDraws.insert(member, { saved: 0, change: -1, member, incarnation, seq })
       return true
     }
-    if (last.run === run && seq <= last.seq) return false
-    last.run = run
+    if (last.incarnation === incarnation && seq <= last.seq) return false
+    last.incarnation = incarnation
     last.seq = seq
     this.lastDraws.touch(last)
     return true
@@ -211,16 +211,25 @@ export class Quotas {
 
   lastDrawOf(member: string): number {
     const last = this.lastDraws.get(member)
-    return last !== undefined && this.#members.get(member)?.run === last.run ? last.seq : 0
+    return last !== undefined && this.#members.get(member)?.incarnation === last.incarnation ? last.seq : 0
   }
 
   /** The unexpired allotments of the member's current incarnation. */
   allotmentsOf(member: string): readonly AllotmentView[] {
-    const run = this.#members.get(member)?.run
+    const incarnation = this.#members.get(member)?.incarnation
     const views: AllotmentView[] = []
-    for (const { quota, run: of, tab, drawn, spent, returned, endMs } of this.allotments.values()) {
-      if (of !== run || endMs <= this.#meta.row.timeMs) continue
-      views.push({ quota, member, run: of as Run, tab, drawn, spent, returned, endMs: endMs as ClusterMs })
+    for (const { quota, incarnation: of, id, drawn, spent, returned, endMs } of this.allotments.values()) {
+      if (of !== incarnation || endMs <= this.#meta.row.timeMs) continue
+      views.push({
+        quota,
+        member,
+        incarnation: of as Incarnation,
+        id,
+        drawn,
+        spent,
+        returned,
+        endMs: endMs as ClusterMs,
+      })
     }
     return views
   }
@@ -232,16 +241,16 @@ export class Quotas {
   }
 
   /** Returns the open allotment, or null. Ends it first if it has expired. */
-  allotment(run: number, quota: string): Allotment | null {
-    const tab = this.allotments.get(allotmentKey(run, quota))
-    if (tab === undefined) return null
-    if (tab.endMs > this.#meta.row.timeMs) return tab
-    this.end(tab)
+  allotment(incarnation: number, quota: string): Allotment | null {
+    const allotment = this.allotments.get(allotmentKey(incarnation, quota))
+    if (allotment === undefined) return null
+    if (allotment.endMs > this.#meta.row.timeMs) return allotment
+    this.end(allotment)
     return null
   }
 
   /** Moves tokens from every bucket of the refilled chain into an allotment, which is opened or extended. */
-  grant(chain: readonly Quota[], { member, run, seq }: Draw, tokens: number): Allotment {
+  grant(chain: readonly Quota[], { member, incarnation, seq }: Draw, tokens: number): Allotment {
     const [{ name: quota }] = chain as [Quota]
     for (const one of chain) {
       for (const bucket of one.buckets) bucket.micro -= tokens * MICRO
@@ -249,7 +258,7 @@ export class Quotas {
       this.markDirty(one)
     }
     const endMs = this.#meta.row.timeMs + this.#limits.quotaGrantMs
-    const open = this.allotment(run, quota)
+    const open = this.allotment(incarnation, quota)
     if (open !== null) {
       open.drawn += tokens
       open.endMs = endMs
@@ -258,52 +267,52 @@ export class Quotas {
     }
     const serial = ++this.#meta.row.order
     const counts = { drawn: tokens, spent: 0, returned: 0, unpaid: 0 }
-    const tab: Allotment = {
+    const allotment: Allotment = {
       saved: 0,
       change: -1,
       placedMs: 0,
       slot: 0,
       quota,
       member,
-      run,
-      tab: seq,
+      incarnation,
+      id: seq,
       serial,
       ...counts,
       endMs,
     }
-    this.allotments.insert(allotmentKey(run, quota), tab)
-    this.#allotmentTimers.add(tab)
-    return tab
+    this.allotments.insert(allotmentKey(incarnation, quota), allotment)
+    this.#allotmentTimers.add(allotment)
+    return allotment
   }
 
   /** Applies a cumulative usage report, capped at the tokens drawn. Returned tokens go back into the buckets. */
-  report(tab: Allotment, spent: number, returned: number): void {
-    const nowSpent = Math.max(tab.spent, Math.min(spent, tab.drawn - tab.returned))
-    const nowReturned = Math.max(tab.returned, Math.min(returned, tab.drawn - nowSpent))
-    const refund = nowReturned - tab.returned
-    const settled = nowSpent - tab.spent + refund
+  report(allotment: Allotment, spent: number, returned: number): void {
+    const nowSpent = Math.max(allotment.spent, Math.min(spent, allotment.drawn - allotment.returned))
+    const nowReturned = Math.max(allotment.returned, Math.min(returned, allotment.drawn - nowSpent))
+    const refund = nowReturned - allotment.returned
+    const settled = nowSpent - allotment.spent + refund
     if (settled === 0) return
-    tab.spent = nowSpent
-    tab.returned = nowReturned
-    const unpaid = Math.min(tab.unpaid, refund)
-    tab.unpaid = Math.min(tab.unpaid - unpaid, outstandingOf(tab))
-    this.allotments.touch(tab)
-    this.#settle(tab, settled, refund, unpaid)
+    allotment.spent = nowSpent
+    allotment.returned = nowReturned
+    const unpaid = Math.min(allotment.unpaid, refund)
+    allotment.unpaid = Math.min(allotment.unpaid - unpaid, outstandingOf(allotment))
+    this.allotments.touch(allotment)
+    this.#settle(allotment, settled, refund, unpaid)
   }
 
   /** Ends an expired allotment. Its remaining tokens count as spent. */
-  end(tab: Allotment): void {
-    const left = outstandingOf(tab)
+  end(allotment: Allotment): void {
+    const left = outstandingOf(allotment)
     // If nothing is outstanding, a deleted quota's row may already be gone.
-    if (left > 0) this.#settle(tab, left, 0, 0)
-    this.#allotmentTimers.remove(tab)
-    this.allotments.remove(allotmentKey(tab.run, tab.quota), tab)
+    if (left > 0) this.#settle(allotment, left, 0, 0)
+    this.#allotmentTimers.remove(allotment)
+    this.allotments.remove(allotmentKey(allotment.incarnation, allotment.quota), allotment)
   }
 
   /** Of the `settled` tokens, `returned` were not spent, and of those, `unpaid` were never taken from an ancestor. */
-  #settle(tab: Allotment, settled: number, returned: number, unpaid: number): void {
-    for (const one of this.refill(this.table.get(tab.quota)!)) {
-      const refund = one.name === tab.quota ? returned : returned - unpaid
+  #settle(allotment: Allotment, settled: number, returned: number, unpaid: number): void {
+    for (const one of this.refill(this.table.get(allotment.quota)!)) {
+      const refund = one.name === allotment.quota ? returned : returned - unpaid
       one.outstanding -= settled
       if (!this.#spendRates.has(one)) this.#spendRates.set(one, new SpendRate())
       this.#spendRates.get(one)!.add(settled - returned, this.#meta.row.timeMs)
@@ -322,9 +331,9 @@ export class Quotas {
 
   sweepOne(): void {
     const nowMs = this.#meta.row.timeMs
-    const tab = this.#allotmentTimers.peek(nowMs)
-    if (tab !== null) {
-      this.end(tab)
+    const allotment = this.#allotmentTimers.peek(nowMs)
+    if (allotment !== null) {
+      this.end(allotment)
       return
     }
     const quota = this.#deletedTimers.peek(nowMs)!

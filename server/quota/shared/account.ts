@@ -14,8 +14,8 @@ import {
   MICRO,
   type QuotaView,
   rateOf,
-  type TabReport,
   tokensPerMsOf,
+  type UsageReport,
 } from '@leasehold/protocol'
 import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -60,7 +60,7 @@ export class Account implements TokenBalance {
   #contended = false
   /** Level and rate of every bucket that the quota draws from, as of the last draw. */
   #flows: readonly Flow[] = []
-  /** The earliest time at which an unmet claim of the last draw can be met. 0 if all claims were met. */
+  /** The earliest time at which an unmet demand of the last draw can be met. 0 if all demands were met. */
   exhaustedUntilMs = 0
   /** Number of pending requests that need tokens from this account. */
   waiting = 0
@@ -127,7 +127,7 @@ export class Account implements TokenBalance {
 
   availableAtMs(tokens: number): number {
     const lacking = tokens - this.free - this.available
-    // If no claim went unmet, the request is worth a draw: it may get a share of what others are claiming.
+    // If no demand went unmet, the request is worth a draw: it may get a share of what others demand.
     if (lacking <= 0 || this.exhaustedUntilMs === 0) return 0
     return Math.max(this.exhaustedUntilMs, this.updatedMs + this.refillMs(tokens))
   }
@@ -166,9 +166,9 @@ export class Account implements TokenBalance {
 
   /** Applies the outcome of a committed draw. */
   applyDraw(outcome: DrawOutcome, flows: readonly Flow[], sentMs: number, endMs: number, nowMs: number): void {
-    const { tab: allotmentId, granted, drawn, available, contended = false } = outcome
+    const { allotmentId, granted, drawn, available, contended = false } = outcome
     // A queued take's shortfall must not cause smaller requests to be denied.
-    const retryAfterMs = this.queue.claiming ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
+    const retryAfterMs = this.queue.drawing ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
     this.#contended = contended
     this.sentMs = sentMs
     this.available = available
@@ -237,11 +237,11 @@ export class Account implements TokenBalance {
   }
 
   /** Returns the report for the next draw and marks it as sent, or null if there is nothing new. */
-  takeReport(): TabReport | null {
+  takeReport(): UsageReport | null {
     if (this.allotmentId === 0 || !this.unreported) return null
     this.#reportedSpent = this.spent
     this.#reportedReturned = this.returned
-    return { quota: this.name, tab: this.allotmentId, spent: this.spent, returned: this.returned }
+    return { quota: this.name, allotmentId: this.allotmentId, spent: this.spent, returned: this.returned }
   }
 
   /** Tokens to draw in addition to those that requests are waiting for. Not positive if none are needed. */

@@ -27,7 +27,7 @@ export class QueueService {
     const waiter = queue.join(request, waitMs, nowMs)
     this.accounts.add(account)
     if (waiter.assigned > 0) this.#deliver(account, waiter, account.waiting > 0 ? 0 : account.free, nowMs)
-    else if (!queue.claiming && queue.dueMs > nowMs) this.#release(account, waiter, nowMs)
+    else if (!queue.drawing && queue.dueMs > nowMs) this.#release(account, waiter, nowMs)
   }
 
   leave(account: Account, session: object, nowMs: number): void {
@@ -62,7 +62,7 @@ export class QueueService {
     for (const account of this.accounts) {
       const { queue } = account
       // Hold a request through its draw, so that the client does not mistake an outage for an exhausted quota.
-      const undecided = queue.claiming || queue.dueMs <= nowMs
+      const undecided = queue.drawing || queue.dueMs <= nowMs
       for (const waiter of queue.all()) {
         const { request, untilMs } = waiter
         if (request === null && nowMs >= untilMs) queue.leave(waiter)

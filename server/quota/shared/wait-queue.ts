@@ -37,22 +37,22 @@ export interface Waiter {
   untilMs: number
   /** How many waiters were ahead of it at the last draw. */
   position: number
-  /** True if a draw has claimed for it, so the leader may be setting tokens aside for it. */
-  claimed: boolean
+  /** True if a draw has included it, so the leader may be setting tokens aside for it. */
+  announced: boolean
 }
 
 export class WaitQueue {
   readonly #account: QueueAccount
   readonly #waiters = new Map<object, Waiter>()
-  /** True if a claimed waiter has left without its tokens, and the leader does not know yet. */
+  /** True if an announced waiter has left without its tokens, and the leader does not know yet. */
   #withdrawn = false
-  #claimedMs = Number.NEGATIVE_INFINITY
+  #announcedMs = Number.NEGATIVE_INFINITY
   /** The earliest moment at which a draw can serve a waiter. */
   #readyMs = Number.POSITIVE_INFINITY
   #smallestCost = 1
   #lastJoinMs = Number.NEGATIVE_INFINITY
-  /** True while the draw in flight has this queue's claims. */
-  claiming = false
+  /** True while the draw in flight has this queue's demands. */
+  drawing = false
 
   constructor(account: QueueAccount) {
     this.#account = account
@@ -74,7 +74,7 @@ export class WaitQueue {
 
   /** Whether a completed draw left the first waiter without its tokens. */
   get blocked(): boolean {
-    return !this.claiming && this.first?.claimed === true
+    return !this.drawing && this.first?.announced === true
   }
 
   /** Whether it has waiters, or had some recently and may still have to report to the leader. */
@@ -89,7 +89,7 @@ export class WaitQueue {
     const known = this.#waiters.get(session)
     const fields = { tokens, cost, request, deadlineMs: nowMs + waitMs }
     const position = this.#waiters.size
-    const waiter = known ?? { session, sinceMs: nowMs, assigned: 0, untilMs: 0, position, claimed: false, ...fields }
+    const waiter = known ?? { session, sinceMs: nowMs, assigned: 0, untilMs: 0, position, announced: false, ...fields }
     if (known?.cost !== cost) {
       this.#unassign(waiter)
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
@@ -106,7 +106,7 @@ export class WaitQueue {
 
   /** Removes a waiter and frees its assigned tokens. */
   leave(waiter: Waiter): void {
-    if (waiter.claimed) this.#withdrawn = true
+    if (waiter.announced) this.#withdrawn = true
     this.#unassign(waiter)
     this.#waiters.delete(waiter.session)
   }
@@ -126,17 +126,17 @@ export class WaitQueue {
 
   /** Called when the outcome of the draw in flight will never be known. */
   abandonDraw(): void {
-    this.claiming = false
+    this.drawing = false
     this.wake()
   }
 
-  /** Returns the waiters that a draw sent now claims for, oldest first. */
-  claim(nowMs: number): readonly Waiter[] {
+  /** Returns the waiters that a draw sent now includes, oldest first. */
+  demand(nowMs: number): readonly Waiter[] {
     const lacking = [...this.#waiters.values()].filter(({ assigned }) => assigned === 0)
-    for (const waiter of lacking) waiter.claimed = true
+    for (const waiter of lacking) waiter.announced = true
     this.#withdrawn = false
-    this.#claimedMs = nowMs
-    this.claiming = true
+    this.#announcedMs = nowMs
+    this.drawing = true
     return lacking
   }
 
@@ -145,17 +145,17 @@ export class WaitQueue {
     let position = 0
     this.#readyMs = Number.POSITIVE_INFINITY
     for (const waiter of this.#waiters.values()) {
-      const { claimed, cost } = waiter
+      const { announced, cost } = waiter
       if (this.#assign(waiter, nowMs)) continue
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
       waiter.position = position++
       const refillMs = this.#refillMs(cost)
-      // The buckets had enough, but another claim got it. Retry when the cost has been refilled again.
-      const outbid = claimed && refillMs <= this.#account.sentMs
+      // The buckets had enough, but another demand got it. Retry when the cost has been refilled again.
+      const outbid = announced && refillMs <= this.#account.sentMs
       const retryMs = nowMs + Math.min(L.cycleMsMax, Math.max(L.drawGatherMs, cost / this.#account.refillPerMs))
       this.#readyMs = Math.min(this.#readyMs, outbid ? retryMs : refillMs)
     }
-    this.claiming = false
+    this.drawing = false
   }
 
   /** Minimum interval between draws under scarcity: a quarter of the time to refill the burst beyond one take. */
@@ -169,10 +169,10 @@ export class WaitQueue {
   /** When this queue needs the next draw; Infinity if it needs none. */
   get dueMs(): number {
     const { first } = this
-    const pacedMs = this.#claimedMs + this.paceMs
+    const pacedMs = this.#announcedMs + this.paceMs
     // A bucket does not refill until its outstanding tokens are reported as spent.
     const reportMs = this.#account.unreported ? pacedMs : Number.POSITIVE_INFINITY
-    const announceMs = this.#claimedMs + (first?.claimed && !this.#withdrawn ? L.announceMs : L.cycleMsMax)
+    const announceMs = this.#announcedMs + (first?.announced && !this.#withdrawn ? L.announceMs : L.cycleMsMax)
     if (first === null) return this.#withdrawn ? Math.min(reportMs, announceMs) : reportMs
     const scarce = this.#account.exhaustedUntilMs > 0
     return Math.min(reportMs, announceMs, scarce ? Math.max(pacedMs, this.#readyMs) : this.#readyMs)
@@ -193,7 +193,7 @@ export class WaitQueue {
     const usable = account.freeAt(nowMs) >= waiter.cost && account.endMs - nowMs >= L.grantMsMin
     if (waiter.assigned === 0 && usable) {
       waiter.assigned = waiter.cost
-      waiter.claimed = false
+      waiter.announced = false
       account.free -= waiter.cost
     }
     return waiter.assigned > 0

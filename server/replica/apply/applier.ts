@@ -7,12 +7,12 @@
  * allocates nothing per command.
  */
 import {
-  type AuditSeq,
   type ClientCommand,
   type ClusterMs,
   type Configuration,
   ERRORS,
   type ErrorCode,
+  type HistorySeq,
   INTERNAL_OP,
   type InternalCommand,
   type LogIndex,
@@ -109,7 +109,7 @@ export class Applier implements LogListener {
       self: deps.self,
       clock: deps.clock,
       telemetry: deps.telemetry,
-      run: () => this.#proposer.incarnation.run,
+      incarnation: () => this.#proposer.registration.incarnation,
       send: (to, message) => void deps.log.send(to, message),
       quota: (name) => this.#machine.current.quota(name),
       format: () => this.format,
@@ -279,7 +279,7 @@ export class Applier implements LogListener {
   }
 
   #checkRegistered(): void {
-    if (this.#registered || this.#proposer.incarnation.run === null) return
+    if (this.#registered || this.#proposer.registration.incarnation === null) return
     this.#registered = true
     this.#hooks.onRegistered()
   }
@@ -386,7 +386,7 @@ export class Applier implements LogListener {
       const to = recipients[i]!
       const reply = replies[offset + i]!
       // A no-op here means that the leader rejected the command: members put none into their own numbered batches.
-      if (commands[offset + i]!.op === INTERNAL_OP.beat) {
+      if (commands[offset + i]!.op === INTERNAL_OP.noop) {
         const detail =
           this.#machine.current.access.enabled && !batch.authEnabled ? AUTH_ENABLED : this.spaceGuard.detail
         this.reject(to, ids[i]!, attempts[i]!, 'OVERLOADED', detail)
@@ -414,9 +414,9 @@ export class Applier implements LogListener {
     const chained = applied.events.length > 0 ? this.#deps.store.stageEvents(applied.events) : []
     let timeOnly = applied.events.length === 0
     for (const command of entry.commands) {
-      if (command.op !== INTERNAL_OP.beat) timeOnly = false
+      if (command.op !== INTERNAL_OP.noop) timeOnly = false
       if (!applied.executed) continue
-      if (command.op === INTERNAL_OP.trimAudit) this.#trimHistory(command.through)
+      if (command.op === INTERNAL_OP.trimHistory) this.#trimHistory(command.through)
     }
     this.#checkpoint.onApplied(entry, entry.bytes, !timeOnly, nowMs)
     if (chained.length > 0) this.feed.publish(chained)
@@ -424,7 +424,7 @@ export class Applier implements LogListener {
     if (applied.drawn.length > 0) this.draws.onApplied(applied.drawn)
   }
 
-  #trimHistory(through: AuditSeq): void {
+  #trimHistory(through: HistorySeq): void {
     const { store } = this.#deps
     if (through >= store.history.first) store.stageTrimHistory(through)
     store.setHistoryFloor(this.#machine.current.historyRange.first)

@@ -2,7 +2,7 @@
  * Decides how much of the history to trim, by age in cluster time and by size. The trim is a log command, so every
  * member deletes the same events. Each trim is bounded; the next check continues if more is due.
  */
-import { type AuditSeq, auditSeq } from '@leasehold/protocol'
+import { type HistorySeq, historySeq } from '@leasehold/protocol'
 import type { SeqRange, Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
@@ -34,7 +34,7 @@ export class HistoryRetention {
    * Returns the last event to delete, or null if there is none or another check is running. Read errors (AUDIT_CORRUPT)
    * propagate unless the history is over its size limit: events whose age cannot be read must not fill the disk.
    */
-  async findTrimPoint(clusterMs: number): Promise<AuditSeq | null> {
+  async findTrimPoint(clusterMs: number): Promise<HistorySeq | null> {
     if (this.#checking) return null
     this.#checking = true
     try {
@@ -44,7 +44,7 @@ export class HistoryRetention {
       const cutoffMs = clusterMs - this.#ageMs
       const byAge = oldestMs < cutoffMs ? await this.#lastBeforeCutoff(first, last, cutoffMs, bySize) : 0
       const through = Math.min(Math.max(bySize, byAge), first + REPLICA_LIMITS.historyTrimEventsMax - 1)
-      return through >= first ? auditSeq(through) : null
+      return through >= first ? historySeq(through) : null
     } finally {
       this.#checking = false
     }
@@ -62,13 +62,13 @@ export class HistoryRetention {
    * The last event before the cutoff. Event times never decrease, so a binary search finds it. A gap expires with the
    * event after it.
    */
-  async #lastBeforeCutoff(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
+  async #lastBeforeCutoff(first: HistorySeq, last: HistorySeq, cutoffMs: number, bySize: number): Promise<number> {
     let expired = first - 1
     let retained = Math.min(last, first + REPLICA_LIMITS.historyTrimEventsMax) + 1
     while (retained - expired > 1) {
       const middle = Math.floor((expired + retained) / 2)
       const page = await this.#store
-        .readEvents({ after: auditSeq(middle - 1), limit: 1, skipGaps: true })
+        .readEvents({ after: historySeq(middle - 1), limit: 1, skipGaps: true })
         .catch((error) => {
           if (bySize > 0) return null
           throw error

@@ -17,11 +17,11 @@ import { REPLICA_LIMITS } from '../limits.js'
 /** One member's last draw of one quota. */
 interface LastDraw {
   readonly tokens: number
-  /** The smallest grant that any of its claims could use. */
+  /** The smallest grant that any of its demands could use. */
   readonly minGrant: number
   readonly atMs: number
   readonly seq: number
-  readonly claims: number
+  readonly demands: number
   /** The member's oldest queued takes that were not granted yet, oldest first. */
   waiters: readonly QueuedTake[]
 }
@@ -71,19 +71,19 @@ export class AbsentMemberReserve {
   reserve(draws: readonly Draw[], nowMs: number): readonly Reserved[] {
     const roots = new Set<string>()
     for (const { member, seq, wants } of draws) {
-      for (const { quota, claims, waitedMs = [] } of wants) {
-        if (claims.length === 0) {
+      for (const { quota, demands, waitedMs = [] } of wants) {
+        if (demands.length === 0) {
           const last = this.#active.get(quota)?.lastDraws.get(member)
           if (last !== undefined) last.waiters = []
           continue
         }
-        const waiters = claims
+        const waiters = demands
           .slice(0, waitedMs.length)
           .map(([, , cost], index) => ({ member, cost: Math.max(1, cost), sinceMs: nowMs - waitedMs[index]! }))
-        const tokens = claims.reduce((sum, [count]) => sum + count, 0)
-        const minGrant = Math.max(1, Math.min(...claims.map(([, , fewest]) => fewest)))
+        const tokens = demands.reduce((sum, [count]) => sum + count, 0)
+        const minGrant = Math.max(1, Math.min(...demands.map(([, , fewest]) => fewest)))
         const active = this.#refresh(quota)
-        active.lastDraws.set(member, { tokens, minGrant, atMs: nowMs, seq, claims: claims.length, waiters })
+        active.lastDraws.set(member, { tokens, minGrant, atMs: nowMs, seq, demands: demands.length, waiters })
         roots.add(active.root)
       }
     }
@@ -104,7 +104,7 @@ export class AbsentMemberReserve {
 
   /**
    * The queued takes in the trees that `draws` draw from, oldest first. Call after `reserve`. The oldest of each quota
-   * earns credit: its quota's share of the refill, or half of that if the quota has other claims, to serve those too.
+   * earns credit: its quota's share of the refill, or half of that if the quota has other demands, to serve those too.
    */
   priorities(draws: readonly Draw[], nowMs: number): readonly Priority[] {
     const roots = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#active.get(quota)?.root)))
@@ -115,7 +115,7 @@ export class AbsentMemberReserve {
       if (waiter === null) continue
       const { member, cost, sinceMs } = waiter
       const all = weights.get(active.root)!
-      const alone = active.lastDraws.size === 1 && active.lastDraws.get(member)!.claims === 1
+      const alone = active.lastDraws.size === 1 && active.lastDraws.get(member)!.demands === 1
       const share = (active.borrows ? refillShare(active, all) : active.guaranteed) * (alone ? 1 : 0.5)
       const earned = Math.floor(active.tokensPerMs * share * (nowMs - Math.max(sinceMs, active.servedMs)))
       // With no sibling quota to be fair to, it gets the very next token: one-token takes are served in exact order.

@@ -12,16 +12,16 @@ import {
   burstOf,
   type Draw,
   INTERNAL_OP,
+  type Incarnation,
   LIMITS,
   memberOf,
   type PeerId,
   PRIORITY_FORMAT,
   type QuotaView,
-  type Run,
   rowsOf,
-  type TabReport,
   type Term,
   tokensPerMsOf,
+  type UsageReport,
   type Want,
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw, type PeerMessage } from '../../log/index.js'
@@ -37,7 +37,7 @@ export interface DrawCoordinatorDeps {
   readonly clock: Clock
   readonly telemetry: Telemetry
   /** This process's incarnation; null until it is registered. */
-  readonly run: () => Run | null
+  readonly incarnation: () => Incarnation | null
   readonly send: (to: PeerId, message: ForwardedDraw) => void
   /** Looks up a quota in the applied state. */
   readonly quota: (name: string) => QuotaView | null
@@ -75,8 +75,8 @@ export class DrawCoordinator {
   }
 
   /** This process's incarnation; null until it is registered. */
-  get run(): Run | null {
-    return this.#deps.run()
+  get incarnation(): Incarnation | null {
+    return this.#deps.incarnation()
   }
 
   /** Null if no leader is known. */
@@ -92,12 +92,12 @@ export class DrawCoordinator {
     return this.#inFlight !== null
   }
 
-  draw(reports: readonly TabReport[], wants: readonly Want[]): number {
-    const run = this.#deps.run()
-    if (run === null) throw new Error('cannot draw before this process is registered')
+  draw(reports: readonly UsageReport[], wants: readonly Want[]): number {
+    const incarnation = this.#deps.incarnation()
+    if (incarnation === null) throw new Error('cannot draw before this process is registered')
     if (this.#inFlight !== null) throw new Error('only one draw at a time may be in flight')
     const seq = ++this.#seq
-    this.#inFlight = { member: memberOf(this.#deps.self), run, seq, reports, wants }
+    this.#inFlight = { member: memberOf(this.#deps.self), incarnation, seq, reports, wants }
     this.#send()
     return seq
   }
@@ -145,12 +145,12 @@ export class DrawCoordinator {
 
   /** Handles the draws of an applied entry. */
   onApplied(all: readonly DrawResult[]): void {
-    const { self, run, clock } = this.#deps
+    const { self, incarnation, clock } = this.#deps
     const memberId = memberOf(self)
     for (const drawn of all) {
       this.#prefetchLimiter.onApplied(drawn)
       this.#reserve.onApplied(drawn, clock.monotonicMs())
-      if (drawn.member !== memberId || drawn.run !== run()) continue
+      if (drawn.member !== memberId || drawn.incarnation !== incarnation()) continue
       if (drawn.seq === this.#inFlight?.seq) this.#inFlight = null
       this.#notify(drawn)
     }
@@ -253,5 +253,5 @@ export class DrawCoordinator {
 
 /** Strips the fields that are not logged. The leader applies this object, and must apply what its followers decode. */
 function asLogged(draw: Draw): Draw {
-  return { ...draw, wants: draw.wants.map(({ quota, claims }) => ({ quota, claims })) }
+  return { ...draw, wants: draw.wants.map(({ quota, demands }) => ({ quota, demands })) }
 }

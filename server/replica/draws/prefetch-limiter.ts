@@ -1,12 +1,12 @@
 /**
- * Trims prefetch claims on the leader so that they never take quota tokens from a waiting request. If all claims were
+ * Trims prefetch demands on the leader so that they never take quota tokens from a waiting request. If all demands were
  * shared fairly, a request for the last five tokens would get only some of them and fail. So before draws enter the
- * log, prefetch claims are cut to what remains after all waiting requests.
+ * log, prefetch demands are cut to what remains after all waiting requests.
  *
  * The remainder is estimated from the applied state and the draws proposed since. It may be too low, and never grants
  * anything.
  */
-import { type Claim, type Draw, IN_ADVANCE, type QuotaView, type Want } from '@leasehold/protocol'
+import { type Demand, type Draw, IN_ADVANCE, type QuotaView, type Want } from '@leasehold/protocol'
 import type { DrawResult } from '../../machine/index.js'
 
 export class PrefetchLimiter {
@@ -27,39 +27,39 @@ export class PrefetchLimiter {
     if (proposed !== undefined && proposed.seq <= seq) this.#proposed.delete(member)
   }
 
-  /** Returns the draws with their prefetch claims trimmed, and records them as proposed. */
+  /** Returns the draws with their prefetch demands trimmed, and records them as proposed. */
   trim(draws: readonly Draw[]): readonly Draw[] {
-    const trimmed = draws.some(({ wants }) => wants.some(({ claims }) => claims.some(isPrefetch)))
-      ? this.#trimClaims(draws)
+    const trimmed = draws.some(({ wants }) => wants.some(({ demands }) => demands.some(isPrefetch)))
+      ? this.#trimDemands(draws)
       : draws
     for (const draw of trimmed) this.#proposed.set(draw.member, draw)
     return trimmed
   }
 
-  #trimClaims(draws: readonly Draw[]): readonly Draw[] {
+  #trimDemands(draws: readonly Draw[]): readonly Draw[] {
     const left = new Map<string, number>()
     for (const { member, wants } of this.#proposed.values())
       if (!draws.some((draw) => draw.member === member))
-        for (const want of wants) this.#deductClaims(left, want, () => true)
+        for (const want of wants) this.#deductDemands(left, want, () => true)
     for (const { wants } of draws)
-      for (const want of wants) this.#deductClaims(left, want, (claim) => !isPrefetch(claim))
+      for (const want of wants) this.#deductDemands(left, want, (demand) => !isPrefetch(demand))
     return draws.map((draw) => ({
       ...draw,
-      wants: draw.wants.map(({ quota, claims }) => ({
+      wants: draw.wants.map(({ quota, demands }) => ({
         quota,
-        claims: claims.map((claim): Claim => {
-          if (!isPrefetch(claim)) return claim
-          const tokens = Math.min(claim[0], Math.max(0, this.#available(left, quota)))
+        demands: demands.map((demand): Demand => {
+          if (!isPrefetch(demand)) return demand
+          const tokens = Math.min(demand[0], Math.max(0, this.#available(left, quota)))
           this.#deduct(left, quota, tokens)
-          return [tokens, claim[1], IN_ADVANCE]
+          return [tokens, demand[1], IN_ADVANCE]
         }),
       })),
     }))
   }
 
-  #deductClaims(left: Map<string, number>, { quota, claims }: Want, counts: (claim: Claim) => boolean): void {
+  #deductDemands(left: Map<string, number>, { quota, demands }: Want, counts: (demand: Demand) => boolean): void {
     let tokens = 0
-    for (const claim of claims) if (counts(claim)) tokens += claim[0]
+    for (const demand of demands) if (counts(demand)) tokens += demand[0]
     if (tokens > 0) this.#deduct(left, quota, tokens)
   }
 
@@ -82,4 +82,4 @@ export class PrefetchLimiter {
   }
 }
 
-const isPrefetch = ([, , least]: Claim): boolean => least === IN_ADVANCE
+const isPrefetch = ([, , least]: Demand): boolean => least === IN_ADVANCE

@@ -6,10 +6,10 @@
 import {
   type Command,
   decodeCommands,
+  type Incarnation,
   memberOf,
   type PeerId,
   ProtocolError,
-  type Run,
   type Term,
 } from '@leasehold/protocol'
 import {
@@ -24,7 +24,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 export interface QueuedBatch {
   readonly from: PeerId
   readonly member: string
-  readonly run: Run
+  readonly incarnation: Incarnation
   readonly batch: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
@@ -53,7 +53,7 @@ export class ForwardedQueue {
 
   /** Rejects all queued batches: this member is no longer the leader and will never append them. */
   follow(): void {
-    for (const { from, run, batch } of this.#queue) this.#reject(from, run, batch, REJECTION.notLeading)
+    for (const { from, incarnation, batch } of this.#queue) this.#reject(from, incarnation, batch, REJECTION.notLeading)
     this.#queue = []
     this.#bytes = 0
     this.#term = null
@@ -61,15 +61,15 @@ export class ForwardedQueue {
 
   /** Returns false if the batch was rejected. Throws ProtocolError if it is malformed or names another member. */
   offer(from: PeerId, message: ForwardedBatch): boolean {
-    const { term, member, run, batch, body, authEnabled = false } = message
+    const { term, member, incarnation, batch, body, authEnabled = false } = message
     const full =
       this.#queue.length >= REPLICA_LIMITS.inboundMax || this.#bytes + body.length > REPLICA_LIMITS.inboundBytesMax
     if (term !== this.#term || full) {
-      this.#reject(from, run, batch, term !== this.#term ? REJECTION.notLeading : REJECTION.full, term)
+      this.#reject(from, incarnation, batch, term !== this.#term ? REJECTION.notLeading : REJECTION.full, term)
       return false
     }
     if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch as ${member}`)
-    this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body, authEnabled })
+    this.#queue.push({ from, member, incarnation, batch, commands: decodeCommands(body), body, authEnabled })
     this.#bytes += body.length
     return true
   }
@@ -82,7 +82,7 @@ export class ForwardedQueue {
     return taken
   }
 
-  #reject(to: PeerId, run: Run, batch: number, reason: RejectionReason, term = this.#term): void {
-    if (term !== null) this.#sendRejection(to, { kind: FORWARD.rejection, term, run, batch, reason })
+  #reject(to: PeerId, incarnation: Incarnation, batch: number, reason: RejectionReason, term = this.#term): void {
+    if (term !== null) this.#sendRejection(to, { kind: FORWARD.rejection, term, incarnation, batch, reason })
   }
 }

@@ -10,7 +10,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 import type { StateMachine } from '../state-machine.js'
 
 /** Does nothing. Alone in an entry it is a time entry; in a numbered batch it replaces a rejected command. */
-export const NOOP: Command = { op: INTERNAL_OP.beat }
+export const NOOP: Command = { op: INTERNAL_OP.noop }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
 
 /**

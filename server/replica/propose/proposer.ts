@@ -11,11 +11,11 @@ import {
   type ClusterMs,
   type Command,
   type ErrorCode,
+  type Incarnation,
   type InternalCommand,
+  incarnation,
   type PeerId,
   ProtocolError,
-  type Run,
-  run,
   type Term,
   wallMs,
 } from '@leasehold/protocol'
@@ -34,12 +34,12 @@ import type { Batch } from './batch.js'
 import { BatchQueue } from './batch-queue.js'
 import { ForwardedQueue } from './forwarded-queue.js'
 import { GroupCommitLinger } from './group-commit-linger.js'
-import { Incarnation } from './incarnation.js'
 import { adaptOffers, InternalCommands, NOOP } from './internal-commands.js'
 import { type PendingBatch, PendingBatches } from './pending-batches.js'
+import { Registration } from './registration.js'
 import { countUrgent, WaiterLinger } from './waiter-linger.js'
 
-const NO_RUN = run(0)
+const UNREGISTERED = incarnation(0)
 
 type Sent = Pick<PendingBatch, 'body' | 'authEnabled'>
 
@@ -71,7 +71,7 @@ export interface ProposerHooks {
  * get OUTCOME_UNKNOWN.
  */
 export class Proposer {
-  readonly incarnation: Incarnation
+  readonly registration: Registration
   readonly queue: BatchQueue
   readonly #hooks: ProposerHooks
   readonly #spaceGuard: SpaceGuard
@@ -123,7 +123,7 @@ export class Proposer {
     this.#waiterLinger = new WaiterLinger(deps.clock, leaseOf, onTimeout)
     this.#groupLinger = new GroupCommitLinger(deps.clock, onTimeout)
     this.#leaderlessSinceMs = this.#tickedMs = deps.clock.monotonicMs()
-    this.incarnation = new Incarnation(deps)
+    this.registration = new Registration(deps)
   }
 
   /** There has been no leader for longer than an election takes. */
@@ -210,7 +210,8 @@ export class Proposer {
       this.#receiveBatch(from, message)
       return
     }
-    if (from !== this.#leader || message.term !== this.#term || message.run !== this.incarnation.run) return
+    if (from !== this.#leader || message.term !== this.#term || message.incarnation !== this.registration.incarnation)
+      return
     const pending = this.#pending.onRejected(message.batch, message.reason === REJECTION.full)
     if (pending === null) this.#backingOff = true
     else this.#rejectBatch(pending.batch, 'OVERLOADED')
@@ -229,7 +230,7 @@ export class Proposer {
   tick(nowMs: number): void {
     this.#clusterClock.advance()
     this.#backingOff = false
-    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#hasTimers)
+    if (this.#leading && this.registration.incarnation !== null) this.#internal.tick(nowMs, this.#hasTimers)
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
@@ -243,9 +244,10 @@ export class Proposer {
   /** Handles an applied entry. If it executed one of this member's batches, returns that batch for replying. */
   onApplied(entry: Entry, { executed, replies, moreDue }: ApplyResult): PendingBatch | null {
     this.#stalledMs = 0
-    this.incarnation.onApplied(entry, replies)
+    this.registration.onApplied(entry, replies)
     if (moreDue && this.#leading) this.#internal.requestSweep()
-    if (entry.batch === 0 || entry.member !== this.#memberId || entry.run !== this.incarnation.run) return null
+    if (entry.batch === 0 || entry.member !== this.#memberId || entry.incarnation !== this.registration.incarnation)
+      return null
     const { done, skipped } = this.#pending.onApplied(entry.batch)
     for (const pending of skipped) this.#rejectBatch(pending.batch, 'NO_QUORUM')
     this.#groupLinger.onAnswered(done?.batch?.count ?? 0)
@@ -258,7 +260,7 @@ export class Proposer {
   onSnapshot(): void {
     const row = this.#machine.current.members.find(({ id }) => id === this.#memberId)
     if (row === undefined) return
-    this.incarnation.onRegistration(row)
+    this.registration.onRegistration(row)
     for (const { batch } of this.#pending.removeThrough(row.batch)) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
   }
 
@@ -292,7 +294,7 @@ export class Proposer {
 
   /** There is nothing to seal, send or register. */
   get #idle(): boolean {
-    return this.incarnation.run !== null && !this.hasWork && this.#pending.allSent
+    return this.registration.incarnation !== null && !this.hasWork && this.#pending.allSent
   }
 
   /** Seals and then appends or forwards as much as there is room for. */
@@ -320,13 +322,13 @@ export class Proposer {
   /** Marks everything in flight for resending, because it may have been lost. */
   #resendAll(): void {
     this.#pending.markUnsent()
-    this.incarnation.retryNow()
+    this.registration.retryNow()
     this.#backingOff = false
   }
 
   /** Seals the next batch. Null if there is none or it lingers. It does not linger if the log is `writing` anyway. */
   #sealNext(nowMs: number, writing: boolean): PendingBatch | null {
-    if (this.incarnation.run === null) return null
+    if (this.registration.incarnation === null) return null
     if (!writing && !this.#internal.queued && this.#shouldLinger(this.queue.next, nowMs)) return null
     const internal = this.#internal.take()
     // A report of a lost waiter must not follow that waiter's retry, so client commands wait until all are sent.
@@ -362,24 +364,32 @@ export class Proposer {
     const wall = wallMs(this.#clock.wallMs())
     const member = this.#memberId
     const drafts: Draft[] = []
-    const add = (from: string, fromRun: Run, batch: number, proposed: readonly Command[], sent?: Sent) => {
+    const add = (from: string, incarnation: Incarnation, batch: number, proposed: readonly Command[], sent?: Sent) => {
       const unauthenticated = sent?.authEnabled === false && this.#machine.current.access.enabled
       const commands = this.#spaceGuard.filter(unauthenticated ? dropClientCommands(proposed) : proposed)
       const body = commands === proposed ? sent?.body : undefined
-      return drafts.push({ timeMs: timestamp, wallMs: wall, member: from, run: fromRun, batch, commands, body })
+      return drafts.push({
+        timeMs: timestamp,
+        wallMs: wall,
+        member: from,
+        incarnation: incarnation,
+        batch,
+        commands,
+        body,
+      })
     }
     const adaptation = adaptOffers(this.#machine.current, this.#log.latencyMs)
-    if (adaptation !== null) add(member, NO_RUN, 0, [adaptation])
-    if (this.incarnation.isDue(nowMs)) {
-      add(member, NO_RUN, 0, [this.incarnation.command])
-      this.incarnation.markSent(nowMs)
+    if (adaptation !== null) add(member, UNREGISTERED, 0, [adaptation])
+    if (this.registration.isDue(nowMs)) {
+      add(member, UNREGISTERED, 0, [this.registration.command])
+      this.registration.markSent(nowMs)
     }
-    const ownRun = this.incarnation.run
-    if (ownRun !== null) this.#pending.send((one) => add(member, ownRun, one.number, one.commands, one) > 0)
-    for (const one of this.#forwarded.take()) add(one.member, one.run, one.batch, one.commands, one)
-    for (const command of this.#leaderCommands.splice(0)) add(member, NO_RUN, 0, [command])
+    const own = this.registration.incarnation
+    if (own !== null) this.#pending.send((one) => add(member, own, one.number, one.commands, one) > 0)
+    for (const one of this.#forwarded.take()) add(one.member, one.incarnation, one.batch, one.commands, one)
+    for (const command of this.#leaderCommands.splice(0)) add(member, UNREGISTERED, 0, [command])
     const fallback = this.#internal.dueCommand() ?? (first ? NOOP : null)
-    if (drafts.length === 0 && fallback !== null) add(member, NO_RUN, 0, [fallback])
+    if (drafts.length === 0 && fallback !== null) add(member, UNREGISTERED, 0, [fallback])
     if (drafts.length === 0) return
     this.#internal.onAppended(nowMs)
     this.#log.append(drafts)
@@ -389,14 +399,15 @@ export class Proposer {
     const nowMs = this.#clock.monotonicMs()
     const term = this.#term!
     const member = this.#memberId
-    const send = (fromRun: Run, batch: number, body: Uint8Array, authEnabled = false) =>
-      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: fromRun, batch, body, authEnabled })
-    if (this.incarnation.isDue(nowMs) && send(NO_RUN, 0, this.incarnation.body)) this.incarnation.markSent(nowMs)
-    const ownRun = this.incarnation.run
-    if (ownRun === null) return
+    const send = (incarnation: Incarnation, batch: number, body: Uint8Array, authEnabled = false) =>
+      this.#log.send(leader, { kind: FORWARD.batch, term, member, incarnation: incarnation, batch, body, authEnabled })
+    if (this.registration.isDue(nowMs) && send(UNREGISTERED, 0, this.registration.body))
+      this.registration.markSent(nowMs)
+    const own = this.registration.incarnation
+    if (own === null) return
     const push = () =>
       this.#pending.send((one) => {
-        if (!this.#canForward || !send(ownRun, one.number, one.body, one.authEnabled)) return false
+        if (!this.#canForward || !send(own, one.number, one.body, one.authEnabled)) return false
         this.#forwardedMs = nowMs
         return true
       })

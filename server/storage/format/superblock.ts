@@ -32,8 +32,8 @@ export interface Superblock {
     digestLow: number
     digestHigh: number
     /** End of the history at the checkpoint. Replay continues from here and must reproduce the stored events. */
-    auditSeq: number
-    auditHash: Uint8Array
+    historySeq: number
+    historyHash: Uint8Array
   }
   history: {
     first: number
@@ -50,7 +50,16 @@ export function emptySuperblock(): Superblock {
     term: 0,
     votedFor: null,
     log: { first: 1, baseTerm: 0, last: 0, lastTerm: 0, lastTimeMs: 0, lastHash: NO_HASH },
-    checkpoint: { index: 0, term: 0, timeMs: 0, rows: 0, digestLow: 0, digestHigh: 0, auditSeq: 0, auditHash: NO_HASH },
+    checkpoint: {
+      index: 0,
+      term: 0,
+      timeMs: 0,
+      rows: 0,
+      digestLow: 0,
+      digestHigh: 0,
+      historySeq: 0,
+      historyHash: NO_HASH,
+    },
     history: { first: 1, last: 0, lastHash: NO_HASH, openFirst: 1 },
   }
 }
@@ -74,8 +83,8 @@ export function writeSuperblock(writer: Writer, superblock: Superblock): void {
   writer.u64(checkpoint.rows)
   writer.u32(checkpoint.digestLow)
   writer.u32(checkpoint.digestHigh)
-  writer.u64(checkpoint.auditSeq)
-  writer.bytes(checkpoint.auditHash)
+  writer.u64(checkpoint.historySeq)
+  writer.bytes(checkpoint.historyHash)
   writer.u64(history.first)
   writer.u64(history.last)
   writer.bytes(history.lastHash)
@@ -109,8 +118,8 @@ export function readSuperblock(payload: Uint8Array): Superblock {
       rows: reader.u64(),
       digestLow: reader.u32(),
       digestHigh: reader.u32(),
-      auditSeq: reader.u64(),
-      auditHash: reader.bytes(HASH_BYTES),
+      historySeq: reader.u64(),
+      historyHash: reader.bytes(HASH_BYTES),
     },
     history: {
       first: reader.u64(),

@@ -3,7 +3,7 @@
  * A query by name consults the index blocks and reads only matching segments. Corrupt events are never skipped: the
  * read fails with AUDIT_CORRUPT.
  */
-import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
+import { type ChainedEvent, historySeq, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
 import { CorruptionError, StorageError, type StorageErrorCode } from '../errors.js'
 import type { EventPage, EventQuery } from '../store.js'
@@ -77,7 +77,7 @@ export class HistoryReader {
       throw toAuditCorrupt(error)
     }
     if (page.covered >= durable && !page.full) page.scan(pending)
-    return { events: page.events, next: page.covered < last ? auditSeq(page.covered) : null }
+    return { events: page.events, next: page.covered < last ? historySeq(page.covered) : null }
   }
 
   async #readByName(page: PageBuilder, hash: number, durable: number): Promise<void> {

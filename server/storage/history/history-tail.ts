@@ -2,7 +2,13 @@
  * The write side of the history: hash-chains events, groups them into segments and index blocks, and tracks which are
  * not durable yet. Events that log replay reproduces are not stored again, but must arrive at the stored hash.
  */
-import { type AuditEvent, type AuditSeq, auditSeq, type ChainedEvent, sharedEventBytes } from '@leasehold/protocol'
+import {
+  type ChainedEvent,
+  type HistoryEvent,
+  type HistorySeq,
+  historySeq,
+  sharedEventBytes,
+} from '@leasehold/protocol'
 import type { VolumeBatch } from '../../ports/index.js'
 import { StorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
@@ -59,20 +65,20 @@ export class HistoryTail {
   constructor(live: number, superblock: Superblock) {
     const { checkpoint, history } = superblock
     this.#live = live
-    const replaying = checkpoint.auditSeq < history.last
-    this.#chain = new HashChain(hexOf(replaying ? checkpoint.auditHash : history.lastHash))
+    const replaying = checkpoint.historySeq < history.last
+    this.#chain = new HashChain(hexOf(replaying ? checkpoint.historyHash : history.lastHash))
     this.#replayTarget = replaying ? { seq: history.last, hash: hexOf(history.lastHash) } : null
     this.#first = history.first
-    this.#last = replaying ? checkpoint.auditSeq : history.last
+    this.#last = replaying ? checkpoint.historySeq : history.last
     this.#stored = history.last
     this.#durable = history.last
   }
 
-  get first(): AuditSeq {
-    return auditSeq(this.#first)
+  get first(): HistorySeq {
+    return historySeq(this.#first)
   }
-  get last(): AuditSeq {
-    return auditSeq(this.#stored)
+  get last(): HistorySeq {
+    return historySeq(this.#stored)
   }
   /** The last event that is durable in the volume. */
   get durable(): number {
@@ -124,7 +130,7 @@ export class HistoryTail {
   }
 
   /** Chains the events and returns those not already stored. Throws a RangeError on a gap in sequence numbers. */
-  stage(events: readonly AuditEvent[]): ChainedEvent[] {
+  stage(events: readonly HistoryEvent[]): ChainedEvent[] {
     const chained: ChainedEvent[] = []
     for (const event of events) {
       if (event.seq !== this.#last + 1) throw new RangeError(`event ${event.seq} does not follow ${this.#last}`)
@@ -259,7 +265,7 @@ export class HistoryTail {
 }
 
 /** Copies field by field, because spreading the event costs more than hashing it. */
-function chainedEvent(event: AuditEvent, previousHash: string, hash: string): ChainedEvent {
+function chainedEvent(event: HistoryEvent, previousHash: string, hash: string): ChainedEvent {
   return {
     seq: event.seq,
     type: event.type,

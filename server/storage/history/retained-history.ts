@@ -2,7 +2,7 @@
  * A member's whole history: the archive, followed by the live history. Where both have an event, the live one is read.
  * Retained events that neither has are gaps, which a read crosses only if it asks to.
  */
-import { auditSeq, type ChainedEvent, clusterMs, ProtocolError } from '@leasehold/protocol'
+import { type ChainedEvent, clusterMs, historySeq, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
 import { CorruptionError, StorageError, tryDecode } from '../errors.js'
 import { KIND, seqKey } from '../format/key-layout.js'
@@ -42,7 +42,7 @@ export class RetainedHistory {
     const first = Math.min(ranges[0]?.first ?? tail.first, tail.first)
     const from = Math.min(this.floor ?? first, first)
     return {
-      first: auditSeq(first),
+      first: historySeq(first),
       last: tail.last,
       bytes: bytes + tail.bytes,
       oldestMs: clusterMs(first < tail.first ? pages[0]!.firstMs : tail.oldestMs),
@@ -58,7 +58,7 @@ export class RetainedHistory {
     if (gap !== undefined && query.skipGaps !== true)
       throw new ProtocolError('AUDIT_CORRUPT', `events ${gap.first} to ${gap.last} are missing on this member`)
     after = gap?.last ?? after
-    if (after + 1 >= this.#tail.first) return this.#reader.read({ ...query, after: auditSeq(after) })
+    if (after + 1 >= this.#tail.first) return this.#reader.read({ ...query, after: historySeq(after) })
     const page = new PageBuilder(after, query)
     try {
       await this.#readArchive(page, query.name)
@@ -68,9 +68,9 @@ export class RetainedHistory {
       throw toAuditCorrupt(error)
     }
     if (page.full || page.covered + 1 < this.#tail.first)
-      return { events: page.events, next: page.covered < this.#tail.last ? auditSeq(page.covered) : null }
+      return { events: page.events, next: page.covered < this.#tail.last ? historySeq(page.covered) : null }
     const limit = query.limit - page.events.length
-    const { events, next } = await this.#reader.read({ ...query, after: auditSeq(page.covered), limit })
+    const { events, next } = await this.#reader.read({ ...query, after: historySeq(page.covered), limit })
     return { events: [...page.events, ...events], next }
   }
 
@@ -89,7 +89,7 @@ export class RetainedHistory {
   async export({ first, last }: SeqRange): Promise<Uint8Array | null> {
     const events: ChainedEvent[] = []
     for (let after = Math.max(first - 1, last - PAGE_EVENTS_MAX); after < last; after = events.at(-1)!.seq) {
-      const page = await this.read({ after: auditSeq(after), limit: last - after })
+      const page = await this.read({ after: historySeq(after), limit: last - after })
       if (page.events[0]?.seq !== after + 1) return null
       events.push(...page.events)
     }
@@ -120,7 +120,7 @@ export class RetainedHistory {
   /** Undefined if the event is missing or damaged. */
   async #eventAt(seq: number): Promise<ChainedEvent | undefined> {
     if (seq < this.status.first) return undefined
-    const page = await this.read({ after: auditSeq(seq - 1), limit: 1 }).catch(() => null)
+    const page = await this.read({ after: historySeq(seq - 1), limit: 1 }).catch(() => null)
     return page?.events.find((event) => event.seq === seq)
   }
 

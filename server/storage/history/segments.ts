@@ -9,7 +9,7 @@
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  */
 
-import { type AuditEvent, type ChainedEvent, eventBytes, eventFromFields, unpack } from '@leasehold/protocol'
+import { type ChainedEvent, eventBytes, eventFromFields, type HistoryEvent, unpack } from '@leasehold/protocol'
 import { CorruptionError } from '../errors.js'
 import { Reader, Writer } from '../format/bytes.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
@@ -128,7 +128,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
   return { head, events }
 }
 
-function decodeEvent(canonical: Uint8Array): AuditEvent {
+function decodeEvent(canonical: Uint8Array): HistoryEvent {
   try {
     return eventFromFields(unpack(canonical, 0, canonical.length, EVENT_BOUNDS))
   } catch (error) {
@@ -187,7 +187,7 @@ function readNames(reader: Reader): number[] | null {
 }
 
 /** The distinct hashes of the events' names. */
-export function namesIn(events: readonly AuditEvent[]): number[] {
+export function namesIn(events: readonly HistoryEvent[]): number[] {
   return [...new Set(events.map((event) => nameHash(event.name)))]
 }
 

@@ -6,7 +6,7 @@
  *   32 bytes previous hash, u32 bytes, commands
  *   hash = SHA-256 of the whole record, including any fields that a later version appends
  */
-import { clusterMs, decodeCommands, encodeCommands, logIndex, run, term, wallMs } from '@leasehold/protocol'
+import { clusterMs, decodeCommands, encodeCommands, incarnation, logIndex, term, wallMs } from '@leasehold/protocol'
 import type { Entry } from '../../machine/index.js'
 import { StorageError } from '../errors.js'
 import { Reader, type Writer } from '../format/bytes.js'
@@ -24,7 +24,7 @@ export function writeEntry(writer: Writer, entry: Entry, previous: Uint8Array): 
   writer.u64(entry.timeMs)
   writer.u64(entry.wallMs)
   writer.text(entry.member)
-  writer.u64(entry.run)
+  writer.u64(entry.incarnation)
   writer.u64(entry.batch)
   writer.bytes(previous)
   const commands = entry.body ?? encodeCommands(entry.commands)
@@ -50,7 +50,7 @@ export function readEntry(payload: Uint8Array): EntryRecord {
     timeMs: clusterMs(reader.u64()),
     wallMs: wallMs(reader.u64()),
     member: reader.text(),
-    run: run(reader.u64()),
+    incarnation: incarnation(reader.u64()),
     batch: reader.u64(),
     previous: reader.bytes(HASH_BYTES),
     commands: reader.bytes(reader.u32()),
@@ -62,9 +62,9 @@ export function readEntry(payload: Uint8Array): EntryRecord {
 
 /** Decodes the commands. Throws a StorageError (NEWER_VERSION) if this version does not know one of them. */
 export function decodeEntry(record: EntryRecord): Entry {
-  const { index, term, timeMs, wallMs, member, run, batch } = record
+  const { index, term, timeMs, wallMs, member, incarnation, batch } = record
   try {
-    return { index, term, timeMs, wallMs, member, run, batch, commands: decodeCommands(record.commands) }
+    return { index, term, timeMs, wallMs, member, incarnation, batch, commands: decodeCommands(record.commands) }
   } catch (error) {
     const reason = (error as Error).message
     throw new StorageError('NEWER_VERSION', `This version does not understand log entry ${index}: ${reason}.`)

@@ -49,7 +49,7 @@ interface Plan {
   readonly base: number
   readonly baseTerm: number
   readonly baseMs: number
-  readonly auditLast: number
+  readonly historyLast: number
   readonly position: { readonly index: number; readonly term: number; readonly token: number }
   readonly configuration: Configuration | null
   readonly timeMs: number
@@ -73,7 +73,7 @@ export async function acceptLoss(damaged: Disk, fresh: Disk, options: LossOption
 async function rebuild(salvage: Salvage, fresh: Disk, options: LossOptions): Promise<LossReport> {
   const plan = await planRecovery(salvage, options)
   assertSoleMember(plan)
-  const history = await planHistory(salvage, plan.auditLast)
+  const history = await planHistory(salvage, plan.historyLast)
   const newest = Math.max(
     plan.position.term,
     history.term,
@@ -94,8 +94,8 @@ async function rebuild(salvage: Salvage, fresh: Disk, options: LossOptions): Pro
   const volume = await openEmptyVolume(fresh)
   await copyState(salvage, volume, options.machine().tables, plan, superblock)
   await copyHistory(salvage, volume, history, superblock)
-  superblock.checkpoint.auditSeq = superblock.history.last
-  superblock.checkpoint.auditHash = superblock.history.lastHash
+  superblock.checkpoint.historySeq = superblock.history.last
+  superblock.checkpoint.historyHash = superblock.history.lastHash
   await writeLog(volume, plan, superblock)
   const { first: auditFirst, last: auditLast } = superblock.history
   const kept = { stateRows: superblock.checkpoint.rows, logEntries: plan.entries.length, auditFirst, auditLast }
@@ -135,7 +135,7 @@ async function replayLog(salvage: Salvage, machine: RecoveryMachine, tables: rea
   machine.buildIndexes()
   const { superblock, losses } = salvage
   const base = Math.max(machine.position.index, superblock?.checkpoint.index ?? 0)
-  const [baseMs, auditLast, baseTerm] = [machine.timeMs, machine.historyRange.last, machine.position.term]
+  const [baseMs, historyLast, baseTerm] = [machine.timeMs, machine.historyRange.last, machine.position.term]
   const entries = await salvage.entriesAfter(base)
   const applied: SalvagedEntry[] = []
   for (const found of entries) {
@@ -158,7 +158,7 @@ async function replayLog(salvage: Salvage, machine: RecoveryMachine, tables: rea
     base,
     baseTerm,
     baseMs,
-    auditLast,
+    historyLast,
     position,
     configuration,
     timeMs,

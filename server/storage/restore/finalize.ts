@@ -4,8 +4,6 @@
  * entry, which commits it. Only then is the directory marked `formed`.
  */
 import {
-  type AuditEvent,
-  type AuditSeq,
   BACKUP_RECORD_FORMAT,
   type ClusterMs,
   type Command,
@@ -13,14 +11,16 @@ import {
   clusterMs,
   type FencingToken,
   fencingToken,
+  type HistoryEvent,
+  type HistorySeq,
   INTERNAL_OP,
   ISSUER_KEYS_FORMAT,
+  incarnation,
   LIMITS,
   type LogIndex,
   logIndex,
   OP,
   peerIdOf,
-  run,
   type Term,
   term,
   wallMs,
@@ -44,9 +44,9 @@ import { nextTokenFloor } from './token-floor.js'
 export interface RecoveryMachine {
   readonly tables: readonly StoredTable[]
   buildIndexes(): void
-  apply(entry: Entry): { readonly events: readonly AuditEvent[] }
+  apply(entry: Entry): { readonly events: readonly HistoryEvent[] }
   readonly timeMs: ClusterMs
-  readonly historyRange: { readonly last: AuditSeq }
+  readonly historyRange: { readonly last: HistorySeq }
   /** The format that the cluster uses. */
   readonly format: number
   /** Null until the first configuration is applied. */
@@ -179,13 +179,13 @@ export function firstEntry(
     timeMs: clusterMs(Math.max(end.timeMs, timeMs, floors.timeMs)),
     wallMs: wallMs(options.wallMs),
     member: memberId,
-    run: run(0),
+    incarnation: incarnation(0),
     batch: 0,
     commands: [
       { op: INTERNAL_OP.raiseTokens, floor: fencingToken(tokenFloor) },
       // The member's old incarnation may have supported a newer format than the binary that will serve this directory,
       // and as the only member it would activate that format. The server reports its real maximum when it starts.
-      { op: INTERNAL_OP.admitRun, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
+      { op: INTERNAL_OP.register, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
       configureSingleVoter(options),
       ...(format >= BACKUP_RECORD_FORMAT
         ? [{ op: OP.backupRecord, principal: `member:${memberId}`, takenAtMs: 0 }]

@@ -36,8 +36,8 @@ export async function verifyBackup(
     machine.buildIndexes()
     const { format } = machine
     const [event] = machine.apply(firstEntry(summary.head, machine, options).entry).events
-    if (event !== undefined && event.seq !== summary.head.auditLast + 1)
-      throw new RangeError(`event ${event.seq} does not follow ${summary.head.auditLast}`)
+    if (event !== undefined && event.seq !== summary.head.historyLast + 1)
+      throw new RangeError(`event ${event.seq} does not follow ${summary.head.historyLast}`)
     return { ...summary, format }
   } catch (error) {
     if (error instanceof StorageError) throw error

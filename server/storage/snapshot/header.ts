@@ -7,10 +7,10 @@
  *   history as of the checkpoint: u64 first, u64 last, hash of the last event
  */
 import {
-  type AuditSeq,
-  auditSeq,
   type ClusterMs,
   clusterMs,
+  type HistorySeq,
+  historySeq,
   type LogIndex,
   logIndex,
   type Term,
@@ -40,15 +40,15 @@ export interface SnapshotHead {
   readonly rows: number
   readonly digestLow: number
   readonly digestHigh: number
-  /** The first event included. The history is empty if it is greater than `auditLast`. */
-  readonly auditFirst: AuditSeq
-  readonly auditLast: AuditSeq
-  readonly auditHash: Uint8Array
+  /** The first event included. The history is empty if it is greater than `historyLast`. */
+  readonly historyFirst: HistorySeq
+  readonly historyLast: HistorySeq
+  readonly historyHash: Uint8Array
 }
 
 /** Builds the header for a snapshot of a directory's checkpoint, with at most `eventsMax` events. */
 export function snapshotHead(identity: Identity, { checkpoint, history }: Superblock, eventsMax: number): SnapshotHead {
-  const first = Math.max(history.first, checkpoint.auditSeq + 1 - eventsMax)
+  const first = Math.max(history.first, checkpoint.historySeq + 1 - eventsMax)
   const { clusterId, memberId, directoryId } = identity
   return {
     clusterId,
@@ -61,22 +61,22 @@ export function snapshotHead(identity: Identity, { checkpoint, history }: Superb
     digestLow: checkpoint.digestLow,
     digestHigh: checkpoint.digestHigh,
     // The receiver reproduces events after the checkpoint by applying the later entries.
-    auditFirst: auditSeq(Math.min(first, checkpoint.auditSeq + 1)),
-    auditLast: auditSeq(checkpoint.auditSeq),
-    auditHash: checkpoint.auditHash,
+    historyFirst: historySeq(Math.min(first, checkpoint.historySeq + 1)),
+    historyLast: historySeq(checkpoint.historySeq),
+    historyHash: checkpoint.historyHash,
   }
 }
 
 /** Builds the superblock of a directory that holds only the snapshot, followed by an empty log. */
 export function superblockFromHead(head: SnapshotHead): Superblock {
   const { index, term, timeMs, rows, digestLow, digestHigh } = head
-  const [auditSeq, auditHash] = [head.auditLast, head.auditHash]
+  const [historySeq, historyHash] = [head.historyLast, head.historyHash]
   return {
     ...emptySuperblock(),
     term,
     log: { first: index + 1, baseTerm: term, last: index, lastTerm: term, lastTimeMs: timeMs, lastHash: NO_HASH },
-    checkpoint: { index, term, timeMs, rows, digestLow, digestHigh, auditSeq, auditHash },
-    history: { first: head.auditFirst, last: auditSeq, lastHash: auditHash, openFirst: head.auditFirst },
+    checkpoint: { index, term, timeMs, rows, digestLow, digestHigh, historySeq, historyHash },
+    history: { first: head.historyFirst, last: historySeq, lastHash: historyHash, openFirst: head.historyFirst },
   }
 }
 
@@ -92,9 +92,9 @@ export function encodeHead(head: SnapshotHead): Uint8Array {
   writer.u64(head.rows)
   writer.u32(head.digestLow)
   writer.u32(head.digestHigh)
-  writer.u64(head.auditFirst)
-  writer.u64(head.auditLast)
-  writer.bytes(head.auditHash)
+  writer.u64(head.historyFirst)
+  writer.u64(head.historyLast)
+  writer.bytes(head.historyHash)
   return writer.view(0)
 }
 
@@ -112,9 +112,9 @@ export function decodeHead(payload: Uint8Array): SnapshotHead {
     rows: reader.u64(),
     digestLow: reader.u32(),
     digestHigh: reader.u32(),
-    auditFirst: auditSeq(reader.u64()),
-    auditLast: auditSeq(reader.u64()),
-    auditHash: reader.bytes(HASH_BYTES),
+    historyFirst: historySeq(reader.u64()),
+    historyLast: historySeq(reader.u64()),
+    historyHash: reader.bytes(HASH_BYTES),
   }
   endRecord(reader, version, SNAPSHOT_VERSION)
   return head

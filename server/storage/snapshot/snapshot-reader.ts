@@ -59,7 +59,7 @@ export class SnapshotReader implements OutgoingSnapshot {
       const live = await readLivePrefix(view)
       const superblock = await readSuperblockRow(view, live)
       const head = snapshotHead(identity, superblock, eventsMax)
-      const older = pages.filter(({ first }) => first < head.auditFirst)
+      const older = pages.filter(({ first }) => first < head.historyFirst)
       return new SnapshotReader(view, live, head, archivePayloads(view, archive, older), onClosed)
     } catch (error) {
       await view.close()
@@ -133,7 +133,7 @@ async function* archivePayloads(
 async function* historyRows(
   view: VolumeReader,
   live: number,
-  { auditFirst: first, auditLast: last, auditHash }: SnapshotHead,
+  { historyFirst: first, historyLast: last, historyHash }: SnapshotHead,
 ): AsyncGenerator<readonly [Key, Value]> {
   if (first > last) return
   const from = await findSegmentKey(view, live, first)
@@ -145,7 +145,7 @@ async function* historyRows(
       next = head.last + 1
       if (head.last > last) {
         const { segment, value } = truncateSegment(decodeSegmentRow(row[0], row[1]), last)
-        if (segment.head.hash !== hexOf(auditHash))
+        if (segment.head.hash !== hexOf(historyHash))
           throw new CorruptionError(`History event ${last} does not match the superblock.`)
         yield [row[0], value]
       } else {

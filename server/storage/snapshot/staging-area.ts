@@ -171,10 +171,10 @@ export class StagingArea {
   async #addSegment(key: Key, value: Value): Promise<void> {
     const segment = decodeSegmentRow(key, value)
     const { head } = segment
-    const { auditFirst, auditLast } = this.#head!
-    const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
+    const { historyFirst, historyLast } = this.#head!
+    const begins = this.#next === null && head.first <= historyFirst && head.last >= historyFirst
     const follows = head.first === this.#next?.seq && head.previous === this.#next.hash
-    if (!(begins || follows) || head.first !== seqOfKey(key) || head.last > auditLast) {
+    if (!(begins || follows) || head.first !== seqOfKey(key) || head.last > historyLast) {
       throw new CorruptionError(`The history's hash chain is broken at event ${head.first}.`)
     }
     this.#next = { seq: head.last + 1, hash: head.hash }
@@ -195,9 +195,9 @@ export class StagingArea {
     }
     const head = this.#head!
     if (!this.#digest.matches(head)) throw new CorruptionError("The state does not match the snapshot header's digest.")
-    if (head.auditFirst <= head.auditLast) {
-      const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)
-      if (!reached) throw new CorruptionError(`History event ${head.auditLast} does not match the snapshot header.`)
+    if (head.historyFirst <= head.historyLast) {
+      const reached = this.#next?.seq === head.historyLast + 1 && this.#next.hash === hexOf(head.historyHash)
+      if (!reached) throw new CorruptionError(`History event ${head.historyLast} does not match the snapshot header.`)
     }
     await this.#loader.end()
     this.#complete = true

@@ -131,7 +131,7 @@ t.test('a quota that is in use moves to another parent, unless the cluster holds
     const { apply, state, replica } = await applyCluster(t, setup)
     await apply(tree('old', 'false'))
     // Draw again and again, since an allotment may expire before a slow run ends.
-    const draw = () => replica.drawing || replica.draw([], [{ quota: 'q', claims: [[1, 1, 1]] }])
+    const draw = () => replica.drawing || replica.draw([], [{ quota: 'q', demands: [[1, 1, 1]] }])
     await new Promise((resolve) => draw() && replica.onDrawn(resolve))
     const drawing = setInterval(draw, 1_000)
     const { code, err } = await apply(tree('new', 'true')).finally(() => clearInterval(drawing))

@@ -1,10 +1,10 @@
 /** `leasehold quota ...` against the real HTTP API, backed by a fake replica and a fake quota service. */
 import {
-  auditSeq,
   checkQuotaSpec,
   clusterMs,
   ERRORS,
   fencingToken,
+  historySeq,
   LIMITS,
   OK,
   OP,
@@ -313,7 +313,7 @@ t.test('quota top escapes keys that a terminal would interpret', async (t) => {
 t.test('the history shows who set a quota, and its version', async (t) => {
   const { replica, served } = await setup(t)
   const event = {
-    seq: auditSeq(1),
+    seq: historySeq(1),
     name: 'api',
     holder: '',
     token: fencingToken(3),
@@ -329,7 +329,7 @@ t.test('the history shows who set a quota, and its version', async (t) => {
     previousHash: '0'.repeat(64),
     hash: '1'.repeat(64),
   }
-  replica.events.push({ ...event, type: 'quotaSet' }, { ...event, type: 'quotaDeleted', seq: auditSeq(2) })
+  replica.events.push({ ...event, type: 'quotaSet' }, { ...event, type: 'quotaDeleted', seq: historySeq(2) })
   const { out } = await inProcess(['history', '--url', served.url])
   t.equal(
     out,

@@ -7,10 +7,10 @@ import {
   type ClientCommand,
   type Command,
   INTERNAL_OP,
+  incarnation,
   OK,
   peerIdOf,
   type Reply,
-  run,
   wallMs,
 } from '@leasehold/protocol'
 import type { Draft, LogListener, ReplicaEntry, ReplicatedLog } from '@leasehold/server/log'
@@ -153,9 +153,9 @@ export class Member {
   }
 
   /** An entry to append directly to the log. `label` takes the place of its member. */
-  draft(label: string, commands: readonly Command[] = [{ op: INTERNAL_OP.beat }]): Draft {
+  draft(label: string, commands: readonly Command[] = [{ op: INTERNAL_OP.noop }]): Draft {
     const stamp = { timeMs: this.replica.state.timeMs, wallMs: wallMs(this.clock.wallMs()) }
-    return { ...stamp, member: label, run: run(0), batch: 0, commands }
+    return { ...stamp, member: label, incarnation: incarnation(0), batch: 0, commands }
   }
 
   submit(command: ClientCommand): Promise<Reply> {

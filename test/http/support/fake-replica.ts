@@ -3,18 +3,18 @@
  * replies on the next event-loop iteration, or leaves the reply to the test.
  */
 import {
-  auditSeq,
   type ChainedEvent,
   type ClientCommand,
   clusterMs,
   fencingToken,
+  historySeq,
+  incarnation,
   type LeaseView,
   logIndex,
   OK,
   OP,
   type QuotaView,
   type Reply,
-  run,
   term,
 } from '@leasehold/protocol'
 import type { MemberStatus, MembershipChange, Recipient, Replica, Subscriber } from '@leasehold/server/replica'
@@ -163,7 +163,7 @@ export class FakeReplica implements Replica {
     this.barriers++
     await this.barrier()
   }
-  readonly run = run(1)
+  readonly incarnation = incarnation(1)
   readonly drawing = false
   readonly drift = 0.015
   draw(): number {
@@ -179,8 +179,8 @@ export class FakeReplica implements Replica {
   onPeerMessage(): () => void {
     return () => {}
   }
-  get audit() {
-    return { first: auditSeq(this.first), last: auditSeq(this.events.at(-1)?.seq ?? 0), gaps: [] }
+  get history() {
+    return { first: historySeq(this.first), last: historySeq(this.events.at(-1)?.seq ?? 0), gaps: [] }
   }
   subscribe(subscriber: Subscriber): () => void {
     this.subscribers.add(subscriber)

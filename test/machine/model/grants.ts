@@ -1,8 +1,8 @@
 /** The part of the naive model (model.ts) that grants leases, ends grants, picks the next waiter and emits events. */
 import type {
   Acquire,
-  AuditCause,
-  AuditType,
+  EventCause,
+  EventType,
   KeyBlock,
   LossReason,
   QuotaPause,
@@ -89,7 +89,7 @@ export class ModelGrants extends ModelMemory {
     this.end(g, 'revoked', 'revoke', principal, atMs)
   }
 
-  end(g: Grant, reason: AuditType & LossReason, cause: AuditCause, principal: string, endedMs = this.timeMs): void {
+  end(g: Grant, reason: EventType & LossReason, cause: EventCause, principal: string, endedMs = this.timeMs): void {
     this.tombstones.push({ token: g.token, name: g.name, reason, to: null, atMs: this.timeMs })
     const unclean = g.claimed && g.lockDelayMs > 0 && reason !== 'released'
     const untilMs = endedMs + g.lockDelayMs
@@ -153,7 +153,7 @@ export class ModelGrants extends ModelMemory {
     return (this.format >= 3 ? still.find((w) => w.lostMs === null) : undefined) ?? still[0]
   }
 
-  offer(w: Waiter, cause: AuditCause, slot?: number): void {
+  offer(w: Waiter, cause: EventCause, slot?: number): void {
     drop(this.waiting, w)
     const windowMs = Math.min(this.limits.claimWithinMs + this.offerExtensionMs, w.command.ttlMs)
     const g = this.newGrant(w.command, this.timeMs + windowMs, false)
@@ -193,7 +193,7 @@ export class ModelGrants extends ModelMemory {
     return g && { holder: g.holder, untilMs: this.endOf(g), meta: g.meta }
   }
 
-  emit(type: AuditType, g: Grant, reason: LossReason | null, cause: AuditCause, principal: string, vacant: boolean) {
+  emit(type: EventType, g: Grant, reason: LossReason | null, cause: EventCause, principal: string, vacant: boolean) {
     this.copyPoolEvents()
     this.events.push({
       seq: ++this.historyRange.last,
@@ -253,7 +253,7 @@ export class ModelGrants extends ModelMemory {
     return { code: OK, fields: [Math.max(0, endMs - this.timeMs), false] }
   }
 
-  quotaEvent(type: AuditType, name: string, holder: string, principal: string): void {
+  quotaEvent(type: EventType, name: string, holder: string, principal: string): void {
     const { wallMs, member } = this.entry
     const token = this.quotas.get(name)!.version
     const which = { seq: ++this.historyRange.last, type, name, holder, token, reason: null, cause: 'quota' }

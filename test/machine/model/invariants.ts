@@ -1,5 +1,5 @@
 /** Checks the machine's invariants from its replies and events alone, without a model. */
-import { type AuditEvent, type Command, type HolderView, OFFERED, OK, OP } from '@leasehold/protocol'
+import { type Command, type HistoryEvent, type HolderView, OFFERED, OK, OP } from '@leasehold/protocol'
 import type { ApplyResult, Entry } from '@leasehold/server/machine'
 
 type Slot = readonly [slot: number, slots: number]
@@ -13,7 +13,7 @@ export class InvariantChecker {
   /** The expiry time that replies have promised, by fencing token. */
   readonly #endMs = new Map<number, number>()
   /** The last numbered batch of each member. */
-  readonly #batches = new Map<string, { run: number; batch: number }>()
+  readonly #batches = new Map<string, { incarnation: number; batch: number }>()
   #newest = 0
   #seq = 0
 
@@ -46,14 +46,14 @@ export class InvariantChecker {
   }
 
   /** Checks a numbered batch that was executed. */
-  #checkBatch({ member, run, batch }: Entry): void {
-    const last = this.#batches.get(member) ?? { run: 0, batch: 0 }
-    must(run >= last.run, 'no batch of an old incarnation is executed')
-    must(run > last.run || batch > last.batch, 'no batch is executed twice, or after a later one')
-    this.#batches.set(member, { run, batch })
+  #checkBatch({ member, incarnation, batch }: Entry): void {
+    const last = this.#batches.get(member) ?? { incarnation: 0, batch: 0 }
+    must(incarnation >= last.incarnation, 'no batch of an old incarnation is executed')
+    must(incarnation > last.incarnation || batch > last.batch, 'no batch is executed twice, or after a later one')
+    this.#batches.set(member, { incarnation, batch })
   }
 
-  #checkEvent(event: AuditEvent, entry: Entry, watermarkMs: number): void {
+  #checkEvent(event: HistoryEvent, entry: Entry, watermarkMs: number): void {
     const { type, name, token } = event
     must(event.seq === ++this.#seq, 'the history has no gap')
     must(event.clusterMs === entry.timeMs && event.term === entry.term, 'an event has the timestamp of its entry')

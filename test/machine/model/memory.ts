@@ -70,7 +70,7 @@ export interface Mark {
 /** A registered incarnation of a member. */
 export interface Incarnation {
   member: string
-  run: number
+  incarnation: number
   nonce: string
   url: string
   peerUrl: string
@@ -93,11 +93,11 @@ export class ModelMemory {
   /** By quota and key. `endings` counts the resumes or unblocks. */
   readonly suspensions = new Map<string, { endMs: number; recordedEndMs: number; endings: number }>()
   waiterIds = 0
-  runs = 0
+  registrations = 0
   /** The current incarnation of each registered member. */
   incarnations: Incarnation[] = []
   /** The last executed numbered batch of each incarnation. */
-  executed: { member: string; run: number; batch: number }[] = []
+  executed: { member: string; incarnation: number; batch: number }[] = []
   configuration: Configuration | null = null
   historyRange = { first: 1, last: 0 }
   grants: Grant[] = []
@@ -132,13 +132,13 @@ export class ModelMemory {
       this.events.push(event)
     }
   }
-  /** The retained tombstones in rows of `endingsPerRow`. Whole rows are dropped beyond `endingsMax`. */
+  /** The retained tombstones in rows of `tombstonesPerRow`. Whole rows are dropped beyond `tombstonesMax`. */
   tombstoneRows(): Tombstone[][] {
-    const { endingsPerRow, endingsMax } = this.limits
+    const { tombstonesPerRow, tombstonesMax } = this.limits
     const rows: Tombstone[][] = []
-    for (let at = 0; at < this.tombstones.length; at += endingsPerRow)
-      rows.push(this.tombstones.slice(at, at + endingsPerRow))
-    this.droppedTombstoneRows = Math.max(this.droppedTombstoneRows, rows.length - endingsMax / endingsPerRow)
+    for (let at = 0; at < this.tombstones.length; at += tombstonesPerRow)
+      rows.push(this.tombstones.slice(at, at + tombstonesPerRow))
+    this.droppedTombstoneRows = Math.max(this.droppedTombstoneRows, rows.length - tombstonesMax / tombstonesPerRow)
     return rows.slice(this.droppedTombstoneRows)
   }
 
@@ -146,7 +146,7 @@ export class ModelMemory {
     const found = this.tombstoneRows()
       .flat()
       .find((e) => e.token === token)
-    return found && this.timeMs - found.atMs <= this.limits.endingKeptMs ? found : undefined
+    return found && this.timeMs - found.atMs <= this.limits.tombstoneKeptMs ? found : undefined
   }
 
   recordWaiterOutcome(waiter: number, outcome: Outcome): void {

@@ -6,14 +6,14 @@
  */
 import type {
   Acquire,
-  AdmitRun,
-  AuditEvent,
   CancelWait,
   Command,
   Configuration,
+  HistoryEvent,
   HolderView,
   LeaseView,
   LossReason,
+  Register,
   Release,
   Renew,
   Reply,
@@ -62,7 +62,7 @@ export class Model extends ModelGrants {
       settled: this.settled as unknown as ApplyResult['settled'],
       revoked: this.revoked as unknown as ApplyResult['revoked'],
       drawn: [],
-      events: this.events as AuditEvent[],
+      events: this.events as HistoryEvent[],
       moreDue: this.due().length + this.backlog().length > 0,
     }
   }
@@ -91,7 +91,7 @@ export class Model extends ModelGrants {
     const old = (atMs: number) => this.timeMs - atMs > this.limits.retentionMs
     const rows = this.tombstoneRows()
     const oldest = rows.length > 1 ? rows[0]!.at(-1)! : undefined
-    const rowDue = oldest !== undefined && this.timeMs - oldest.atMs > this.limits.endingKeptMs
+    const rowDue = oldest !== undefined && this.timeMs - oldest.atMs > this.limits.tombstoneKeptMs
     return [
       ...byEnd.map((x) => x.end),
       ...waits.map((w) => () => this.timeOut(w)),
@@ -127,7 +127,7 @@ export class Model extends ModelGrants {
       case OP.quotaPause:
       case OP.keyBlock:
         return this.suspend(command)
-      case INTERNAL_OP.admitRun:
+      case INTERNAL_OP.register:
         return this.register(command)
       case INTERNAL_OP.configure:
         return this.configure(command.configuration)
@@ -135,7 +135,7 @@ export class Model extends ModelGrants {
         for (const w of this.waiting)
           if (w.id === command.waiter && w.member === this.entry.member) w.lostMs ??= this.timeMs
         break
-      case INTERNAL_OP.trimAudit:
+      case INTERNAL_OP.trimHistory:
         this.historyRange.first = Math.max(
           this.historyRange.first,
           Math.min(command.through, this.historyRange.last) + 1,
@@ -151,14 +151,14 @@ export class Model extends ModelGrants {
     return { code: OK, fields: [] }
   }
 
-  register({ op: _op, ...start }: AdmitRun): Reply {
+  register({ op: _op, ...start }: Register): Reply {
     const before = this.incarnationOf(start.member)
-    if (before?.nonce === start.nonce) return { code: OK, fields: [before.run] }
+    if (before?.nonce === start.nonce) return { code: OK, fields: [before.incarnation] }
     if (before === undefined && this.incarnations.length >= this.limits.membersMax) return errorReply('LIMIT_REACHED')
     this.dropIncarnation(start.member)
-    this.incarnations.push({ ...start, run: ++this.runs })
+    this.incarnations.push({ ...start, incarnation: ++this.registrations })
     this.raiseFormat()
-    return { code: OK, fields: [this.runs] }
+    return { code: OK, fields: [this.registrations] }
   }
 
   configure(c: Configuration): Reply {
@@ -190,16 +190,16 @@ export class Model extends ModelGrants {
   }
 
   /** Whether the entry executes: it is unnumbered, or a new highest batch of the current incarnation. */
-  acceptBatch({ member, run, batch }: Entry): boolean {
+  acceptBatch({ member, incarnation, batch }: Entry): boolean {
     if (batch === 0) return true
-    if (this.incarnationOf(member)?.run !== run || batch <= this.lastBatch(run)) return false
-    this.executed = this.executed.filter((one) => one.run !== run)
-    this.executed.push({ member, run, batch })
+    if (this.incarnationOf(member)?.incarnation !== incarnation || batch <= this.lastBatch(incarnation)) return false
+    this.executed = this.executed.filter((one) => one.incarnation !== incarnation)
+    this.executed.push({ member, incarnation, batch })
     return true
   }
 
-  lastBatch(run: number): number {
-    return this.executed.find((one) => one.run === run)?.batch ?? 0
+  lastBatch(incarnation: number): number {
+    return this.executed.find((one) => one.incarnation === incarnation)?.batch ?? 0
   }
 
   once(c: Acquire | Revoke, run: (r: RequestRecord | null) => Reply): Reply {
@@ -396,11 +396,11 @@ export class Model extends ModelGrants {
   members(): unknown[] {
     return [...this.incarnations]
       .sort((a, b) => (a.member < b.member ? -1 : 1))
-      .map(({ member: id, run, nonce, url, peerUrl, formatMax }) => ({
+      .map(({ member: id, incarnation, nonce, url, peerUrl, formatMax }) => ({
         id,
-        run,
+        incarnation,
         nonce,
-        batch: this.lastBatch(run),
+        batch: this.lastBatch(incarnation),
         url,
         peerUrl,
         formatMax,

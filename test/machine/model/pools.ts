@@ -2,7 +2,7 @@
  * Supplies pool results to the model, which does not implement pools. A separate real machine receives the same entries
  * and provides pool replies and events; the model still computes everything else, including fencing tokens.
  */
-import { type AuditEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
+import { type HistoryEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
 import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
 export class PoolOracle {
@@ -21,7 +21,7 @@ export class PoolOracle {
   }
 
   /** The consecutive pool events that start at this index of the entry's events. */
-  eventsAt(index: number): readonly AuditEvent[] {
+  eventsAt(index: number): readonly HistoryEvent[] {
     const rest = this.#applied!.events.slice(index)
     const end = rest.findIndex(({ cause }) => cause !== 'pool')
     return end === -1 ? rest : rest.slice(0, end)

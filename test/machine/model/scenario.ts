@@ -5,16 +5,16 @@
  */
 import {
   type Acquire,
-  auditSeq,
   type Command,
   clusterMs,
   fencingToken,
+  historySeq,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   OP,
   type RequestToken,
   type Revoke,
-  run,
   term,
   waiterId,
   wallMs,
@@ -66,14 +66,24 @@ export type Action =
   | { kind: 'renew' | 'release' | 'transfer'; pick: number; name: number | null; to: number; principal: number }
   | { kind: 'cancel'; back: number; ahead: boolean }
   | { kind: 'lost'; pick: number }
-  | { kind: 'run'; member: number; again: boolean }
+  | { kind: 'register'; member: number; again: boolean }
   | { kind: 'configure'; pick: number }
   | { kind: 'trim'; back: number }
   | { kind: 'raise'; by: number }
-  | { kind: 'beat' | 'sweep' }
+  | { kind: 'noop' | 'sweep' }
 
 /** How the entry's batch is numbered. `again` resends the member's last numbered batch with the same commands. */
-const NUMBERINGS = ['no', 'next', 'next', 'skip', 'again', 'again', 'earlier', 'old run', 'no run'] as const
+const NUMBERINGS = [
+  'no',
+  'next',
+  'next',
+  'skip',
+  'again',
+  'again',
+  'earlier',
+  'old incarnation',
+  'no incarnation',
+] as const
 type Numbering = (typeof NUMBERINGS)[number]
 
 export type Step =
@@ -163,11 +173,11 @@ const act: fc.Arbitrary<Action> = fc.oneof(
   {
     weight: 1,
     arbitrary: fc.oneof(
-      fc.record({ kind: fc.constant('run' as const), member: fc.nat(1), again: fc.boolean() }),
+      fc.record({ kind: fc.constant('register' as const), member: fc.nat(1), again: fc.boolean() }),
       fc.record({ kind: fc.constant('configure' as const), pick: fc.nat(CONFIGURATIONS.length - 1) }),
       fc.record({ kind: fc.constant('trim' as const), back: fc.integer({ min: -1, max: 5 }) }),
       fc.record({ kind: fc.constant('raise' as const), by: fc.integer({ min: -2, max: 9 }) }),
-      fc.record({ kind: fc.constantFrom('beat' as const, 'sweep' as const) }),
+      fc.record({ kind: fc.constantFrom('noop' as const, 'sweep' as const) }),
     ),
   },
 )
@@ -207,9 +217,9 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   waitersPerNameMax: fc.constantFrom(1, 2, 4, 12),
   claimWithinMs: fc.constantFrom(50, 300),
   lostWaiterKeptMs: fc.constantFrom(120, 500),
-  endingKeptMs: fc.constantFrom(400, 100_000),
-  endingsMax: fc.constantFrom(4, 12),
-  endingsPerRow: fc.constantFrom(1, 2),
+  tombstoneKeptMs: fc.constantFrom(400, 100_000),
+  tombstonesMax: fc.constantFrom(4, 12),
+  tombstonesPerRow: fc.constantFrom(1, 2),
   renewalsPerRow: fc.constantFrom(1, 3),
   retentionMs: fc.constantFrom(300, 3_000),
   recordsPerPrincipalMax: fc.constantFrom(2, 6, 100),
@@ -233,7 +243,7 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   searchStepsMax: fc.constant(100),
 })
 
-type Batch = Pick<Entry, 'member' | 'run' | 'batch' | 'commands'>
+type Batch = Pick<Entry, 'member' | 'incarnation' | 'batch' | 'commands'>
 
 /** Generated incarnations support formats up to a random value between 1 and this. */
 export const FORMAT_MAX = 4
@@ -272,15 +282,15 @@ export class Scenario {
     const member = MEMBERS[at]!
     const before = this.#batches.get(member)
     if (counted === 'again' && before !== undefined) return before
-    const current = this.#model.incarnationOf(member)?.run ?? 0
+    const current = this.#model.incarnationOf(member)?.incarnation ?? 0
     const last = this.#model.lastBatch(current)
     const commands = acts.map((one) => this.#command(one))
-    if (counted === 'no') return { member, run: run(0), batch: 0, commands }
-    const batch = { member, run: run(current), batch: last + 1, commands }
+    if (counted === 'no') return { member, incarnation: incarnation(0), batch: 0, commands }
+    const batch = { member, incarnation: incarnation(current), batch: last + 1, commands }
     if (counted === 'skip') batch.batch = last + 3
     if (counted === 'earlier') batch.batch = Math.max(1, last - 1)
-    if (counted === 'old run') batch.run = run(Math.max(0, current - 1))
-    if (counted === 'no run') batch.run = run(0)
+    if (counted === 'old incarnation') batch.incarnation = incarnation(Math.max(0, current - 1))
+    if (counted === 'no incarnation') batch.incarnation = incarnation(0)
     this.#batches.set(member, batch)
     return batch
   }
@@ -321,16 +331,19 @@ export class Scenario {
         return this.#cancel(act)
       case 'lost':
         return { op: INTERNAL_OP.waiterLost, waiter: waiterId(this.#model.waiting[act.pick]?.id ?? act.pick) }
-      case 'run':
+      case 'register':
         return this.#register(MEMBERS[act.member]!, act.again)
       case 'configure':
         return { op: INTERNAL_OP.configure, configuration: CONFIGURATIONS[act.pick]! }
       case 'trim':
-        return { op: INTERNAL_OP.trimAudit, through: auditSeq(Math.max(0, this.#model.historyRange.last - act.back)) }
+        return {
+          op: INTERNAL_OP.trimHistory,
+          through: historySeq(Math.max(0, this.#model.historyRange.last - act.back)),
+        }
       case 'raise':
         return { op: INTERNAL_OP.raiseTokens, floor: fencingToken(Math.max(1, this.#model.token + act.by)) }
-      case 'beat':
-        return { op: INTERNAL_OP.beat }
+      case 'noop':
+        return { op: INTERNAL_OP.noop }
       case 'sweep':
         return { op: INTERNAL_OP.sweep }
     }
@@ -339,7 +352,7 @@ export class Scenario {
   #register(member: string, again: boolean): Command {
     const nonce = (again ? this.#model.incarnationOf(member)?.nonce : undefined) ?? `start-${++this.#starts}`
     const formatMax = 1 + (this.#starts % FORMAT_MAX)
-    return { op: INTERNAL_OP.admitRun, member, nonce, url: `http://${member}:${nonce}`, peerUrl: nonce, formatMax }
+    return { op: INTERNAL_OP.register, member, nonce, url: `http://${member}:${nonce}`, peerUrl: nonce, formatMax }
   }
 
   #send<C extends Acquire | Revoke>(command: C): C {
@@ -361,7 +374,7 @@ export class Scenario {
 
   #retry({ back, change }: Extract<Action, { kind: 'retry' }>): Command {
     const sent = this.#sent.at(-1 - back)
-    if (sent === undefined) return { op: INTERNAL_OP.beat }
+    if (sent === undefined) return { op: INTERNAL_OP.noop }
     if (change === 'wait' && sent.op === OP.acquire) return { ...sent, waitMs: 2_000 }
     if (change === 'slots' && sent.op === OP.acquire) return { ...sent, slots: this.#shared ? 2 : 1 }
     if (change === 'name') return { ...sent, name: NAMES[(NAMES.indexOf(sent.name) + 1) % NAMES.length]! }

@@ -95,7 +95,7 @@ t.test('in a full pool, a replacement either enters or is reported', async (t) =
       for (const id of names('new', 2)) fleet.join(id)
       fleet.advance(2 * MINUTE_MS)
       const idle = n < 60 ? 0 : 2
-      t.strictSame([fleet.view.waiting, healthOf(fleet).withoutSlot], [idle, idle], `${n} workers, ${end}`)
+      t.strictSame([fleet.view.waiting, healthOf(fleet).unplaced], [idle, idle], `${n} workers, ${end}`)
     }
   }
 })
@@ -104,10 +104,10 @@ t.test('a worker that waits for the settle window is not reported; one behind a 
   const fleet = new Fleet(shape(20), { workersMax: 21, forgetMs: 60 * MINUTE_MS })
   fleet.keepPlace('w0')
   fleet.join('a')
-  t.equal(healthOf(fleet).withoutSlot, 0)
+  t.equal(healthOf(fleet).unplaced, 0)
   fleet.join('b')
   fleet.advance(MINUTE_MS)
-  t.strictSame([fleet.view.waiting, healthOf(fleet).withoutSlot], [1, 1])
+  t.strictSame([fleet.view.waiting, healthOf(fleet).unplaced], [1, 1])
 })
 
 /** An isolated pool with one tenant of two workers, and six idle workers that are just as old. */

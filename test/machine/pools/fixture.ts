@@ -15,7 +15,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
-import { admitRun, Driver, timeEntry } from '../driver.js'
+import { Driver, register, timeEntry } from '../driver.js'
 
 export const POOL = 'ingest'
 export const TTL_MS = 10_000
@@ -93,7 +93,7 @@ export class PoolFixture extends Driver {
 
   /** Restarts the only member with a version that supports this format. */
   upgrade(format: number): void {
-    this.at(this.nowMs, admitRun('n1', undefined, format))
+    this.at(this.nowMs, register('n1', undefined, format))
   }
 
   do(command: PoolCommand): Reply {

@@ -7,7 +7,7 @@ import { type Command, encodeMap, LIMITS, OK, WORKER } from '@leasehold/protocol
 import type { ApplyResult } from '@leasehold/server/machine'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
-import { admitRun, reloaded, stored, timeEntry } from '../driver.js'
+import { register, reloaded, stored, timeEntry } from '../driver.js'
 import {
   assign,
   checkIn,
@@ -47,7 +47,7 @@ const step = fc.record({
     'assign',
     'free',
     'set',
-    'beat',
+    'noop',
     'reload',
   ),
   worker: fc.nat(11),
@@ -96,7 +96,7 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
           keepPlace: () => (upgraded ? keepPlace : leave)(id, tokens.get(id) ?? 1),
           cordon: () => (upgraded ? cordon(id, weight === 1) : timeEntry),
           size: () => (upgraded ? setSize(`t ${zone}`, worker % 2 === 0 ? null : worker) : timeEntry),
-          upgrade: () => admitRun('n1', undefined, Math.min(5, f.machine.format + 1)),
+          upgrade: () => register('n1', undefined, Math.min(5, f.machine.format + 1)),
           fail: () => (f.machine.format < 5 ? leave : fail)(id, tokens.get(id) ?? 1),
           dispose: () => (f.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
           join: () => join(id, { zone, weight }),
@@ -105,7 +105,7 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
           assign: () => assign(`t${worker}`),
           free: () => free(`t${worker}`),
           set: () => setPool({ ...given, settleMs: worker * 100, ...(upgraded && routing) }),
-          beat: () => timeEntry,
+          noop: () => timeEntry,
         }
         f.nowMs += afterMs
         if (newTerm && afterMs >= 1_000) f.term++

@@ -3,7 +3,14 @@
  * and spend at arbitrary times, but respect the expiry of their allotments. The one exception is a quota that
  * moves under a parent which has fewer tokens than the quota holds: the parent may admit that shortfall in addition.
  */
-import { type Bandwidth, INTERNAL_OP, OK, QUOTA_MOVE_FORMAT, type QuotaSpec, type TabReport } from '@leasehold/protocol'
+import {
+  type Bandwidth,
+  INTERNAL_OP,
+  OK,
+  QUOTA_MOVE_FORMAT,
+  type QuotaSpec,
+  type UsageReport,
+} from '@leasehold/protocol'
 import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
 import fc from '../../support/fast-check.js'
@@ -65,7 +72,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 /** A holder's side of one allotment. After a restart it is no longer reported, but its tokens may still be spent. */
 interface Held {
   readonly quota: string
-  readonly tab: number
+  readonly allotmentId: number
   /** By ancestor, the tokens that it could not pay for when the quota moved under it. */
   readonly exempt: Map<string, number>
   endMs: number
@@ -138,9 +145,9 @@ class QuotaScenario {
       const own = Object.fromEntries(
         wants.filter((want) => want.member === name).map((want) => [want.quota, want.tokens]),
       )
-      const reports: TabReport[] = []
-      for (const [key, { quota: of, tab, spent, returned }] of this.held)
-        if (key.startsWith(name)) reports.push({ quota: of, tab, spent, returned })
+      const reports: UsageReport[] = []
+      for (const [key, { quota: of, allotmentId, spent, returned }] of this.held)
+        if (key.startsWith(name)) reports.push({ quota: of, allotmentId, spent, returned })
       return this.fixture.makeDraw(name, own, reports)
     })
     const priorities = wants
@@ -148,8 +155,8 @@ class QuotaScenario {
       .map(({ member, quota, tokens }) => ({ member, quota, cost: tokens, credit: this.fixture.nowMs % (tokens + 5) }))
     const applied = this.fixture.at(this.fixture.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     for (const { member: name, outcomes } of applied.drawn) {
-      for (const { quota: of, tab, granted, endMs } of outcomes) {
-        if (granted > 0) this.#recordGrant(`${name} ${of}`, of, tab, granted, endMs)
+      for (const { quota: of, allotmentId, granted, endMs } of outcomes) {
+        if (granted > 0) this.#recordGrant(`${name} ${of}`, of, allotmentId, granted, endMs)
       }
     }
     if (
@@ -159,15 +166,15 @@ class QuotaScenario {
       throw new Error('a draw was executed twice')
   }
 
-  #recordGrant(key: string, of: string, tab: number, granted: number, endMs: number): void {
+  #recordGrant(key: string, of: string, allotmentId: number, granted: number, endMs: number): void {
     const known = this.held.get(key)
-    if (known?.tab === tab) {
+    if (known?.allotmentId === allotmentId) {
       known.left += granted
       known.endMs = endMs
       return
     }
     if (known !== undefined) this.orphans.push(known)
-    this.held.set(key, { quota: of, tab, exempt: new Map(), endMs, left: granted, spent: 0, returned: 0 })
+    this.held.set(key, { quota: of, allotmentId, exempt: new Map(), endMs, left: granted, spent: 0, returned: 0 })
   }
 
   #restart(name: string): void {

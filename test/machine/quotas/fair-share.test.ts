@@ -1,15 +1,15 @@
 /** How scarce quota tokens are divided: fair shares, minimum grants, reservations and credit for queued takes. */
 
-import { type Claim, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
+import { type Demand, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
 import t from 'tap'
 import { per, QuotaFixture, set, specOf } from './fixture.js'
 
-t.test('scarce tokens are divided by claim and weight, with guaranteed shares first', async (t) => {
-  const claims = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, 1] as const)
+t.test('scarce tokens are divided by demand and weight, with guaranteed shares first', async (t) => {
+  const demands = (...counts: number[]): Demand[] => counts.map((count) => [count, 1, 1] as const)
   const f = new QuotaFixture({}, ['n1', 'n2'])
   const small = specOf([per(1, 60_000, 120)])
   f.do(set('q', small))
-  const { drawn } = f.allocate(f.makeDraw('n1', { q: claims(1_000) }), f.makeDraw('n2', { q: claims(60, 10) }))
+  const { drawn } = f.allocate(f.makeDraw('n1', { q: demands(1_000) }), f.makeDraw('n2', { q: demands(60, 10) }))
   t.same(
     drawn.map(({ outcomes }) => outcomes[0]!.granted),
     [55, 65],
@@ -37,24 +37,24 @@ t.test('scarce tokens are divided by claim and weight, with guaranteed shares fi
   t.same(deep.granted('n1', { a: 100, p: 100, o: 100 }), [23, 7, 30])
 })
 
-t.test('a claim with a minimum is met in full, or gets no tokens that others could use', async (t) => {
-  const whole = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, count] as const)
+t.test('a demand with a minimum is met in full, or gets no tokens that others could use', async (t) => {
+  const whole = (...counts: number[]): Demand[] => counts.map((count) => [count, 1, count] as const)
   const slow = [per(10, 3_600_000, 10)]
-  const shares = (wants: readonly Claim[], bandwidths = slow, nowMs = 10_000) => {
+  const shares = (wants: readonly Demand[], bandwidths = slow, nowMs = 10_000) => {
     const f = new QuotaFixture()
     f.do(set('q', specOf(bandwidths)))
     f.nowMs = nowMs
-    const { drawn } = f.allocate(...wants.map((claim, at) => f.makeDraw('n1', { q: [claim] }, [], at + 1)))
+    const { drawn } = f.allocate(...wants.map((demand, at) => f.makeDraw('n1', { q: [demand] }, [], at + 1)))
     return drawn.map(({ outcomes }) => outcomes[0]!.granted)
   }
-  t.same(shares(whole(6, 6, 6), slow, 10_000), [0, 6, 0], 'a third of ten would satisfy no claim')
-  t.same(shares(whole(6, 6, 6), slow, 10_001), [0, 0, 6], 'the first claim served rotates over time')
-  t.same(shares(whole(6, 3, 6, 1)), [6, 3, 0, 1], 'claims met by their fair share keep it')
-  t.same(shares([[9, 1, 1], ...whole(9)]), [5, 0], 'only the first claim can use a partial grant')
+  t.same(shares(whole(6, 6, 6), slow, 10_000), [0, 6, 0], 'a third of ten would satisfy no demand')
+  t.same(shares(whole(6, 6, 6), slow, 10_001), [0, 0, 6], 'the first demand served rotates over time')
+  t.same(shares(whole(6, 3, 6, 1)), [6, 3, 0, 1], 'demands met by their fair share keep it')
+  t.same(shares([[9, 1, 1], ...whole(9)]), [5, 0], 'only the first demand can use a partial grant')
   const half = new QuotaFixture()
   half.do(set('q', specOf([per(10, 3_600_000, 10)])))
   half.draw('n1', { q: 7 })
-  half.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 7, returned: 0 }])
+  half.draw('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 7, returned: 0 }])
   t.match(
     half.draw('n1', { q: whole(6, 5) }),
     [{ granted: 0, retryAfterMs: 723_619 }],
@@ -66,8 +66,8 @@ t.test('a claim with a minimum is met in full, or gets no tokens that others cou
   busy.do(set('top', specOf([per(1_000, 1_000, 40)])))
   busy.do(set('q', specOf([per(20, 1_000, 30)], { parent: 'top' })))
   busy.draw('n1', { q: 20 })
-  t.same(busy.granted('n2', { q: whole(18) }), [0], 'the claim plus the outstanding tokens exceeds the burst')
-  busy.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 20, returned: 0 }])
+  t.same(busy.granted('n2', { q: whole(18) }), [0], 'the demand plus the outstanding tokens exceeds the burst')
+  busy.draw('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 20, returned: 0 }])
   t.same(busy.granted('n2', { q: whole(18) }), [10], 'a partial grant, because the rest refills soon')
   t.same(busy.granted('n1', { q: whole(25) }), [0])
   busy.nowMs += 403
@@ -101,18 +101,18 @@ t.test('reserved tokens are withheld in their quota and its ancestors', async (t
 })
 
 t.test('credit is set aside for a queued take until it can be met in full', async (t) => {
-  const outcomes = (initial: number, priority: Partial<Priority>, wants: Record<string, readonly Claim[]>) => {
+  const outcomes = (initial: number, priority: Partial<Priority>, wants: Record<string, readonly Demand[]>) => {
     const f = new QuotaFixture({}, ['n1', 'n2'], PRIORITY_FORMAT)
     f.do(set('p', specOf([per(100, 1_000, 100)], { initial })))
     f.do(set('q', specOf([per(100, 1_000, 100)], { parent: 'p' })))
     f.do(set('keyed', specOf([per(100, 1_000, 100)], { perKey: true })))
-    const draws = Object.entries(wants).map(([member, claims]) => f.makeDraw(member, { q: claims }))
+    const draws = Object.entries(wants).map(([member, demands]) => f.makeDraw(member, { q: demands }))
     const priorities = [{ member: 'n1', quota: 'q', cost: 50, credit: 30, ...priority }]
     const { drawn } = f.at(f.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     return drawn.map(({ outcomes: [one] }) => [one!.granted, one!.retryAfterMs, one!.contended ?? false])
   }
-  const large: Claim[] = [[50, 1, 50]]
-  const greedy: Claim[] = [[100, 1, 1]]
+  const large: Demand[] = [[50, 1, 50]]
+  const greedy: Demand[] = [[100, 1, 1]]
   t.match(outcomes(40, {}, { n2: greedy }), [{ 0: 10, 2: true }], 'even while its member is not drawing')
   t.match(outcomes(20, {}, { n2: greedy }), [{ 0: 0 }], 'all available tokens, if they are fewer than the credit')
   t.same(outcomes(40, {}, { n1: large }), [[0, 100, true]], 'no partial grant; the retry delay covers the whole cost')

@@ -1,10 +1,11 @@
 /** A machine with registered members, and helpers to set quotas, draw tokens and report usage. */
 import {
   type Bandwidth,
-  type Claim,
   type Command,
+  type Demand,
   type Draw,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   OP,
   QUOTA_DEFAULTS,
@@ -14,11 +15,10 @@ import {
   type Reply,
   type RequestToken,
   type Reserved,
-  run,
-  type TabReport,
+  type UsageReport,
 } from '@leasehold/protocol'
 import type { ApplyResult, DrawOutcome, MachineLimits } from '@leasehold/server/machine'
-import { admitRun, Driver } from '../driver.js'
+import { Driver, register } from '../driver.js'
 
 export const per = (tokens: number, perMs: number, burst: number): Bandwidth => ({ tokens, perMs, burst })
 
@@ -43,7 +43,7 @@ export const remove = (name: string, request: RequestToken | null = null): Quota
   request,
 })
 
-type Wants = Readonly<Record<string, number | readonly Claim[]>>
+type Wants = Readonly<Record<string, number | readonly Demand[]>>
 
 export class QuotaFixture extends Driver {
   readonly runs = new Map<string, number>()
@@ -63,7 +63,7 @@ export class QuotaFixture extends Driver {
 
   /** Registers a new incarnation of the member. */
   register(member: string): void {
-    this.runs.set(member, this.execute(this.nowMs, admitRun(member, undefined, this.#format)).fields[0] as number)
+    this.runs.set(member, this.execute(this.nowMs, register(member, undefined, this.#format)).fields[0] as number)
     this.#seqs.set(member, 0)
   }
 
@@ -77,14 +77,14 @@ export class QuotaFixture extends Driver {
   }
 
   /** Builds a draw with the member's next seq, unless `seq` is given. */
-  makeDraw(member: string, wants: Wants, reports: readonly TabReport[] = [], seq?: number): Draw {
+  makeDraw(member: string, wants: Wants, reports: readonly UsageReport[] = [], seq?: number): Draw {
     const next = seq ?? this.#seqs.get(member)! + 1
     this.#seqs.set(member, Math.max(next, this.#seqs.get(member)!))
-    const list = Object.entries(wants).map(([quota, claims]) => ({
+    const list = Object.entries(wants).map(([quota, demands]) => ({
       quota,
-      claims: typeof claims === 'number' ? [[claims, 1, 1] as const] : claims,
+      demands: typeof demands === 'number' ? [[demands, 1, 1] as const] : demands,
     }))
-    return { member, run: run(this.runs.get(member)!), seq: next, reports, wants: list }
+    return { member, incarnation: incarnation(this.runs.get(member)!), seq: next, reports, wants: list }
   }
 
   allocate(...draws: Draw[]): ApplyResult {
@@ -97,11 +97,11 @@ export class QuotaFixture extends Driver {
   }
 
   /** Executes one member's draw and returns the outcome of each want. */
-  draw(member: string, wants: Wants, reports: readonly TabReport[] = []): readonly DrawOutcome[] {
+  draw(member: string, wants: Wants, reports: readonly UsageReport[] = []): readonly DrawOutcome[] {
     return this.allocate(this.makeDraw(member, wants, reports)).drawn[0]!.outcomes
   }
 
-  granted(member: string, wants: Wants, reports: readonly TabReport[] = []): number[] {
+  granted(member: string, wants: Wants, reports: readonly UsageReport[] = []): number[] {
     return this.draw(member, wants, reports).map(({ granted }) => granted)
   }
 

@@ -19,7 +19,8 @@ function tree(format: number, newBurst = 100) {
   for (const [name, spec] of Object.entries(specs)) f.do(set(name, spec))
   f.draw('n1', { leaf: 30 })
   const levels = (...names: string[]) => names.map((name) => `${f.available(name)}+${f.outstanding(name)}`).join(' ')
-  const report = (spent: number, returned: number) => f.draw('n1', {}, [{ quota: 'leaf', tab: 1, spent, returned }])
+  const report = (spent: number, returned: number) =>
+    f.draw('n1', {}, [{ quota: 'leaf', allotmentId: 1, spent, returned }])
   return { f, levels, report }
 }
 
@@ -34,7 +35,7 @@ t.test('outstanding tokens move to the new ancestors, and stay in the common one
 t.test('tokens that the new parent lacked are not refunded to it, also after a restart', async (t) => {
   const { f, levels, report } = tree(QUOTA_MOVE_FORMAT, 20)
   f.draw('n2', { new: 15 })
-  f.draw('n2', {}, [{ quota: 'new', tab: 1, spent: 15, returned: 0 }])
+  f.draw('n2', {}, [{ quota: 'new', allotmentId: 1, spent: 15, returned: 0 }])
   f.do(set('q', under('new')))
   t.equal(levels('new'), '0+30')
   t.strictSame(stored(reloaded(f.machine)), stored(f.machine))

@@ -87,27 +87,27 @@ t.test('drawn tokens are outstanding until they are spent or returned, or their 
   const f = new QuotaFixture()
   f.do(set('q', specOf([per(1, 1_000, 100)])))
   t.match(f.draw('n1', { q: 60 }), [
-    { granted: 60, drawn: 60, tab: 1, validMs: QUOTA_MS, retryAfterMs: 0, available: 40 },
+    { granted: 60, drawn: 60, allotmentId: 1, validMs: QUOTA_MS, retryAfterMs: 0, available: 40 },
   ])
   t.same([f.available('q'), f.outstanding('q')], [40, 60])
-  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 10, returned: 20 }])
+  f.granted('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 10, returned: 20 }])
   t.same([f.available('q'), f.outstanding('q')], [60, 30], 'returned tokens are available again')
-  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
+  f.granted('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 5, returned: 0 }])
   t.equal(f.outstanding('q'), 30, 'a report below an earlier one changes nothing')
-  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 1_000, returned: 1_000 }])
+  f.granted('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 1_000, returned: 1_000 }])
   t.equal(f.outstanding('q'), 0, 'a report is capped at the tokens drawn')
   t.equal(f.granted('n1', { q: 7 })[0], 7)
-  t.match(f.allotment('n1', 'q'), { drawn: 67, tab: 1 })
+  t.match(f.allotment('n1', 'q'), { drawn: 67, id: 1 })
   const { endMs } = f.allotment('n1', 'q')!
   f.nowMs = endMs - 1
   f.draw('n2', {})
   t.equal(f.outstanding('q'), 7)
   const before = f.available('q')
   f.nowMs = endMs
-  f.granted('n2', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 0 }])
+  f.granted('n2', {}, [{ quota: 'q', allotmentId: 1, spent: 0, returned: 0 }])
   t.same([f.outstanding('q'), f.allotment('n1', 'q')], [0, null], 'the allotment has expired')
   t.ok(f.available('q') <= before + 1, 'its remaining tokens count as spent')
-  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 7 }])
+  f.granted('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 0, returned: 7 }])
   t.ok(f.available('q') <= before + 1, 'a late report does not return them')
 })
 
@@ -124,7 +124,7 @@ t.test('a draw executes once, in order, and only for the current incarnation', a
   f.register('n1')
   t.equal(f.machine.lastDrawOf('n1'), 0)
   t.same(f.allocate(old).drawn, [])
-  t.equal(f.draw('n1', { q: 3 })[0]!.tab, 1)
+  t.equal(f.draw('n1', { q: 3 })[0]!.allotmentId, 1)
   t.equal(f.outstanding('q'), 23, 'the old process may still spend')
   t.equal(f.machine.allotmentsOf('n1').length, 1)
   t.equal(f.machine.allotmentsOf('n9').length, 0)
@@ -140,10 +140,10 @@ t.test('a draw gets only the available tokens, and its outcome has a retry delay
   f.do(set('keyed', { ...specOf([per(1, 1_000, 1)]), perKey: true }))
   t.match(f.draw('n1', { q: 50, x: 1, keyed: 1 }), [
     { granted: 20, retryAfterMs: 3_016, available: 0 },
-    { version: 0, granted: 0, tab: 0 },
-    { version: 0, granted: 0, tab: 0 },
+    { version: 0, granted: 0, allotmentId: 0 },
+    { version: 0, granted: 0, allotmentId: 0 },
   ])
-  t.match(f.draw('n2', { q: [[5, 1, 5]] }), [{ granted: 0, tab: 0, retryAfterMs: 503, version: 1 }])
+  t.match(f.draw('n2', { q: [[5, 1, 5]] }), [{ granted: 0, allotmentId: 0, retryAfterMs: 503, version: 1 }])
   t.match(
     f.draw('n1', {
       q: [
@@ -151,7 +151,7 @@ t.test('a draw gets only the available tokens, and its outcome has a retry delay
         [2, 1, 2],
       ],
     }),
-    [{ granted: 0, tab: 1, retryAfterMs: 202 }],
+    [{ granted: 0, allotmentId: 1, retryAfterMs: 202 }],
   )
   const most = 1_000_000_000
   t.match(f.draw('n1', { q: [[most, 1, most]] }), [{ retryAfterMs: 3_600_000 }], 'an hour at most')
@@ -171,7 +171,7 @@ t.test('a draw takes the same tokens from the quota and all its ancestors', asyn
     ['top', 'mid', 'low'].map((name) => f.available(name)),
     [10, 0, 60],
   )
-  f.draw('n1', {}, [{ quota: 'low', tab: 1, spent: 0, returned: 40 }])
+  f.draw('n1', {}, [{ quota: 'low', allotmentId: 1, spent: 0, returned: 40 }])
   t.same(
     ['top', 'mid', 'low'].map((name) => f.available(name)),
     [50, 40, 100],
@@ -189,7 +189,7 @@ t.test('a spec change caps the level at the new burst and never adds tokens', as
   t.same([f.available('q'), f.outstanding('q')], [0, 70], 'more tokens are outstanding than the burst')
   of(per(2, 60_000, 100))
   t.equal(f.available('q'), 0, 'restoring the burst adds no tokens')
-  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 70 }])
+  f.draw('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 0, returned: 70 }])
   t.equal(f.available('q'), 70, 'returned tokens are added')
 })
 
@@ -199,7 +199,7 @@ t.test('removing and restoring a bandwidth gains no tokens', async (t) => {
   const fast = per(10, 1_000, 100)
   f.do(set('q', specOf([slow, fast])))
   f.draw('n1', { q: 90 }, [])
-  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
+  f.draw('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 90, returned: 0 }])
   f.do(set('q', specOf([fast])))
   f.nowMs += 10_000
   f.draw('n2', {})
@@ -222,7 +222,7 @@ t.test('making a quota per-key and back gains no tokens', async (t) => {
   const f = new QuotaFixture()
   f.do(set('q', specOf([per(1, 60_000, 100)])))
   f.draw('n1', { q: 90 })
-  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
+  f.draw('n1', {}, [{ quota: 'q', allotmentId: 1, spent: 90, returned: 0 }])
   f.do(set('q', { ...specOf([per(1, 60_000, 100)]), perKey: true }))
   f.do(set('q', specOf([per(1, 59_000, 100)])))
   t.equal(f.available('q'), 10)
@@ -297,7 +297,7 @@ t.test('a spec that conflicts with other quotas is rejected with an explanation'
   assertRejected(set('c', under('a')), 'QUOTA_CONFLICT', /change its parent while 1 of its tokens/)
   f.draw('n1', { e: 1 })
   assertRejected(set('e', keyed()), 'QUOTA_CONFLICT', /per-key quota while 1/)
-  f.draw('n1', {}, [{ quota: 'e', tab: 2, spent: 1, returned: 0 }])
+  f.draw('n1', {}, [{ quota: 'e', allotmentId: 2, spent: 1, returned: 0 }])
   t.equal(f.do(set('e', keyed())).code, OK)
   t.match(f.machine.quota('e'), { available: 0, spec: { perKey: true } })
   t.same(reloaded(f.machine).quota('e'), f.machine.quota('e'))
@@ -344,7 +344,7 @@ t.test('a settled allotment can outlive its deleted quota, and a deleted quota i
   f.do(set('slow', specOf([per(1, 60_000, 10)], { parent: 'p' })))
   f.do(set('quick', specOf([per(1_000, 1_000, 10)])))
   f.draw('n1', { slow: 1, quick: 1 })
-  const spent = (quota: string) => ({ quota, tab: 1, spent: 1, returned: 0 })
+  const spent = (quota: string) => ({ quota, allotmentId: 1, spent: 1, returned: 0 })
   f.draw('n1', {}, [spent('slow'), spent('quick')])
   for (const name of ['slow', 'p', 'quick']) t.equal(f.do(remove(name)).code, OK)
   f.nowMs += 1_000
@@ -392,7 +392,7 @@ t.test('the spend rate includes descendants, excludes returned tokens, and falls
     f.draw('n1', { q: spent + returned })
     const before = f.allotment('n1', 'q')!
     f.draw('n1', {}, [
-      { quota: 'q', tab: before.tab, spent: before.spent + spent, returned: before.returned + returned },
+      { quota: 'q', allotmentId: before.id, spent: before.spent + spent, returned: before.returned + returned },
     ])
   }
   t.same(ratesAfter(0), [0, 0, 0])

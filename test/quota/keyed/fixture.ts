@@ -9,17 +9,17 @@ import {
   clusterMs,
   ERRORS,
   type Flow,
+  incarnation,
   LIMITS,
   memberOf,
   OK,
   type PeerId,
   peerIdOf,
   type QuotaView,
-  run,
   TAKE,
-  type TabReport,
   type TakeMode,
   tokensPerMsOf,
+  type UsageReport,
   type Want,
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
@@ -53,7 +53,7 @@ class FakeReplica implements Peering, Drawing {
   readonly #drawListeners = new Set<(drawn: DrawResult | null) => void>()
   /** The wants of the last draw. */
   wants: readonly Want[] = []
-  reports: readonly TabReport[] = []
+  reports: readonly UsageReport[] = []
   /** While true, all messages to and from this member are lost. */
   partitioned = false
 
@@ -97,7 +97,7 @@ class FakeReplica implements Peering, Drawing {
     this.#drawListeners.add(listener)
     return () => this.#drawListeners.delete(listener)
   }
-  draw(reports: readonly TabReport[], wants: readonly Want[]): number {
+  draw(reports: readonly UsageReport[], wants: readonly Want[]): number {
     this.drawing = true
     this.reports = reports
     this.wants = wants
@@ -119,10 +119,10 @@ class FakeReplica implements Peering, Drawing {
       this.#drawnTotals.set(quota, drawn)
       const { available } = this.state.quota(quota)!
       const times = { endMs: clusterMs(0), validMs: LIMITS.quotaGrantMs, retryAfterMs }
-      return { quota, version: 1, tab: drawn > 0 ? 1 : 0, granted: tokens, drawn, available, ...times }
+      return { quota, version: 1, allotmentId: drawn > 0 ? 1 : 0, granted: tokens, drawn, available, ...times }
     })
     for (const listener of this.#drawListeners)
-      listener(granted === null ? null : { member: memberOf(this.peer), run: run(1), seq, outcomes })
+      listener(granted === null ? null : { member: memberOf(this.peer), incarnation: incarnation(1), seq, outcomes })
   }
   /** Cumulative tokens drawn per quota. */
   readonly #drawnTotals = new Map<string, number>()

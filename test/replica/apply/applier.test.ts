@@ -300,7 +300,7 @@ t.test(
   async (t) => {
     const { clock, store, replica, machine, fatals } = await startFakeReplica()
     t.match(store.entriesSeen[0]!.commands, [
-      { op: INTERNAL_OP.admitRun, member: 'm', nonce: /./, url: '', peerUrl: '' },
+      { op: INTERNAL_OP.register, member: 'm', nonce: /./, url: '', peerUrl: '' },
     ])
     t.equal(store.entriesSeen[0]!.term, 1)
     const r = new Recorder()
@@ -324,7 +324,7 @@ t.test(
     await clock.run(2_500)
     const beats = machine.applied.slice(before)
     t.ok(beats.length >= 9 && beats.length <= 11, `${beats.length} time entries in 2.5 s`)
-    t.ok(beats.every((entry) => entry.commands.length === 1 && entry.commands[0]!.op === INTERNAL_OP.beat))
+    t.ok(beats.every((entry) => entry.commands.length === 1 && entry.commands[0]!.op === INTERNAL_OP.noop))
     for (let i = 1; i < beats.length; i++) t.ok(beats[i]!.timeMs - beats[i - 1]!.timeMs <= 250)
     const r = new Recorder()
     for (let i = 0; i < 20; i++) {
@@ -332,7 +332,7 @@ t.test(
       await clock.run(50)
     }
     const busy = machine.applied.slice(before + beats.length)
-    t.equal(busy.filter((entry) => entry.commands.some((command) => command.op === INTERNAL_OP.beat)).length, 0)
+    t.equal(busy.filter((entry) => entry.commands.some((command) => command.op === INTERNAL_OP.noop)).length, 0)
   },
 )
 

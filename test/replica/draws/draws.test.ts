@@ -7,13 +7,13 @@ import {
   drawOfFields,
   ERRORS,
   FORMATS,
+  incarnation,
   LIMITS,
   logIndex,
   OK,
   OP,
   PRIORITY_FORMAT,
   type QuotaSet,
-  run,
   term,
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw } from '@leasehold/server/log'
@@ -27,8 +27,8 @@ import { Cluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 import { formerVersion, THIS } from '../support/next-version.js'
 
-const WANT = [{ quota: 'q', claims: [[5, 1, 1]] as const }]
-const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, claims: [[1, 1, 1]] as const }))
+const WANT = [{ quota: 'q', demands: [[5, 1, 1]] as const }]
+const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, demands: [[1, 1, 1]] as const }))
 
 /** A coordinator without a cluster, which records what it sends and proposes. */
 function createCoordinator(t: Test, format = FORMATS.max) {
@@ -40,7 +40,7 @@ function createCoordinator(t: Test, format = FORMATS.max) {
     self: 'n1@d',
     clock,
     telemetry: { ...silent, log: (_level, event) => logged.push(event) },
-    run: () => run(7),
+    incarnation: () => incarnation(7),
     send: (to, message) => sent.push({ to, message }),
     quota: () => null,
     format: () => format,
@@ -49,14 +49,14 @@ function createCoordinator(t: Test, format = FORMATS.max) {
   })
   const results: (DrawResult | null)[] = []
   draws.onDrawn((drawn) => results.push(drawn))
-  const drawn = (seq: number, of = 7): DrawResult => ({ member: 'n1', run: run(of), seq, outcomes: [] })
+  const drawn = (seq: number, of = 7): DrawResult => ({ member: 'n1', incarnation: incarnation(of), seq, outcomes: [] })
   t.equal(draws.leader, null)
   return { clock, sent, proposed, logged, draws, results, drawn }
 }
 
 const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
   member,
-  run: run(7),
+  incarnation: incarnation(7),
   seq: 1,
   reports: [],
   wants: WANT,
@@ -70,7 +70,7 @@ t.test('a draw is resent to the current leader until it is applied', async (t) =
   t.equal(sent.length, 0, 'there is no leader')
   t.throws(() => draws.draw([], WANT), /one draw at a time/)
   draws.follow(term(3), 'n2@d')
-  t.match(sent, [{ to: 'n2@d', message: { term: 3, draw: { member: 'n1', run: 7, seq, wants: WANT } } }])
+  t.match(sent, [{ to: 'n2@d', message: { term: 3, draw: { member: 'n1', incarnation: 7, seq, wants: WANT } } }])
   draws.tick(clock.monotonicMs() + REPLICA_LIMITS.drawRetryMs - 1)
   t.equal(sent.length, 1)
   clock.advance(REPLICA_LIMITS.drawRetryMs)
@@ -136,7 +136,7 @@ t.test('the draws in one entry are bounded', async (t) => {
   draws.lead(term(3))
   const wants = MANY.slice(0, LIMITS.drawQuotasMax).map(({ quota }) => ({
     quota,
-    claims: [
+    demands: [
       [1, 1, 1],
       [1, 1, 1],
       [1, 1, 1],
@@ -150,18 +150,18 @@ t.test('the draws in one entry are bounded', async (t) => {
 })
 
 t.test('a forwarded draw is validated, and trailing fields from a later version are ignored', async (t) => {
-  const draw = drawOf('n2', { reports: [{ quota: 'q', tab: 3, spent: 2, returned: 1 }] })
+  const draw = drawOf('n2', { reports: [{ quota: 'q', allotmentId: 3, spent: 2, returned: 1 }] })
   const message = { kind: FORWARD.draw, term: term(3), draw } as const
   t.same(decodeForward(encodeForward(message)), message)
   t.same(drawOfFields([...drawFields(draw), 'later', 1]), draw)
   const large: Partial<Draw>[] = [
     { wants: MANY },
-    { reports: MANY.map(({ quota }) => ({ quota, tab: 1, spent: 0, returned: 0 })) },
-    { wants: [{ quota: 'q', claims: Array.from({ length: LIMITS.drawClaimsMax + 1 }, () => [1, 1, 1] as const) }] },
+    { reports: MANY.map(({ quota }) => ({ quota, allotmentId: 1, spent: 0, returned: 0 })) },
+    { wants: [{ quota: 'q', demands: Array.from({ length: LIMITS.drawDemandsMax + 1 }, () => [1, 1, 1] as const) }] },
     {
       wants: MANY.slice(0, 200).map(({ quota }) => ({
         quota,
-        claims: Array.from({ length: LIMITS.drawClaimsMax }, () => [1, 1, 1] as const),
+        demands: Array.from({ length: LIMITS.drawDemandsMax }, () => [1, 1, 1] as const),
       })),
     },
   ]
@@ -210,7 +210,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   let silentUntilMs = c.clock.monotonicMs() + 280
   c.network.swallow = ({ from, channel }) =>
     from === leader.peer && channel === 1 && c.clock.monotonicMs() < silentUntilMs
-  drawer.replica.draw([], [{ quota: 'q', claims: [[4, 1, 1]] }])
+  drawer.replica.draw([], [{ quota: 'q', demands: [[4, 1, 1]] }])
   await c.run(1_500)
   t.match(results, [{ outcomes: [{ granted: 4 }] }], 'once')
   t.match(drawer.replica.state.quota('q'), { available: 6, outstanding: 4 })
@@ -222,7 +222,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   const received = from.length
   silentUntilMs = 0
   c.network.swallow = ({ channel }) => channel === 2
-  second.replica.draw([], [{ quota: 'q', claims: [[3, 1, 1]] }])
+  second.replica.draw([], [{ quota: 'q', demands: [[3, 1, 1]] }])
   await c.run(20)
   const dead = c.leader
   await dead.kill()
@@ -248,7 +248,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   }
   await c.settled()
   t.ok(laggingResults.includes(null), 'a snapshot was installed')
-  const seq = lagging.replica.draw([], [{ quota: 'q', claims: [[1, 1, 1]] }])
+  const seq = lagging.replica.draw([], [{ quota: 'q', demands: [[1, 1, 1]] }])
   await c.run(500)
   t.match(laggingResults.at(-1), { seq, outcomes: [{ granted: 1 }] })
   await c.close()
@@ -293,8 +293,8 @@ t.test('priorities enter the log only once every member supports them', async (t
   const priorities = (format: number) => {
     const { draws, proposed } = createCoordinator(t, format)
     draws.lead(term(3))
-    draws.draw([], [{ quota: 'q', claims: [[5, 1, 5]], waitedMs: [40] }])
-    t.strictSame(proposed[0]!.draws[0]!.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
+    draws.draw([], [{ quota: 'q', demands: [[5, 1, 5]], waitedMs: [40] }])
+    t.strictSame(proposed[0]!.draws[0]!.wants, [{ quota: 'q', demands: [[5, 1, 5]] }])
     return proposed[0]!.priorities
   }
   t.equal(priorities(PRIORITY_FORMAT - 1), undefined)

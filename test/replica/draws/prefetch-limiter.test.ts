@@ -1,5 +1,5 @@
-/** Prefetch claims are trimmed to the tokens that remain after all waiting requests. */
-import { type Claim, checkQuotaSpec, type Draw, IN_ADVANCE, type QuotaView, run } from '@leasehold/protocol'
+/** Prefetch demands are trimmed to the tokens that remain after all waiting requests. */
+import { checkQuotaSpec, type Demand, type Draw, IN_ADVANCE, incarnation, type QuotaView } from '@leasehold/protocol'
 import t from 'tap'
 import { PrefetchLimiter } from '#server/replica/draws/prefetch-limiter.js'
 
@@ -10,16 +10,16 @@ function createFixture(available: Readonly<Record<string, number>>) {
     return available[name] === undefined ? null : { name, version: 1, spec, available: available[name], outstanding: 0 }
   }
   const limiter = new PrefetchLimiter(view)
-  const draw = (member: string, seq: number, quota: string, ...claims: Claim[]): Draw => ({
+  const draw = (member: string, seq: number, quota: string, ...demands: Demand[]): Draw => ({
     member,
-    run: run(1),
+    incarnation: incarnation(1),
     seq,
     reports: [],
-    wants: [{ quota, claims }],
+    wants: [{ quota, demands }],
   })
-  /** The tokens of all claims, in order. */
+  /** The tokens of all demands, in order. */
   const propose = (...draws: Draw[]) =>
-    limiter.trim(draws).flatMap(({ wants }) => wants.flatMap(({ claims }) => claims.map(([tokens]) => tokens)))
+    limiter.trim(draws).flatMap(({ wants }) => wants.flatMap(({ demands }) => demands.map(([tokens]) => tokens)))
   return { limiter, draw, propose }
 }
 

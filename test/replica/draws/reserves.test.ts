@@ -1,5 +1,5 @@
 /** The leader reserves for each absent member its share of the refill since its last draw, up to what it requested. */
-import { checkQuotaSpec, type Draw, LIMITS, type QuotaView, run } from '@leasehold/protocol'
+import { checkQuotaSpec, type Draw, incarnation, LIMITS, type QuotaView } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { AbsentMemberReserve } from '#server/replica/draws/absent-member-reserve.js'
@@ -24,12 +24,12 @@ function createFixture() {
       const draws = Object.entries(wants).map(
         ([member, quotas]): Draw => ({
           member,
-          run: run(1),
+          incarnation: incarnation(1),
           seq: 1,
           reports: [],
           wants: Object.entries(quotas).map(([quota, want]) => {
             const [tokens, least] = typeof want === 'number' ? [want, 1] : want
-            return { quota, claims: tokens === 0 ? [] : [[tokens, 1, least]] }
+            return { quota, demands: tokens === 0 ? [] : [[tokens, 1, least]] }
           }),
         }),
       )

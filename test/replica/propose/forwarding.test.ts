@@ -1,5 +1,5 @@
 /** The bookkeeping of forwarded batches: the leader's queue, and the sender's pending batches. */
-import { type ClientCommand, encodeCommands, fencingToken, OP, run, term } from '@leasehold/protocol'
+import { type ClientCommand, encodeCommands, fencingToken, incarnation, OP, term } from '@leasehold/protocol'
 import { FORWARD, type ForwardedBatch, type ForwardRejection, REJECTION } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
@@ -14,7 +14,7 @@ const batch = (over: Partial<ForwardedBatch> = {}): ForwardedBatch => ({
   kind: FORWARD.batch,
   term: term(5),
   member: 'n1',
-  run: run(2),
+  incarnation: incarnation(2),
   batch: 1,
   body: encodeCommands([command]),
   ...over,

@@ -1,5 +1,5 @@
 /** Command builders for cluster tests, and a check that all members have the same history. */
-import { auditSeq, type ChainedEvent, type ClientCommand, fencingToken, OP, type Reply } from '@leasehold/protocol'
+import { type ChainedEvent, type ClientCommand, fencingToken, historySeq, OP, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import type { Cluster, Member } from './cluster.js'
 
@@ -35,7 +35,7 @@ export const request = (key: number) => ({ scope: 's:0123', key, lowest: 1, know
 
 export async function history(member: Pick<Member, 'replica'>): Promise<readonly ChainedEvent[]> {
   const events: ChainedEvent[] = []
-  for (let after = auditSeq(0), more = true; more; ) {
+  for (let after = historySeq(0), more = true; more; ) {
     const page = await member.replica.readEvents({ after, limit: 1_000 })
     events.push(...page.events)
     more = page.next !== null

@@ -3,13 +3,13 @@
  * in which a replica flushes, applies and replies. Tests that depend on real behavior use the real ones.
  */
 import {
-  type AuditEvent,
-  auditSeq,
   type ChainedEvent,
   type ClientCommand,
   type Command,
   clusterMs,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
   INTERNAL_OP,
   type LeaseView,
   type LogIndex,
@@ -46,12 +46,12 @@ export class FakeStore implements Store {
   readonly entriesSeen: Entry[] = []
   readonly checkpoints: number[] = []
   readonly trims: number[] = []
-  readonly auditTrims: number[] = []
+  readonly historyTrims: number[] = []
   readonly log: string[]
   /** Unless this is set, a flush completes in the next event-loop iteration. */
   held = false
   staged = false
-  history = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
+  history = { first: historySeq(1), last: historySeq(0), bytes: 0, oldestMs: clusterMs(0), gaps: [] }
   closed = 0
   #done: (() => void) | null = null
 
@@ -66,7 +66,7 @@ export class FakeStore implements Store {
   stageHardState(): void {
     this.staged = true
   }
-  stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[] {
+  stageEvents(events: readonly HistoryEvent[]): readonly ChainedEvent[] {
     this.staged = true
     const fresh = events.filter((event) => event.seq > this.history.last)
     this.history = { ...this.history, last: events.at(-1)!.seq }
@@ -98,7 +98,7 @@ export class FakeStore implements Store {
   }
   stageTrimHistory(through: number): void {
     this.staged = true
-    this.auditTrims.push(through)
+    this.historyTrims.push(through)
   }
   setHistoryFloor(): void {}
   async archiveHistory(): Promise<void> {}
@@ -137,7 +137,7 @@ export class FakeMachine extends EmptyState implements StateMachine {
   readonly offerExtensionMs = 0
   readonly tables = [{ changeCount: 0, storedChangeCount: 0 }]
   readonly log: string[]
-  readonly historyRange = { first: auditSeq(1), last: auditSeq(0) }
+  readonly historyRange = { first: historySeq(1), last: historySeq(0) }
   readonly applied: Entry[] = []
   readonly lost: number[] = []
   /** The lease names that readers see as held. */

@@ -181,7 +181,16 @@ export class CommittedLog {
 }
 
 export const fingerprintOf = (entry: Entry): string =>
-  canonical([entry.term, entry.index, entry.timeMs, entry.wallMs, entry.member, entry.run, entry.batch, entry.commands])
+  canonical([
+    entry.term,
+    entry.index,
+    entry.timeMs,
+    entry.wallMs,
+    entry.member,
+    entry.incarnation,
+    entry.batch,
+    entry.commands,
+  ])
 
 const comparableReply = ({ code, fields }: Reply): readonly unknown[] => {
   const reply = withoutDetail({ code, fields })

@@ -73,8 +73,8 @@ export class EtcdKeysChecker implements ConsensusChecker {
     )
   }
 
-  isEngineEntry({ run, batch, commands }: Entry): boolean {
-    return run === 0 && batch === 0 && commands.every((command) => !('principal' in command))
+  isEngineEntry({ incarnation, batch, commands }: Entry): boolean {
+    return incarnation === 0 && batch === 0 && commands.every((command) => !('principal' in command))
   }
 
   /** Whether this directory's registration was ever deleted. */

@@ -3,7 +3,7 @@
  * the replies it received. At any instant, a lease has no more such holders than the smallest `slots` among them, and
  * no two share a slot. A grant never expires while its holder may rely on it.
  */
-import type { AuditEvent } from '@leasehold/protocol'
+import type { HistoryEvent } from '@leasehold/protocol'
 import { checkLeaseEvents } from '../../linearizability/lease-events.js'
 import { EXCLUSIVE, type SlotTerms, slotViolation } from '../../linearizability/slot-rule.js'
 import type { Scheduler } from '../env/scheduler.js'
@@ -29,7 +29,7 @@ export class MutualExclusionChecker {
   readonly #byToken = new Map<number, HeldGrant>()
   readonly #byName = new Map<string, HeldGrant[]>()
   readonly #terms = new Map<number, SlotTerms>()
-  readonly #events: AuditEvent[] = []
+  readonly #events: HistoryEvent[] = []
   /** When each expiry was first applied, by fencing token. */
   readonly #expiredMs = new Map<number, number>()
   readonly #revoked = new Set<number>()
@@ -93,7 +93,7 @@ export class MutualExclusionChecker {
   }
 
   /** Checks a history event when it is first applied. */
-  checkEvent(event: AuditEvent): void {
+  checkEvent(event: HistoryEvent): void {
     const { token, type, name } = event
     this.#events.push(event)
     const grant = this.#byToken.get(token)

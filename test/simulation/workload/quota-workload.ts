@@ -197,7 +197,7 @@ export class QuotaWorkload {
       await scheduler.sleep(rng.between(100, 1_500))
       const hoarded = new Allotment(0)
       const [connection, sentMs, requestId] = [this.#sim.openConnection(number), scheduler.nowMs, ++this.#ids]
-      const request = { quota, wanted: variants[0].burst, least: 1, tab: 0, spent: 0, returned: 0 }
+      const request = { quota, wanted: variants[0].burst, least: 1, allotmentId: 0, spent: 0, returned: 0 }
       if (connection !== null) connection.onPaused = () => hoarded.returnAll()
       connection?.sendQuotaRequest(
         requestId,
@@ -282,7 +282,7 @@ export class QuotaWorkload {
       const { number: id, spent, returned } = allotment.maybeReturn(rng)
       const wanted = this.#hoarding ? 0 : rng.int(12)
       const kind = rng.pick([{}, {}, { waitMs: 2_000 }, { waitMs: 0 }, { waitMs: DRAW_STOCK }])
-      const request = { quota, wanted, least: rng.chance(0.3) ? wanted : 0, tab: id, spent, returned, ...kind }
+      const request = { quota, wanted, least: rng.chance(0.3) ? wanted : 0, allotmentId: id, spent, returned, ...kind }
       const sentMs = scheduler.nowMs
       const requestId = ++this.#ids
       connection.sendQuotaRequest(

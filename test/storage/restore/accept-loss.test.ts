@@ -9,7 +9,17 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { clusterMs, fencingToken, INTERNAL_OP, LIMITS, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
+import {
+  clusterMs,
+  fencingToken,
+  INTERNAL_OP,
+  incarnation,
+  LIMITS,
+  logIndex,
+  OP,
+  term,
+  wallMs,
+} from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { type Entry, Machine } from '@leasehold/server/machine'
 import { openStore, StorageError, type Store } from '@leasehold/server/storage'
@@ -57,7 +67,7 @@ function acquire(index: number, count: number): Entry {
     timeMs: clusterMs(index * 10),
     wallMs: wallMs(1_700_000_000_000),
     member: 'n1',
-    run: run(0),
+    incarnation: incarnation(0),
     batch: 0,
     commands: Array.from({ length: count }, (_, at) => ({
       op: OP.acquire,
@@ -150,7 +160,7 @@ t.test('reports a lost tail and keeps everything before it', async (t) => {
   t.equal(events.length, machine.leaseCount, 'the history covers exactly the remaining leases')
   t.match((await allEntries(store)).at(-1)!.commands, [
     { op: INTERNAL_OP.raiseTokens, floor: fencingToken(report.tokenFloor) },
-    { op: INTERNAL_OP.admitRun, member: 'n1' },
+    { op: INTERNAL_OP.register, member: 'n1' },
     { op: INTERNAL_OP.configure, configuration: { voters: ['n1@directory-2'] } },
   ])
   t.same(machine.configuration?.voters, ['n1@directory-2'], 'it is the only voter of the new cluster')

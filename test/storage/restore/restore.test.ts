@@ -1,7 +1,7 @@
 /** Backup, restore, and recovery from a lost quorum. */
 
 import { join } from 'node:path'
-import { clusterMs, FORMATS, INTERNAL_OP, LIMITS, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
+import { clusterMs, FORMATS, INTERNAL_OP, incarnation, LIMITS, logIndex, OP, term, wallMs } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { type Entry, Machine } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
@@ -49,7 +49,7 @@ function entry(index: number, names: readonly string[]): Entry {
     timeMs: clusterMs(index * 10),
     wallMs: wallMs(1_700_000_000_000 + index),
     member: 'n1',
-    run: run(0),
+    incarnation: incarnation(0),
     batch: 0,
     commands: names.map((name) => ({
       op: OP.acquire,
@@ -161,7 +161,7 @@ t.test('the previous version can restore a backup taken during a rolling upgrade
   await bootstrapDirectory(disk, OLD, FIRST)
   const { store, machine, flush } = await start(disk)
   const admitted = (member: string, formatMax: number) =>
-    ({ op: INTERNAL_OP.admitRun, member, nonce: member, url: '', peerUrl: '', formatMax }) as const
+    ({ op: INTERNAL_OP.register, member, nonce: member, url: '', peerUrl: '', formatMax }) as const
   const { max } = FORMATS
   const one = { ...entry(2, []), commands: [admitted('n1', max), admitted('n2', max), admitted('n3', max - 1)] }
   store.stageEntries([one])

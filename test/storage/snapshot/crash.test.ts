@@ -1,5 +1,5 @@
 /** Snapshot installation interrupted by a crash, a close or a disk failure, and reads during the switch. */
-import { auditSeq } from '@leasehold/protocol'
+import { historySeq } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
@@ -118,7 +118,7 @@ t.test('history reads during the switch see the old state or the new one, and ne
   const to = await laggingPeer(disk)
   const reading: Promise<unknown>[] = []
   disk.before = () => {
-    reading.push(to.store.readEvents({ after: auditSeq(0), limit: 500 }))
+    reading.push(to.store.readEvents({ after: historySeq(0), limit: 500 }))
   }
   await installSnapshot(to, await readChunks(from.store))
   await new Promise(setImmediate)

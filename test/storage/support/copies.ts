@@ -1,6 +1,6 @@
 /** Fixtures for snapshot tests: a source member, a lagging member, and helpers to transfer a snapshot. */
 import { isDeepStrictEqual } from 'node:util'
-import { type AuditEvent, clusterMs, logIndex, term } from '@leasehold/protocol'
+import { clusterMs, type HistoryEvent, logIndex, term } from '@leasehold/protocol'
 import type { Disk } from '@leasehold/server/ports'
 import { bootstrapDirectory, openStore, type Store } from '@leasehold/server/storage'
 import { allEntries, allEvents, entryOf, eventOf, PlainTable } from './fixtures.js'
@@ -68,7 +68,7 @@ export class Peer {
   }
 }
 
-export function eventsOf(index: number): AuditEvent[] {
+export function eventsOf(index: number): HistoryEvent[] {
   return [eventOf(index * 2 - 1), eventOf(index * 2)]
 }
 

@@ -1,13 +1,13 @@
 /** Shared fixtures of the storage tests: a simple table, and synthetic entries and events. */
 import {
-  type AuditEvent,
-  auditSeq,
   clusterMs,
   fencingToken,
+  type HistoryEvent,
+  historySeq,
   INTERNAL_OP,
+  incarnation,
   logIndex,
   OP,
-  run,
   term,
   wallMs,
 } from '@leasehold/protocol'
@@ -84,19 +84,19 @@ export function entryOf(index: number, options: { term?: number; commands?: numb
     timeMs: clusterMs(index * 10),
     wallMs: wallMs(1_700_000_000_000 + index),
     member: 'n1',
-    run: run(index % 3),
+    incarnation: incarnation(index % 3),
     batch: index % 5,
     commands: Array.from({ length: commands }, (_, at) =>
       at === 0 && salt === ''
-        ? { op: INTERNAL_OP.beat }
+        ? { op: INTERNAL_OP.noop }
         : { op: OP.renew, principal: 'p', name: `lease-${salt}-${at}`, token: fencingToken(index + at) },
     ),
   }
 }
 
-export function eventOf(seq: number, name = `lease/${seq % 7}`): AuditEvent {
+export function eventOf(seq: number, name = `lease/${seq % 7}`): HistoryEvent {
   return {
-    seq: auditSeq(seq),
+    seq: historySeq(seq),
     type: 'granted',
     name,
     holder: `holder-${seq}`,
@@ -149,7 +149,7 @@ export async function allEntries(store: Store): Promise<Entry[]> {
 export async function allEvents(store: Store, query: { name?: string; prefix?: string } = {}, limit = 100) {
   const events = []
   for (let after: number | null = 0; after !== null; ) {
-    const page = await store.readEvents({ after: auditSeq(after), limit, ...query })
+    const page = await store.readEvents({ after: historySeq(after), limit, ...query })
     events.push(...page.events)
     after = page.next
   }

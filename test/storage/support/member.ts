@@ -4,7 +4,7 @@
  * restart must recover exactly that.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { type AuditEvent, auditSeq, type ChainedEvent, clusterMs, logIndex, term } from '@leasehold/protocol'
+import { type ChainedEvent, clusterMs, type HistoryEvent, historySeq, logIndex, term } from '@leasehold/protocol'
 import type { Entry } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
 import type { Store } from '@leasehold/server/storage'
@@ -17,8 +17,8 @@ export interface Durable {
   readonly log: readonly Entry[]
   readonly first: number
   readonly checkpoint: number
-  readonly auditFirst: number
-  readonly auditLast: number
+  readonly historyFirst: number
+  readonly historyLast: number
   readonly term: number
   readonly vote: string | null
 }
@@ -46,10 +46,10 @@ export class Member {
   readonly log: Entry[] = []
   #first = 1
   #checkpoint = 0
-  #auditFirst = 1
+  #historyFirst = 1
   #term = 0
   #vote: string | null = null
-  durable: Durable = { log: [], first: 1, checkpoint: 0, auditFirst: 1, auditLast: 0, term: 0, vote: null }
+  durable: Durable = { log: [], first: 1, checkpoint: 0, historyFirst: 1, historyLast: 0, term: 0, vote: null }
   /** What the flush in flight will have made durable. */
   inFlight: Durable | null = null
 
@@ -134,8 +134,8 @@ export class Member {
   trimHistory(): void {
     const { first, last } = this.#store.history
     if (first > last) return
-    this.#auditFirst = first + Math.floor((last - first) / 2)
-    this.#store.stageTrimHistory(auditSeq(this.#auditFirst - 1))
+    this.#historyFirst = first + Math.floor((last - first) / 2)
+    this.#store.stageTrimHistory(historySeq(this.#historyFirst - 1))
   }
 
   async flush(): Promise<void> {
@@ -152,8 +152,8 @@ export class Member {
       log: this.log.slice(),
       first: this.#first,
       checkpoint: this.#checkpoint,
-      auditFirst: this.#auditFirst,
-      auditLast: Math.max(this.#seq, this.#store.history.last),
+      historyFirst: this.#historyFirst,
+      historyLast: Math.max(this.#seq, this.#store.history.last),
       term: this.#term,
       vote: this.#vote,
     }
@@ -162,12 +162,12 @@ export class Member {
   /** Closes the store, discarding staged changes, reopens it, and returns any difference from the model. */
   async restart(): Promise<string | null> {
     await this.#store.close()
-    const { log, first, checkpoint, auditFirst, term, vote } = this.durable
+    const { log, first, checkpoint, historyFirst, term, vote } = this.durable
     this.log.length = 0
     this.log.push(...log)
     this.#first = first
     this.#checkpoint = checkpoint
-    this.#auditFirst = auditFirst
+    this.#historyFirst = historyFirst
     this.#term = term
     this.#vote = vote
     await this.open()
@@ -176,7 +176,7 @@ export class Member {
 
   /** Describes any difference from `durable`. Corrupt entries below the checkpoint may have been dropped. */
   async compare(durable: Durable): Promise<string | null> {
-    const { recovered, history: audit } = this.#store
+    const { recovered, history } = this.#store
     const { log, checkpoint, term, vote } = durable
     const dropped = recovered.notices.some((notice) => notice.startsWith('Log entries'))
     const first = dropped ? checkpoint + 1 : durable.first
@@ -186,18 +186,18 @@ export class Member {
       checkpoint: recovered.checkpointIndex,
       term: recovered.hardState.term,
       vote: recovered.hardState.votedFor,
-      auditFirst: audit.first,
-      auditLast: audit.last,
+      historyFirst: history.first,
+      historyLast: history.last,
     }
-    const { auditFirst, auditLast } = durable
-    const wanted = { first, last: log.length, checkpoint, term, vote, auditFirst, auditLast }
+    const { historyFirst, historyLast } = durable
+    const wanted = { first, last: log.length, checkpoint, term, vote, historyFirst, historyLast }
     if (!isDeepStrictEqual(found, wanted)) return `found ${JSON.stringify(found)}, wanted ${JSON.stringify(wanted)}`
     if (!isDeepStrictEqual(this.#table.content(), stateOf(log.slice(0, checkpoint)))) return 'wrong rows'
     if (!isDeepStrictEqual(await allEntries(this.#store), log.slice(first - 1))) return 'wrong entries'
-    return this.compareHistory(eventsOf(log).slice(auditFirst - 1, auditLast))
+    return this.compareHistory(eventsOf(log).slice(historyFirst - 1, historyLast))
   }
 
-  async compareHistory(wanted: readonly AuditEvent[]): Promise<string | null> {
+  async compareHistory(wanted: readonly HistoryEvent[]): Promise<string | null> {
     const all = await allEvents(this.#store, {}, 7)
     if (!isDeepStrictEqual(all.map(withoutHashes), wanted)) return 'wrong events'
     for (const [at, event] of all.entries()) {
@@ -243,12 +243,12 @@ export async function checkRecovery(disk: () => Disk, candidates: readonly Durab
 }
 
 /** Builds an event that identifies its entry, so that an overwritten entry produces a different one. */
-function makeEvent(entry: Entry, seq: number): AuditEvent {
+function makeEvent(entry: Entry, seq: number): HistoryEvent {
   return { ...eventOf(seq, `name/${(seq * 7) % NAMES}`), term: entry.term, holder: `holder-${entry.index}` }
 }
 
-function eventsOf(entries: readonly Entry[]): AuditEvent[] {
-  const events: AuditEvent[] = []
+function eventsOf(entries: readonly Entry[]): HistoryEvent[] {
+  const events: HistoryEvent[] = []
   for (const entry of entries) {
     const { events: count } = effects(entry)
     for (let at = 0; at < count; at += 1) events.push(makeEvent(entry, events.length + 1))
@@ -267,6 +267,6 @@ function stateOf(entries: readonly Entry[]): Record<string, string> {
   return Object.fromEntries([...rows].sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 
-function withoutHashes({ previousHash: _previous, hash: _hash, ...event }: ChainedEvent): AuditEvent {
+function withoutHashes({ previousHash: _previous, hash: _hash, ...event }: ChainedEvent): HistoryEvent {
   return event
 }

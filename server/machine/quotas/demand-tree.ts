@@ -1,16 +1,16 @@
-/** A temporary tree of quotas and the claims on them. Tokens granted to a claim count against all its ancestors. */
+/** A temporary tree of quotas and the demands on them. Tokens granted to a demand count against all its ancestors. */
 import type { Quota } from './quota.js'
 
-/** One claim and the tokens granted to it so far. */
-export interface ClaimState {
+/** One demand and the tokens granted to it so far. */
+export interface DemandState {
   readonly node: QuotaNode
-  /** The index of the want that this claim belongs to. */
+  /** The index of the want that this demand belongs to. */
   readonly want: number
   /** The tokens requested. Like `least`, the smallest useful grant, it excludes `credit`. */
   tokens: number
   readonly weight: number
   least: number
-  /** Tokens set aside for this claim. It receives them only if it is also granted `least`. */
+  /** Tokens set aside for this demand. It receives them only if it is also granted `least`. */
   credit: number
   /** A grant below `least` is useless, even if the rest would follow soon. */
   whole: boolean
@@ -21,7 +21,7 @@ export interface QuotaNode {
   readonly quota: Quota
   readonly parent: QuotaNode | null
   readonly children: QuotaNode[]
-  readonly claims: ClaimState[]
+  readonly demands: DemandState[]
   /** The total demand of this subtree, capped at `available`. */
   demand: number
   /** Tokens in the quota's buckets that are not reserved. */
@@ -34,10 +34,10 @@ export interface QuotaNode {
   contended: boolean
 }
 
-/** Grants tokens to a claim, or takes them back if `tokens` is negative. */
-export function grant(claim: ClaimState, tokens: number): void {
-  claim.granted += tokens
-  for (let node: QuotaNode | null = claim.node; node !== null; node = node.parent) {
+/** Grants tokens to a demand, or takes them back if `tokens` is negative. */
+export function grant(demand: DemandState, tokens: number): void {
+  demand.granted += tokens
+  for (let node: QuotaNode | null = demand.node; node !== null; node = node.parent) {
     node.left -= tokens
     node.outstanding += tokens
   }
