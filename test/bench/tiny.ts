@@ -13,6 +13,7 @@ export async function runTiny(t: Test, scenario: string, options: Partial<typeof
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-test-'))
   t.teardown(() => rm(parent, { recursive: true, force: true }))
   const report = await runIsolated({ scenario, options: { ...TINY, ...options }, parent }, WITHOUT_RUNNER)
+  for (const skip of report.notes.filter((note) => /^skipped|was skipped/i.test(note))) t.pass(scenario, { skip })
   t.not(report.findings.length, 0, 'it has figures')
   for (const { name, value, target } of report.findings) {
     t.ok(Number.isFinite(value), `${name}: ${value}`)

@@ -27,6 +27,7 @@ async function assertChaosPasses(t: Test, flags: readonly string[]): Promise<voi
   }
   const [code] = await once(child, 'close')
   for (const line of output.trimEnd().split('\n')) t.comment(line)
+  for (const [, name = '', skip = ''] of output.matchAll(/^SKIPPED (.*?): (.*)/gm)) t.pass(name, { skip })
   // A failed scenario's line, and its first violations.
   for (const failure of output.match(/^FAILED.*(?:\n {8}.*){0,3}/gm) ?? []) t.fail(failure.replace(/\s+/g, ' '))
   t.equal(code, 0, 'exits with 0')

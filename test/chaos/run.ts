@@ -72,11 +72,11 @@ function parseOptions(args: string[]): RunOptions | null {
 }
 
 /** Returns the nemeses that match `--only` and that this machine supports, and prints the unsupported ones. */
-function supportedNemeses(runOptions: RunOptions, folder: string, network: string | null): Nemesis[] {
+function supportedNemeses(runOptions: RunOptions, network: string | null): Nemesis[] {
   const missing: Readonly<Record<Requirement, string | null>> = {
     'three members': runOptions.members === MEMBERS ? null : 'the cluster has only one member',
     network,
-    'small disks': smallDiskMissing(folder),
+    'small disks': smallDiskMissing(),
     strace: straceMissing(),
   }
   return (runOptions.engine === 'etcd' ? ETCD_NEMESES : NEMESES).filter(({ name, requires }) => {
@@ -88,7 +88,7 @@ function supportedNemeses(runOptions: RunOptions, folder: string, network: strin
 
 async function runChaos(runOptions: RunOptions, network: Network | null, reason: string | null): Promise<number> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-chaos-'))
-  const nemeses = supportedNemeses(runOptions, folder, reason)
+  const nemeses = supportedNemeses(runOptions, reason)
   const endMs = performance.now() + runOptions.minutes * 60_000
   const tally = new ChaosTally(nemeses, runOptions.members === MEMBERS)
   let [passed, failed] = [0, 0]

@@ -1,6 +1,7 @@
 /** A small tmpfs volume that a test can fill up. Requires root on Linux. */
 import { spawnSync } from 'node:child_process'
-import { closeSync, openSync, rmSync, writeSync } from 'node:fs'
+import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { atExit } from './exit-hooks.js'
 
@@ -8,12 +9,13 @@ const MB = 192
 const CHUNK_BYTES = 65_536
 
 /** Returns why a volume cannot be mounted here, or null if it can. */
-export function smallDiskMissing(folder: string): string | null {
+export function smallDiskMissing(): string | null {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'a small volume needs root on Linux'
+  const folder = mkdtempSync(join(tmpdir(), 'leasehold-mount-'))
   const { status, stderr } = mount(folder)
-  if (status !== 0) return `a small volume cannot be mounted: ${stderr}`
-  spawnSync('umount', [folder])
-  return null
+  if (status === 0) spawnSync('umount', [folder])
+  rmSync(folder, { recursive: true })
+  return status === 0 ? null : `a small volume cannot be mounted: ${stderr}`
 }
 
 const mount = (folder: string) =>

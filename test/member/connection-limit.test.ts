@@ -14,13 +14,13 @@ t.test('the connection limit reserves descriptors for storage', async (t) => {
     [200, 87, 13],
   ] as const)
     t.same(connectionLimits(files), { connectionsMax, connectionsOverMax }, `${files}`)
-  if (process.platform === 'linux') t.ok(openFilesMax()! > 0)
 })
 
 t.test(
   'a member with a low file limit rejects excess connections and can still write',
   { skip: process.platform === 'linux' ? false : 'only Linux reports the open-file limit' },
   async (t) => {
+    t.ok(openFilesMax()! > 0)
     const under = ['sh', '-c', 'ulimit -n 200; exec "$@"', 'sh']
     const server = await ServerProcess.start({ dataPath: t.testdir(), wrapper: under })
     t.teardown(() => server.end('SIGKILL'))

@@ -6,10 +6,12 @@ import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
+import { smallDiskMissing } from '../../chaos/small-disk.js'
 import { TestCluster } from '../support/cluster.js'
-import { tryMount } from '../support/process.js'
+import { mount } from '../support/process.js'
 
 t.setTimeout(120_000)
+const skip = smallDiskMissing() ?? false
 
 const MIB = 1_048_576
 const LOW_BYTES = 16 * MIB
@@ -41,9 +43,9 @@ async function until(matches: (response: Reply) => boolean, send: () => Promise<
 const isLow = ({ body }: Reply) => body.code === 'OVERLOADED' && body.detail?.includes('nearly full') === true
 const isDone = ({ status }: Reply) => status === 200
 
-t.test('on a nearly full disk, a cluster rejects acquires but still renews and releases', async (t) => {
+t.test('on a nearly full disk, a cluster rejects acquires but still renews and releases', { skip }, async (t) => {
   const cluster = new TestCluster(t, ['--disk-low-bytes', `${LOW_BYTES}`])
-  if (!tryMount(t, '-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', cluster.folder)) return
+  mount(t, '-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', cluster.folder)
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)
   const leader = await cluster.settled(...NAMES)

@@ -1,6 +1,7 @@
 /** Completion in a real zsh, driven through a pseudo-terminal. */
 import { spawnSync } from 'node:child_process'
 import t from 'tap'
+import { programsMissing } from '../../deploy/programs.js'
 import { MAIN } from '../support/process.js'
 
 const TYPED = `
@@ -15,10 +16,10 @@ const TYPED = `
   print -r -- $output
   zpty -d z`
 
-t.test('zsh lists commands with their summaries', async (t) => {
+const skip = programsMissing('zsh')
+
+t.test('zsh lists commands with their summaries', { skip }, async (t) => {
   const env = { ...process.env, NODE: process.execPath, MAIN }
-  const { error, stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: 60_000 })
-  if ((error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT')
-    return t.comment('NOT TRIED: there is no zsh here')
+  const { stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: 60_000 })
   t.match(stdout, /delete +-- delete a quota/)
 })

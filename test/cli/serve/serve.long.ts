@@ -3,27 +3,29 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { scratch, serving, tryMount } from '../support/process.js'
+import { smallDiskMissing } from '../../chaos/small-disk.js'
+import { mount, scratch, serving } from '../support/process.js'
 import { assertRefusesToStart } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
 t.setTimeout(600_000)
+const skip = smallDiskMissing() ?? false
 
-t.test('a server refuses to start on a read-only directory', async (t) => {
+t.test('a server refuses to start on a read-only directory', { skip }, async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
   server.child.kill('SIGTERM')
   await server.done
   // Use a read-only mount, because permissions do not stop root.
-  if (!tryMount(t, '--bind', data, data)) return
+  mount(t, '--bind', data, data)
   execFileSync('mount', ['-o', 'remount,ro,bind', data])
   await assertRefusesToStart(t, data, /cannot be written .*Make the directory writable/)
 })
 
-t.test('a full disk loses no acknowledged write', async (t) => {
+t.test('a full disk loses no acknowledged write', { skip }, async (t) => {
   const disk = join(scratch(t), 'disk')
   mkdirSync(disk)
-  if (!tryMount(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)) return
+  mount(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)
   const data = join(disk, 'data')
   const ballast = join(disk, 'ballast')
   writeFileSync(ballast, Buffer.alloc(512 * 1024))

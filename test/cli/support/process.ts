@@ -127,16 +127,10 @@ export function scratch(t: Test): string {
   return folder
 }
 
-/** Mounts a file system for the test. If that fails (it needs root), logs why and returns false. */
-export function tryMount(t: Test, ...args: string[]): boolean {
-  try {
-    execFileSync('mount', args, { stdio: 'pipe' })
-    t.teardown(() => execFileSync('umount', ['-l', args.at(-1) ?? '']))
-    return true
-  } catch (error) {
-    t.comment(`NOT TRIED: mount ${args.join(' ')}: ${(error as Error).message}`)
-    return false
-  }
+/** Mounts a file system until the test ends. The last argument is the mount point. */
+export function mount(t: Test, ...args: string[]): void {
+  execFileSync('mount', args, { stdio: 'pipe' })
+  t.teardown(() => execFileSync('umount', ['-l', args.at(-1) ?? '']))
 }
 
 /** Starts a server on a free port, and kills it when the test ends. Resolves once it is serving. */
