@@ -1,4 +1,5 @@
 /** Calls the public HTTP API of the member that served the page. */
+import type { Body } from '@leasehold/server/bodies'
 import { getCredential } from './credential.js'
 import { observeServerDate } from './server-clock.js'
 
@@ -55,7 +56,7 @@ export async function request<T>(method: string, resource: string, options: Requ
   const timer = setTimeout(abort, method === 'GET' ? TIMEOUT_MS.read : TIMEOUT_MS.write)
   signal?.addEventListener('abort', abort)
   let status = 0
-  let result: { code?: unknown; detail?: unknown; executed?: unknown }
+  let result: Partial<Body<'Problem'>>
   try {
     // The URL is relative, so that the console also works below a proxy's path prefix.
     const response = await fetch(`../v1/${resource}`, {

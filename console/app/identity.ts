@@ -1,15 +1,11 @@
 /** The caller's identity. Permissions only decide what the page offers: the server enforces them. */
-import type { Rule, Verb } from '@leasehold/protocol'
+
+import type { Verb } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { createContext } from 'preact'
 import { useContext } from 'preact/hooks'
 
-/** The response of `GET /v1/access/whoami`. */
-export interface Identity {
-  readonly access: 'on' | 'off'
-  readonly principal: string
-  readonly roles: readonly string[]
-  readonly rules: readonly Rule[]
-}
+export type Identity = Pick<Body<'WhoAmI'>, 'access' | 'principal' | 'roles' | 'rules'>
 
 export const IdentityContext = createContext<Identity>({ access: 'on', principal: '', roles: [], rules: [] })
 

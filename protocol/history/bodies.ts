@@ -2,7 +2,7 @@
 import { clusterMs, fencingToken, historySeq, term, wallMs } from '../brands.js'
 import type { ChainedEvent } from './events.js'
 
-/** An element of `events` in a history page, and the data of a watch message. */
+/** The fields that verification needs of an event in a history page or a watch message. */
 export interface EventBody extends Omit<ChainedEvent, 'seq' | 'token' | 'wallMs' | 'clusterMs' | 'term'> {
   readonly seq: number
   readonly token: number
@@ -10,15 +10,6 @@ export interface EventBody extends Omit<ChainedEvent, 'seq' | 'token' | 'wallMs'
   readonly at: string
   readonly clusterMs: number
   readonly term: number
-}
-
-export interface HistoryBody {
-  readonly events: readonly EventBody[]
-  readonly next: string | null
-  /** The cursor of the member's newest event of any name. Older members omit it. */
-  readonly head?: string
-  /** Events that were not trimmed, but that the member lacks. Absent if there are none. */
-  readonly gaps?: readonly { readonly first: number; readonly last: number }[]
 }
 
 export function chainedEvent(body: EventBody): ChainedEvent {

@@ -1,18 +1,23 @@
 /** The logic of the console's Leases view: countdown, spans, timeline layout, history feed and chain check. */
+
 import { type ReadPage, verifyChain } from '@leasehold/console/views/leases/chain.js'
 import { EVENTS_MAX, extendFeed, updateFeed } from '@leasehold/console/views/leases/history-feed.js'
 import { describeSpan, type Span, spansOf } from '@leasehold/console/views/leases/spans.js'
 import { timeLeftMs } from '@leasehold/console/views/leases/time-left.js'
 import { kindsOf, LANES_MAX, layOut, rangeOf, ticksOf } from '@leasehold/console/views/leases/timeline-layout.js'
-import { chainedEvent, type EventBody, eventBytes } from '@leasehold/protocol'
+import { chainedEvent, eventBytes } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { chainHash } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../support/fast-check.js'
+
+type EventBody = Body<'HistoryEvent'>
 
 const T0 = Date.UTC(2026, 0, 1)
 const DAY_MS = 86_400_000
 const BLANK: EventBody = {
   seq: 1,
+  cursor: '1',
   type: 'granted',
   name: 'lock',
   holder: 'a',

@@ -6,7 +6,7 @@ import t from 'tap'
 
 const APPLIED = 500_000
 const DOWN = { reached: false }
-const ETCD = { problem: null, usedBytes: 1, quotaBytes: 2 }
+const ETCD = { prefix: '/', endpoint: '', fileBytes: null, problem: null, usedBytes: 1, quotaBytes: 2 }
 const SERIES = { requests: [], rejected: [], throttled: [], failed: [] }
 const IDLE: Activity = {
   member: 'n1',
@@ -18,12 +18,20 @@ const IDLE: Activity = {
 }
 
 function clusterOf(changes: readonly Partial<Member>[], rest: Partial<Cluster> = {}): Cluster {
-  const shared = { directoryId: 'd', url: null, voter: true, reached: true, format: 4, holdsFormat: false }
+  const shared = {
+    directoryId: 'd',
+    url: null,
+    peerUrl: null,
+    voter: true,
+    reached: true,
+    format: 4,
+    holdsFormat: false,
+  }
   const members = changes.map(
     (change, at): Member => ({ id: `n${at + 1}`, role: 'follower', appliedIndex: APPLIED, ...shared, ...change }),
   )
   const figures = { term: 1, commitIndex: APPLIED, leases: 0, waiters: 0, version: '1.0.0', format: 4 }
-  return { leader: 'n1', members, backup: null, ...figures, ...rest }
+  return { clusterId: 'c', clusterMs: 0, engine: 'raft', leader: 'n1', members, backup: null, ...figures, ...rest }
 }
 
 const textOf = (cluster: Cluster, activity = IDLE): string =>

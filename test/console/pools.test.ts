@@ -15,7 +15,7 @@ import {
   selectionParams,
   toggleWorker,
 } from '@leasehold/console/views/pools/selection.js'
-import { LIMITS } from '@leasehold/protocol'
+import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
 import t from 'tap'
 
 const worker = (id: string, zone: string, state: Worker['state'] = 'up'): Worker => ({
@@ -28,15 +28,16 @@ const worker = (id: string, zone: string, state: Worker['state'] = 'up'): Worker
 })
 const WORKERS = [worker('w10', 'a'), worker('w2', 'a', 'down'), worker('w3', 'b'), worker('w4', 'c', 'waiting')]
 const POOL: PoolSummary = {
+  ...POOL_DEFAULTS,
   name: 'p',
   epoch: 1,
   version: 1,
-  class: 'stateless',
   shardSize: 2,
-  overlapMax: null,
   replacementsMax: 2,
   workers: { up: 2, down: 0, waiting: 0, forgotten: 0 },
   cordoned: 0,
+  sizedTenants: 0,
+  largestShardSize: 2,
   frozen: false,
   tenants: null,
 }
@@ -67,9 +68,8 @@ t.test('a request names only what is in the map, and fits in a URL', async (t) =
 t.test('a blast radius never rounds to none or all, and says how it was counted', async (t) => {
   t.same([0, 0.0005, 0.004, 0.37, 0.9995, 1].map(formatShare), ['0%', '<0.1%', '0.4%', '37%', '>99%', '100%'])
   const blast = (sample: number, none: number, all: number, formula: number | null) => ({
-    lost: [],
     tenants: { sample, none, one: sample - none - all, some: 0, all },
-    loss: [{ formula }, { formula }, { formula }],
+    loss: [0, 1, 2].map((workers) => ({ workers, sample: 0, formula })),
   })
   t.match(describeImpact(POOL, blast(2_000, 1_700, 0, 1 / 3_921_225), true), {
     headline: 'About 15% of other tenants would lose a worker. About 1 in 3.9 million would lose every worker.',

@@ -8,6 +8,7 @@ const per = (tokens: number, perMs: number) => ({ tokens, perMs, burst: tokens }
 const quota = (name: string, more: Partial<model.Quota> = {}): model.Quota => ({
   ...QUOTA_DEFAULTS,
   name,
+  version: 1,
   bandwidths: [per(100, 1_000)],
   available: 0,
   outstanding: 0,

@@ -1,7 +1,8 @@
 /** On etcd, the history survives snapshots, restarts and replacements, and a gap is never hidden. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type ChainedEvent, type HistoryBody, historySeq, INTERNAL_OP } from '@leasehold/protocol'
+import { type ChainedEvent, historySeq, INTERNAL_OP } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { CHANNEL } from '@leasehold/server/ports'
 import { backupBytes, type EventPage } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
@@ -144,7 +145,7 @@ t.test('a gap outlasts a backup and a restore, and no reader misses it', async (
     t.strictSame([seqs, err], [held, `warning: ${missing}\n`])
   }
   const get = async (query: string) =>
-    (await (await fetch(`${url}/v1/history?${query}`)).json()) as HistoryBody & { code?: string }
+    (await (await fetch(`${url}/v1/history?${query}`)).json()) as Body<'Events'> & { code?: string }
   for (const [order, edge] of [
     ['oldest', gap.first - 1],
     ['newest', gap.last + 1],

@@ -82,7 +82,7 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   'client/ratelimit': policy(['client'], [], CLIENT_PACKAGES),
   'client/testing': policy(['client'], [], [...CLIENT_PACKAGES, '@leasehold/server/*']),
   // Runs in a browser, and reaches the server only through its HTTP API.
-  console: policy([], [], ['preact', 'preact/*', 'uplot', '@noble/hashes/*']),
+  console: policy([], ['@leasehold/server/bodies'], ['preact', 'preact/*', 'uplot', '@noble/hashes/*']),
   'console/build.mjs': policy([], [], ['esbuild', 'node:*']),
   // An example imports only what a user can.
   examples: policy([], [], ['leasehold', 'node:*']),

@@ -1,5 +1,5 @@
 /** Reports what the browser has verified of the hash chain, and what it has not. */
-import type { HistoryBody } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { get, query } from '../../api/request.js'
@@ -25,7 +25,7 @@ export function ChainCheck({ feed, mayReadAll }: { feed: Feed; mayReadAll: boole
     const { signal } = controller.current
     const read: ReadPage = (params) => {
       signal.throwIfAborted()
-      return get<HistoryBody>(`history${query(params)}`, signal)
+      return get<Body<'Events'>>(`history${query(params)}`, signal)
     }
     const report = (events: number, fraction: number): void => setCheck({ state: 'running', events, fraction })
     report(0, 0)

@@ -1,11 +1,13 @@
 /** Verifies the history's hash chain in the browser. Pages served over plain HTTP have no WebCrypto. */
-import { type ChainHash, ChainVerifier, type EventBody, type HistoryBody, isOfLease, LIMITS } from '@leasehold/protocol'
+
+import { type ChainHash, ChainVerifier, type EventBody, isOfLease, LIMITS } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { sha256 } from '@noble/hashes/sha2'
 import { bytesToHex, hexToBytes } from '@noble/hashes/utils'
 import type { Params } from '../../api/request.js'
 
 /** Fetches one page of history. */
-export type ReadPage = (params: Params) => Promise<HistoryBody>
+export type ReadPage = (params: Params) => Promise<Body<'Events'>>
 
 export const chainHash: ChainHash = (previousHash, event) =>
   bytesToHex(sha256.create().update(hexToBytes(previousHash)).update(event).digest())
@@ -27,7 +29,7 @@ export async function verifyChain(
   const verifier = new ChainVerifier(chainHash)
   const brokenAt = (seq: number, why: string): ChainResult => ({ ...verifier, broken: { seq, why } })
   for (let after: string | null = null; verifier.lastSeq < endSeq; ) {
-    const page: HistoryBody = await read({ after, limit: LIMITS.pageMax })
+    const page: Body<'Events'> = await read({ after, limit: LIMITS.pageMax })
     for (const event of page.events) {
       if (!verifier.add(event)) return verifier
       const mismatch = findMismatch(event)

@@ -1,5 +1,5 @@
 /** One lease: who holds it and since when, who waits, and what happened before. */
-import type { HistoryBody } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useMemo, useRef, useState } from 'preact/hooks'
 import { get, path, query } from '../../api/request.js'
@@ -123,7 +123,7 @@ function useHistory(
   const [isLoadingOlder, setLoadingOlder] = useState(false)
   const load = async (signal: AbortSignal): Promise<History> => {
     const tokenBefore = Math.max(0, ...holders.map(({ token }) => token))
-    const read: ReadPage = (params) => get<HistoryBody>(resource + query(params), signal)
+    const read: ReadPage = (params) => get<Body<'Events'>>(resource + query(params), signal)
     const extend = wantsOlder.current
     const current = await updateFeed(read, latest.current)
     const feed = extend ? await extendFeed(read, current) : current

@@ -3,7 +3,9 @@
  *
  * Invariant: `events` has no gaps. It holds every event of the lease from its first element up to the cursor.
  */
-import { type EventBody, findHashProblem, type HistoryBody, isOfLease, LIMITS } from '@leasehold/protocol'
+
+import { findHashProblem, isOfLease, LIMITS } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { chainHash, type ReadPage } from './chain.js'
 
 export const EVENTS_MAX = 5_000
@@ -15,7 +17,7 @@ const limit = LIMITS.pageMax
 
 export interface Feed {
   /** Oldest first. */
-  readonly events: readonly EventBody[]
+  readonly events: readonly Body<'HistoryEvent'>[]
   /** The sequence numbers of received events that do not match their own hash. */
   readonly altered: readonly number[]
   /** The cursor before which events are not loaded. Null if the server retains none. */
@@ -24,8 +26,7 @@ export interface Feed {
   readonly newer: string | null
 }
 
-type Event = EventBody & { readonly cursor?: string }
-const cursorOf = (event: Event | undefined): string | null => event?.cursor ?? null
+const cursorOf = (event: Body<'HistoryEvent'> | undefined): string | null => event?.cursor ?? null
 
 /** Returns the feed brought up to date. If it is too far behind to catch up, it starts over from the newest events. */
 export async function updateFeed(read: ReadPage, feed: Feed | undefined): Promise<Feed> {
@@ -80,7 +81,7 @@ async function readForward(read: ReadPage, start: Feed): Promise<Feed | null> {
 }
 
 /** Hashes are checked before events are filtered, so that an altered `type` cannot hide an event. */
-function merge(feed: Feed, page: HistoryBody): Feed {
+function merge(feed: Feed, page: Body<'Events'>): Feed {
   if (page.events.length === 0) return feed
   const failed = page.events.filter((event) => findHashProblem(event, chainHash) !== null).map(({ seq }) => seq)
   const bySeq = new Map([...feed.events, ...page.events.filter(isOfLease)].map((event) => [event.seq, event]))

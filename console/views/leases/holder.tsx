@@ -1,5 +1,5 @@
 /** The cells that describe a holder, in the list and on the detail page. */
-import type { leaseInfoOf } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { formatDuration } from '../../ui/format.js'
 import { Meter } from '../../ui/layout.js'
@@ -7,7 +7,7 @@ import { Badge } from '../../ui/notice.js'
 import { useNow } from '../../ui/use-now.js'
 import { timeLeftMs } from './time-left.js'
 
-export type Lease = ReturnType<typeof leaseInfoOf>
+export type Lease = Body<'Lease'>
 export type Holder = Lease['holders'][number]
 
 export function StateBadge({ state }: { state: Holder['state'] }): JSX.Element {

@@ -1,5 +1,7 @@
 /** The current holders of a lease, and its wait queue. */
+
 import { LIMITS } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query, request } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
@@ -18,13 +20,7 @@ import type { Span } from './spans.js'
 
 const PAGE_SIZE = 8
 
-interface Waiter {
-  readonly holder: string
-  readonly priority: number
-  readonly slots: number
-  readonly remainingMs: number
-  readonly connected: boolean
-}
+type Waiter = Body<'Waiters'>['waiters'][number]
 
 /** The index of the first row of the page in the URL, or of the last page if the list has shrunk. */
 const offsetOf = (page: string | undefined, count: number): number =>
@@ -132,7 +128,7 @@ export function Waiters({ lease, params }: { lease: Lease } & ViewProps): JSX.El
   const count = Math.min(lease.waiters, LIMITS.pageMax)
   const offset = offsetOf(params.waiters, count)
   const resource = path`leases/${lease.name}/waiters` + query({ limit: offset + PAGE_SIZE })
-  const poll = usePoll<{ waiters: readonly Waiter[] }>(count === 0 ? null : resource)
+  const poll = usePoll<Body<'Waiters'>>(count === 0 ? null : resource)
   const nobody = <p class="empty">Nobody is waiting.</p>
   const table = (waiters: readonly Waiter[]): JSX.Element => (
     <Table

@@ -1,5 +1,7 @@
 /** The Leases view: the list, or with `?name=`, one lease. */
+
 import { checkName, checkPrefix } from '@leasehold/protocol'
+import type { ListPage } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
@@ -42,7 +44,7 @@ function LeaseList({ params: { prefix = '', after } }: ViewProps): JSX.Element {
   const may = useMay()
   const problem = findProblem(checkPrefix, prefix, 'A prefix')
   const resource = problem === null ? `leases${query({ prefix, after, limit: PAGE_SIZE })}` : null
-  const poll = usePoll<{ leases: readonly Lease[]; next: string | null }>(resource)
+  const poll = usePoll<ListPage<'leases'>>(resource)
   const isName = findProblem(checkName, prefix, 'name') === null
   const isUnlisted =
     after === undefined && (poll.data ? poll.data.leases[0]?.name !== prefix : poll.error !== undefined)

@@ -1,5 +1,7 @@
 /** Turns a lease's events into spans of time: grants, offers and lock-delays. */
+
 import type { EventBody } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import { formatCount, formatDuration } from '../../ui/format.js'
 
 /** A grant that has ended has the kind of its last event. */
@@ -18,11 +20,7 @@ export interface Span {
   end?: EventBody
 }
 
-export interface CurrentHolder {
-  readonly holder: string
-  readonly token: number
-  readonly state: 'held' | 'offered' | 'delayed'
-}
+export type CurrentHolder = Pick<Body<'Lease'>, 'holder' | 'token' | 'state'>
 
 const KINDS = { held: 'held', offered: 'offer', delayed: 'delay' } as const
 

@@ -1,14 +1,5 @@
 /** Describes a history event in a few words, and names the section that shows its object. */
 
-export interface HistoryEvent {
-  readonly seq: number
-  readonly type: string
-  readonly name: string
-  /** A holder, key, worker or tenant, or empty. */
-  readonly holder: string
-  readonly at: string
-}
-
 export interface Description {
   readonly label: string
   /** Null if the console has no page for the object. */
@@ -22,7 +13,7 @@ const DISRUPTIVE = ['expired', 'revoked', 'quotaPaused', 'keyBlocked', 'workerLo
 const LABELS: Readonly<Record<string, string>> = { keyCreated: 'API key created', keyRevoked: 'API key revoked' }
 
 /** Derives the label from the type, so that a newer member's types are readable too. */
-export function describeEvent({ type }: Pick<HistoryEvent, 'type'>): Description {
+export function describeEvent({ type }: { readonly type: string }): Description {
   const disruptive = DISRUPTIVE.includes(type)
   if (LEASE_TYPES.includes(type)) return { label: `Lease ${type}`, section: 'leases', disruptive }
   const words = type.replace(/[A-Z]/g, (capital) => ` ${capital.toLowerCase()}`)

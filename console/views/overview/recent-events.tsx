@@ -1,4 +1,5 @@
 /** The newest history events that the caller may read. */
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { useContext } from 'preact/hooks'
 import { query } from '../../api/request.js'
@@ -11,7 +12,7 @@ import { Loaded } from '../../ui/loaded.js'
 import { Badge } from '../../ui/notice.js'
 import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
-import { describeEvent, type HistoryEvent } from './events.js'
+import { describeEvent } from './events.js'
 
 const SHOWN = 8
 /** The server removes the events that a role may not read after it has filled the page. */
@@ -23,7 +24,7 @@ export function RecentEvents(): JSX.Element | null {
   const readsAll = useMay()('history:read')
   const readsSome = useContext(IdentityContext).rules.some(({ verbs }) => verbs.includes('history:read'))
   const resource = `history${query({ order: 'newest', limit: readsAll ? 2 * SHOWN : LIMIT_IF_FILTERED })}`
-  const poll = usePoll<{ events: HistoryEvent[] }>(readsAll || readsSome ? resource : null, { intervalMs: INTERVAL_MS })
+  const poll = usePoll<Body<'Events'>>(readsAll || readsSome ? resource : null, { intervalMs: INTERVAL_MS })
   if (!readsAll && !readsSome) return null
   return (
     <Card title="Recent events">
@@ -42,12 +43,12 @@ export function RecentEvents(): JSX.Element | null {
   )
 }
 
-function EventTable({ events }: { events: readonly HistoryEvent[] }): JSX.Element {
-  const label = (event: HistoryEvent): JSX.Element => {
+function EventTable({ events }: { events: readonly Body<'HistoryEvent'>[] }): JSX.Element {
+  const label = (event: Body<'HistoryEvent'>): JSX.Element => {
     const { label, disruptive } = describeEvent(event)
     return <Badge tone={disruptive ? 'warn' : undefined}>{label}</Badge>
   }
-  const object = ({ type, name }: HistoryEvent): JSX.Element => {
+  const object = ({ type, name }: Body<'HistoryEvent'>): JSX.Element => {
     const { section } = describeEvent({ type })
     const text = <Text>{name}</Text>
     return section === null ? text : <a href={href(section, { name })}>{text}</a>

@@ -1,53 +1,16 @@
 /** The responses of the pool routes, and what the view derives from them. */
+import type { Body } from '@leasehold/server/bodies'
 import { formatCount, formatNumber } from '../../ui/format.js'
 
 const QUALIFIERS: Readonly<Record<string, string>> = { '<': 'Less than ', '>': 'More than ', '': 'About ' }
 
-export type WorkerState = 'up' | 'down' | 'waiting' | 'forgotten'
-
-export interface PoolSummary {
-  readonly name: string
-  readonly epoch: number
-  readonly version: number
-  readonly class: 'stateless' | 'isolated'
-  readonly shardSize: number
-  readonly overlapMax: number | null
-  readonly replacementsMax: number
-  readonly workers: Readonly<Record<WorkerState, number>>
-  readonly cordoned: number
-  readonly frozen: boolean
-  /** Null in a stateless pool. */
-  readonly tenants: number | null
-}
-
-export interface Pool extends PoolSummary {
-  readonly warnings: readonly { readonly kind: string; readonly detail: string }[]
-}
-
-export interface Worker {
-  readonly id: string
-  readonly zone: string
-  readonly weight: number
-  readonly state: WorkerState
-  readonly meta: string | null
-  readonly cordoned: boolean
-}
-
-export type Role = 'member' | 'spare' | 'forgotten'
-
-export interface Explanation {
-  readonly workers: readonly string[]
-  readonly flags: readonly string[]
-  readonly zones: readonly { readonly zone: string }[]
-  readonly deal: readonly { readonly worker: string; readonly as: Role }[]
-}
-
-export interface BlastRadius {
-  readonly lost: readonly string[]
-  readonly tenants: Readonly<Record<'sample' | 'none' | 'one' | 'some' | 'all', number>>
-  readonly affected?: readonly { readonly tenant: string; readonly lost: number; readonly left: number }[] | null
-  readonly loss: readonly { readonly formula: number | null }[]
-}
+export type WorkerState = Worker['state']
+export type PoolSummary = Body<'PoolSummary'>
+export type Pool = Body<'Pool'>
+export type Worker = Omit<Body<'Workers'>['workers'][number], 'token' | 'principal' | 'ttlMs' | 'remainingMs'>
+export type Role = Explanation['deal'][number]['as']
+export type Explanation = Body<'ExplainResponse'>
+export type BlastRadius = Body<'BlastRadiusResponse'>
 
 export const workerCount = ({ workers: { up, down, waiting, forgotten } }: PoolSummary): number =>
   up + down + waiting + forgotten
@@ -96,7 +59,11 @@ export interface Impact {
 }
 
 /** Describes a blast radius. With `excludesTenant`, the tenant whose shard is lost was not counted. */
-export function describeImpact(pool: PoolSummary, blast: BlastRadius, excludesTenant: boolean): Impact {
+export function describeImpact(
+  pool: PoolSummary,
+  blast: Pick<BlastRadius, 'tenants' | 'loss'>,
+  excludesTenant: boolean,
+): Impact {
   const { sample, none, all } = blast.tenants
   const noun = excludesTenant ? 'other tenant' : 'tenant'
   const touched = sample - none

@@ -1,4 +1,5 @@
 /** The pools section: the list, or with `?name=`, one pool. */
+import type { ListPage } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
@@ -48,9 +49,7 @@ function Status({ pool }: { pool: PoolSummary }): JSX.Element {
 }
 
 function PoolList({ params: { prefix, after } }: ViewProps): JSX.Element {
-  const poll = usePoll<{ pools: PoolSummary[]; next: string | null }>(
-    `pools${query({ prefix, after, limit: PAGE_SIZE })}`,
-  )
+  const poll = usePoll<ListPage<'pools'>>(`pools${query({ prefix, after, limit: PAGE_SIZE })}`)
   const search = (
     <Search label="Search by prefix" value={prefix} onChange={(value) => setParams({ prefix: value, after: null })} />
   )

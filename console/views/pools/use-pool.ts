@@ -1,4 +1,5 @@
 /** Reads a pool, and what depends on it, without repeating the expensive reads on every poll. */
+import type { Body } from '@leasehold/server/bodies'
 import { useRef } from 'preact/hooks'
 import { get, path } from '../../api/request.js'
 import { type Poll, usePoll } from '../../api/use-poll.js'
@@ -27,7 +28,7 @@ export function usePool(name: string): Poll<PoolState> {
     const readAt = performance.now()
     if (workerCount(pool) > SMALL_POOL_MAX && known?.summary === summary && readAt - known.readAt < WORKERS_AGE_MS_MAX)
       return { pool, workers: known.workers }
-    const { workers } = await get<{ workers: Worker[] }>(`${resource}/workers`, signal)
+    const { workers } = await get<Body<'Workers'>>(`${resource}/workers`, signal)
     last.current = { summary, workers, readAt }
     return { pool, workers }
   }

@@ -1,4 +1,5 @@
 /** The actions on a quota and its keys. Each renders nothing unless the caller's roles allow it. */
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, request } from '../../api/request.js'
 import { useMay } from '../../app/identity.js'
@@ -39,7 +40,7 @@ export function PauseAction({ quota: { name, pausedMs }, pausedAncestor }: Pause
     )
   const ancestor = pausedAncestor ? `its ancestor ${pausedAncestor}` : 'an ancestor'
   const warning = (response: unknown): string | null => {
-    const leftMs = (response as { pausedMs: number }).pausedMs
+    const leftMs = (response as Body<'Paused'>).pausedMs
     return leftMs > 0 ? `The quota is still paused for ${formatDuration(leftMs)}. Resume ${ancestor}.` : null
   }
   return (

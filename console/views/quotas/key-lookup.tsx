@@ -1,4 +1,5 @@
 /** Looks up one key of a per-key quota: its remaining tokens, plan and block. A lookup takes no tokens. */
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { ApiError, path, request } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
@@ -13,14 +14,7 @@ import { BlockAction, ResetAction } from './actions.js'
 import { bandwidthsOf, fitsInPath, formatLimit, type Quota } from './model.js'
 import { Level, QuotaLink } from './parts.js'
 
-interface KeyState {
-  readonly remaining: number
-  readonly limit: number
-  readonly resetMs: number
-  readonly plan: string | null
-  readonly blockedMs?: number
-  readonly pausedMs?: number
-}
+type KeyState = Body<'KeyState'>
 
 export function KeyLookup({
   quota,
@@ -106,7 +100,7 @@ function DotKey({ quota: { name }, quotaKey: key }: Props): JSX.Element {
   const load = async (signal: AbortSignal): Promise<string> => {
     try {
       const body = { key, peek: true }
-      const { remaining, limit } = await request<KeyState>('POST', path`quotas/${name}/take`, { body, signal })
+      const { remaining, limit } = await request<Body<'Taken'>>('POST', path`quotas/${name}/take`, { body, signal })
       return `${formatNumber(remaining)} of ${formatNumber(limit)} tokens remain.`
     } catch (error) {
       if (error instanceof ApiError && error.code === 'QUOTA_EXCEEDED') return `Denied: ${visible(error.message)}.`

@@ -1,40 +1,13 @@
 /** Quotas as the HTTP API returns them, and what the view derives from them: limits, states and the hierarchy. */
+
 import type { Bandwidth } from '@leasehold/protocol'
+import type { Body, ListPage } from '@leasehold/server/bodies'
 import { formatDuration, formatNumber } from '../../ui/format.js'
 
-export interface Quota {
-  readonly name: string
-  readonly bandwidths: readonly Bandwidth[]
-  readonly parent: string | null
-  readonly weight: number
-  readonly guaranteedPercent: number
-  readonly borrow: boolean
-  readonly perKey: boolean
-  readonly shadow: boolean
-  readonly keys: readonly (readonly [key: string, quota: string])[]
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly Bandwidth[] }>>
-  readonly available: number
-  readonly outstanding: number
-  readonly pausedMs?: number
-}
-
-export interface QuotaPage {
-  readonly quotas: readonly Quota[]
-  readonly next: string | null
-}
-
-export interface TopKey {
-  readonly key: string
-  readonly ratePerS: number
-  readonly errorPerS: number
-  readonly plan?: string
-  readonly blockedMs?: number
-}
-
-export interface Top {
-  readonly keys: readonly TopKey[]
-  readonly totalPerS: number
-}
+export type Quota = Body<'Quota'>
+export type QuotaPage = ListPage<'quotas'>
+export type TopKey = Top['keys'][number]
+export type Top = Body<'Top'>
 
 const PERIODS: Readonly<Record<number, string>> = { 1000: 's', 60000: 'min', 3600000: 'h', 86400000: 'day' }
 

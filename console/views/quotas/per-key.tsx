@@ -1,4 +1,5 @@
 /** A per-key quota: which keys request the most, which are over their limit or blocked, and its plans. */
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path, query } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
@@ -27,10 +28,7 @@ import { SPAN_MS_MIN, useSamples } from './use-samples.js'
 const TOP_KEYS = 10
 const BLOCKS = { pageSize: 20, intervalMs: 6_000 }
 
-interface Blocks {
-  readonly blocks: readonly { readonly key: string; readonly blockedMs: number }[]
-  readonly next: string | null
-}
+type Blocks = Body<'Blocks'>
 
 export function PerKeyQuota({ quota, params }: ViewProps & { quota: Quota }): JSX.Element {
   const top = usePoll<Top>(path`quotas/${quota.name}/top?limit=${TOP_KEYS}`)

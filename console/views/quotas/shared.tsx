@@ -1,4 +1,5 @@
 /** A shared quota: its level, the rate at which its tokens are spent, and its place in the hierarchy. */
+import type { Body } from '@leasehold/server/bodies'
 import type { JSX } from 'preact'
 import { path } from '../../api/request.js'
 import { type Poll, usePoll } from '../../api/use-poll.js'
@@ -10,7 +11,7 @@ import { burstOf, formatLimit, formatRate, type Quota, sustainedPerS } from './m
 import { SPAN_MS_MIN, useSamples } from './use-samples.js'
 
 export function SharedQuota({ quota, poll }: { quota: Quota; poll: Poll<Quota> }): JSX.Element {
-  const usage = usePoll<{ spentPerS: number }>(path`quotas/${quota.name}/usage`)
+  const usage = usePoll<Body<'Usage'>>(path`quotas/${quota.name}/usage`)
   const rates = useSamples(usage, ({ spentPerS }) => spentPerS)
   const levels = useSamples(poll, ({ available }) => available)
   const [limit, burst] = [sustainedPerS(quota.bandwidths), burstOf(quota.bandwidths)]

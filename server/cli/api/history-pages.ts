@@ -1,8 +1,8 @@
 /** Fetches pages of the history, and continues across the gaps that the member reports. */
-import type { HistoryBody } from '@leasehold/protocol'
+import type { Body } from './bodies.js'
 import type { HttpClient } from './http-client.js'
 
-export type Gap = NonNullable<HistoryBody['gaps']>[number]
+export type Gap = NonNullable<Body<'Events'>['gaps']>[number]
 
 /** Query parameters of a history request. */
 type PageQuery = Readonly<Record<string, string | number | undefined>>
@@ -23,7 +23,7 @@ export class HistoryPages {
     for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
     // Older members reject the parameter, and report no gaps.
     if (this.#reported.size > 0) query.set('gaps', 'skip')
-    const response = await this.#http.request<HistoryBody>({ method: 'GET', path: `${path}?${query}` })
+    const response = await this.#http.request<Body<'Events'>>({ method: 'GET', path: `${path}?${query}` })
     for (const gap of response.body.gaps ?? []) {
       if (!this.#reported.has(gap.first)) this.#onGap(gap)
       this.#reported.add(gap.first)
@@ -31,7 +31,7 @@ export class HistoryPages {
     return response
   }
 
-  async *all(path: string, first: PageQuery): AsyncGenerator<HistoryBody> {
+  async *all(path: string, first: PageQuery): AsyncGenerator<Body<'Events'>> {
     for (let next = first; ; ) {
       const { body } = await this.one(path, next)
       yield body

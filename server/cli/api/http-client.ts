@@ -61,7 +61,7 @@ const systemClock: FailoverClock = {
 /** Whether the failed request may have been executed. That includes failures reported by a proxy. */
 export function isInDoubt(failure: CliError): boolean {
   if (failure.exitCode !== EXIT.unavailable) return false
-  if (failure.body !== undefined) return (failure.body as { executed?: boolean }).executed !== false
+  if (failure.body !== undefined) return failure.body.executed !== false
   return failure.cause === undefined || failure.message.endsWith(IN_DOUBT)
 }
 
@@ -230,7 +230,7 @@ export class HttpClient {
         const uncertain = mayExecute(attempt) && !MEMBER_REJECTIONS.has(code) && isInDoubt(failure)
         const rank = uncertain ? 2 : Number(failure.body !== undefined)
         if (worst === null || rank >= Math.max(worst.rank, 1)) worst = { failure, rank }
-        const { retryAfterMs = 0 } = (failure.body ?? {}) as { readonly retryAfterMs?: number }
+        const retryAfterMs = failure.body?.retryAfterMs ?? 0
         // A wait must be repeated before it loses its place, whatever the server suggests.
         return {
           verdict: uncertain && !repeatable ? 'final' : classifyFailure(failure),

@@ -1,19 +1,9 @@
 /** Converts a server's error response to a one-line message and an exit code. */
-import { ERRORS, type ErrorCode } from '@leasehold/protocol'
+
+import { ERRORS } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration, printable } from '../io/output.js'
-
-interface Problem {
-  readonly code: ErrorCode
-  readonly status?: number
-  readonly title?: string
-  readonly detail?: string
-  readonly retryAfterMs?: number
-  readonly holder?: string
-  readonly remainingMs?: number
-  readonly reason?: string
-  readonly token?: number
-}
+import type { Problem } from './bodies.js'
 
 /** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
 export function problemError(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
@@ -39,7 +29,7 @@ export const failedChecks = (checks: FlagChecks): string[] => Object.keys(checks
 export function explainWithFlags(checks: FlagChecks): (error: CliError) => never {
   return (error) => {
     const problems = failedChecks(checks)
-    if (problems.length === 0 || (error.body as Problem | undefined)?.code !== 'INVALID_ARGUMENT') throw error
+    if (problems.length === 0 || error.body?.code !== 'INVALID_ARGUMENT') throw error
     throw new CliError(error.exitCode, `${problems.join('; ')} (INVALID_ARGUMENT)`, error.body)
   }
 }

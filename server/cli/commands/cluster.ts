@@ -1,40 +1,15 @@
 /** `leasehold cluster ...`: show and change membership. Any member accepts a change and forwards it to the leader. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { EtcdStatus } from '../../log/index.js'
 import { parseMember } from '../../member/cluster-list.js'
+import type { Body } from '../api/bodies.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
 import { parseDuration } from '../framework/value-parsers.js'
 import { jsonLine, table } from '../io/output.js'
 
-export interface ClusterBody {
-  readonly clusterId: string
-  readonly leader: string | null
-  readonly term: number
-  readonly commitIndex: number
-  readonly clusterMs: number
-  readonly version: string
-  readonly format: number
-  /** Absent in responses from older versions, which have only Raft. */
-  readonly engine?: string
-  readonly etcd?: EtcdStatus
-  /** Null before format 4, and absent in responses from older versions. */
-  readonly backup?: { readonly takenAtMs: number | null; readonly ageMs: number } | null
-  readonly members: readonly {
-    readonly id: string
-    readonly role: string
-    readonly url: string | null
-    readonly peerUrl: string | null
-    readonly voter: boolean
-    readonly appliedIndex: number | null
-    readonly directoryId: string
-    readonly reached: boolean | null
-    /** Absent in responses from older versions. */
-    readonly format?: number | null
-    readonly holdsFormat?: boolean
-  }[]
-}
+export type ClusterBody = Body<'Cluster'>
 
 /** Extra timeout for a membership change, which needs two commits and may wait for the leader to be ready. */
 const CHANGE_TIMEOUT_MS = 15_000
@@ -168,7 +143,7 @@ async function replaceStep(
   try {
     return await http.request(query)
   } catch (error) {
-    const { code } = ((error as CliError).body ?? {}) as { readonly code?: string }
+    const code = (error as CliError).body?.code
     if (code === 'OUTCOME_UNKNOWN' || code === 'SHUTTING_DOWN') return null
     if (code === 'ROUTE_NOT_FOUND') {
       const help = 'the server is too old for cluster replace: use cluster add, then cluster promote NAME@DIRECTORY'

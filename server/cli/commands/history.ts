@@ -1,6 +1,7 @@
 /** `leasehold history`: lists the history page by page, or verifies its hash chain. */
 
-import { ChainVerifier, type EventBody, type HistoryBody, type Rule } from '@leasehold/protocol'
+import { ChainVerifier, type EventBody } from '@leasehold/protocol'
+import type { Body } from '../api/bodies.js'
 import { chainHash } from '../api/chain-hash.js'
 import { type Gap, HistoryPages } from '../api/history-pages.js'
 import type { HttpClient } from '../api/http-client.js'
@@ -89,7 +90,7 @@ const describeGap = ({ first, last }: Gap): string => `changes ${first} to ${las
 const HEADER = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
 
 /** Collects the newest `count` events, newest first. */
-async function takeNewest(count: number, newestFirst: AsyncIterable<HistoryBody>): Promise<EventBody[]> {
+async function takeNewest(count: number, newestFirst: AsyncIterable<Body<'Events'>>): Promise<EventBody[]> {
   const found: EventBody[] = []
   for await (const { events } of newestFirst) {
     found.push(...events.slice(0, count - found.length))
@@ -103,7 +104,11 @@ async function takeNewest(count: number, newestFirst: AsyncIterable<HistoryBody>
  * have no such route, and return everything.
  */
 async function requireFullAccess(http: HttpClient): Promise<void> {
-  const { body } = await http.request<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
+  const { body } = await http.request<Partial<Body<'WhoAmI'>>>({
+    method: 'GET',
+    path: '/v1/access/whoami',
+    expect: [404],
+  })
   if (body.rules?.some(({ prefix, verbs }) => prefix === '' && verbs.includes('history:read')) === false)
     throw new CliError(EXIT.rejected, '--verify requires history:read on all names (FORBIDDEN)')
 }

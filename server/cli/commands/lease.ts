@@ -1,34 +1,13 @@
 /** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
 import { randomUUID } from 'node:crypto'
+import type { AnyOf, Body } from '../api/bodies.js'
 import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
 import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
 import { type CliError, type Command, command, type Io } from '../framework/command.js'
 import { parseDuration } from '../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, table } from '../io/output.js'
-
-interface GrantBody {
-  readonly name: string
-  readonly holder: string
-  readonly token: number
-  /** Members up to 0.2.0 omit `slot` and `slots`. */
-  readonly slot?: number
-  readonly slots?: number
-  readonly ttlMs: number
-  readonly remainingMs: number
-}
-interface OfferBody {
-  readonly offered: true
-  readonly token: number
-}
-export interface LeaseBody extends GrantBody {
-  readonly state?: string
-  readonly waiters?: number
-  readonly meta?: string | null
-  readonly holders?: readonly Omit<LeaseBody, 'name'>[]
-  readonly holderCount?: number
-}
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -103,7 +82,7 @@ const acquire = command({
       },
     }
     const response = await http
-      .request<GrantBody | OfferBody>(idempotent(query, key))
+      .request<Body<'Granted' | 'Offered'>>(idempotent(query, key))
       .catch(async (error: CliError) => {
         // A generated key dies with this process, so no retry could reclaim the place in the queue or a late grant.
         if (io.signal.aborted && settings.key === undefined) {
@@ -115,9 +94,9 @@ const acquire = command({
         }
         throw error
       })
-    if (!('offered' in response.body)) return printGrant(response as ApiResponse<GrantBody>, settings.json, io)
+    if (!('offered' in response.body)) return printGrant(response as ApiResponse<Body<'Granted'>>, settings.json, io)
     const { token } = response.body
-    const claimed = await http.request<GrantBody>(tokenRequest(name, '/renew', { token }))
+    const claimed = await http.request<Body<'Granted'>>(tokenRequest(name, '/renew', { token }))
     return printGrant(claimed, settings.json, io)
   },
 })
@@ -130,7 +109,7 @@ const renew = command({
   required: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
-    const response = await connect(settings, io).request<GrantBody>(tokenRequest(name, '/renew', body))
+    const response = await connect(settings, io).request<Body<'Granted'>>(tokenRequest(name, '/renew', body))
     return printGrant(response, settings.json, io)
   },
 })
@@ -177,7 +156,7 @@ const revoke = command({
   flags: { token: holderFlag, key: keyFlag, ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const query = idempotent({ method: 'DELETE', path: holderPath(name, settings.token) }, settings.key)
-    const response = await connect(settings, io).request<{ token?: number }>(query)
+    const response = await connect(settings, io).request(query)
     const what = settings.token === undefined ? name : `token ${settings.token} of ${name}`
     io.out(settings.json ? jsonLine(response) : `revoked ${what}\n`)
   },
@@ -190,7 +169,7 @@ const get = command({
   flags: { token: holderFlag, ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const path = holderPath(name, settings.token)
-    const response = await connect(settings, io).request<LeaseBody>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'Lease'>>({ method: 'GET', path })
     const shared = (response.body.holders?.[0]?.slots ?? 1) > 1
     if (shared && !settings.json) io.out(describeHolders(response.body, io.color))
     else printGrant(response, settings.json, io)
@@ -206,7 +185,7 @@ const listLeases = command({
   run: ({ settings, io }) => list(LEASES, settings, io),
 })
 
-const LEASES: Listing<LeaseBody> = {
+const LEASES: Listing<Body<'Lease'>> = {
   path: '/v1/leases',
   field: 'leases',
   head: ['NAME', 'HOLDER', 'TOKEN', 'LEFT', 'STATE', 'WAITERS'],
@@ -222,12 +201,12 @@ const LEASES: Listing<LeaseBody> = {
 
 export const leaseCommands: readonly Command[] = [acquire, renew, release, transfer, revoke, get, listLeases]
 
-function printGrant(response: ApiResponse<GrantBody>, json: boolean, io: Io): void {
+function printGrant(response: ApiResponse<AnyOf<'Granted' | 'Lease'>>, json: boolean, io: Io): void {
   io.out(json ? jsonLine(response) : formatPairs(describeLease(response.body), io.color))
 }
 
 /** A shared lease: its totals, then one row for each holder in the response. */
-function describeHolders({ name, holders = [], holderCount, waiters }: LeaseBody, color: boolean): string {
+function describeHolders({ name, holders = [], holderCount, waiters }: Body<'Lease'>, color: boolean): string {
   const shown = holders.length === holderCount ? '' : ` (${holders.length} shown)`
   const totals: [string, string][] = [
     ['name', name],
@@ -241,7 +220,7 @@ function describeHolders({ name, holders = [], holderCount, waiters }: LeaseBody
   return `${formatPairs(totals, color)}\n${table(head, rows, color)}`
 }
 
-function describeLease(lease: LeaseBody): [string, string][] {
+function describeLease(lease: AnyOf<'Granted' | 'Lease'>): [string, string][] {
   const entries: [string, string][] = [
     ['name', lease.name],
     ['holder', lease.holder],

@@ -1,8 +1,8 @@
 /** `leasehold watch`: prints the stream of changes, and resumes from the last cursor if the stream breaks. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { EventBody } from '@leasehold/protocol'
 import { HTTP_LIMITS } from '../../http/limits.js'
+import type { Body } from '../api/bodies.js'
 import type { HttpClient } from '../api/http-client.js'
 import { problemError } from '../api/problem.js'
 import { clientFlags, connect } from '../flags/client.js'
@@ -37,7 +37,7 @@ export const watch = command({
       // The first message carries only a cursor. An `end` message carries the reason why the stream cannot continue.
       if (message.data === '') continue
       if (message.event === 'end') throw problemError(JSON.parse(message.data), resumeHint(cursor))
-      const event = JSON.parse(message.data) as EventBody
+      const event = JSON.parse(message.data) as Body<'HistoryEvent'>
       if (name !== '' && event.name !== name) continue
       io.out(settings.json ? `${JSON.stringify({ cursor, event })}\n` : eventLine(event))
       seen += 1

@@ -2,6 +2,7 @@
  * Types that define a CLI command: its flags and operands as data, from which parsing, validation, help and completion
  * are derived, and a function that runs it. Commands print only through `Io`, and only `serve` calls `process.exit`.
  */
+import type { Problem } from '../api/bodies.js'
 import type { Env } from './environment.js'
 import type { FormatName } from './value-parsers.js'
 
@@ -139,8 +140,8 @@ export class CliError extends Error {
   override readonly name = 'CliError'
   readonly exitCode: number
   /** The body of the server's error response, which `--json` prints. */
-  readonly body: unknown
-  constructor(exitCode: number, message: string, body?: unknown, options?: ErrorOptions) {
+  readonly body: Problem | undefined
+  constructor(exitCode: number, message: string, body?: Problem, options?: ErrorOptions) {
     super(message, options)
     this.exitCode = exitCode
     this.body = body

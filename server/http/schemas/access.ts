@@ -9,7 +9,7 @@ const Principal = Type.String({
     'The owner of an API key, cert:NAME or jwt:SUBJECT; in a role or a check, also group:NAME. Names are returned percent-encoded',
 })
 const Prefix = Type.String({ description: 'Matches every name that starts with it; the empty string matches all' })
-const Rules = Type.Array(Type.Object({ prefix: Prefix, verbs: Type.Array(Verb) }))
+const Rules = Type.Array(Type.Object({ prefix: Prefix, verbs: Type.Array(Type.Unsafe<(typeof VERBS)[number]>(Verb)) }))
 const hash = Type.Optional(
   Type.String({
     pattern: '^[0-9a-f]{64}$',

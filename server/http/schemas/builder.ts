@@ -20,6 +20,7 @@ type Builders =
   | 'Record'
   | 'String'
   | 'Union'
+  | 'Unsafe'
 type Options = Readonly<Record<string, unknown>>
 
 /** Marks an optional property. It is not enumerable, so it does not appear in the JSON Schema. */
@@ -54,4 +55,6 @@ export const Type = {
   },
   String: plain('string'),
   Union: (anyOf: readonly TSchema[], options?: Options) => ({ anyOf, ...options }),
+  /** Gives a schema a narrower static type. */
+  Unsafe: (schema: TSchema) => schema,
 } as unknown as Pick<typeof TypeBox, Builders>

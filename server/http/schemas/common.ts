@@ -2,7 +2,7 @@
  * Shared schemas, and those for leases, history and the cluster. They both validate requests and generate
  * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
-import { ERRORS, type ErrorCode, EVENT_TYPES, LIMITS } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, EVENT_TYPES, type EventCause, LIMITS, type LossReason } from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
 import { Type } from './builder.js'
 
@@ -18,11 +18,12 @@ export const Ms = (description: string) => Type.Integer({ minimum: 0, descriptio
 export const Count = (description: string) => Type.Integer({ minimum: 0, description })
 export const IntegerField = (minimum: number, maximum: number, defaultValue: number, description: string) =>
   Type.Integer({ minimum, maximum, default: defaultValue, description })
-export const Enum = (values: readonly string[], description: string) =>
-  Type.Union(
-    values.map((value) => Type.Literal(value)),
-    { description },
-  )
+export const Enum = <Value extends string>(values: readonly Value[], description: string) => {
+  const literals = values.map((value) => Type.Literal(value))
+  return Type.Unsafe<Value>(Type.Union(literals, { description }))
+}
+/** An enum in a response that the document shows as a string, so that generated clients accept later values. */
+export const OpenEnum = <Value extends string>(description: string) => Type.Unsafe<Value>(Type.String({ description }))
 export const Replayed = Type.Boolean({ description: 'True if this is the result of an earlier attempt of the request' })
 export const Next = Nullable(
   Type.String({ description: 'Pass as `after` to get the next page; null on the last page' }),
@@ -176,9 +177,9 @@ export const HistoryEvent = Type.Object({
     description: 'The fencing token of a lease or worker, or the version of a quota, pool or shard',
   }),
   reason: Nullable(
-    Type.String({ description: 'Why the grant ended, as in LEASE_LOST, or expired for an API key; otherwise null' }),
+    OpenEnum<LossReason>('Why the grant ended, as in LEASE_LOST, or expired for an API key; otherwise null'),
   ),
-  cause: Type.String({ description: 'What triggered the change, such as acquire, release or ttl' }),
+  cause: OpenEnum<EventCause>('What triggered the change, such as acquire, release or ttl'),
   principal: Type.String({ description: 'The principal that requested the change, or whose grant expired' }),
   at: Type.String({ description: "Time by the leader's wall clock, in ISO 8601; for display only" }),
   clusterMs: Ms('Cluster time of the change'),
@@ -282,13 +283,12 @@ export const bucketState = {
 }
 
 /** A field that only problems with this code have. */
-const Only = (code: ErrorCode, schema: TSchema, description: string) =>
-  Type.Optional({ ...schema, description: `${code}: ${description}` })
+const Only = <Schema extends TSchema>(code: ErrorCode, schema: Schema, description: string) =>
+  Type.Optional<Schema>({ ...schema, description: `${code}: ${description}` })
 
 export const Problem = Type.Object(
   {
-    // Not an enum: a generated client would then fail on a code that a later version adds.
-    code: Type.String({ description: 'Stable error code, such as LEASE_HELD. Each response lists its codes' }),
+    code: OpenEnum<ErrorCode>('Stable error code, such as LEASE_HELD. Each response lists its codes'),
     title: Type.String({ description: 'Short summary of the error code' }),
     status: Type.Integer({ description: 'HTTP status code' }),
     detail: Type.String({ description: 'Explanation for humans; programs should use code' }),

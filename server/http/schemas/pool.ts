@@ -194,7 +194,7 @@ export const ShardQuery = Exact({
 export const SizeBody = Exact({ size: Size("The tenant's own shard size") })
 export const SizeResponse = Type.Object({ pool: Name, tenant: Tenant, size: Nullable(Size('Null once removed')) })
 export const Sizes = Type.Object({ sizes: StoredSizes })
-const Flags = Type.Array(Type.Union(['short', 'uneven', 'vacant'].map((flag) => Type.Literal(flag))), {
+const Flags = Type.Array(Type.Union([Type.Literal('short'), Type.Literal('uneven'), Type.Literal('vacant')]), {
   description: 'short: fewer workers than shardSize; uneven: a zone had too few; vacant: a slot has no worker',
 })
 const shard = {

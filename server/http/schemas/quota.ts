@@ -1,5 +1,7 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
+
 import { LIMITS, QUOTA_DEFAULTS } from '@leasehold/protocol'
+import type { TSchema } from 'typebox'
 import { Type } from './builder.js'
 import { bucketState, Count, Enum, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
 
@@ -40,34 +42,34 @@ const spec = {
     default: 'deny',
     description: 'What to do with a take that cannot be decided because there is no leader',
   }),
-  keys: Type.Array(Type.Array(Type.String(), { minItems: 2, maxItems: 2 }), {
+  keys: Type.Array(Type.Unsafe<[key: string, quota: string]>(Type.Array(Type.String(), { minItems: 2, maxItems: 2 })), {
     maxItems: LIMITS.quotaKeysMax,
     description: 'Per-key quotas only: [key, quota] pairs. Each listed key takes from that quota instead',
   }),
 }
 
-const plans = Type.Record(
-  Type.String(),
-  Exact({ bandwidths: Type.Array(Exact({ ...bandwidth, burst: Type.Optional(burst) }), { minItems: 1 }) }),
-  { description: `Per-key quotas only: up to ${LIMITS.quotaPlansMax} named limits to use instead of bandwidths` },
-)
+const PLANS = `Per-key quotas only: up to ${LIMITS.quotaPlansMax} named limits to use instead of bandwidths`
+const Plans = <Plan extends TSchema>(plan: Plan) =>
+  Type.Optional(Type.Record(Type.String(), plan, { description: PLANS }))
+const GivenBandwidth = Exact({ ...bandwidth, burst: Type.Optional(burst) })
+const StoredBandwidth = Type.Object({ ...bandwidth, burst })
 
 export const QuotaBody = Exact({
-  bandwidths: Type.Array(Exact({ ...bandwidth, burst: Type.Optional(burst) }), {
+  bandwidths: Type.Array(GivenBandwidth, {
     minItems: 1,
     maxItems: LIMITS.quotaBandwidthsMax,
     description: 'Rate limits that must all admit a take. Each needs a different perMs',
   }),
   ...Type.Partial(Type.Object(spec)).properties,
-  plans: Type.Optional(plans),
+  plans: Plans(Exact({ bandwidths: Type.Array(GivenBandwidth, { minItems: 1 }) })),
 })
 
 const storedSpec = {
   name: Name,
   version: Version,
-  bandwidths: Type.Array(Type.Object({ ...bandwidth, burst })),
+  bandwidths: Type.Array(StoredBandwidth),
   ...spec,
-  plans: Type.Optional(plans),
+  plans: Plans(Type.Object({ bandwidths: Type.Array(StoredBandwidth, { minItems: 1 }) })),
 }
 
 export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })

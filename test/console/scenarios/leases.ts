@@ -1,6 +1,8 @@
 /** The Leases view: the list, a lease's holders, waiters and timeline, Revoke, and the check of the hash chain. */
+
 import { createClient } from '@leasehold/client'
-import { type HistoryBody, OK } from '@leasehold/protocol'
+import { OK } from '@leasehold/protocol'
+import type { Body } from '@leasehold/server/bodies'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { RawSession } from '#bench/raw/session.js'
@@ -150,10 +152,10 @@ export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<
   await page.getByText('it proves nothing: you canceled it').waitFor()
   await page.unrouteAll()
 
-  const { seq } = (await fixture.api<HistoryBody>('GET', `${at(name)}/history`)).events[2]!
+  const { seq } = (await fixture.api<Body<'Events'>>('GET', `${at(name)}/history`)).events[2]!
   await page.route('**/history?*', async (route) => {
     const response = await route.fetch()
-    const body = (await response.json()) as HistoryBody
+    const body = (await response.json()) as Body<'Events'>
     const events = body.events.map((event) => (event.seq === seq ? { ...event, holder: 'altered' } : event))
     await route.fulfill({ response, json: { ...body, events } })
   })
@@ -226,7 +228,7 @@ export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<v
   await page.goto(`${url}/console/${detail('quiet')}`)
   await page.locator('.span.span-released').waitFor()
   const [poll] = await Promise.all([page.waitForResponse(/quiet\/history\?after=/), pollNow(page)])
-  const { events, head } = (await poll.json()) as HistoryBody
+  const { events, head } = (await poll.json()) as Body<'Events'>
   t.strictSame([events, new URL(poll.url()).searchParams.get('after')], [[], head], 'a poll starts at the head')
 
   await page.goto(`${url}/console/${detail('busy')}&range=all`)

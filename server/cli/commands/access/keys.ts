@@ -2,9 +2,11 @@
  * `leasehold access init` and `access key ...`. Keys are generated locally and only their hash is sent to the cluster,
  * so a lost response cannot lose a key.
  */
+
 import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf } from '@leasehold/protocol'
 import { hashKey, newKey } from '../../../access/keys.js'
+import type { Body } from '../../api/bodies.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -12,17 +14,8 @@ import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { parseDuration } from '../../framework/value-parsers.js'
 import { jsonLine, table } from '../../io/output.js'
 
-interface KeyBody {
-  readonly id: string
-  readonly principal: string
-  readonly createdBy: string
-  readonly createdAt: string
-  /** Absent from the responses of 0.2.0. */
-  readonly expiresAt?: string | null
-  readonly expired?: boolean
-}
-
-const expiryText = ({ expiresAt, expired }: KeyBody): string => `${expiresAt ?? 'never'}${expired ? ' (expired)' : ''}`
+const expiryText = ({ expiresAt, expired }: Body<'Key'>): string =>
+  `${expiresAt ?? 'never'}${expired ? ' (expired)' : ''}`
 
 const out = {
   type: 'string',
@@ -40,14 +33,16 @@ const init = command({
     // This needs no credential, and the configured credential file may be the one that is about to be written.
     const http = connect({ ...settings, 'credential-file': undefined }, { ...io, env: {} })
     return registerKey(settings, io, 'authentication is enabled: ', (hash) =>
-      http.request<KeyBody>({ method: 'POST', path: '/v1/access/init', body: { hash } }).catch((error: CliError) => {
-        if (!/^access is on|lacks access manage/.test(error.message)) throw error
-        throw new CliError(
-          EXIT.rejected,
-          'authentication is already enabled; use "access key create" for more keys',
-          error.body,
-        )
-      }),
+      http
+        .request<Body<'Key'>>({ method: 'POST', path: '/v1/access/init', body: { hash } })
+        .catch((error: CliError) => {
+          if (!/^access is on|lacks access manage/.test(error.message)) throw error
+          throw new CliError(
+            EXIT.rejected,
+            'authentication is already enabled; use "access key create" for more keys',
+            error.body,
+          )
+        }),
     )
   },
 })
@@ -85,7 +80,7 @@ const create = command({
     const ttlMs = settings.expires === undefined ? undefined : parseDuration(settings.expires, 'expires')
     return registerKey(settings, io, '', (hash) =>
       http
-        .request<KeyBody>({
+        .request<Body<'Key'>>({
           method: 'POST',
           path: '/v1/access/keys',
           body: { principal, roles: settings.role, ttlMs, hash },
@@ -102,7 +97,7 @@ const list = command({
   flags: clientFlags,
   async run({ settings, operands: [principal = ''], io }) {
     const path = `/v1/access/keys${principal === '' ? '' : `?${new URLSearchParams({ principal })}`}`
-    const response = await connect(settings, io).request<{ keys: KeyBody[] }>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'Keys'>>({ method: 'GET', path })
     const rows = response.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy, expiryText(key)])
     await io.out(
       settings.json ? jsonLine(response) : table(['ID', 'PRINCIPAL', 'CREATED', 'BY', 'EXPIRES'], rows, io.color),
@@ -117,7 +112,10 @@ const revoke = command({
   flags: clientFlags,
   notes: ['ID is shown by "access key list". Leases acquired with the key remain until they expire or are revoked.'],
   async run({ settings, operands: [id], io }) {
-    const response = await connect(settings, io).request<KeyBody>({ method: 'DELETE', path: `/v1/access/keys/${id}` })
+    const response = await connect(settings, io).request<Body<'Key'>>({
+      method: 'DELETE',
+      path: `/v1/access/keys/${id}`,
+    })
     io.out(settings.json ? jsonLine(response) : `revoked key ${id} of ${response.body.principal}\n`)
   },
 })
@@ -132,7 +130,7 @@ async function registerKey(
   { out, from, json }: { readonly from?: string | undefined; readonly out: string | undefined; readonly json: boolean },
   io: Io,
   successPrefix: string,
-  register: (hash: string) => Promise<ApiResponse<KeyBody>>,
+  register: (hash: string) => Promise<ApiResponse<Body<'Key'>>>,
 ): Promise<void> {
   const key = readCredential(from, {}) ?? newKey()
   if (isToken(key)) throw new CliError(EXIT.usage, `${from}: contains a JWT, not an API key`)

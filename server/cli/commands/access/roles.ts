@@ -1,4 +1,5 @@
 /** `leasehold access role ...`, `access whoami` and `access check`: roles and permissions. */
+
 import {
   checkPrincipal,
   hasRole,
@@ -9,6 +10,7 @@ import {
   VERBS,
   type Verb,
 } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import type { ApiResponse } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { parseRule, ruleText } from '../../flags/role-rules.js'
@@ -69,8 +71,8 @@ const set = command({
       }),
     }
     const http = connect(settings, io)
-    const before = await http.request<Partial<Role>>({ method: 'GET', path: rolePath(role), expect: [404] })
-    const response = await http.request<Role>({ method: 'PUT', path: rolePath(role), body })
+    const before = await http.request<Partial<Body<'Role'>>>({ method: 'GET', path: rolePath(role), expect: [404] })
+    const response = await http.request<Body<'Role'>>({ method: 'PUT', path: rolePath(role), body })
     const removed = before.body.principals?.filter((principal) => !hasRole(principal, response.body)) ?? []
     if (removed.length > 0) io.err(`${role} was removed from: ${removed.join(' ')}\n`)
     return showRole(response, settings.json, io)
@@ -83,7 +85,11 @@ const get = command({
   operands: ROLE,
   flags: clientFlags,
   async run({ settings, operands: [role = ''], io }) {
-    return showRole(await connect(settings, io).request({ method: 'GET', path: rolePath(role) }), settings.json, io)
+    return showRole(
+      await connect(settings, io).request<Body<'Role'>>({ method: 'GET', path: rolePath(role) }),
+      settings.json,
+      io,
+    )
   },
 })
 
@@ -93,7 +99,7 @@ const list = command({
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
-    const response = await connect(settings, io).request<{ roles: Role[] }>({ method: 'GET', path: '/v1/access/roles' })
+    const response = await connect(settings, io).request<Body<'Roles'>>({ method: 'GET', path: '/v1/access/roles' })
     const rows = response.body.roles.map(({ name, principals, rules }) => [
       name,
       principals.join(' ') || '-',
@@ -114,11 +120,6 @@ const remove = command({
   },
 })
 
-interface AuthStatus {
-  readonly access: 'on' | 'off'
-  readonly roles: readonly string[]
-}
-
 const AUTH_DISABLED = 'authentication is disabled: every request is allowed'
 
 const whoami = command({
@@ -127,15 +128,7 @@ const whoami = command({
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
-    type Body = AuthStatus & {
-      principal: string
-      by: string
-      keyId: string | null
-      expiresAt?: string | null
-      groups?: string[]
-      rules: Rule[]
-    }
-    const response = await connect(settings, io).request<Body>({ method: 'GET', path: '/v1/access/whoami' })
+    const response = await connect(settings, io).request<Body<'WhoAmI'>>({ method: 'GET', path: '/v1/access/whoami' })
     const { access, principal, by, keyId, expiresAt, roles, rules } = response.body
     const expiry = expiresAt ? [['expires', expiresAt] as const] : []
     const rights = [
@@ -170,7 +163,7 @@ const check = command({
   async run({ settings, operands: [principal = '', verb = '', name = ''], io }) {
     if (name !== '' && isNameless(verb as Verb)) throw new UsageError([`NAME: ${verb} does not take a name`])
     const path = `/v1/access/check?${new URLSearchParams({ principal, verb, name })}`
-    const response = await connect(settings, io).request<AuthStatus & { allowed: boolean }>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'CheckResult'>>({ method: 'GET', path })
     const { access, allowed, roles } = response.body
     const why = access === 'on' ? `by the role ${roles.join(', and by ')}` : AUTH_DISABLED
     io.out(settings.json ? jsonLine(response) : allowed ? `yes, ${why}\n` : `no: no role of ${principal} allows it\n`)

@@ -1,5 +1,7 @@
 /** Reads the caller's permissions, and the quotas, pools and roles that it may see. */
-import { Rights, type Rule, VERBS } from '@leasehold/protocol'
+
+import { Rights, VERBS } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import type { Kind } from './kind.js'
@@ -15,16 +17,19 @@ export interface Caller {
   readonly rights: Rights
 }
 
-export interface Stored<Spec, Body = unknown> {
+export interface Stored<Spec, Row = unknown> {
   readonly version: number
   readonly spec: Spec
   /** The response, which also describes the usage. */
-  readonly body: Body
+  readonly body: Row
 }
 
 export async function readCaller(http: HttpClient): Promise<Caller> {
-  type Body = { access: 'on' | 'off'; principal: string; groups?: string[]; rules: Rule[] }
-  const { status, body } = await http.request<Body>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
+  const { status, body } = await http.request<Body<'WhoAmI'>>({
+    method: 'GET',
+    path: '/v1/access/whoami',
+    expect: [404],
+  })
   if (status === 404) throw new CliError(EXIT.rejected, 'the server is not Leasehold 0.2.0 or later; check --url')
   const authenticated = body.access === 'on'
   const rules = authenticated ? body.rules : [{ prefix: '', verbs: VERBS }]
@@ -33,18 +38,20 @@ export async function readCaller(http: HttpClient): Promise<Caller> {
 }
 
 /** Lists the objects under `prefix` in name order, without those that the caller may not read. */
-export async function readAll<Spec, Body = unknown>(
+export async function readAll<Spec, Row = unknown>(
   http: HttpClient,
   kind: Kind<Spec>,
   { rights }: Caller,
   prefix = '',
-): Promise<Map<string, Stored<Spec, Body>>> {
-  const found = new Map<string, Stored<Spec, Body>>()
+): Promise<Map<string, Stored<Spec, Row>>> {
+  const found = new Map<string, Stored<Spec, Row>>()
   if (rights.within(kind.readVerb, prefix).length === 0) return found
   // The list of roles has a single page, and takes no parameters.
   const query = new URLSearchParams(kind.noun === 'role' ? {} : { limit: String(PAGE_SIZE), ...(prefix && { prefix }) })
   for (;;) {
-    type Page = Record<Kind<Spec>['plural'], (Body & { name: string; version: number })[]> & { next?: string | null }
+    type Page = Record<Kind<Spec>['plural'], (Row & Body<'Quota' | 'PoolSummary' | 'Role'>)[]> & {
+      next?: string | null
+    }
     const { body: page } = await http.request<Page>({ method: 'GET', path: `${kind.listPath}?${query}` })
     for (const body of page[kind.plural])
       if (body.name.startsWith(prefix)) found.set(body.name, { version: body.version, spec: kind.specOf(body), body })
@@ -56,5 +63,5 @@ export async function readAll<Spec, Body = unknown>(
 /** The cluster's active format, or null if the caller may not read it. */
 export async function readFormat(http: HttpClient, { rights }: Caller): Promise<number | null> {
   if (!rights.may('cluster:read', '')) return null
-  return (await http.request<{ format: number }>({ method: 'GET', path: '/v1/cluster' })).body.format
+  return (await http.request<Body<'Cluster'>>({ method: 'GET', path: '/v1/cluster' })).body.format
 }

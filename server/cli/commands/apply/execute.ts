@@ -1,6 +1,8 @@
 /** Sends planned changes. None overwrites an object whose spec differs from the one that the plan was based on. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ROLE_CONDITION_FORMAT } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import { type ApiRequest, type HttpClient, isInDoubt } from '../../api/http-client.js'
 import { conditionHeaders } from '../../flags/if-version.js'
 import { CliError, EXIT } from '../../framework/command.js'
@@ -66,7 +68,7 @@ async function send(http: HttpClient, change: Change, support: Support): Promise
       return APPLIED
     } catch (error) {
       if (!(error instanceof CliError)) throw error
-      const { code, retryAfterMs = BACKOFF_MS } = (error.body ?? {}) as { code?: string; retryAfterMs?: number }
+      const { code, retryAfterMs = BACKOFF_MS } = error.body ?? {}
       const lacksConditions = code === 'UPGRADE_PENDING' && change.kind.noun === 'role' && support.roleConditions
       if (lacksConditions) support.roleConditions = false
       if (attempt === ATTEMPTS_MAX || !(STALE.has(code) || code === 'OVERLOADED' || lacksConditions))
@@ -80,7 +82,7 @@ async function send(http: HttpClient, change: Change, support: Support): Promise
 /** Returns null if the change has been made already. Throws CliError if it is no longer safe to make. */
 async function currentVersion(http: HttpClient, change: Change): Promise<number | null> {
   const { kind, name, before, from = before, after, interim } = change
-  const { status, body } = await http.request<{ version: number }>({
+  const { status, body } = await http.request<Body<'Quota' | 'Pool' | 'Role'>>({
     method: 'GET',
     path: kind.path(name),
     expect: [404],

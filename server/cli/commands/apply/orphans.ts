@@ -1,13 +1,10 @@
 /** Finds the keys that a change of a per-key quota would leave without their assigned plan. */
+
 import { planOf, type QuotaSpec } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { quotaPath } from '../quota/format.js'
 import type { Change, PlanContext } from './changes.js'
-
-interface Usage {
-  /** Absent in responses from versions before 0.4.0. */
-  readonly plans?: readonly { readonly plan: string; readonly assignedKeys: number }[]
-}
 
 /** Warns about each removed plan that has assigned keys, or with `strict` reports it as a problem. */
 export async function checkOrphans(
@@ -18,7 +15,7 @@ export async function checkOrphans(
   for (const { name, before, after, report } of changes) {
     const removed = Object.keys(before?.plans ?? {}).filter((plan) => after === null || !planOf(after, plan))
     if (removed.length === 0) continue
-    const { body } = await http.request<Usage | null>({
+    const { body } = await http.request<Body<'Usage'> | null>({
       method: 'GET',
       path: `${quotaPath(name)}/usage`,
       expect: [404],

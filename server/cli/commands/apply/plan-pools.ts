@@ -1,8 +1,10 @@
 /** Plans the changes of pools. A pool that is in use is never pruned: deleting it would evict its workers. */
+
 import { POOL_REPLACEMENT_FORMAT, type PoolSpec } from '@leasehold/protocol'
 import { findSpecConflict } from '../../../machine/pools/spec-conflict.js'
+import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
-import { type PoolBody, poolPath, type WorkerBody } from '../pool/format.js'
+import { type PoolBody, poolPath } from '../pool/format.js'
 import { type Batch, type Change, findChanges, inBatches, order, type PlanContext } from './changes.js'
 import { readAll } from './cluster-state.js'
 import type { Section } from './definitions.js'
@@ -41,13 +43,13 @@ async function updateConflict(
   after: PoolSpec,
   format: number | null,
 ): Promise<string | null> {
-  const { body } = await http.request<{ workers: WorkerBody[] }>({
+  const { body } = await http.request<Body<'Workers'>>({
     method: 'GET',
     path: poolPath(pool.name, 'workers'),
   })
   const present = body.workers.filter(({ state }) => state !== 'forgotten').map(({ id, meta = null }) => ({ id, meta }))
   const keepsVacant = pool.class === 'isolated' && (format ?? 0) >= POOL_REPLACEMENT_FORMAT
-  return findSpecConflict(pool.name, pool, after, {
+  return findSpecConflict(pool.name, POOLS.specOf(pool), after, {
     published: keepsVacant ? body.workers : present,
     present,
     hasWorkers: body.workers.length > 0,

@@ -1,6 +1,8 @@
 /** Plans the changes of quotas, by running the state machine's own checks on a copy of the quota tree. */
+
 import { FORMATS, LIMITS, missingQuotaRight, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
+import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
@@ -10,7 +12,7 @@ import { checkOrphans } from './orphans.js'
 import { QUOTAS } from './quota-kind.js'
 
 type QuotaChange = Change<QuotaSpec>
-type StoredQuotas = ReadonlyMap<string, Stored<QuotaSpec, { readonly outstanding: number }>>
+type StoredQuotas = ReadonlyMap<string, Stored<QuotaSpec, Body<'Quota'>>>
 
 /** Stands in for a quota that the caller may not read, or whose definition has a problem. It conflicts with nothing. */
 const UNKNOWN: QuotaSpec = { ...QUOTA_DEFAULTS, bandwidths: [] }

@@ -1,5 +1,7 @@
 /** Plans the changes of roles. Throughout, the caller and a permanent API key can still manage access. */
+
 import { ADMIN, groupMatcher, hasRole, LIMITS } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { type Batch, type Change, checkRequest, findChanges, type PlanContext } from './changes.js'
 import { type Caller, readAll } from './cluster-state.js'
@@ -33,7 +35,7 @@ export async function planRoles(
     ({ name, after }) => name !== ADMIN || after !== null,
   )
   const changes = [...differences, ...findLeftovers(section, roles, differences, context)]
-  const { body } = await http.request<{ keys: { principal: string; expiresAt?: string | null }[] }>({
+  const { body } = await http.request<Body<'Keys'>>({
     method: 'GET',
     path: '/v1/access/keys',
   })

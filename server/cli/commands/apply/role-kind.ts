@@ -2,6 +2,7 @@
  * Roles in the file. A rule is `{prefix, verbs}`, never the text that `--allow` takes: in a `[list]`, YAML would split
  * `lease:read,lease:hold=a/` at the comma, and the first verb would apply to all names.
  */
+
 import {
   ACCESS_FORMAT,
   checkPrincipal,
@@ -15,6 +16,7 @@ import {
   VERBS,
   type Verb,
 } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
 import type { YamlNode } from '../../io/yaml-file.js'
 import { rolePath } from '../access/roles.js'
@@ -79,7 +81,7 @@ export const ROLES: Kind<RoleSpec> = {
   countMax: LIMITS.rolesMax,
   path: rolePath,
   read,
-  specOf: (body) => ({ rules: (body as Role).rules, principals: (body as Role).principals }),
+  specOf: (body) => ({ rules: (body as Body<'Role'>).rules, principals: (body as Body<'Role'>).principals }),
   // The server keeps an omitted field, so a concurrent change of that field survives.
   bodyOf: (spec, before) => ({
     ...((before === null || !isSameValue(rulesOf(before), rulesOf(spec))) && { rules: spec.rules }),

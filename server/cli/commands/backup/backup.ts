@@ -132,7 +132,7 @@ async function tryRecord(http: HttpClient, summary: BackupSummary, io: Io): Prom
     return true
   } catch (error) {
     if (!(error instanceof CliError)) throw error
-    const pending = (error.body as { readonly code?: string } | null | undefined)?.code === 'UPGRADE_PENDING'
+    const pending = error.body?.code === 'UPGRADE_PENDING'
     const reason = pending ? `that needs format ${BACKUP_RECORD_FORMAT}; see "leasehold status"` : error.message
     io.err(`leasehold: warning: the backup is complete, but the cluster has not recorded it: ${reason}\n`)
     return false

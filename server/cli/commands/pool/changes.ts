@@ -1,5 +1,7 @@
 /** `leasehold pool set | delete | join | leave | cordon | uncordon | resize`: the commands that change a pool. */
+
 import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
 import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -7,7 +9,7 @@ import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { type Command, command, type Settings } from '../../framework/command.js'
 import { parseDuration } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
-import { containmentWarning, describePool, type PoolBody, poolPath, type WorkerBody } from './format.js'
+import { containmentWarning, describePool, poolPath } from './format.js'
 import { blastRadius, explain, get, listPools, shard, sizes, workers } from './reads.js'
 import { isolatedChecks, simulate } from './simulate.js'
 
@@ -101,11 +103,13 @@ const set = command({
     const headers = conditionHeaders(settings['if-version'])
     const query = { method: 'PUT', path: poolPath(name), headers, body: buildSpec(settings) } as const
     const cluster = connect(settings, io)
-    const response = await cluster.request<PoolBody>(idempotent(query)).catch(explainWithFlags(specChecks(settings)))
+    const response = await cluster
+      .request<Body<'PoolSetResponse'>>(idempotent(query))
+      .catch(explainWithFlags(specChecks(settings)))
     io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
     // The response has no worker counts. The change has been made, so a failed read (without pool:read, for example) is
     // not an error.
-    const read = await cluster.request<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => response)
+    const read = await cluster.request<Body<'Pool'>>({ method: 'GET', path: poolPath(name) }).catch(() => response)
     const warning = containmentWarning(read.body)
     if (warning !== null) io.err(warning)
   },
@@ -199,7 +203,7 @@ const join = command({
       ...(token !== undefined && { token: Number(token) }),
     }
     const path = poolPath(name, 'workers', worker)
-    const response = await connect(settings, io).request<Pick<WorkerBody, 'token' | 'remainingMs'>>(
+    const response = await connect(settings, io).request<Body<'WorkerResponse'>>(
       idempotent({ method: 'PUT', path, body }),
     )
     const { token: granted, remainingMs } = response.body

@@ -1,48 +1,15 @@
-/** Response types of the pool routes, and their text formatting. */
-import type { PoolSpec } from '@leasehold/protocol'
+/** Paths of the pool routes, and the text formatting of their responses. */
+import type { AnyOf } from '../../api/bodies.js'
 import { formatDuration, keyText } from '../../io/output.js'
 
 export function poolPath(name: string, ...more: readonly string[]): string {
   return `/v1/pools/${[name, ...more].map(encodeURIComponent).join('/')}`
 }
 
-/** The optional fields are absent from the response to a change. */
-export interface PoolBody extends PoolSpec {
-  readonly name: string
-  readonly version: number
-  readonly workers?: Readonly<Record<'up' | 'down' | 'waiting' | 'forgotten', number>>
-  readonly tenants?: number | null
-  readonly cordoned?: number
-  readonly sizedTenants?: number
-  readonly largestShardSize?: number
-  readonly warnings?: readonly { readonly detail: string }[]
-}
-
-export interface WorkerBody {
-  readonly id: string
-  readonly zone: string
-  readonly weight: number
-  readonly state: 'waiting' | 'up' | 'down' | 'forgotten'
-  readonly token: number
-  readonly principal: string
-  readonly remainingMs: number
-  /** Members of 0.2.0 send neither of these. */
-  readonly meta?: string | null
-  readonly cordoned?: boolean
-}
-
-export interface ShardBody {
-  readonly tenant: string
-  readonly workers: readonly string[]
-  readonly version: number
-  readonly flags: readonly string[]
-  readonly down?: readonly string[]
-  readonly cordoned?: readonly string[]
-  readonly meta?: readonly (string | null)[]
-}
+export type PoolBody = AnyOf<'Pool' | 'PoolSummary' | 'PoolSetResponse'>
 
 export function describePool(pool: PoolBody): [string, string][] {
-  const { workers, tenants, lookbackMs } = pool
+  const { workers, tenants, lookbackMs, metaBytesMax = 0, sizedTenantsMax = 0 } = pool
   const entries: [string, string][] = [
     ['name', pool.name],
     ['version', String(pool.version)],
@@ -51,10 +18,10 @@ export function describePool(pool: PoolBody): [string, string][] {
   if (workers !== undefined) entries.push(['workers', workersText(workers)])
   if (pool.cordoned) entries.push(['cordoned', String(pool.cordoned)])
   entries.push(['room', `${pool.workersMax} workers`])
-  if (pool.metaBytesMax > 0) entries.push(['meta', `at most ${pool.metaBytesMax} bytes per worker`])
-  if (pool.sizedTenantsMax > 0) {
+  if (metaBytesMax > 0) entries.push(['meta', `at most ${metaBytesMax} bytes per worker`])
+  if (sizedTenantsMax > 0) {
     const used = pool.sizedTenants === undefined ? '' : `${pool.sizedTenants} of `
-    entries.push(['sizes', `${used}at most ${pool.sizedTenantsMax} stored`])
+    entries.push(['sizes', `${used}at most ${sizedTenantsMax} stored`])
   }
   if (typeof tenants === 'number') entries.push(['tenants', String(tenants)])
   entries.push(['settle', formatDuration(pool.settleMs)], ['forget', formatDuration(pool.forgetMs)])
@@ -79,7 +46,11 @@ export function containmentWarning(pool: PoolBody): string | null {
 }
 
 /** For example `4 workers each`, followed by the overlap limit of an isolated pool. */
-export function shardsText({ shardSize, class: kind, overlapMax }: PoolSpec): string {
+export function shardsText({
+  shardSize,
+  class: kind,
+  overlapMax,
+}: Pick<PoolBody, 'shardSize' | 'class' | 'overlapMax'>): string {
   const each = `${shardSize} workers each`
   return kind === 'isolated' ? `${each}, at most ${overlapMax} shared` : each
 }
@@ -90,7 +61,7 @@ export function workersText(counts: NonNullable<PoolBody['workers']>): string {
   return nonzero.map(([state, count]) => `${count} ${state}`).join(', ') || 'none'
 }
 
-export function describeShard(shard: ShardBody): [string, string][] {
+export function describeShard(shard: AnyOf<'Shard' | 'AssignedShard' | 'ExplainResponse'>): [string, string][] {
   const { tenant, workers, version, flags, cordoned = [], meta = [] } = shard
   const down = (shard.down ?? []).filter((id) => !cordoned.includes(id))
   const entries: [string, string][] = [

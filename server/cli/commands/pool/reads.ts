@@ -1,21 +1,19 @@
 /** `leasehold pool get | list | workers | shard | sizes | explain | blast-radius`: inspect pools, workers and shards. */
 
 import { LIMITS } from '@leasehold/protocol'
+import type { AnyOf, Body } from '../../api/bodies.js'
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command } from '../../framework/command.js'
-import { type Bar, barChart, formatIdList } from '../../io/chart.js'
+import { barChart, formatIdList } from '../../io/chart.js'
 import { formatDuration, formatPairs, jsonLine, keyText, table } from '../../io/output.js'
 import {
   containmentWarning,
   describePool,
   describeShard,
   metaText,
-  type PoolBody,
   poolPath,
-  type ShardBody,
   shardsText,
-  type WorkerBody,
   workersText,
 } from './format.js'
 
@@ -28,7 +26,7 @@ export const get = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const response = await connect(settings, io).request<PoolBody>({ method: 'GET', path: poolPath(name) })
+    const response = await connect(settings, io).request<Body<'Pool'>>({ method: 'GET', path: poolPath(name) })
     io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
     const warning = containmentWarning(response.body)
     if (warning !== null) io.err(warning)
@@ -43,11 +41,11 @@ export const listPools = command({
   run: ({ settings, io }) => list(POOLS, settings, io),
 })
 
-const POOLS: Listing<PoolBody> = {
+const POOLS: Listing<Body<'PoolSummary'>> = {
   path: '/v1/pools',
   field: 'pools',
   head: ['NAME', 'SHARDS', 'WORKERS'],
-  cells: (pool) => [pool.name, shardsText(pool), workersText(pool.workers!)],
+  cells: (pool) => [pool.name, shardsText(pool), workersText(pool.workers)],
 }
 
 export const workers = command({
@@ -57,7 +55,7 @@ export const workers = command({
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
     const path = poolPath(name, 'workers')
-    const response = await connect(settings, io).request<{ workers: readonly WorkerBody[] }>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'Workers'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
     const hasMeta = response.body.workers.some(({ meta }) => meta)
     const rows = response.body.workers.map((worker) => [
@@ -81,8 +79,10 @@ export const sizes = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    type Body = { readonly sizes: readonly { readonly tenant: string; readonly size: number }[] }
-    const response = await connect(settings, io).request<Body>({ method: 'GET', path: poolPath(name, 'sizes') })
+    const response = await connect(settings, io).request<Body<'Sizes'>>({
+      method: 'GET',
+      path: poolPath(name, 'sizes'),
+    })
     const rows = response.body.sizes.map(({ tenant, size }) => [keyText(tenant), String(size)])
     io.out(settings.json ? jsonLine(response) : table(['TENANT', 'SIZE'], rows, io.color))
   },
@@ -119,23 +119,15 @@ export const shard = command({
     const query = new URLSearchParams()
     for (const key of ['lookback', 'size', 'layer'] as const) if (settings[key]) query.set(key, String(settings[key]))
     const path = poolPath(name, 'shards', tenant) + (query.size > 0 ? `?${query}` : '')
-    const response = await connect(settings, io).request<ShardBody & { freed?: boolean }>({ method, path })
+    const response = await connect(settings, io).request<AnyOf<'Shard' | 'AssignedShard' | 'ShardFreed'>>({
+      method,
+      path,
+    })
     if (settings.json) io.out(jsonLine(response))
-    else if (settings.free) io.out(response.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
-    else io.out(formatPairs(describeShard(response.body), io.color))
+    else if (response.body.freed === undefined) io.out(formatPairs(describeShard(response.body), io.color))
+    else io.out(response.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
   },
 })
-
-interface ExplainBody extends ShardBody {
-  readonly zones: readonly { readonly zone: string; readonly workers: number }[]
-  readonly deal: readonly {
-    readonly worker: string
-    readonly zone: string
-    readonly round: number
-    readonly draw: number
-    readonly as: string
-  }[]
-}
 
 const ROLES: Readonly<Record<string, string>> = {
   member: 'in the shard',
@@ -153,7 +145,7 @@ export const explain = command({
   ],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const path = poolPath(name, 'explain', tenant)
-    const response = await connect(settings, io).request<ExplainBody>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'ExplainResponse'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
     const { zones, deal } = response.body
     const shown = describeShard(response.body)
@@ -167,12 +159,6 @@ export const explain = command({
     else io.err('these workers were assigned, and stay assigned until the shard is freed\n')
   },
 })
-
-interface BlastBody {
-  readonly lost: readonly string[]
-  readonly tenants: { readonly sample: number; readonly all: number }
-  readonly loss: readonly Bar[]
-}
 
 export const blastRadius = command({
   name: 'pool blast-radius',
@@ -199,7 +185,7 @@ export const blastRadius = command({
       if (value !== undefined) query.set(key, value)
     }
     const path = `${poolPath(name, 'blast-radius')}?${query}`
-    const response = await connect(settings, io).request<BlastBody>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'BlastRadiusResponse'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
     const { lost, loss, tenants } = response.body
     if (lost.length === 0) {

@@ -2,14 +2,16 @@
  * `leasehold pool simulate`: computes shard overlap and the effect of failures locally. The pool comes from a server or
  * is synthetic, so that settings can be chosen before any server exists.
  */
+
 import { type Card, checkPoolSpec, LIMITS, POOL_DEFAULTS, type PoolSpec, WORKER } from '@leasehold/protocol'
 import type { Forecaster } from '../../../forecast/index.js'
+import type { Body } from '../../api/bodies.js'
 import { type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { parseWorkers } from '../../framework/value-parsers.js'
 import { readTenants } from '../../io/tenant-file.js'
-import { poolPath, type WorkerBody } from './format.js'
+import { poolPath } from './format.js'
 import { formatSimulation, type SimulationResult } from './simulation-report.js'
 
 /** Flags that describe a synthetic pool. They cannot be used with a pool from the server. */
@@ -129,7 +131,7 @@ async function fetchPool(name: string, settings: SimulateSettings, io: Io): Prom
   if (conflicting.length > 0)
     throw new UsageError(conflicting.map((flag) => `--${flag} cannot be combined with NAME; see --add and --resize`))
   const query = { method: 'GET', path: poolPath(name, 'map') } as const
-  const { body } = await connect(settings, io).request<{ workers: readonly WorkerBody[]; policy: PoolSpec }>(query)
+  const { body } = await connect(settings, io).request<Body<'PoolMapResponse'>>(query)
   const all = body.workers.map(({ id, zone, weight, state }) => ({ id, zone, weight, state: WORKER[state] }))
   const cards = all.filter(({ state }) => state !== WORKER.forgotten)
   if (cards.length === 0)

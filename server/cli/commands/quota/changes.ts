@@ -1,5 +1,7 @@
 /** `leasehold quota set | delete | take | key | reset`: the commands that change a quota or its tokens. */
+
 import { type Bandwidth, CONDITION_FORMAT, FIRST_FORMAT, LIMITS } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
 import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -8,7 +10,7 @@ import { CliError, type Command, command, EXIT, type Settings } from '../../fram
 import { parseKeyOverride, parsePlan, parseRate } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
 import { controlCommands } from './controls.js'
-import { describeQuota, type QuotaBody, quotaPath } from './format.js'
+import { describeQuota, quotaPath } from './format.js'
 import { get, listQuotas, top, watch } from './reads.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
@@ -89,7 +91,7 @@ async function supportedConditionHeaders(
   version: number | undefined,
 ): Promise<Record<string, string>> {
   if (version === undefined) return {}
-  const { status, body } = await http.request<{ readonly format?: number }>({
+  const { status, body } = await http.request<Partial<Body<'Cluster'>>>({
     method: 'GET',
     path: '/v1/cluster',
     expect: [403],
@@ -118,7 +120,7 @@ const set = command({
     const http = connect(settings, io)
     const headers = await supportedConditionHeaders(http, settings['if-version'])
     const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body })
-    const response = await http.request<QuotaBody>(query).catch(explainWithFlags(specChecks(body)))
+    const response = await http.request<Body<'QuotaSetResponse'>>(query).catch(explainWithFlags(specChecks(body)))
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
   },
 })
@@ -186,13 +188,7 @@ const remove = command({
   },
 })
 
-interface Balance {
-  readonly remaining: number
-  readonly limit: number
-  readonly resetMs: number
-}
-
-function balanceText({ remaining, limit, resetMs }: Balance): string {
+function balanceText({ remaining, limit, resetMs }: Body<'Taken' | 'KeyState'>): string {
   return `${remaining} of ${limit} left${remaining < limit ? `, full in ${formatDuration(resetMs)}` : ''}`
 }
 
@@ -223,7 +219,7 @@ const take = command({
   notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
-    const response = await connect(settings, io).request<Balance & { taken: number; how: string }>({
+    const response = await connect(settings, io).request<Body<'Taken'>>({
       method: 'POST',
       path: quotaPath(name, '/take'),
       body: { cost, key, upTo, peek, ...(plan !== undefined && { plan }) },
@@ -243,19 +239,13 @@ const reset = command({
   notes: ['The reset applies at every member. It does not end a block.'],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}/reset`)
-    const response = await connect(settings, io).request<Omit<Balance, 'resetMs'>>({ method: 'POST', path })
+    const response = await connect(settings, io).request<Body<'KeyChanged'>>({ method: 'POST', path })
     const { remaining, limit } = response.body
     io.out(settings.json ? jsonLine(response) : `reset ${keyText(key)}; ${remaining} of ${limit} left\n`)
   },
 })
 
-interface KeyBody extends Balance {
-  readonly plan: string | null
-  readonly blockedMs?: number
-  readonly pausedMs?: number
-}
-
-function keyStateText(body: KeyBody): string {
+function keyStateText(body: Body<'KeyState'>): string {
   if (body.blockedMs !== undefined) return `blocked for ${formatDuration(body.blockedMs)}`
   return body.pausedMs === undefined ? balanceText(body) : `paused for ${formatDuration(body.pausedMs)}`
 }
@@ -282,7 +272,7 @@ const key = command({
     const { plan } = settings
     if (plan !== undefined) await http.request(idempotent({ method: 'PUT', path, body: { plan } }))
     if (settings['no-plan']) await http.request(idempotent({ method: 'DELETE', path }))
-    const response = await http.request<KeyBody>({ method: 'GET', path })
+    const response = await http.request<Body<'KeyState'>>({ method: 'GET', path })
     const { plan: assignedPlan } = response.body
     const planNote = assignedPlan === null ? '' : ` under its plan ${assignedPlan}`
     io.out(settings.json ? jsonLine(response) : `${keyStateText(response.body)}${planNote}\n`)

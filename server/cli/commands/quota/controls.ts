@@ -1,4 +1,5 @@
 /** `leasehold quota pause | resume | block | unblock | blocks`: stop takes for a time. */
+import type { AnyOf, Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
 import { list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -25,7 +26,7 @@ async function send(
     duration === null
       ? ({ method: 'DELETE', path } as const)
       : ({ method: 'PUT', path, body: { durationMs: parseDuration(duration) } } as const)
-  const response = await connect(settings, io).request<{ pausedMs?: number; blockedMs?: number }>(idempotent(change))
+  const response = await connect(settings, io).request<AnyOf<'Paused' | 'Blocked'>>(idempotent(change))
   const remainingMs = response.body.pausedMs ?? response.body.blockedMs
   io.out(settings.json ? jsonLine(response) : `${describe(remainingMs ? formatDuration(remainingMs) : null)}\n`)
 }
@@ -79,7 +80,7 @@ const blocks = command({
   operands: [NAME],
   flags: { ...pageFlags, after: { ...pageFlags.after, value: 'KEY', help: 'start after this key' } },
   run({ settings, operands: [name = ''], io }) {
-    const cells = (row: { key: string; blockedMs: number }) => [formatDuration(row.blockedMs), keyText(row.key)]
+    const cells = (row: Body<'Blocks'>['blocks'][number]) => [formatDuration(row.blockedMs), keyText(row.key)]
     const listing = { path: quotaPath(name, '/blocks'), field: 'blocks', head: ['REMAINING', 'KEY'], cells }
     return list(listing, { ...settings, prefix: undefined }, io)
   },

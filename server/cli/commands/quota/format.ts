@@ -1,21 +1,14 @@
-/** Response types of the quota routes, and their text formatting. */
-import type { Bandwidth, QuotaSpec } from '@leasehold/protocol'
+/** Paths of the quota routes, and the text formatting of their responses. */
+
+import type { Bandwidth } from '@leasehold/protocol'
+import type { AnyOf } from '../../api/bodies.js'
 import { formatDuration, keyText } from '../../io/output.js'
 
 export function quotaPath(name: string, action = ''): string {
   return `/v1/quotas/${encodeURIComponent(name)}${action}`
 }
 
-/** `available` and `outstanding` are absent from the response to a change. */
-export interface QuotaBody extends Omit<QuotaSpec, 'plans'> {
-  readonly name: string
-  readonly version: number
-  /** Absent in responses from older versions. */
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly Bandwidth[] }>>
-  readonly available?: number
-  readonly outstanding?: number
-  readonly pausedMs?: number
-}
+export type QuotaBody = AnyOf<'Quota' | 'QuotaSetResponse'>
 
 /** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
 export function rateText({ tokens, perMs, burst }: Bandwidth): string {

@@ -1,6 +1,8 @@
 /** `leasehold quota get | list | top | watch`: inspect quotas and their busiest keys. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
 import type { ApiResponse, HttpClient } from '../../api/http-client.js'
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -17,7 +19,7 @@ export const get = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const response = await connect(settings, io).request<QuotaBody>({ method: 'GET', path: quotaPath(name) })
+    const response = await connect(settings, io).request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
   },
 })
@@ -30,7 +32,7 @@ export const listQuotas = command({
   run: ({ settings, io }) => list(QUOTAS, settings, io),
 })
 
-const QUOTAS: Listing<QuotaBody> = {
+const QUOTAS: Listing<Body<'Quota'>> = {
   path: '/v1/quotas',
   field: 'quotas',
   head: ['NAME', 'RATE', 'AVAILABLE', 'OUTSTANDING', 'PARENT', 'KIND'],
@@ -46,11 +48,6 @@ const QUOTAS: Listing<QuotaBody> = {
 const pauseText = ({ pausedMs }: QuotaBody): string =>
   pausedMs === undefined ? '' : `paused for ${formatDuration(pausedMs)}`
 
-interface TopBody {
-  readonly keys: readonly { readonly key: string; readonly ratePerS: number; readonly errorPerS: number }[]
-  readonly totalPerS: number
-}
-
 export const top = command({
   name: 'quota top',
   summary: 'show the busiest keys of a per-key quota',
@@ -62,7 +59,7 @@ export const top = command({
   notes: ['RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.'],
   async run({ settings, operands: [name = ''], io }) {
     const path = quotaPath(name, `/top?limit=${settings.limit}`)
-    const response = await connect(settings, io).request<TopBody>({ method: 'GET', path })
+    const response = await connect(settings, io).request<Body<'Top'>>({ method: 'GET', path })
     if (settings.json) return io.out(jsonLine(response))
     const { keys, totalPerS } = response.body
     const rows = keys.map(({ key, ratePerS, errorPerS }) => [formatRate(ratePerS), formatRate(errorPerS), keyText(key)])
@@ -90,12 +87,14 @@ export const watch = command({
 })
 
 /** Yields the quota now and after each change, until interrupted. Throws CliError, for example if it is deleted. */
-async function* pollChanges(http: HttpClient, name: string, io: Io): AsyncGenerator<ApiResponse<QuotaBody>> {
+async function* pollChanges(http: HttpClient, name: string, io: Io): AsyncGenerator<ApiResponse<Body<'Quota'>>> {
   for (let last = ''; !io.signal.aborted; ) {
-    const response = await http.request<QuotaBody>({ method: 'GET', path: quotaPath(name) }).catch((error: unknown) => {
-      if (io.signal.aborted) return null
-      throw error
-    })
+    const response = await http
+      .request<Body<'Quota'>>({ method: 'GET', path: quotaPath(name) })
+      .catch((error: unknown) => {
+        if (io.signal.aborted) return null
+        throw error
+      })
     if (response === null) return
     if (response.text !== last) yield response
     last = response.text

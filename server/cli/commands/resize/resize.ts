@@ -189,7 +189,7 @@ class Resizer {
 
 function isRetryable(error: unknown): error is CliError {
   if (!(error instanceof CliError)) return false
-  return error.exitCode === EXIT.unavailable || RETRYABLE.has((error.body as { code?: string } | undefined)?.code)
+  return error.exitCode === EXIT.unavailable || RETRYABLE.has(error.body?.code)
 }
 
 function toRequest(step: ResizeStep): ApiRequest {

@@ -1,0 +1,28 @@
+/** The schema of the cluster's activity. The document names it after its operation. */
+import { Type } from './builder.js'
+import { Enum, Ms } from './common.js'
+
+const Rates = (description: string) => Type.Array(Type.Number(), { description })
+export const Activity = Type.Object({
+  member: Type.String({ description: 'The member that responded' }),
+  members: Type.Array(Type.String(), { description: 'The members whose rates and problems are included' }),
+  stepMs: Ms('The time that each value covers'),
+  endAt: Type.String({ description: 'When the last step ended, such as 2026-11-22T18:18:04.000Z' }),
+  series: Type.Object(
+    {
+      requests: Rates("All finished requests, except probes and the console's reads"),
+      rejected: Rates('Requests rejected by load shedding or at a limit'),
+      throttled: Rates('Takes that a member denied because a quota was exceeded'),
+      failed: Rates('Other requests that ended in a 5xx error'),
+    },
+    { description: 'Rates per second, oldest first' },
+  ),
+  problems: Type.Array(
+    Type.Object({
+      severity: Enum(['warning', 'critical'], 'Critical problems come first'),
+      code: Type.String(),
+      detail: Type.String(),
+      member: Type.Optional(Type.String({ description: 'Absent if the problem concerns the whole cluster' })),
+    }),
+  ),
+})
