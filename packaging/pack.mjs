@@ -18,7 +18,7 @@ const packed = join(staging, `${name}-packed`)
 
 async function prepack() {
   // Keep stdout clean: npm may have been asked to print JSON there.
-  const { status } = spawnSync('npx', ['tsc', '-b'], { cwd: ROOT, stdio: ['ignore', 2, 2], shell: true })
+  const { status } = spawnSync('npx tsc -b server client/testing', { cwd: ROOT, stdio: ['ignore', 2, 2], shell: true })
   if (status !== 0) process.exit(1)
   for (const folder of [compiled, packed]) rmSync(folder, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })

@@ -1,7 +1,7 @@
 /**
  * Finds free loopback ports for child processes that need their port in advance. The ports are below the ephemeral
- * range, so that no outgoing connection takes one first. Each calling process searches a range chosen by its PID, so
- * that concurrent callers rarely collide.
+ * range, so that no outgoing connection takes one first. Each calling process reserves a range of its own, so that
+ * no other caller takes a port while its server is down.
  */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:net'
@@ -9,16 +9,28 @@ import { createServer, type Server } from 'node:net'
 /** The ranges lie above common service ports and below 32,768, where Linux's ephemeral ports start. */
 const FIRST = 10_000
 const PORTS_PER_PROCESS = 40
-const PROCESSES = 560
+const PROCESSES = 550
 const TRIES = 20
 
 /** Offset of the next candidate. It rotates, so that a port is reused only after all the others. */
 let next = 0
+let reserved: Promise<number> | undefined
+
+/** Reserves a range by listening on the port just below it until this process exits. Returns its first port. */
+async function reserveRange(): Promise<number> {
+  for (let tried = 0; tried < PROCESSES; tried++) {
+    const port = FIRST + ((process.pid + tried) % PROCESSES) * (PORTS_PER_PROCESS + 1)
+    const server = createServer((socket) => socket.destroy()).unref()
+    if (await once(server.listen(port, '127.0.0.1'), 'listening').catch(() => false)) return port + 1
+  }
+  throw new Error(`cannot reserve a range of ports from ${FIRST}`)
+}
 
 /** Returns `count` consecutive free ports, or throws. */
 export async function freePorts(count: number): Promise<number[]> {
   if (count > PORTS_PER_PROCESS) throw new RangeError(`cannot find ${count} ports: the maximum is ${PORTS_PER_PROCESS}`)
-  const base = FIRST + (process.pid % PROCESSES) * PORTS_PER_PROCESS
+  reserved ??= reserveRange()
+  const base = await reserved
   for (let tried = 0; tried < TRIES; tried++) {
     if (next + count > PORTS_PER_PROCESS) next = 0
     const ports = Array.from({ length: count }, (_, at) => base + next + at)

@@ -1,6 +1,8 @@
 /** Mutants of the linearizability checker, and product mutants that the simulator must catch. */
 import type { Mutant } from './mutant.js'
 
+const RAFT_SIMULATION = { tests: ['test/simulation/raft.long.ts'], timeoutMs: 3_600_000 }
+
 export const checkerMutants: readonly Mutant[] = [
   {
     name: 'linearizability: real-time order is ignored',
@@ -51,90 +53,48 @@ export const checkerMutants: readonly Mutant[] = [
     replace:
       'if (this.#store.staged) this.#links.sendRaft((write?.replies ?? []).filter(({ message }) => message.kind ' +
       '=== 4))\nif (this.#store.staged) this.#flushes.start(write)',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: an entry of an old term is committed by counting',
     claim: 'every applied entry is in the log of every electable member (Raft, figure 8)',
     find: 'log.termAt(index) !== term) return',
     replace: 'log.termAt(index)! > term) return',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: leases expire by the wall clock',
     claim: 'no decision depends on a wall clock',
     find: 'if (!held) meta.watermarkMs = entry.timeMs',
     replace: 'if (!held) meta.watermarkMs = Math.max(entry.timeMs, entry.wallMs - 1_767_225_600_000)',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: a deposed leader serves reads',
     claim: 'a read sees everything that was acknowledged before it',
     find: 'this.#tracker.quorumValue(roundOf) < this.#round) return',
     replace: 'this.#tracker.quorumValue(roundOf) < 0) return',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: a checkpoint is ahead of its rows',
     claim: 'a restart recovers exactly the state at the applied index',
     find: 'checkpoint.index = applied',
     replace: 'checkpoint.index = log.last',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: a wiped directory votes under its old ID',
     claim: 'a new data directory is a new peer',
     find: 'this.#directories.get(member.peer)!.number + 1',
     replace: 'this.#directories.get(member.peer)!.number',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
   {
     name: 'simulation: a resent forwarded batch is executed again',
     claim: 'a command is executed at most once each time it is submitted',
     find: 'entry.batch <= member.batch',
     replace: 'entry.batch < member.batch',
-    tests: [
-      'test/simulation/slice1.long.ts',
-      'test/simulation/slice2.long.ts',
-      'test/simulation/slice3.long.ts',
-      'test/simulation/slice4.long.ts',
-    ],
-    timeoutMs: 900_000,
+    ...RAFT_SIMULATION,
   },
 ]

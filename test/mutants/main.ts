@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { commitSeed } from '../runner/tally.js'
+import { commitSeed } from '../support/seed.js'
 import { mutants } from './index.js'
 import { type Mutant, sample } from './mutant.js'
 import { checkBaseline, type MutantResult, runMutant } from './runner.js'

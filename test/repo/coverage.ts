@@ -1,13 +1,15 @@
 /**
- * Requires 100% branch coverage of the protocol and the state machine. Reads the summary of the last test run. A file
- * that no test loaded is missing from the summary, and fails too.
+ * Requires 100% branch coverage of the protocol and the state machine. A file that no test loaded is missing from
+ * the summary, and fails too.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
-import { join, relative, resolve, sep } from 'node:path'
-import { pathToFileURL } from 'node:url'
+import { readdirSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join, relative, sep } from 'node:path'
 
 const MODULES = ['protocol', 'server/machine']
-const REPORT = '.tap/report/coverage-summary.json'
+/** Where Node records the coverage of each process. */
+export const COVERAGE = '.tap/coverage'
+const REPORT = '.tap/report'
 
 /** One file's entry in the coverage summary. */
 export interface Covered {
@@ -35,9 +37,12 @@ function slashed(path: string): string {
   return relative('.', path).split(sep).join('/')
 }
 
-function main(): void {
-  if (!existsSync(REPORT)) throw new Error(`${REPORT} is missing: npm test writes it`)
-  const read = JSON.parse(readFileSync(REPORT, 'utf8')) as Record<string, Covered>
+/** Prints the files that are not fully covered, and returns whether there are none. */
+export async function checkCoverage(): Promise<boolean> {
+  const { Report } = createRequire(import.meta.url)('c8')
+  const options = { reporter: ['json-summary'], tempDirectory: COVERAGE, reportsDirectory: REPORT }
+  await new Report({ ...options, excludeNodeModules: true }).run()
+  const read = JSON.parse(readFileSync(join(REPORT, 'coverage-summary.json'), 'utf8')) as Record<string, Covered>
   const summary = Object.fromEntries(Object.entries(read).map(([path, row]) => [slashed(path), row]))
   const files = MODULES.flatMap(sourcesOf)
   const found = uncovered(summary, files)
@@ -45,7 +50,5 @@ function main(): void {
   console.log(
     `${MODULES.join(' and ')}: ${files.length - found.length} of ${files.length} files have every branch covered`,
   )
-  if (found.length > 0) process.exitCode = 1
+  return found.length === 0
 }
-
-if (import.meta.url === pathToFileURL(resolve(process.argv[1] ?? '')).href) main()

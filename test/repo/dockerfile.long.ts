@@ -51,10 +51,10 @@ function healthOf(image: Image, url: string): number | null {
 }
 
 // The build installs packages twice, which is slow while other tests run.
-t.setTimeout(200_000)
+t.setTimeout(900_000)
 const skip = etcdMissing()
 
-t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { timeout: 180_000 }, async (t) => {
+t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { timeout: 900_000 }, async (t) => {
   const scratch = scratchFolder(t)
   const image = build(instructions, {
     context: root,

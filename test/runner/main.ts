@@ -1,100 +1,70 @@
 /**
- * The entry point of `npm test` (the deterministic quick tests, `*.test.ts`) and `npm run test:long` (`*.long.ts`,
- * seeded from the commit hash, so that each commit meets new cases). Both accept tap's arguments and file names. The
- * output ends with each failure, the command that reproduces it, and the totals.
+ * The entry point of `npm test` (the quick tests, `*.test.ts`) and `npm run test:long` (`*.long.ts`, seeded from the
+ * commit hash, so that each commit meets new cases). The output ends with the skips, the failures and the totals.
  */
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
-import { readdirSync } from 'node:fs'
-import { createInterface } from 'node:readline'
-import { commitSeed, formatSummary, parseTap, sumTallies, type Tally } from './tally.js'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { resolve } from 'node:path'
+import { parseArgs } from 'node:util'
+import { COVERAGE, checkCoverage } from '../repo/coverage.js'
+import { commitSeed } from '../support/seed.js'
+import { type Job, plan, schedule, select, testFiles } from './plan.js'
+import { runJob } from './process.js'
+import { formatCounts, formatProblems, type Tally, tallyOutput } from './tally.js'
 
-/** On Windows, the commands of packages are shell scripts. */
-const SHELL = process.platform === 'win32'
-const SIMULATIONS = 'test/dist/simulation'
-const LONG = [
-  '--include=test/dist/**/*.long.js',
-  // Quick property tests, run again with the commit's seed.
-  ...['machine', 'protocol', 'linearizability', 'raft'].map((folder) => `--include=test/dist/${folder}/**/*.test.js`),
-  '--include=test/dist/http/**/fuzz.test.js',
-  '--exclude=none',
-  '--jobs=2',
-  // Tests that depend on real time run serially.
-  ...['bench', 'chaos', 'cli', 'console', 'deploy', 'etcd', 'kill'].map((folder) => `--serial=test/dist/${folder}`),
-  '--timeout=1500',
-]
+const USAGE = 'usage: npm test -- [--long] [--coverage] [--require-programs] [FILE | FOLDER]...'
+const FLAG = { type: 'boolean', default: false } as const
+const LOGS = '.tap/logs'
+/** The jobs that must cover the protocol and the state machine. */
+const COVERING = ['test/machine', 'test/protocol']
+/** Reasons to skip that no installation removes, and that `--require-programs` therefore accepts. */
+const MACHINE_LIMIT = /\b(?:root|Linux|Node \d+|user namespaces|mount|cannot (?:create|add|set|trace))\b|\/proc/
 
-interface Run {
-  readonly succeeded: boolean
-  readonly tally: Tally
-}
-
-function tap(args: readonly string[], env?: NodeJS.ProcessEnv): Promise<Run> {
-  return run('tap', ['--reporter=tap', ...args], env)
-}
-
-function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env): Promise<Run> {
-  return collect(spawn(program, args, { stdio: ['inherit', 'pipe', 'inherit'], shell: SHELL, env }))
-}
-
-/** Reads the TAP that `child` prints, and echoes each file's result as it arrives. */
-async function collect(child: ChildProcess): Promise<Run> {
-  const closed = once(child, 'close')
-  const lines: string[] = []
-  for await (const line of createInterface({ input: child.stdout! })) {
-    lines.push(line)
-    if (/^(?:not )?ok |^Bail out/.test(line)) console.log(line)
+function parseCommandLine() {
+  try {
+    const options = { long: FLAG, coverage: FLAG, 'require-programs': FLAG }
+    const { values, positionals } = parseArgs({ options, allowPositionals: true })
+    return { ...values, files: select(testFiles(), positionals, values.long) }
+  } catch (error) {
+    console.error(`${(error as Error).message}\n${USAGE}`)
+    process.exit(2)
   }
-  const [code] = await closed
-  return { succeeded: code === 0, tally: parseTap(lines) }
 }
 
-function conclude(what: string, runs: readonly Run[], again: (file: string) => string): boolean {
-  const tally = sumTallies(runs.map((run) => run.tally))
-  for (const line of formatSummary(what, tally, again)) console.log(line)
-  return runs.every(({ succeeded: ended }) => ended) && tally.failed === 0 && tally.passed > 0
+const { files, long, coverage, 'require-programs': requirePrograms } = parseCommandLine()
+const seed = long ? String(commitSeed()) : process.env.TEST_SEED
+const tallies: Tally[] = []
+const secondsSince = (startMs: number): string => `${((performance.now() - startMs) / 1_000).toFixed(1)} s`
+
+async function run(job: Job): Promise<void> {
+  const startMs = performance.now()
+  const covered = coverage && COVERING.includes(job.name)
+  const output = await runJob(job, { TEST_SEED: seed, ...(covered && { NODE_V8_COVERAGE: resolve(COVERAGE) }) })
+  const log = `${LOGS}/${job.name.replaceAll('/', '-')}.log`
+  writeFileSync(log, output.stdout + output.stderr)
+  const results = tallyOutput(job.files, output)
+  for (const { skips, failures } of requirePrograms ? results : [])
+    for (const { test, reason } of skips)
+      if (!MACHINE_LIMIT.test(reason)) failures.push([`${test}: skipped: ${reason}`])
+  tallies.push(...results)
+  const failed = results.some(({ failures }) => failures.length > 0)
+  const name = job.files.length === 1 ? job.files[0] : job.name
+  const line = `${secondsSince(startMs).padStart(8)}  ${name}: ${formatCounts(results)}`
+  console.log(failed ? `not ok ${line}; see ${log}` : `ok     ${line}`)
+  for (const [, seeds] of output.stdout.matchAll(/^ *# (seeds run: .*)/gm)) console.log(`${' '.repeat(19)}${seeds}`)
 }
 
-/** Runs all quick tests and the coverage check, or passes the arguments to tap if there are any. */
-async function quick(args: readonly string[]): Promise<boolean> {
-  const again = (file: string) => `npx tap ${file}`
-  if (args.length > 0) return conclude('tests', [await tap(args)], again)
-  const all = await run('node', ['test/dist/runner/files.js'])
-  spawnSync('tap', ['report'], { stdio: ['ignore', 'ignore', 'inherit'], shell: SHELL })
-  const { status } = spawnSync('node', ['test/dist/repo/coverage.js'], { stdio: 'inherit', shell: SHELL })
-  return conclude('tests', [all], again) && status === 0
+/** The command that runs a file again, with the same seed and effort. */
+function again(file: string): string {
+  const variables = Object.entries({ TEST_SEED: seed, TEST_EFFORT: process.env.TEST_EFFORT })
+  return `${variables.map(([name, value]) => (value ? `${name}=${value} ` : '')).join('')}npm test -- ${file}`
 }
 
-/** Runs the long simulations that `args` do not exclude, in a session of their own so that it can have a low priority. */
-function simulate(args: readonly string[], env: NodeJS.ProcessEnv): Promise<Run> {
-  const files = readdirSync(SIMULATIONS, { recursive: true, encoding: 'utf8' })
-    .map((file) => `${SIMULATIONS}/${file}`)
-    .filter((file) => file.endsWith('.long.js') && !args.includes(`--exclude=${file}`))
-  const child = spawn(process.execPath, ['test/dist/runner/simulations.js', ...files], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-    detached: true,
-    env,
-  })
-  // Signals from the terminal do not reach another session.
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-    process.once(signal, () => {
-      if (child.exitCode === null) process.kill(-child.pid!, 'SIGKILL')
-      process.kill(process.pid, signal)
-    })
-  }
-  return collect(child)
-}
-
-async function long(args: readonly string[]): Promise<boolean> {
-  const seed = String(commitSeed())
-  const env = { ...process.env, TEST_SEED: seed }
-  // Any other argument, such as a file name or a pattern, is for tap to interpret.
-  const wholeSuite = !SHELL && args.every((arg) => /^--exclude=[\w/.-]+$/.test(arg))
-  const runs = wholeSuite
-    ? [tap([...LONG, `--exclude=${SIMULATIONS}/**/*.long.js`, ...args], env), simulate(args, env)]
-    : [tap([...LONG, ...args], env)]
-  return conclude('long tests', await Promise.all(runs), (file) => `TEST_SEED=${seed} npm run test:long -- ${file}`)
-}
-
-const [kind, ...args] = process.argv.slice(2)
-process.exitCode = (await (kind === 'long' ? long(args) : quick(args))) ? 0 : 1
+mkdirSync(LOGS, { recursive: true })
+if (coverage) rmSync(COVERAGE, { recursive: true, force: true })
+await schedule(plan(files), run)
+const isCovered = !coverage || (await checkCoverage())
+tallies.sort((a, b) => a.file.localeCompare(b.file))
+for (const line of formatProblems(tallies, again)) console.log(line)
+console.log(`${files.length} files in ${secondsSince(0)}`)
+console.log(`${long ? 'long tests' : 'tests'}: ${formatCounts(tallies)}`)
+process.exitCode = isCovered && files.length > 0 && tallies.every(({ failures }) => failures.length === 0) ? 0 : 1

@@ -1,86 +1,86 @@
-/** Summarizes TAP output: how many tests passed, which files failed and why, and how to run those again. */
-import { execFileSync } from 'node:child_process'
+/** Summarizes the TAP output of test processes: what passed, what was skipped, what failed and why. */
 
-export interface Tally {
-  readonly passed: number
-  readonly failed: number
-  readonly skipped: number
-  /** For each failed file, its failed tests, each followed by the indented reasons. */
-  readonly failedFiles: ReadonlyMap<string, readonly string[]>
+/** Starts the comment that precedes each file's tests. */
+export const FILE_COMMENT = 'file: '
+
+export interface Output {
+  readonly stdout: string
+  readonly stderr: string
+  /** How the process ended, unless it exited with 0. */
+  readonly failure: string | null
 }
 
-/** A TAP test point. A file's top-level tests are indented by four spaces, under the file's own point. */
-const POINT = /^( *)(not )?ok \d+ - (.*?)(?: # (?:time=\S+|(skip|todo).*))?(?: \{)?$/i
-const TEST_INDENT = 4
-/** Starts the location part of a failure report, which the summary omits. */
-const WHERE = /^ *(?:at|stack|source):/
-const IDLE = /^ *(?:---|compare: .*)?$/
+/** The results of one test file. Only top-level tests count as passed or failed. */
+export interface Tally {
+  readonly file: string
+  passed: number
+  /** For each failure, the lines that describe it. */
+  readonly failures: string[][]
+  /** Skipped tests at any depth. */
+  readonly skips: { readonly test: string; readonly reason: string }[]
+}
+
+const POINT = /^( *)(not )?ok \d+(?: - (.*?))?(?: # (?:time=\S+|(?:skip|todo) ?(.*)))?(?: \{)?$/i
+const REPORT_END = /^ *(?:\.\.\.$|1\.\.\d)/
+/** The blocks and the lines of a failure report that the summary omits. */
+const NOISY_BLOCKS = /^( +)(?:stack|source|generated):.*\n(?:\1 .*\n|\n)*/gm
+const NOISE = /^ *(?:---|at:|(?:compare|columnNumber|typeName|methodName|functionName|isToplevel): .*)?$/
 const WHY_LINES_MAX = 30
 
-export function parseTap(lines: readonly string[]): Tally {
-  const count = { passed: 0, failed: 0, skipped: 0 }
-  const failedFiles = new Map<string, readonly string[]>()
-  // `why` belongs to the test that is being read, `failures` to its file.
-  let why: string[] = []
-  let failures: string[] = []
-  let reading = false
-  for (const line of lines) {
-    const [, indent, not, what, left] = POINT.exec(line) ?? []
+/** Returns a tally for each of `files`, which one process ran. A file without tests fails, and so does a cut-short run. */
+export function tallyOutput(files: readonly string[], { stdout, stderr, failure }: Output): Tally[] {
+  const tallies = files.map((file): Tally => ({ file, passed: 0, failures: [], skips: [] }))
+  let current: Tally | undefined
+  // The failures inside the top-level test that is being read, and where the lines of a failure report go.
+  const inner: string[] = []
+  let why = inner
+  let inReport = false
+  for (const line of stdout.replace(NOISY_BLOCKS, '').split('\n')) {
+    if (line.startsWith(`# ${FILE_COMMENT}`)) current = tallies.find(({ file }) => line.endsWith(` ${file}`))
+    const [, indent, not, test = '', reason] = POINT.exec(line) ?? []
     if (indent === undefined) {
-      if (reading && /^ *\.\.\.$|^ *1\.\.\d/.test(line)) reading = false
-      else if (WHERE.test(line)) reading = false
-      else if (reading && !IDLE.test(line) && why.length < WHY_LINES_MAX) why.push(`    ${line.trim()}`)
+      inReport &&= !REPORT_END.test(line)
+      if (inReport && !NOISE.test(line) && why.length < WHY_LINES_MAX) why.push(`  ${line.trim()}`)
       continue
     }
-    reading = not !== undefined && indent.length > TEST_INDENT
-    if (reading && why.length < WHY_LINES_MAX) why.push(`    ${what}`)
-    if (indent.length === TEST_INDENT) {
-      if (left !== undefined) count.skipped++
-      else if (not === undefined) count.passed++
-      else {
-        count.failed++
-        failures.push(`  ${what}`, ...why)
-      }
-      why = []
-    } else if (indent === '') {
-      if (not !== undefined) {
-        // If no test failed, the file was cut short, exited with an error or leaked a handle.
-        if (failures.length === 0) count.failed++
-        failedFiles.set(what!, failures)
-      }
-      failures = []
+    const failed = not !== undefined && reason === undefined
+    // A top-level test's own report matters only if nothing inside it failed.
+    inReport = failed && (indent !== '' || inner.length === 0)
+    if (reason !== undefined) current?.skips.push({ test, reason })
+    if (indent !== '') {
+      why = inner
+      if (failed && why.length < WHY_LINES_MAX) why.push(`  ${test}`)
+      continue
     }
+    why = [test, ...inner.splice(0)]
+    if (failed) (current ?? tallies[0]!).failures.push(why)
+    else if (current !== undefined && reason === undefined) current.passed++
   }
-  return { ...count, failedFiles: failedFiles }
+  if (tallies.some(({ failures }) => failures.length > 0)) return tallies
+  const problem = failure ?? (/^1\.\.\d/m.test(stdout) ? null : 'ended before its last test')
+  const lastLines = stderr.split('\n').filter(Boolean).slice(-WHY_LINES_MAX)
+  if (problem !== null) (current ?? tallies[0]!).failures.push([`the process ${problem}`, ...lastLines])
+  else for (const one of tallies) if (one.passed + one.skips.length === 0) one.failures.push(['the file has no tests'])
+  return tallies
 }
 
-export function sumTallies(tallies: readonly Tally[]): Tally {
-  const sum = (of: 'passed' | 'failed' | 'skipped') => tallies.reduce((total, tally) => total + tally[of], 0)
-  const failedFiles = new Map(tallies.flatMap((tally) => [...tally.failedFiles]))
-  return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), failedFiles: failedFiles }
+export function formatCounts(tallies: readonly Tally[]): string {
+  const passed = tallies.reduce((sum, one) => sum + one.passed, 0)
+  const failed = tallies.flatMap(({ failures }) => failures).length
+  const skipped = tallies.flatMap(({ skips }) => skips).length
+  return `${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`
 }
 
-/** Returns the lines that end a run's output. */
-export function formatSummary(what: string, tally: Tally, again: (file: string) => string): string[] {
-  const { passed, failed, skipped, failedFiles } = tally
+/** Lists the skipped tests, and then each failed file with the command that runs it again. */
+export function formatProblems(tallies: readonly Tally[], again: (file: string) => string): string[] {
   return [
-    ...[...failedFiles].flatMap(([file, failures]) => [`failed: ${file}`, ...failures, `  again: ${again(file)}`]),
-    `${what}: ${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`,
+    ...tallies.flatMap(({ file, skips }) => skips.map(({ test, reason }) => `skipped: ${file}: ${test} (${reason})`)),
+    ...tallies
+      .filter(({ failures }) => failures.length > 0)
+      .flatMap(({ file, failures }) => [
+        `failed: ${file}`,
+        ...failures.flat().map((line) => `  ${line}`),
+        `  again: ${again(file)}`,
+      ]),
   ]
-}
-
-const SEEDS = 1_000_000
-
-/** Maps a commit hash to a seed from 1 to a million. An empty hash gives 1. */
-export const seedOfCommit = (hash: string): number => 1 + (Number.parseInt(hash.slice(0, 8) || '0', 16) % SEEDS)
-
-/** The seed of randomized runs: `TEST_SEED` if it is set, or else that of the commit that is checked out. */
-export function commitSeed(): number {
-  if (process.env.TEST_SEED !== undefined) return Number(process.env.TEST_SEED)
-  try {
-    const hash = execFileSync('git', ['rev-parse', 'HEAD'], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
-    return seedOfCommit(hash)
-  } catch {
-    return seedOfCommit('')
-  }
 }

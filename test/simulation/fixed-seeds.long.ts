@@ -1,5 +1,5 @@
 /** Two short runs with three members, on seeds that never change. */
-import { testSeeds } from './slice.js'
+import { testSeeds } from './test-seeds.js'
 
-testSeeds('raft', { first: 43, count: 1, twice: 1 })
-testSeeds('etcd', { first: 28, count: 1, twice: 0 })
+testSeeds('raft', [43], 1)
+testSeeds('etcd', [28], 0)

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import t from 'tap'
+import { LONG } from './budget.js'
 import { regressionSeeds, report, SIZES } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
-import { LONG } from './timeout.js'
 
 t.setTimeout(LONG.timeout)
 

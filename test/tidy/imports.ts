@@ -89,6 +89,8 @@ export const MODULES: Readonly<Record<string, ImportPolicy>> = {
   // The chart's scripts are passed to `node --eval`.
   'deploy/helm': policy([], [], ['node:*']),
   packaging: ANY,
+  // Runs before any package is installed.
+  scripts: policy([], [], ['node:*']),
   bench: ANY,
   test: ANY,
 }

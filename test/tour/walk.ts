@@ -97,7 +97,7 @@ interface Workspace {
 /** A folder that behaves like a built clone, with its own ports. */
 async function createWorkspace(): Promise<Workspace> {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-tour-'))
-  for (const name of ['node_modules', 'dist', 'server', 'client', 'protocol', 'test'])
+  for (const name of ['node_modules', 'dist', 'server', 'client', 'protocol', 'scripts', 'test'])
     symlinkSync(join(ROOT, name), join(folder, name))
   // With `bin` in the manifest, npx looks for this package in node_modules, which fails with these symlinks.
   const { bin: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))

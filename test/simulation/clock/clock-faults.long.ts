@@ -1,21 +1,21 @@
-/** Runs thousands of clock fault scenarios, and checks that they catch a set of mutants. */
+/** Runs at least a thousand clock fault scenarios, and checks that they catch a set of mutants. */
 
 import { type ClusterMs, type GrantedFields, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import t from 'tap'
-import { SEED } from '../../support/seed.js'
-import { LONG } from '../timeout.js'
+import { budgetedSeeds, LONG } from '../budget.js'
 import { type ClockMutant, runScenario } from './clock-faults.js'
 import { checkClockFaults } from './run-clock-faults.js'
 
-const SEEDS = 2_000
+/** A scenario is far cheaper than a seed of the cluster simulator, so these get only a part of the time budget. */
+const SEEDS = budgetedSeeds(1_000, 0.5)
 /** A mutant survives if this many seeds do not catch it. */
 const MUTANT_SEEDS = 400
 
 t.setTimeout(LONG.timeout)
 
-t.test('a lease expires locally before another client can acquire it', LONG, (t) => checkClockFaults(t, SEED, SEEDS))
+t.test('a lease expires locally before another client can acquire it', LONG, (t) => checkClockFaults(t, SEEDS))
 
 /** Returns the first seed that catches the mutant, or 0 if it survives. */
 async function firstCatchingSeed(mutant: ClockMutant): Promise<number> {

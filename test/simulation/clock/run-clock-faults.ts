@@ -2,7 +2,7 @@
 import type { Test } from 'tap'
 import { type Outcome, runScenario, SCENARIOS } from './clock-faults.js'
 
-const replay = (seed: number) => `SEED=${seed} node --enable-source-maps test/dist/simulation/clock/fixed-seeds.long.js`
+const replay = (seed: number) => `SEED=${seed} npm test -- test/simulation/clock/fixed-seeds.long.ts`
 
 async function runSeed(seed: number): Promise<Outcome> {
   try {
@@ -12,12 +12,13 @@ async function runSeed(seed: number): Promise<Outcome> {
   }
 }
 
-/** Checks, for `seedCount` seeds, that a lease expires locally before another client can acquire it. */
-export async function checkClockFaults(t: Test, first: number, seedCount: number): Promise<void> {
+/** Checks, for consecutive `seeds`, that a lease expires locally before another client can acquire it. */
+export async function checkClockFaults(t: Test, seeds: Iterable<number>): Promise<void> {
   const one = process.env.SEED
-  const seeds = one === undefined ? Array.from({ length: seedCount }, (_, i) => first + i) : [Number(one)]
+  const run: number[] = []
   const checked = new Map<string, number>()
-  for (const seed of seeds) {
+  for (const seed of one === undefined ? seeds : [Number(one)]) {
+    run.push(seed)
     const { scenario, checked: wasChecked, violation } = await runSeed(seed)
     if (violation !== null) {
       t.fail(`seed ${seed} (${scenario}): ${violation}; replay with: ${replay(seed)}`)
@@ -25,6 +26,7 @@ export async function checkClockFaults(t: Test, first: number, seedCount: number
     }
     if (wasChecked) checked.set(scenario, (checked.get(scenario) ?? 0) + 1)
   }
+  t.comment(`seeds run: ${run[0]} to ${run.at(-1)}; to replay one: ${replay(run[0]!)}`)
   t.comment(`checked: ${[...checked].map(([scenario, count]) => `${scenario} ${count}`).join(', ')}`)
   if (one === undefined)
     for (const scenario of SCENARIOS) t.ok((checked.get(scenario) ?? 0) > 0, `${scenario} was exercised`)

@@ -1,16 +1,14 @@
-/** One kill of a correct server, and kills of a mutant. kill.long.ts and `npm run kill` run more rounds. */
+/** The kill test notices a server that replies before it writes. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { MAIN } from '../support/server-process.js'
-import { ACKNOWLEDGED_MIN, defineKillTest } from './define-kill-test.js'
+import { ACKNOWLEDGED_MIN } from './define-kill-test.js'
 import { runKillRounds } from './rounds.js'
 
 t.setTimeout(600_000)
-
-defineKillTest(1, 1)
 
 t.test('a mutant that replies before it writes loses its log tail and refuses to restart', async (t) => {
   const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))

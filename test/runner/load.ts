@@ -1,0 +1,28 @@
+/** The main module of every test process: runs the test files in its arguments one after another, and prints TAP. */
+import { resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { compiled, isLong } from './plan.js'
+import { FILE_COMMENT } from './tally.js'
+
+const files = process.argv.slice(2)
+// tap names a test's temporary directory after the main module, so that must differ between processes.
+process.argv.splice(1, Number.POSITIVE_INFINITY, resolve(compiled(files[0]!)))
+const { default: t } = await import('tap')
+
+async function load(): Promise<void> {
+  const cutShort = () => {
+    console.error('it exited before the end of a test file')
+    process.exitCode = 1
+  }
+  process.once('exit', cutShort)
+  for (const file of files) {
+    t.comment(FILE_COMMENT + file)
+    await import(pathToFileURL(compiled(file)).href)
+  }
+  process.off('exit', cutShort)
+}
+
+// Once a file has registered a teardown, tap ends as soon as no test is running, even if more files are to be loaded.
+// So loading is itself a test, and a quick file must not await its own tests at the top level.
+if (files.some(isLong)) await load()
+else t.test('the test files load', load)

@@ -1,0 +1,62 @@
+/** Runs one job in a child process, and collects its output. */
+import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { writeFile } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { isLong, type Job, WEIGHT } from './plan.js'
+import type { Output } from './tally.js'
+
+const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
+/** Replace tap's default of 30 s. Long enough for a busy machine, and still end a hang. */
+const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: 3_600_000 }
+/** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
+const GRACE_MS = 60_000
+const NICEST = '19'
+
+const children = new Set<ChildProcess>()
+// Background jobs have their own sessions, which signals from the terminal do not reach.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  process.once(signal, () => {
+    for (const child of children) child.kill(signal)
+    process.kill(process.pid, signal)
+  })
+
+/** Linux shares the CPU between sessions before it considers the priorities of processes. */
+async function lowerSessionPriority(pid: number): Promise<void> {
+  await writeFile(`/proc/${pid}/autogroup`, NICEST).catch(async ({ code }: NodeJS.ErrnoException) => {
+    // Only root may do this more than ten times a second. Any other error means that there are no such groups.
+    if (code === 'EAGAIN') await sleep(100).then(() => lowerSessionPriority(pid))
+  })
+}
+
+export async function runJob({ files, weight }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
+  const background = weight === WEIGHT.background
+  const timeoutMs = TIMEOUT_MS[background ? 'background' : files.some(isLong) ? 'long' : 'quick']
+  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, '--enable-source-maps', LOAD]
+  const child = spawn(command[0]!, [...command.slice(1), ...files], {
+    env: { ...process.env, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
+    stdio: ['ignore', 'pipe', 'pipe'],
+    detached: background,
+  })
+  children.add(child)
+  if (background) void lowerSessionPriority(child.pid!)
+  const output = { stdout: '', stderr: '' }
+  for (const name of ['stdout', 'stderr'] as const)
+    child[name].setEncoding('utf8').on('data', (text: string) => {
+      output[name] += text
+    })
+  let timedOut = false
+  const timer = setTimeout(() => {
+    timedOut = true
+    child.kill('SIGKILL')
+    // Its children may still hold the pipes open.
+    child.stdout.destroy()
+    child.stderr.destroy()
+  }, timeoutMs + GRACE_MS)
+  const [code, signal] = await once(child, 'close')
+  clearTimeout(timer)
+  children.delete(child)
+  const failure = code === 0 ? null : `ended with ${signal ?? `exit code ${code}`}`
+  return { ...output, failure: timedOut ? `timed out after ${timeoutMs / 1_000} s` : failure }
+}

@@ -1,0 +1,6 @@
+/** New seeds on etcd: at least enough for every kind of fault to occur. */
+import { budgetedSeeds } from './budget.js'
+import { EVERY_KIND_SEEDS } from './seeds.js'
+import { testSeeds } from './test-seeds.js'
+
+testSeeds('etcd', budgetedSeeds(EVERY_KIND_SEEDS), 4)

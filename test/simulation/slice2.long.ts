@@ -1,3 +1,0 @@
-import { testSlice } from './slice.js'
-
-testSlice('raft', 2)
