@@ -1,7 +1,7 @@
 /** Runs the examples of a page as a reader would, in a scratch folder. Only the ports are changed. See steps.ts. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -97,8 +97,11 @@ interface Workspace {
 /** A folder that behaves like a built clone, with its own ports. */
 async function createWorkspace(): Promise<Workspace> {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-tour-'))
-  for (const name of ['node_modules', 'dist', 'server', 'client', 'protocol', 'scripts', 'test'])
+  for (const name of ['node_modules', 'dist', 'server', 'client', 'protocol', 'test'])
     symlinkSync(join(ROOT, name), join(folder, name))
+  // `npm start` must not rebuild the real clone while other tests use it.
+  mkdirSync(join(folder, 'scripts'))
+  writeFileSync(join(folder, 'scripts', 'build.mjs'), '')
   // With `bin` in the manifest, npx looks for this package in node_modules, which fails with these symlinks.
   const { bin: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest))
