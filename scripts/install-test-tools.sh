@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the programs that long tests and benchmarks use, on Debian or Ubuntu. Without them, those are skipped with a
 # message. Usage: install-test-tools.sh [--tests-only]; the option omits the services that only benchmarks compare with.
-# Kubernetes, Helm, Traefik, Caddy and the Python tools need micromamba. Add ~/.cache/leasehold-tools/bin to PATH.
+# Kubernetes, Helm, Traefik, Caddy, actionlint and the Python tools need micromamba.
+# Add ~/.cache/leasehold-tools/bin to PATH.
 set -euo pipefail
 
 # Each entry is PROGRAM:PACKAGE. PROGRAM may be a glob.
@@ -31,12 +32,13 @@ fi
 
 tools=$HOME/.cache/leasehold-tools
 PATH=$tools/bin:$PATH
-if hash helm kubectl kube-apiserver kube-controller-manager traefik caddy python3 ruff mypy 2>/dev/null; then
+if hash helm kubectl kube-apiserver kube-controller-manager traefik caddy python3 ruff mypy actionlint 2>/dev/null; then
   exit 0
 elif command -v micromamba >/dev/null; then
   # Python 3.10 is the oldest version that the client supports.
   micromamba create --quiet --yes --prefix "$tools" --channel conda-forge \
-    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm traefik caddy python=3.10 pip 'setuptools>=77' ruff mypy
+    kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm traefik caddy python=3.10 pip 'setuptools>=77' ruff mypy \
+    actionlint
 else
   echo 'micromamba is not installed: tests that need Helm, Traefik, Caddy, ruff or mypy will be skipped' >&2
 fi
