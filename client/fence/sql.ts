@@ -111,7 +111,8 @@ const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
  */
 export function sqlFence(options: SqlFenceOptions): SqlFence {
   checkOptionNames(PROCESS_WARNINGS, 'sqlFence', options, OPTIONS)
-  const { dialect, tokenColumn = 'fencing_token', removedColumn } = options
+  const { dialect, removedColumn } = options
+  const tokenColumn = options.tokenColumn ?? 'fencing_token'
   if (dialect !== undefined && !DIALECTS.includes(dialect))
     throw invalidArgument(`dialect must be one of ${DIALECTS.join(', ')}, not ${JSON.stringify(dialect)}`)
   if (options.key.length === 0) throw invalidArgument('key must name at least one column')
