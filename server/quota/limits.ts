@@ -3,8 +3,6 @@ import { LIMITS } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../replica/index.js'
 
 export const QUOTA_LIMITS = {
-  /** Maximum number of quotas for which a member has an account. */
-  accountsMax: LIMITS.quotasMax,
   /** Maximum number of requests that wait for tokens. */
   waitingMax: 20_000,
   /** Maximum number of client allotments per session. */

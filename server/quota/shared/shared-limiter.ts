@@ -1,0 +1,294 @@
+/**
+ * The entry point for shared quotas. It draws tokens for all of this member's quotas together, one draw at a time, and
+ * grants them to clients that spend them locally.
+ *
+ * A token is spent or granted only after its draw is committed, and before its allotment expires on this member's
+ * clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
+ */
+import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
+import type { Clock } from '../../ports/index.js'
+import type { DrawResult, Replica } from '../../replica/index.js'
+import type { Dispenser } from '../dispenser.js'
+import { QUOTA_LIMITS as L } from '../limits.js'
+import {
+  AWAITING,
+  type Need,
+  newTokenRequest,
+  type PendingTokenRequests,
+  type TokenRequest,
+} from '../pending-requests.js'
+import type { ClientSession } from '../quota-service.js'
+import { type QuotaReplies, type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
+import { PauseNotifier } from '../suspensions.js'
+import type { QuotaValidator } from '../validation.js'
+import { Account } from './account.js'
+import { Accounts } from './accounts.js'
+import { collectDemands } from './demands.js'
+import { QueueService } from './queue-service.js'
+
+/** The parts and methods of MemberQuotas that serve both kinds of quota. */
+interface SharedLimiterDeps {
+  readonly replica: Replica
+  readonly clock: Clock
+  readonly pending: PendingTokenRequests
+  readonly replies: QuotaReplies
+  readonly validator: QuotaValidator
+  readonly dispenser: Dispenser
+  startTicking(): void
+  wait(request: TokenRequest, nowMs: number): void
+  replyIfSuspended(request: TokenRequest, nowMs: number): boolean
+  dropSuspended(nowMs: number): void
+}
+
+export class SharedLimiter {
+  readonly accounts: Accounts
+  readonly queues: QueueService
+  draining = false
+  closed = false
+  readonly #deps: SharedLimiterDeps
+  readonly #pauseNotifier: PauseNotifier
+  readonly #unsubscribe: () => void
+  /** The sequence number of the draw in flight, or 0 if there is none. */
+  #drawSeq = 0
+  /** When the last draw was sent. */
+  #drawSentMs = 0
+  #cancelDraw: (() => void) | null = null
+  /** Cancels the timer for the next draw that a wait queue needs, which fires at `#queuesDueMs`. */
+  #cancelQueueDraw: (() => void) | null = null
+  #queuesDueMs = Number.POSITIVE_INFINITY
+  #onDrawDone: (() => void) | null = null
+
+  constructor(deps: SharedLimiterDeps) {
+    this.#deps = deps
+    this.accounts = new Accounts(deps.replica)
+    this.queues = new QueueService(deps.dispenser, deps.validator)
+    this.#pauseNotifier = new PauseNotifier(deps.replica)
+    this.#unsubscribe = deps.replica.onDrawn((drawn) => this.#handleDrawn(drawn))
+  }
+
+  /** Handles a client's validated draw. If its cost is `tooLarge`, it gets an empty grant. */
+  draw(
+    request: DrawRequest,
+    tooLarge: boolean,
+    session: ClientSession,
+    target: ReplyTarget,
+    deadlineMs: number,
+    nowMs: number,
+  ): void {
+    const { dispenser, validator } = this.#deps
+    const { quota, least, allotmentId, spent, returned } = request
+    const account = this.accounts.open(quota, nowMs)
+    const wanted = Math.min(request.wanted, validator.maxCost(account.view))
+    account.freeAt(nowMs)
+    const allotment = dispenser.allotments.find(session, account)
+    if (allotment !== null && allotment.id === allotmentId) account.applyClientReport(allotment, spent, returned)
+    // The client has dropped this allotment, and would mistake its cumulative counts for new tokens.
+    else if (allotment !== null && allotment.granted === allotment.spent + allotment.returned) allotment.expired = true
+    this.#deps.startTicking()
+    this.#pauseNotifier.track(quota, session, nowMs)
+    const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
+    const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
+    const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
+    const pending = newTokenRequest([need], target, deadlineMs, nowMs, session)
+    if (this.#deps.replyIfSuspended(pending, nowMs)) return
+    const empty = need.tokens === 0 || tooLarge
+    const shouldQueue = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
+    if (!shouldQueue && (wanted > 0 || waitMs !== undefined)) this.queues.leave(account, session, nowMs)
+    if (!empty && need === plain) account.recordDemand(wanted, need.least, nowMs)
+    const hasTokens = account.free >= need.tokens && account.endMs - nowMs >= L.grantMsMin
+    if (empty) dispenser.replyToClient(pending, 0, nowMs)
+    else if (shouldQueue && (hasTokens || !this.isUnavailable(nowMs))) this.queues.join(account, pending, waitMs, nowMs)
+    else if (hasTokens && dispenser.isFirstInLine(pending)) dispenser.serve(pending, nowMs)
+    else this.#deps.wait(pending, nowMs)
+    if (this.queues.accounts.has(account)) this.#scheduleQueueDraw(account, nowMs)
+  }
+
+  /** A 0.2.0 client cannot ask to be queued. It is queued while others wait, or they would get every token. */
+  #impliedWaitMs(account: Account, session: object, wanted: number, nowMs: number): number | undefined {
+    if (wanted === 0 || !account.repliedSessions.has(session)) return undefined
+    return account.isContended(nowMs) || account.queue.get(session) !== undefined ? Number.POSITIVE_INFINITY : undefined
+  }
+
+  /** What to draw to fill a client's stock. At least one token, because only a grant extends the allotment. */
+  #stockNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
+    const stock = { tokens, cost: least }
+    const allowed = this.#deps.dispenser.allowedStock(account, session, stock, nowMs)
+    if (allowed === 0) return { account, tokens: 0, least: 1, stock }
+    if (account.endMs - nowMs < LIMITS.quotaGrantMs / 2) account.returnFree()
+    return { account, tokens: Math.max(1, allowed - this.#deps.dispenser.heldBy(account, session)), least: 1, stock }
+  }
+
+  /**
+   * Whether the request should wait for the imminent draw of its quota's wait queue. It can compete for tokens in that
+   * draw, whereas between such draws it would never find any.
+   */
+  joinsQueueDraw({ needs, session }: TokenRequest, nowMs: number): boolean {
+    const { account } = needs[0]!
+    if (needs.length > 1 || !(account instanceof Account) || !this.queues.accounts.has(account)) return false
+    if (session !== null && !account.repliedSessions.has(session)) return false
+    return account.exhaustedUntilMs > 0 && account.queue.dueMs <= nowMs + L.cycleMsMax
+  }
+
+  /** Whether there is no leader, or the draw in flight is overdue. */
+  isUnavailable(nowMs: number): boolean {
+    if (this.#drawSeq !== 0) return nowMs - this.#drawSentMs >= L.unavailableMs
+    return this.#deps.replica.leaderPeer === null && !this.#deps.replica.ready
+  }
+
+  /** Schedules a draw if an account has fallen below its low watermark. */
+  prefetchIfLow(needs: readonly Need[], nowMs: number): void {
+    for (const { account } of needs) {
+      if (!(account instanceof Account)) continue
+      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.scheduleDraw()
+    }
+  }
+
+  scheduleDraw(): void {
+    this.#deps.startTicking()
+    if (this.#drawSeq === 0) this.#cancelDraw ??= this.#deps.clock.after(L.drawGatherMs, this.#onDrawTimer)
+  }
+
+  readonly #onDrawTimer = (): void => {
+    this.#cancelDraw = null
+    this.#sendDraw(this.#deps.clock.monotonicMs())
+  }
+
+  /** Arms the timer for the draw that this queue needs, unless it is armed for an earlier one. */
+  #scheduleQueueDraw({ queue }: Account, nowMs: number): void {
+    const gatherMs = queue.paceMs < L.cycleMsMin ? 0 : L.drawGatherMs
+    const dueMs = Math.max(queue.dueMs, nowMs + gatherMs)
+    if (this.#drawSeq !== 0 || this.closed || dueMs >= this.#queuesDueMs) return
+    this.#cancelQueueDraw?.()
+    this.#queuesDueMs = dueMs
+    const fire = () => {
+      this.#queuesDueMs = Number.POSITIVE_INFINITY
+      this.#sendDraw(this.#deps.clock.monotonicMs(), dueMs)
+    }
+    // Even a zero timeout takes 1 ms, which a one-token bucket would lose on every take.
+    if (dueMs > nowMs) this.#cancelQueueDraw = this.#deps.clock.after(dueMs - nowMs, fire)
+    else this.#deps.clock.next(fire)
+  }
+
+  /** Sends a draw with usage reports, prefetches, and the demands of waiting requests and of queues due by `dueMs`. */
+  #sendDraw(nowMs: number, dueMs = nowMs): void {
+    const { incarnation, drawing, state } = this.#deps.replica
+    if (this.#drawSeq !== 0 || this.closed || drawing || incarnation === null || state.format < QUOTA_FORMAT) return
+    const members = Math.max(1, state.configuration?.voters.length ?? 1)
+    const busy = this.draining ? [] : this.accounts.all()
+    const queued = [...this.queues.accounts].filter(
+      ({ queue, waiting }) => waiting > 0 || queue.dueMs <= Math.max(nowMs, dueMs),
+    )
+    const { wants, requests: covered } = collectDemands(queued, this.#deps.pending.all, busy, members, nowMs)
+    const reports = []
+    for (const account of this.accounts.all()) {
+      account.freeAt(nowMs)
+      if (reports.length >= LIMITS.drawQuotasMax) break
+      const report = account.takeReport()
+      if (report !== null) reports.push(report)
+      if (report !== null || wants.has(account)) account.lastDrawMs = nowMs
+    }
+    if (wants.size === 0 && reports.length === 0) return
+    // The allotment's lifetime is measured from here, however late or often the draw is transmitted.
+    this.#drawSentMs = nowMs
+    this.#drawSeq = this.#deps.replica.draw(reports, [...wants.values()])
+    for (const pending of covered) pending.drawSeq = this.#drawSeq
+  }
+
+  #handleDrawn(drawn: DrawResult | null): void {
+    const nowMs = this.#deps.clock.monotonicMs()
+    this.#deps.replies.batch(() => {
+      if (drawn === null) this.#abandonDraw(nowMs)
+      else if (drawn.seq === this.#drawSeq) this.#applyDraw(drawn, nowMs)
+    })
+    this.#onDrawDone?.()
+    if (this.#deps.pending.all.some((pending) => !this.joinsQueueDraw(pending, nowMs)) || this.#isDrawDue(nowMs))
+      this.scheduleDraw()
+    for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
+  }
+
+  #applyDraw({ outcomes }: DrawResult, nowMs: number): void {
+    const seq = this.#drawSeq
+    this.#drawSeq = 0
+    for (const outcome of outcomes) {
+      const account = this.accounts.get(outcome.quota)
+      if (account === undefined) continue
+      const endMs = this.#drawSentMs + Math.floor(outcome.validMs * (1 - this.#deps.replica.drift)) - 2
+      account.applyDraw(outcome, this.#deps.replica.state.flowsOf(outcome.quota), this.#drawSentMs, endMs, nowMs)
+    }
+    this.#deps.dropSuspended(nowMs)
+    const batch = this.#deps.pending.all.filter((pending) => pending.drawSeq === seq)
+    for (const pending of batch) pending.awaiting &= ~AWAITING.draw
+    for (const { quota } of outcomes) {
+      const account = this.accounts.get(quota)
+      if (account !== undefined && this.queues.accounts.has(account)) this.queues.serve(account, batch, nowMs)
+    }
+    this.#deps.dispenser.distribute(this.#deps.pending, batch, nowMs)
+  }
+
+  /**
+   * Called when a snapshot has replaced the state, so the outcome of the draw in flight is unknown. Its tokens are
+   * abandoned to expire, and its requests join the next draw.
+   */
+  #abandonDraw(nowMs: number): void {
+    if (this.#drawSeq === 0 || this.#deps.replica.drawing) return
+    const seq = this.#drawSeq
+    this.#drawSeq = 0
+    for (const pending of this.#deps.pending.all) if (pending.drawSeq === seq) pending.drawSeq = 0
+    for (const { queue } of this.queues.accounts) queue.abandonDraw()
+    for (const account of this.accounts.all()) account.freeAt(nowMs)
+  }
+
+  /** Returns idle tokens and sends the draws that are due. Returns whether more ticks are needed. */
+  tick(nowMs: number): boolean {
+    this.#pauseNotifier.tick(nowMs)
+    let active = this.#drawSeq !== 0 || this.#pauseNotifier.isActive
+    for (const account of this.accounts.all()) {
+      account.updateDemand(nowMs)
+      const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
+      if (nowMs - account.usedMs >= idleMs && account.freeAt(nowMs) > 0) account.returnFree()
+      if (account.isActive(nowMs)) active = true
+      else this.accounts.remove(account)
+    }
+    const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.joinsQueueDraw(one, nowMs)
+    const unsent = this.#drawSeq === 0 && this.#deps.pending.all.some(needsDraw)
+    if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
+    else if (unsent) this.scheduleDraw()
+    for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
+    return active
+  }
+
+  /** Whether some account needs a draw for a report or a prefetch, even if no request is waiting. */
+  #isDrawDue(nowMs: number): boolean {
+    for (const account of this.accounts.all()) {
+      if (nowMs - account.lastDrawMs < account.cycleMs) continue
+      if (account.unreported || (account.free < account.lowWatermark && account.exhaustedUntilMs <= nowMs)) return true
+    }
+    return false
+  }
+
+  /** Rejects the queued draws, returns all free tokens, and waits until `untilMs` for the last reports to commit. */
+  async close(untilMs: number, nowMs: number): Promise<void> {
+    this.draining = true
+    this.queues.clear((pending) => this.#deps.replies.reject(pending.target, SHUTTING_DOWN))
+    for (const account of this.accounts.all()) if (account.freeAt(nowMs) > 0) account.returnFree()
+    const mustReport = () => this.#drawSeq !== 0 || [...this.accounts.all()].some((account) => account.unreported)
+    if (!this.closed && mustReport() && this.#deps.replica.leaderPeer !== null) {
+      let cancelTimeout = () => {}
+      const timeout = new Promise<void>((resolve) => {
+        cancelTimeout = this.#deps.clock.after(Math.max(0, untilMs - nowMs), resolve)
+      })
+      const done = new Promise<void>((resolve) => {
+        this.#onDrawDone = () => {
+          if (!mustReport()) resolve()
+        }
+      })
+      this.#sendDraw(nowMs)
+      await Promise.race([done, timeout])
+      cancelTimeout()
+    }
+    this.closed = true
+    this.#cancelDraw?.()
+    this.#cancelQueueDraw?.()
+    this.#unsubscribe()
+  }
+}
