@@ -66,8 +66,8 @@ class EtcdCluster implements CompetitorCluster {
 
   cycles(label: string): Unit {
     let next = 0
-    return (slot: number, done: Done) => {
-      const client = slot % this.#clients.length
+    return (lane: number, done: Done) => {
+      const client = lane % this.#clients.length
       const key = `${label}/${next++}`
       this.#lock(client, key, (locked) => {
         if (!locked) return done(false)
@@ -106,7 +106,7 @@ class EtcdCluster implements CompetitorCluster {
       }),
     )
     let next = 0
-    return (_slot: number, done: Done) => {
+    return (_lane: number, done: Done) => {
       const n = next++ % count
       waiting.set(first + n, done)
       streams[clientIndex(n)]!(message([1, first + n]))

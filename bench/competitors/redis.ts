@@ -78,21 +78,21 @@ export class RedisServer implements CompetitorCluster {
   }
 
   /** `args` are the number of keys, the keys and the script's arguments. */
-  #run(slot: number, script: Script, args: readonly string[], onReply: (text: string) => void): void {
-    this.#connections[slot % this.#connections.length]!.send(['EVALSHA', this.#hashes.get(script)!, ...args], onReply)
+  #run(lane: number, script: Script, args: readonly string[], onReply: (text: string) => void): void {
+    this.#connections[lane % this.#connections.length]!.send(['EVALSHA', this.#hashes.get(script)!, ...args], onReply)
   }
 
-  #lock(slot: number, key: string, done: (ok: boolean) => void): void {
-    this.#run(slot, 'lock', ['2', key, 'fence', `holder-${slot}`, TTL], (token) => done(Number(token) > 0))
+  #lock(lane: number, key: string, done: (ok: boolean) => void): void {
+    this.#run(lane, 'lock', ['2', key, 'fence', `holder-${lane}`, TTL], (token) => done(Number(token) > 0))
   }
 
   cycles(label: string): Unit {
     let next = 0
-    return (slot: number, done: Done) => {
+    return (lane: number, done: Done) => {
       const key = `${label}/${next++}`
-      this.#lock(slot, key, (locked) => {
+      this.#lock(lane, key, (locked) => {
         if (!locked) return done(false)
-        this.#run(slot, 'unlock', ['1', key, `holder-${slot}`], (text) => done(text === '1'))
+        this.#run(lane, 'unlock', ['1', key, `holder-${lane}`], (text) => done(text === '1'))
       })
     }
   }
@@ -104,9 +104,9 @@ export class RedisServer implements CompetitorCluster {
   async renewals(count: number): Promise<Unit> {
     await fill(count, HOLD_IN_FLIGHT, (n, done) => this.#lock(n, `renewed-${n}`, done))
     let next = 0
-    return (slot: number, done: Done) => {
+    return (lane: number, done: Done) => {
       const n = next++ % count
-      this.#run(slot, 'renew', ['1', `renewed-${n}`, `holder-${n}`, TTL], (text) => done(text === '1'))
+      this.#run(lane, 'renew', ['1', `renewed-${n}`, `holder-${n}`, TTL], (text) => done(text === '1'))
     }
   }
 
@@ -114,9 +114,9 @@ export class RedisServer implements CompetitorCluster {
   takes(keys: readonly string[], ratePerS: number, burst: number): Unit {
     let next = 0
     const [rate, full] = [String(ratePerS), String(burst)]
-    return (slot: number, done: Done) => {
+    return (lane: number, done: Done) => {
       const key = keys[next++ % keys.length]!
-      this.#run(slot, 'bucket', ['1', key, rate, full, '1'], (text) => done(text === '1' || text === '0'))
+      this.#run(lane, 'bucket', ['1', key, rate, full, '1'], (text) => done(text === '1' || text === '0'))
     }
   }
 

@@ -35,8 +35,8 @@ class ZooKeeperCluster implements CompetitorCluster {
   }
 
   cycles(label: string): Unit {
-    return (slot: number, done: Done) => {
-      const session = this.#sessions[slot % this.#sessions.length]!
+    return (lane: number, done: Done) => {
+      const session = this.#sessions[lane % this.#sessions.length]!
       const path = `/${label}-${this.#next++}`
       session.createEphemeral(path, (error) => {
         if (error !== 0) return done(false)

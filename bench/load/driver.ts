@@ -14,8 +14,8 @@ import { Latency, type Percentiles } from '../measure/latency.js'
 
 /** Completes a unit. Call it exactly once, and never synchronously. `kind` is an index into the load's `kinds`. */
 export type Done = (ok: boolean, kind?: number) => void
-/** Starts one unit of work. Slots are numbered from 0; each runs one unit at a time, always with the same `done`. */
-export type Unit = (slot: number, done: Done) => void
+/** Starts one unit of work. Lanes are numbered from 0; each runs one unit at a time, always with the same `done`. */
+export type Unit = (lane: number, done: Done) => void
 
 /** The driver's clock and timers, injectable so that tests can run in virtual time. */
 export interface Timing {
@@ -46,7 +46,7 @@ export interface ClosedLoopOptions extends LoadOptions {
 }
 export interface OpenLoopOptions extends LoadOptions {
   readonly ratePerS: number
-  /** Maximum units in flight. Further units wait for a slot, and the wait counts toward their latency. */
+  /** Maximum units in flight. Further units wait for a lane, and the wait counts toward their latency. */
   readonly inFlightMax: number
 }
 
@@ -65,7 +65,7 @@ export interface LoadResult {
   readonly unfinished: number
   readonly latency: Percentiles
   readonly byKind: Readonly<Record<string, Percentiles>>
-  /** Open loop only: start delay caused by timers or by waiting for a slot. It is included in the latency. */
+  /** Open loop only: start delay caused by timers or by waiting for a lane. It is included in the latency. */
   readonly late: Percentiles
 }
 
@@ -83,8 +83,8 @@ interface Window {
   readonly byEnd: boolean
 }
 
-/** Slot bookkeeping and statistics, shared by both loops. */
-class Slots {
+/** Lane bookkeeping and statistics, shared by both loops. */
+class Lanes {
   readonly intendedMs: Float64Array
   readonly done: Done[] = []
   readonly free: number[] = []
@@ -92,7 +92,7 @@ class Slots {
   readonly #fromMs: number
   readonly #untilMs: number
   readonly #byEnd: boolean
-  readonly #onFree: (slot: number) => void
+  readonly #onFree: (lane: number) => void
   readonly #unit: Unit
   readonly #observe: LoadOptions['observe']
   readonly #timing: Timing
@@ -107,7 +107,7 @@ class Slots {
   #ended = 0
   #unfinished = 0
 
-  constructor(count: number, options: LoadOptions, timing: Timing, window: Window, onFree: (slot: number) => void) {
+  constructor(count: number, options: LoadOptions, timing: Timing, window: Window, onFree: (lane: number) => void) {
     this.#fromMs = window.fromMs
     this.#untilMs = window.untilMs
     this.#byEnd = window.byEnd
@@ -119,28 +119,28 @@ class Slots {
     this.#byKind = this.#kinds.map(() => new Latency())
     this.intendedMs = new Float64Array(count)
     this.#busy = new Uint8Array(count)
-    for (let slot = count - 1; slot >= 0; slot--) this.free.push(slot)
-    for (let slot = 0; slot < count; slot++) this.done.push((ok, kind = 0) => this.#finish(slot, ok, kind))
+    for (let lane = count - 1; lane >= 0; lane--) this.free.push(lane)
+    for (let lane = 0; lane < count; lane++) this.done.push((ok, kind = 0) => this.#finish(lane, ok, kind))
   }
 
-  begin(slot: number, intendedMs: number): void {
-    this.#busy[slot] = 1
-    this.intendedMs[slot] = intendedMs
+  begin(lane: number, intendedMs: number): void {
+    this.#busy[lane] = 1
+    this.intendedMs[lane] = intendedMs
     this.inFlight++
     this.#starting = true
-    this.#unit(slot, this.done[slot]!)
+    this.#unit(lane, this.done[lane]!)
     this.#starting = false
   }
 
-  #finish(slot: number, ok: boolean, kind: number): void {
-    if (this.#busy[slot] === 0) throw new Error(`the unit in slot ${slot} called done() twice`)
+  #finish(lane: number, ok: boolean, kind: number): void {
+    if (this.#busy[lane] === 0) throw new Error(`the unit in lane ${lane} called done() twice`)
     if (this.#starting) throw new Error('a unit must not call done() synchronously')
-    this.#busy[slot] = 0
+    this.#busy[lane] = 0
     this.inFlight--
     this.#ended++
     const nowMs = this.#timing.now()
-    this.#count(this.intendedMs[slot]!, nowMs, ok, kind)
-    this.#onFree(slot)
+    this.#count(this.intendedMs[lane]!, nowMs, ok, kind)
+    this.#onFree(lane)
   }
 
   #count(intendedMs: number, endMs: number, ok: boolean, kind: number): void {
@@ -162,8 +162,8 @@ class Slots {
   }
 
   giveUpBusy(nowMs: number): void {
-    for (let slot = 0; slot < this.#busy.length; slot++)
-      if (this.#busy[slot] === 1) this.giveUp(this.intendedMs[slot]!, nowMs)
+    for (let lane = 0; lane < this.#busy.length; lane++)
+      if (this.#busy[lane] === 1) this.giveUp(this.intendedMs[lane]!, nowMs)
   }
 
   result(loop: 'open' | 'closed', load: number): LoadResult {
@@ -201,16 +201,16 @@ export function closedLoop(options: ClosedLoopOptions): Promise<LoadResult> {
     const end = () => {
       if (finished) return
       finished = true
-      slots.giveUpBusy(timing.now())
-      resolve(slots.result('closed', options.inFlight))
+      lanes.giveUpBusy(timing.now())
+      resolve(lanes.result('closed', options.inFlight))
     }
-    const onFree = (slot: number) => {
+    const onFree = (lane: number) => {
       const nowMs = timing.now()
-      if (nowMs < untilMs) slots.begin(slot, nowMs)
-      else if (slots.inFlight === 0) end()
+      if (nowMs < untilMs) lanes.begin(lane, nowMs)
+      else if (lanes.inFlight === 0) end()
     }
-    const slots = new Slots(options.inFlight, options, timing, { fromMs, untilMs, byEnd: true }, onFree)
-    for (let slot = 0; slot < options.inFlight; slot++) slots.begin(slot, timing.now())
+    const lanes = new Lanes(options.inFlight, options, timing, { fromMs, untilMs, byEnd: true }, onFree)
+    for (let lane = 0; lane < options.inFlight; lane++) lanes.begin(lane, timing.now())
     timing.later(untilMs - timing.now() + BENCH.drainMs, end)
   })
 }
@@ -230,37 +230,37 @@ export function openLoop(options: OpenLoopOptions): Promise<LoadResult> {
       if (finished) return
       finished = true
       const nowMs = timing.now()
-      slots.giveUpBusy(nowMs)
-      for (; next < total; next++) slots.giveUp(startMs + next * periodMs, nowMs)
-      resolve(slots.result('open', options.ratePerS))
+      lanes.giveUpBusy(nowMs)
+      for (; next < total; next++) lanes.giveUp(startMs + next * periodMs, nowMs)
+      resolve(lanes.result('open', options.ratePerS))
     }
-    /** Starts all units that are due, while there are free slots. */
+    /** Starts all units that are due, while there are free lanes. */
     const begin = () => {
       const nowMs = timing.now()
-      while (next < total && slots.free.length > 0) {
+      while (next < total && lanes.free.length > 0) {
         const intendedMs = startMs + next * periodMs
         if (intendedMs > nowMs + NS_MS) break
         next++
-        if (intendedMs >= fromMs) slots.late.record(Math.max(0, nowMs - intendedMs))
-        slots.begin(slots.free.pop()!, intendedMs)
+        if (intendedMs >= fromMs) lanes.late.record(Math.max(0, nowMs - intendedMs))
+        lanes.begin(lanes.free.pop()!, intendedMs)
       }
     }
-    /** No timer is set while all slots are busy: the next unit to finish resumes the loop. */
+    /** No timer is set while all lanes are busy: the next unit to finish resumes the loop. */
     let timerSet = false
     const pump = () => {
       if (finished) return
       begin()
-      timerSet = next < total && slots.free.length > 0
+      timerSet = next < total && lanes.free.length > 0
       if (timerSet) timing.later(Math.max(0, startMs + next * periodMs - timing.now()), pump)
-      else if (slots.inFlight === 0) end()
+      else if (lanes.inFlight === 0) end()
     }
-    const onFree = (slot: number) => {
-      slots.free.push(slot)
+    const onFree = (lane: number) => {
+      lanes.free.push(lane)
       if (next < total && !timerSet) pump()
       else if (next < total) begin()
-      if (next === total && slots.inFlight === 0) end()
+      if (next === total && lanes.inFlight === 0) end()
     }
-    const slots = new Slots(options.inFlightMax, options, timing, { fromMs, untilMs, byEnd: false }, onFree)
+    const lanes = new Lanes(options.inFlightMax, options, timing, { fromMs, untilMs, byEnd: false }, onFree)
     timing.later(untilMs - startMs + BENCH.drainMs, end)
     pump()
   })

@@ -82,7 +82,7 @@ function runRound(customers: Customers, sessions: MemberSessions): Promise<numbe
         sendNext()
       })
     }
-    for (let slot = 0; slot < IN_FLIGHT; slot++) sendNext()
+    for (let lane = 0; lane < IN_FLIGHT; lane++) sendNext()
   })
 }
 

@@ -29,14 +29,14 @@ let nextKey = 0
 async function load(port: number, path: string, inFlight: number, seconds: number): Promise<LoadResult> {
   const head = `GET ${path} HTTP/1.1\r\nHost: bench\r\n${SECRET_HEADER}: ${SECRET}\r\nX-Api-Key: ${'k'.repeat(32)}`
   const waiting: Done[] = []
-  const sockets = Array.from({ length: inFlight }, (_, slot) =>
+  const sockets = Array.from({ length: inFlight }, (_, lane) =>
     connect({ port, host: '127.0.0.1', noDelay: true })
-      .on('data', (data) => waiting[slot]!(data.toString('latin1', 9, 12) === '204'))
-      .on('error', () => waiting[slot]?.(false)),
+      .on('data', (data) => waiting[lane]!(data.toString('latin1', 9, 12) === '204'))
+      .on('error', () => waiting[lane]?.(false)),
   )
-  const unit = (slot: number, done: Done) => {
-    waiting[slot] = done
-    sockets[slot]!.write(`${head}${nextKey++ % KEYS}\r\n\r\n`, 'latin1')
+  const unit = (lane: number, done: Done) => {
+    waiting[lane] = done
+    sockets[lane]!.write(`${head}${nextKey++ % KEYS}\r\n\r\n`, 'latin1')
   }
   try {
     const result = await closedLoop({ unit, inFlight, seconds, warmSeconds: 0 })

@@ -53,7 +53,7 @@ class Load {
   }
 
   start(): void {
-    for (let slot = 0; slot < IN_FLIGHT; slot++) this.#sendNext()
+    for (let lane = 0; lane < IN_FLIGHT; lane++) this.#sendNext()
   }
 
   async end(): Promise<void> {
@@ -129,7 +129,7 @@ async function warmUp(bench: Bench, cluster: Cluster, sessions: MemberSessions):
       if (!stopped) sendNext()
     })
   }
-  for (let slot = 0; slot < IN_FLIGHT; slot++) sendNext()
+  for (let lane = 0; lane < IN_FLIGHT; lane++) sendNext()
   await sleep(WARM * bench.seconds * 1_000)
   stopped = true
   while (inFlight > 0) await sleep(10)

@@ -11,23 +11,23 @@ const KINDS = ['acquire', 'release'] as const
 const ACQUIRED = 0
 const RELEASED = 1
 
-/** Each slot alternates between acquiring a new name and releasing it, so every unit is one committed command. */
+/** Each lane alternates between acquiring a new name and releasing it, so every unit is one committed command. */
 function acquireAndRelease(clients: readonly Client[], label: string): Unit {
   const held: (Lease | undefined)[] = []
   let next = 0
-  return (slot: number, done: Done) => {
-    const lease = held[slot]
+  return (lane: number, done: Done) => {
+    const lease = held[lane]
     if (lease !== undefined) {
-      held[slot] = undefined
+      held[lane] = undefined
       lease.release().then(
         () => done(true, RELEASED),
         () => done(false, RELEASED),
       )
       return
     }
-    clients[slot % clients.length]!.acquire(`bench/lease/${label}/${next++}`, { ttl: '1m' }).then(
+    clients[lane % clients.length]!.acquire(`bench/lease/${label}/${next++}`, { ttl: '1m' }).then(
       (granted) => {
-        held[slot] = granted
+        held[lane] = granted
         done(true, ACQUIRED)
       },
       () => done(false, ACQUIRED),

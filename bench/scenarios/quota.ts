@@ -73,19 +73,19 @@ async function measureClient(bench: Bench, client: Client): Promise<Figure[]> {
 
 /** Each unit is one decision. A denial also counts as a success. */
 function takes(sessions: readonly RawSession[], quota: string): Unit {
-  return (slot: number, done: Done) => {
+  return (lane: number, done: Done) => {
     const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[slot % sessions.length]!.take(quota, 1, null, onReply)
+    sessions[lane % sessions.length]!.take(quota, 1, null, onReply)
   }
 }
 
 /** Each unit is one decision on the per-key quota, cycling through the keys. */
 function keyedTakes(sessions: readonly RawSession[], keys: readonly string[]): Unit {
   let next = 0
-  return (slot: number, done: Done) => {
+  return (lane: number, done: Done) => {
     next = (next + 1) % keys.length
     const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[slot % sessions.length]!.take('bench/per-key', 1, keys[next]!, onReply)
+    sessions[lane % sessions.length]!.take('bench/per-key', 1, keys[next]!, onReply)
   }
 }
 

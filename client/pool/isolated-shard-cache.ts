@@ -27,7 +27,7 @@ export interface IsolatedShardCacheDeps extends RequestDeps, LoadingCacheDeps {
 }
 
 export interface IsolatedShard {
-  /** Worker ids. '' marks a vacant slot. */
+  /** Worker ids. '' marks a vacant place. */
   readonly ids: readonly string[]
   /** The pool's version at the time of the lookup. */
   readonly version: number
@@ -121,7 +121,7 @@ export class IsolatedShardCache {
 }
 
 /**
- * Whether the shard names a worker that has since left, or has a vacant slot that may have been filled. A map that is
+ * Whether the shard names a worker that has since left, or has a vacant place that may have been filled. A map that is
  * older than the shard cannot show either.
  */
 function isOutdated({ ids, version }: IsolatedShard, table: ShardTable): boolean {

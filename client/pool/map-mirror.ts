@@ -168,7 +168,7 @@ export class PoolMapMirror implements PoolFrameReceiver {
     if (this.stale) return
     if (this.#wasStale) this.#notify('fresh')
     this.#wasStale = false
-    if (this.#listeners.size > 0 && this.#alarm.slot < 0) this.#scheduleStaleCheck()
+    if (this.#listeners.size > 0 && this.#alarm.bucket < 0) this.#scheduleStaleCheck()
   }
 
   #save(states: Uint8Array, nowMs: number): void {

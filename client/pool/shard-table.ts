@@ -153,7 +153,7 @@ export class ShardTable {
     return this.#cache.plain.get(tenant) ?? this.#plain(tenant)
   }
 
-  /** Builds a shard from worker ids, without vacant slots ('') and workers that have left. */
+  /** Builds a shard from worker ids, without vacant places ('') and workers that have left. */
   shardOfIds(ids: readonly string[], stale: boolean): PoolShard {
     // A worker that is newer than the map cannot be reached if its address is in its meta.
     const state = this.map.spec.metaBytesMax > 0 ? 'down' : 'up'

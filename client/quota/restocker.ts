@@ -42,7 +42,7 @@ export class Restocker {
 
   #checkBy(dueMs: number): void {
     const alarm = this.#alarm
-    if (alarm.slot < 0 || dueMs < alarm.dueMs) this.#state.deps.wheel.set(alarm, dueMs)
+    if (alarm.bucket < 0 || dueMs < alarm.dueMs) this.#state.deps.wheel.set(alarm, dueMs)
   }
 
   /** Requests stock if it is low or about to expire. */

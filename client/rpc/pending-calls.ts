@@ -238,7 +238,7 @@ export class PendingCalls implements CallTable {
         return
       }
       const waitMs = retryController.waitMs(call, nowMs)
-      // Without budget the attempt stays in flight: its reply may still come, and it must keep its window slot.
+      // Without budget the attempt stays in flight: its reply may still come, and it must keep its place in the window.
       if (waitMs > 0) this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
       else if (call.persistent) this.#backOff(call, nowMs, retryController.backoffMs(call, nowMs, 0))
       else this.#retry(call, nowMs)

@@ -1,5 +1,5 @@
 /**
- * A hashed timing wheel (Varghese and Lauck, 1987) that runs the client's deadlines on one timer. Each slot is a
+ * A hashed timing wheel (Varghese and Lauck, 1987) that runs the client's deadlines on one timer. Each bucket is a
  * circular list of entries. Adding and removing are O(1) and allocate nothing. An entry never fires early, and the
  * timer is not rearmed while the wheel is empty.
  *
@@ -9,8 +9,8 @@
 
 import type { Clocks, Timer } from './clocks.js'
 
-const SLOTS = 512
-const SLOT_MS = 8
+const BUCKETS = 512
+const BUCKET_MS = 8
 /** Stalls are detected during this last part of a deadline, and a deadline gets at most this much back. */
 const WATCH_MS = 1_000
 const TICK_MS = 20
@@ -22,15 +22,15 @@ const EXTENSIONS_MAX = 16
 /** An entry that is called at a set time. It can be in at most one wheel. */
 export abstract class WheelEntry {
   dueMs = 0
-  /** Its slot in the wheel. -1: not in the wheel. -2: removed and about to be called. */
-  slot = -1
+  /** Its bucket in the wheel. -1: not in the wheel. -2: removed and about to be called. */
+  bucket = -1
   next: WheelEntry = this
   previous: WheelEntry = this
   /** Called at or soon after `dueMs`, once the entry has left the wheel. */
   abstract due(nowMs: number): void
 }
 
-/** The sentinel of a slot's list. */
+/** The sentinel of a bucket's list. */
 class Ring extends WheelEntry {
   override due(): void {}
 }
@@ -70,8 +70,8 @@ export class Timeout extends Deadline {
 
 export class TimerWheel {
   readonly #clocks: Clocks
-  /** Each slot's list is created on first use. */
-  readonly #rings: (Ring | undefined)[] = new Array<Ring | undefined>(SLOTS).fill(undefined)
+  /** Each bucket's list is created on first use. */
+  readonly #rings: (Ring | undefined)[] = new Array<Ring | undefined>(BUCKETS).fill(undefined)
   #count = 0
   #timer: Timer | null = null
   #armedMs = Number.POSITIVE_INFINITY
@@ -97,7 +97,7 @@ export class TimerWheel {
 
   /** Schedules or reschedules `item` for `dueMs` on the monotonic clock. */
   set(item: WheelEntry, dueMs: number): void {
-    if (item.slot >= 0) this.#unlink(item)
+    if (item.bucket >= 0) this.#unlink(item)
     if (!(item instanceof Deadline)) {
       this.#link(item, dueMs)
       return
@@ -131,7 +131,7 @@ export class TimerWheel {
     if (nowMs - this.#expectedMs < LATE_MS) return nowMs
     const fromMs = this.#expectedMs - TICK_MS
     this.#expectedMs = nowMs + TICK_MS
-    for (const item of this.#deferred) if (item.slot === -2) extend(item, fromMs, nowMs)
+    for (const item of this.#deferred) if (item.bucket === -2) extend(item, fromMs, nowMs)
     for (const ring of this.#rings) {
       if (ring === undefined) continue
       for (let item = ring.next; item !== ring; item = item.next) {
@@ -143,9 +143,9 @@ export class TimerWheel {
 
   #link(item: WheelEntry, dueMs: number): void {
     item.dueMs = dueMs
-    item.slot = Math.floor(Math.max(dueMs, this.#firedMs) / SLOT_MS) % SLOTS
-    this.#rings[item.slot] ??= new Ring()
-    const ring = this.#rings[item.slot]!
+    item.bucket = Math.floor(Math.max(dueMs, this.#firedMs) / BUCKET_MS) % BUCKETS
+    this.#rings[item.bucket] ??= new Ring()
+    const ring = this.#rings[item.bucket]!
     item.previous = ring.previous
     item.next = ring
     ring.previous.next = item
@@ -159,8 +159,8 @@ export class TimerWheel {
    * sequential requests do not each set a timer.
    */
   clear(item: WheelEntry): void {
-    if (item.slot >= 0) this.#unlink(item)
-    item.slot = -1
+    if (item.bucket >= 0) this.#unlink(item)
+    item.bucket = -1
   }
 
   /** Sets whether the wheel's timer keeps the process alive. */
@@ -174,7 +174,7 @@ export class TimerWheel {
     item.next.previous = item.previous
     item.next = item
     item.previous = item
-    item.slot = -1
+    item.bucket = -1
     this.#count--
   }
 
@@ -199,10 +199,10 @@ export class TimerWheel {
     }
     const ticks = nowMs < this.#watchUntilMs || this.#deferred.length > 0
     if (this.#count + this.#deferred.length > 0)
-      this.#arm(Math.max(this.#earliest(nowMs, ticks ? TICK_MS : (SLOTS - 1) * SLOT_MS), nowMs))
+      this.#arm(Math.max(this.#earliest(nowMs, ticks ? TICK_MS : (BUCKETS - 1) * BUCKET_MS), nowMs))
     for (const item of dueItems) {
-      if (item.slot !== -2 || item instanceof Deadline) continue
-      item.slot = -1
+      if (item.bucket !== -2 || item instanceof Deadline) continue
+      item.bucket = -1
       item.due(nowMs)
     }
   }
@@ -210,31 +210,31 @@ export class TimerWheel {
   #callDeferred(): void {
     const nowMs = this.checkStall()
     for (const item of this.#deferred.splice(0)) {
-      if (item.slot !== -2) continue
-      item.slot = -1
+      if (item.bucket !== -2) continue
+      item.bucket = -1
       if (item.callMs > nowMs) this.set(item, item.callMs)
       else item.due(nowMs)
     }
   }
 
   /**
-   * Removes and returns the due entries, earliest first. Visits each slot passed since the last firing once. Entries
+   * Removes and returns the due entries, earliest first. Visits each bucket passed since the last firing once. Entries
    * for later revolutions stay.
    */
   #takeDue(nowMs: number): WheelEntry[] {
     const found: WheelEntry[] = []
-    const first = Math.floor(this.#firedMs / SLOT_MS)
-    const last = Math.floor(nowMs / SLOT_MS)
-    const slots = Math.min(last - first + 1, SLOTS)
+    const first = Math.floor(this.#firedMs / BUCKET_MS)
+    const last = Math.floor(nowMs / BUCKET_MS)
+    const buckets = Math.min(last - first + 1, BUCKETS)
     this.#firedMs = nowMs
-    for (let i = 0; i < slots; i++) {
-      const ring = this.#rings[(last - i) % SLOTS]
+    for (let i = 0; i < buckets; i++) {
+      const ring = this.#rings[(last - i) % BUCKETS]
       if (ring === undefined) continue
       for (let item = ring.next; item !== ring; ) {
         const after = item.next
         if (item.dueMs <= nowMs) {
           this.#unlink(item)
-          item.slot = -2
+          item.bucket = -2
           found.push(item)
         }
         item = after
@@ -246,11 +246,11 @@ export class TimerWheel {
   /** The earliest due time within `withinMs`, which must be less than one revolution, or the end of that period. */
   #earliest(nowMs: number, withinMs: number): number {
     const untilMs = nowMs + withinMs
-    const first = Math.floor(nowMs / SLOT_MS)
-    for (let i = 0; (first + i) * SLOT_MS < untilMs; i++) {
-      const ring = this.#rings[(first + i) % SLOTS]
+    const first = Math.floor(nowMs / BUCKET_MS)
+    for (let i = 0; (first + i) * BUCKET_MS < untilMs; i++) {
+      const ring = this.#rings[(first + i) % BUCKETS]
       if (ring === undefined) continue
-      const endMs = (first + i + 1) * SLOT_MS
+      const endMs = (first + i + 1) * BUCKET_MS
       let earliest = Number.POSITIVE_INFINITY
       for (let item = ring.next; item !== ring; item = item.next) {
         if (item.dueMs < endMs && item.dueMs < earliest) earliest = item.dueMs

@@ -151,7 +151,7 @@ export async function importCluster(
   const term = store.recovered.terms.at(-1)!.term
   const leader = encodeValue({ peer: self, term, nonce })
   const old = control.values.get(keys.leader) ?? null
-  const claim: Operation[] = [
+  const success: Operation[] = [
     { kind: 'put', key: keys.cluster, value: encodeValue({ layout: LAYOUT, clusterId, etcdClusterId }) },
     { kind: 'put', key: keys.leader, value: leader },
     { kind: 'delete', key: keys.end },
@@ -164,7 +164,7 @@ export async function importCluster(
     { key: keys.leader, value: old },
     { key: keys.end, value: control.end?.stored ?? null },
   ]
-  await session.transact({ compare: control.cluster === null ? allAbsent(session) : unchanged, success: claim })
+  await session.transact({ compare: control.cluster === null ? allAbsent(session) : unchanged, success })
   const snapshot = await store.snapshot(limits.snapshotEvents)
   const end = { index: snapshot.head.index, term, nonce, logBytes: 0 }
   telemetry.log('info', 'importing into etcd', { prefix: keys.prefix, rows: snapshot.head.rows })

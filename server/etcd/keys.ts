@@ -60,7 +60,7 @@ export class Keys {
     return `${this.members.key}${name}`
   }
 
-  claim(name: string): string {
+  challenge(name: string): string {
     return `${this.control.key}claims/${name}`
   }
 

@@ -149,7 +149,7 @@ export class Leader {
     const { session, leader } = this.#options
     const name = memberOf(member.peer)
     const key = session.keys.member(name)
-    const success = [key, session.keys.claim(name)].map((key) => ({ kind: 'delete', key }) as const)
+    const success = [key, session.keys.challenge(name)].map((key) => ({ kind: 'delete', key }) as const)
     const compare = [
       { key: session.keys.leader, value: leader.stored },
       { key, value: member.stored },

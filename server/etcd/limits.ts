@@ -33,7 +33,7 @@ export const ETCD_LIMITS = {
   backlogBytesMax: 16 * MIB,
 
   // Polling
-  /** How often the leader reads the control keys. It answers a knock or a name claim that soon. */
+  /** How often the leader reads the control keys. It answers a knock or a name challenge that soon. */
   leaderPollMs: 150,
   /** A follower reads the log itself if its watch has been silent for this long. */
   watchSilenceMs: 600,
@@ -57,8 +57,8 @@ export const ETCD_LIMITS = {
   successorMs: 400,
 
   // Members
-  /** How long a running member has to reject a claim on its name. */
-  claimMs: 600,
+  /** How long a running member has to reject a challenge on its name. */
+  challengeMs: 600,
   /** How long a stopping member waits for etcd to mark its registration. */
   closeMsMax: 500,
   /** A member that the leader has not heard from for this long is unregistered. */

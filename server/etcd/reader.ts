@@ -82,7 +82,7 @@ export class LogReader {
 
   /**
    * Polls if the watch has been silent for too long. A leader has no watch, and only a poll shows it new members, name
-   * claims and halts, so it polls `often`: at a fixed interval, however busy the log is.
+   * challenges and halts, so it polls `often`: at a fixed interval, however busy the log is.
    */
   tick(often: boolean): void {
     const { leaderPollMs, watchLagMs, watchSilenceMs } = this.#session.limits

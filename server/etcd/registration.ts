@@ -1,10 +1,10 @@
 /**
  * Registers this process under its member name, and defends the name. To take a name from another data directory, a
- * process writes a claim and waits. A running holder deletes the claim, which rejects the newcomer. A holder that was
- * only frozen finds its registration replaced, and exits.
+ * process writes a challenge and waits. A running holder deletes the challenge, which rejects the newcomer. A holder
+ * that was only frozen finds its registration replaced, and exits.
  *
- * If all places are taken, a new name claims every registered one, and replaces a member that does not answer. A member
- * that has stopped cleanly is replaced without a claim.
+ * If all places are taken, a new name challenges every registered one, and replaces a member that does not answer. A
+ * member that has stopped cleanly is replaced without a challenge.
  */
 import { LIMITS, memberOf, type PeerId } from '@leasehold/protocol'
 import type { Comparison, Operation, Transaction } from '../ports/index.js'
@@ -23,7 +23,7 @@ export class Registration {
   readonly #session: EtcdSession
   readonly #name: string
   readonly #value: Stored<MemberValue>
-  #rejectingClaim = false
+  #rejectingChallenge = false
   /** Polls that have ended since `register` did. Only the first of them can have begun before the registration. */
   #polls: number | null = null
   /** A poll has shown this process's registration. */
@@ -35,7 +35,9 @@ export class Registration {
     this.#value = withBytes({ peer, address, nonce: session.nonce() })
   }
 
-  /** `control` is a poll of this member's cluster. Throws EtcdClusterError if the name is in use or there is no room. */
+  /**
+   * `control` is a poll of this member's cluster. Throws EtcdClusterError if the name is in use or there is no room.
+   */
   async register(control: Control): Promise<void> {
     for (let current: Control | null = control; current !== null; ) current = await this.#attempt(current)
     this.#polls = 0
@@ -49,13 +51,15 @@ export class Registration {
     else if (holder === undefined)
       throw new EtcdClusterError(`member ${this.#name} was removed while it was unreachable: restart it to rejoin`)
     else throw new EtcdClusterError(`another process, at ${holder.address}, now runs as member ${this.#name}`)
-    const key = this.#session.keys.claim(this.#name)
-    const claim = values.get(key)
-    if (claim === undefined || this.#rejectingClaim) return
-    this.#rejectingClaim = true
-    void this.#session.transact({ compare: [{ key, value: claim }], success: [{ kind: 'delete', key }] }).then(() => {
-      this.#rejectingClaim = false
-    })
+    const key = this.#session.keys.challenge(this.#name)
+    const challenge = values.get(key)
+    if (challenge === undefined || this.#rejectingChallenge) return
+    this.#rejectingChallenge = true
+    void this.#session
+      .transact({ compare: [{ key, value: challenge }], success: [{ kind: 'delete', key }] })
+      .then(() => {
+        this.#rejectingChallenge = false
+      })
   }
 
   /** The transaction that marks this registration as stopped. */
@@ -71,17 +75,17 @@ export class Registration {
   /** Returns the control keys for another attempt, or null if none is needed. */
   async #attempt(control: Control): Promise<Control | null> {
     const { keys } = this.#session
-    const [key, claimKey] = [keys.member(this.#name), keys.claim(this.#name)]
+    const [key, challengeKey] = [keys.member(this.#name), keys.challenge(this.#name)]
     const { stored } = this.#value
     const holder = control.members.get(this.#name)
     if (holder === undefined && control.members.size >= LIMITS.votersMax) return this.#makeRoom(control)
     const compare: Comparison[] = [{ key, value: control.values.get(key) ?? null }]
     // The lock on the data directory already proves that an earlier process on the same directory has exited.
     const contested = holder !== undefined && holder.peer !== this.#value.peer && holder.stopped !== true
-    if (contested) compare.push({ key: claimKey, value: await this.#claim(this.#name, control) })
+    if (contested) compare.push({ key: challengeKey, value: await this.#challenge(this.#name, control) })
     const success: Operation[] = [
       { kind: 'put', key, value: stored },
-      { kind: 'delete', key: claimKey },
+      { kind: 'delete', key: challengeKey },
     ]
     // New names register one at a time, so that members that start together cannot exceed the maximum.
     if (holder === undefined) {
@@ -92,26 +96,27 @@ export class Registration {
     const current = (await this.#session.readControl())?.control
     const registered = current?.members.get(this.#name)?.stored
     if (current === undefined || sameBytes(registered, stored)) return null
-    // Only a deleted claim shows that the holder is running. Any other change may be a late request of a dead process.
-    if (!contested || !sameBytes(registered, holder.stored) || current.values.has(claimKey)) return current
+    // Only a deleted challenge shows that the holder is running. Any other change may be a late request of a dead
+    // process.
+    if (!contested || !sameBytes(registered, holder.stored) || current.values.has(challengeKey)) return current
     throw new EtcdClusterError(
       `a member named ${this.#name} is already running at ${holder.address}: give each member its own --name`,
     )
   }
 
-  /** Claims a registered name, and gives its holder time to answer. Returns the claim. */
-  async #claim(name: string, { values }: Control): Promise<Uint8Array> {
+  /** Challenges a registered name, and gives its holder time to answer. Returns the challenge. */
+  async #challenge(name: string, { values }: Control): Promise<Uint8Array> {
     const { keys, limits } = this.#session
-    // Another process's claim serves as well, and replacing it would make that process start over.
-    const claim = values.get(keys.claim(name))
-    if (claim === undefined)
+    // Another process's challenge serves as well, and replacing it would make that process start over.
+    const challenge = values.get(keys.challenge(name))
+    if (challenge === undefined)
       await this.#session.transact({
         compare: [{ key: keys.member(name), value: values.get(keys.member(name))! }],
-        success: [{ kind: 'put', key: keys.claim(name), value: this.#value.stored }],
+        success: [{ kind: 'put', key: keys.challenge(name), value: this.#value.stored }],
       })
-    // The holder may have to finish one poll, read the claim with the next, and delete it.
-    await this.#session.sleep(this.#session.extend(limits.claimMs, 3))
-    return claim ?? this.#value.stored
+    // The holder may have to finish one poll, read the challenge with the next, and delete it.
+    await this.#session.sleep(this.#session.extend(limits.challengeMs, 3))
+    return challenge ?? this.#value.stored
   }
 
   /** Unregisters one member that is not running, and returns the control keys for another attempt. */
@@ -120,17 +125,17 @@ export class Registration {
     const members = [...control.members]
     const stopped = members.find(([, member]) => member.stopped === true)
     if (stopped !== undefined) return this.#unregister(...stopped, [])
-    const claims = await Promise.all(members.map(([name]) => this.#claim(name, control)))
+    const challenges = await Promise.all(members.map(([name]) => this.#challenge(name, control)))
     const current = (await this.#session.readControl())?.control
     if (current === undefined) return null
     if (!members.every(([name, { stored }]) => sameBytes(current.members.get(name)?.stored, stored))) return current
     for (const [at, [name, member]] of members.entries()) {
-      const claim = { key: keys.claim(name), value: claims[at]! }
-      if (!sameBytes(current.values.get(claim.key), claim.value)) continue
+      const challenge = { key: keys.challenge(name), value: challenges[at]! }
+      if (!sameBytes(current.values.get(challenge.key), challenge.value)) continue
       telemetry.log('warn', 'removing an absent member', { peer: member.peer })
-      return this.#unregister(name, member, [claim])
+      return this.#unregister(name, member, [challenge])
     }
-    if (members.some(([name]) => current.values.has(keys.claim(name)))) return current
+    if (members.some(([name]) => current.values.has(keys.challenge(name)))) return current
     throw new EtcdClusterError(`the cluster already has the maximum of ${LIMITS.votersMax} members running: stop one`)
   }
 
@@ -138,7 +143,7 @@ export class Registration {
     const { keys } = this.#session
     await this.#session.transact({
       compare: [{ key: keys.member(name), value: member.stored }, ...more],
-      success: [keys.member(name), keys.claim(name)].map((key) => ({ kind: 'delete', key })),
+      success: [keys.member(name), keys.challenge(name)].map((key) => ({ kind: 'delete', key })),
     })
     return (await this.#session.readControl())?.control ?? null
   }

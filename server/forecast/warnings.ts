@@ -13,7 +13,7 @@ export interface PoolWarning {
    * - `crowded`: the workers of one zone have far more tenants than the others.
    * - `vacant`: some places of an isolated pool have no worker.
    * - `frozen`: so many workers are down that none is replaced.
-   * - `full`: workers have joined, but the map has no slot for them.
+   * - `full`: workers have joined, but the map has no room for them.
    * - `disposed`: tenants may have no worker, because workers exited without `leave()`.
    */
   readonly kind: 'short' | 'crowded' | 'vacant' | 'frozen' | 'full' | 'disposed'
@@ -41,7 +41,7 @@ export function poolWarnings(
 function checkFull({ spec, down, forgotten }: PoolView, { unplaced }: PoolHealth): PoolWarning[] {
   if (unplaced === 0) return []
   const workers = unplaced === 1 ? 'one new worker has' : `${unplaced} new workers have`
-  const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its slots: raise workersMax, or remove them with \`leasehold pool leave\``
+  const detail = `${workers} no tenants, because workersMax is ${spec.workersMax} and lost workers hold ${down + forgotten} of its entries: raise workersMax, or remove them with \`leasehold pool leave\``
   return [{ kind: 'full', detail }]
 }
 

@@ -68,7 +68,7 @@ function assertHttpLimits(l: HttpLimits): void {
     [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'notices must repeat before a queued client times out'],
     [l.headersMs <= l.requestMs, 'the request timeout must include the header timeout'],
     [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
-    [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reclaim its waiter before a stale attempt disconnects it'],
+    [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reattach its waiter before a stale attempt disconnects it'],
     [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
     [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
   ]

@@ -110,8 +110,8 @@ export const LIMITER = {
   rejectionRatioMax: 20,
 } as const
 
-/** Upper bound on the slots of one dispatcher. A request's ticket is `generation * SLOTS_MAX + index`. */
-export const SLOTS_MAX = 32_768
+/** Upper bound on the entries of one dispatcher. A request's ticket is `generation * ENTRIES_MAX + index`. */
+export const ENTRIES_MAX = 32_768
 
 /** Checks that these limits are consistent with each other and with the wire limits. Throws RangeError. */
 function assertIntakeLimits(l: typeof INTAKE_LIMITS): void {
@@ -119,7 +119,7 @@ function assertIntakeLimits(l: typeof INTAKE_LIMITS): void {
     [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'an idle session must admit a full frame'],
     [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'an idle session must admit the largest frame'],
     [l.inFlightPerSessionMax <= l.inFlightMax, "a session's in-flight limit must not exceed the member's"],
-    [l.inFlightPerSessionMax + l.waitingPerSessionMax < SLOTS_MAX, 'every slot index must fit in a ticket'],
+    [l.inFlightPerSessionMax + l.waitingPerSessionMax < ENTRIES_MAX, 'every entry index must fit in a ticket'],
     [l.pagesPerSessionMax <= l.historyReadsMax, "a session's page limit must not exceed the member's"],
     [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'one kind of log event must leave room for the others'],
     [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'reported clients must be tracked'],

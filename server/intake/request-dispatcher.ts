@@ -44,7 +44,7 @@ import {
 } from './permissions.js'
 import { parseQuery, type Query, type Read, serveReads } from './reads.js'
 import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
-import { type Header, isPaged, isVital, type Slot, Slots, ticketOf } from './slots.js'
+import { type Entry, type Header, isPaged, isVital, RequestTable, ticketOf } from './request-table.js'
 
 /** Receives a dispatcher's replies. `flush` means that no more follow for now, so they should be sent. */
 export interface ReplySink {
@@ -76,7 +76,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
   /** If true, the owner counts and logs finished requests itself. */
   readonly #quiet: boolean
   readonly #revision: number
-  readonly #slots: Slots
+  readonly #table: RequestTable
   #reads: Read[] = []
   #nowMs = 0
   #needsFlush = false
@@ -91,17 +91,17 @@ export class RequestDispatcher implements Recipient, ClientSession {
     this.#sink = sink
     this.#quiet = options.quiet ?? false
     this.#revision = options.revision ?? REVISION
-    this.#slots = new Slots(intake, sender.principal, (slot) => this.#countAbandoned(slot))
+    this.#table = new RequestTable(intake, sender.principal, (entry) => this.#countAbandoned(entry))
   }
 
   get waiting(): number {
-    return this.#slots.waiting
+    return this.#table.waiting
   }
 
   /** True while the sender is at its in-flight limit and should not be read from. */
   get full(): boolean {
     const { inFlightPerSessionMax, inFlightBytesPerSessionMax } = this.#intake.limits
-    return this.#slots.inFlight >= inFlightPerSessionMax || this.#slots.inFlightBytes >= inFlightBytesPerSessionMax
+    return this.#table.inFlight >= inFlightPerSessionMax || this.#table.inFlightBytes >= inFlightBytesPerSessionMax
   }
 
   /** Call before the requests of a frame. Reads the clock once for all of them. */
@@ -165,21 +165,21 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   reply(ticket: number, _attempt: number, code: number, fields: readonly unknown[]): void {
-    const slot = this.#slots.find(ticket)
-    if (this.#closed || slot === undefined) return
+    const entry = this.#table.find(ticket)
+    if (this.#closed || entry === undefined) return
     if (this.#nowMs === 0) this.#nowMs = this.#intake.clock.monotonicMs()
     this.#needsFlush = true
-    if (slot.workClass !== 0 && isExecuted(code))
-      this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
+    if (entry.workClass !== 0 && isExecuted(code))
+      this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - entry.startMs, entry.op === OP.renew)
     if (code === QUEUED) {
-      this.#slots.queue(slot)
-      this.#sink.answer(slot.id, slot.attempt, code, fields)
+      this.#table.queue(entry)
+      this.#sink.answer(entry.id, entry.attempt, code, fields)
       return
     }
-    const { id, attempt, take } = slot
-    this.#countFinished(slot, code, fields)
-    if (slot.op === OP.cancelWait && code === OK && slot.key !== null) this.#slots.dequeue(slot.key)
-    this.#slots.release(slot)
+    const { id, attempt, take } = entry
+    this.#countFinished(entry, code, fields)
+    if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
+    this.#table.release(entry)
     const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
     const shown = denied ? redactDenial(this.#auth, take, fields as ExceededFields, this.#intake.replica.state) : fields
     this.#sink.answer(id, attempt, code, shown)
@@ -199,9 +199,9 @@ export class RequestDispatcher implements Recipient, ClientSession {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    if (this.#slots.inFlight + this.#slots.waiting > 0) this.#intake.replica.detach(this)
+    if (this.#table.inFlight + this.#table.waiting > 0) this.#intake.replica.detach(this)
     if (this.#usesQuotas) this.#intake.quotas.detach(this)
-    this.#slots.close()
+    this.#table.close()
     this.#reads = []
   }
 
@@ -217,7 +217,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
 
   #check(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof REJECTION_DETAILS | null {
     const { limits, limiter } = this.#intake
-    const { inFlight, inFlightBytes, pages, load } = this.#slots
+    const { inFlight, inFlightBytes, pages, load } = this.#table
     if (inFlight >= limits.inFlightPerSessionMax) return 'full'
     if (inFlightBytes + bodyBytes > limits.inFlightBytesPerSessionMax) return 'full'
     if (isPaged(op) && pages >= limits.pagesPerSessionMax) return 'full'
@@ -231,49 +231,55 @@ export class RequestDispatcher implements Recipient, ClientSession {
     authorizeCommand(this.#auth, command, this.#intake.replica.state)
     const key = waiterKey(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
-    const slot = this.#slots.occupy(command.op, header, this.#nowMs)
-    slot.key = key
+    const entry = this.#table.occupy(command.op, header, this.#nowMs)
+    entry.key = key
     // A long-delayed write is useless whatever its deadline, unless it renews or releases a lease.
     const queuedMsMax = LIMITER.queuedMsMax + 2 * this.#intake.replica.latencyMs
-    if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + queuedMsMax)
-    this.#intake.replica.submit(withCallerGroups(this.#auth, command), this, ticketOf(slot), header.attempt, slot.dueMs)
+    if (!isVital(entry.workClass)) entry.dueMs = Math.min(entry.dueMs, this.#nowMs + queuedMsMax)
+    this.#intake.replica.submit(
+      withCallerGroups(this.#auth, command),
+      this,
+      ticketOf(entry),
+      header.attempt,
+      entry.dueMs,
+    )
   }
 
   #submitDraw(request: DrawRequest, header: Header): void {
     authorizeOp(this.#auth, OP.draw, request.quota)
     this.#usesQuotas = true
-    const ticket = ticketOf(this.#slots.occupy(OP.draw, header, this.#nowMs))
+    const ticket = ticketOf(this.#table.occupy(OP.draw, header, this.#nowMs))
     this.#intake.quotas.draw(request, this, this, ticket, header.attempt, this.#nowMs + header.remainingMs)
   }
 
   #submitTake(request: TakeRequest, header: Header): void {
     authorizeTake(this.#auth, request)
     this.#usesQuotas = true
-    const slot = this.#slots.occupy(OP.take, header, this.#nowMs)
-    slot.take = request
-    this.#intake.quotas.take(request, this, ticketOf(slot), header.attempt, this.#nowMs + header.remainingMs)
+    const entry = this.#table.occupy(OP.take, header, this.#nowMs)
+    entry.take = request
+    this.#intake.quotas.take(request, this, ticketOf(entry), header.attempt, this.#nowMs + header.remainingMs)
   }
 
   #submitKeyChange(change: KeyChange, header: Header): void {
     authorizeKeyChange(this.#auth, change)
     this.#usesQuotas = true
-    const ticket = ticketOf(this.#slots.occupy(OP.keyChange, header, this.#nowMs))
+    const ticket = ticketOf(this.#table.occupy(OP.keyChange, header, this.#nowMs))
     this.#intake.quotas.change(change, this, ticket, header.attempt)
   }
 
   /** A retry that takes over its own place in a queue does not count as a new waiter. */
   #checkWaiters(key: number | string): void {
     const { limits, waiting } = this.#intake
-    if (this.#slots.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
-    if (this.#slots.isQueued(key)) return
+    if (this.#table.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
+    if (this.#table.isQueued(key)) return
     this.#intake.requestLog.countRejected(OP.acquire, 1, 'bound', this.#sender)
     throw new ProtocolError('LIMIT_REACHED', 'too many acquires are waiting; nothing was executed')
   }
 
   #queueRead(op: Op, query: Query, header: WireRequest): void {
-    const slot = this.#slots.occupy(op, header, this.#nowMs)
+    const entry = this.#table.occupy(op, header, this.#nowMs)
     this.#reads.push({
-      ticket: ticketOf(slot),
+      ticket: ticketOf(entry),
       attempt: header.attempt,
       query,
       auth: this.#auth,
@@ -294,43 +300,43 @@ export class RequestDispatcher implements Recipient, ClientSession {
     })
   }
 
-  #countFinished(slot: Slot, code: number, fields: readonly unknown[]): void {
+  #countFinished(entry: Entry, code: number, fields: readonly unknown[]): void {
     const { requestLog } = this.#intake
-    const op = slot.op as Op
+    const op = entry.op as Op
     if (code === ERRORS.OVERLOADED.wire)
-      requestLog.countRejected(op, slot.attempt, this.#lateRejectionCause(slot, fields), this.#sender)
+      requestLog.countRejected(op, entry.attempt, this.#lateRejectionCause(entry, fields), this.#sender)
     if (this.#quiet) return
-    const totalMs = this.#nowMs - slot.startMs
-    if (requestLog.count(op, code, fields, totalMs, slot.waiting))
-      this.#emit(slot, outcomeOf(code), reasonOf(code, fields), this.#stageDurations(slot, code))
+    const totalMs = this.#nowMs - entry.startMs
+    if (requestLog.count(op, code, fields, totalMs, entry.waiting))
+      this.#emit(entry, outcomeOf(code), reasonOf(code, fields), this.#stageDurations(entry, code))
   }
 
   /** Why an admitted request was rejected later. */
-  #lateRejectionCause({ dueMs }: Slot, [detail]: readonly unknown[]): RejectionCause {
+  #lateRejectionCause({ dueMs }: Entry, [detail]: readonly unknown[]): RejectionCause {
     if (detail === DISK_LOW || detail === ETCD_LOW) return 'disk'
     return this.#nowMs >= dueMs ? 'deadline' : 'busy'
   }
 
   /** Counts a request that will get no reply: its sender disconnected, retried it or canceled it. */
-  #countAbandoned(slot: Slot): void {
+  #countAbandoned(entry: Entry): void {
     if (this.#quiet) return
     const nowMs = this.#nowMs === 0 ? this.#intake.clock.monotonicMs() : this.#nowMs
-    const totalMs = nowMs - slot.startMs
-    if (this.#intake.requestLog.countAbandoned(slot.op as Op, slot.waiting ? 0 : totalMs))
-      this.#emit(slot, 'gone', '', { total: rounded(totalMs) })
+    const totalMs = nowMs - entry.startMs
+    if (this.#intake.requestLog.countAbandoned(entry.op as Op, entry.waiting ? 0 : totalMs))
+      this.#emit(entry, 'gone', '', { total: rounded(totalMs) })
   }
 
   /** The total duration and, for an executed write, the time before and after its batch was sealed. */
-  #stageDurations(slot: Slot, code: number): RequestEvent['ms'] {
-    const totalMs = this.#nowMs - slot.startMs
+  #stageDurations(entry: Entry, code: number): RequestEvent['ms'] {
+    const totalMs = this.#nowMs - entry.startMs
     const total = rounded(totalMs)
-    if (!isChange(slot.op) || slot.waiting || !isExecuted(code)) return { total }
-    const queueMs = Math.max(0, this.#intake.replica.sealedMs - slot.startMs)
+    if (!isChange(entry.op) || entry.waiting || !isExecuted(code)) return { total }
+    const queueMs = Math.max(0, this.#intake.replica.sealedMs - entry.startMs)
     return { total, queue: rounded(queueMs), commit: rounded(totalMs - queueMs) }
   }
 
   #emit(
-    request: Pick<Slot, 'op' | 'id' | 'attempt' | 'depth' | 'queueMs'>,
+    request: Pick<Entry, 'op' | 'id' | 'attempt' | 'depth' | 'queueMs'>,
     outcome: Outcome,
     reason: string,
     ms: RequestEvent['ms'],

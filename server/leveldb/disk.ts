@@ -7,7 +7,7 @@ import { close, constants, fdatasync, open as openFd, read, writeSync } from 'no
 import { open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Disk, SlotFile, Volume } from '../ports/index.js'
+import type { Disk, SectorFile, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
 import { translateError, unlessMissing, withStorageErrors } from './errors.js'
 import { isLocked } from './lock.js'
@@ -110,14 +110,14 @@ export class LevelDisk implements Disk {
     })
   }
 
-  openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SlotFile> {
+  openSectors(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SectorFile> {
     return withStorageErrors(this.path, async () => {
       const path = join(this.path, name)
       if (!(await exists(path))) {
         if (!options.create) throw new StorageError('MISSING_FILES', `${path} is missing.`)
         await this.replaceFile(name, options.initial)
       }
-      return openSlots(path, this.path)
+      return openSectors(path, this.path)
     })
   }
 
@@ -141,7 +141,7 @@ export class LevelDisk implements Disk {
 }
 
 /** Writes are synchronous: they only reach the page cache, which takes about 1% of a thread pool round trip. */
-async function openSlots(path: string, directory: string): Promise<SlotFile> {
+async function openSectors(path: string, directory: string): Promise<SectorFile> {
   const fd = await fs.open(path, constants.O_RDWR)
   let closed = false
   return {

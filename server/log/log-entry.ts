@@ -20,7 +20,7 @@ import type { LogEntry } from '../raft/index.js'
 export interface Draft {
   readonly timeMs: ClusterMs
   readonly wallMs: WallMs
-  /** The member that the batch came from. `run` is its incarnation and `batch` its sequence number, or both are 0. */
+  /** The member that the batch came from. Its `incarnation` and `batch` number are 0 for internal entries. */
   readonly member: string
   readonly incarnation: Incarnation
   readonly batch: number

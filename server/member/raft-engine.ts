@@ -1,6 +1,6 @@
 /**
- * Takes a Raft member from an empty directory to serving. It bootstraps or joins a cluster, creates the transport, answers
- * peer queries, and runs the second-cluster guard and `--auto-replace`. All I/O goes through ports.
+ * Takes a Raft member from an empty directory to serving. It bootstraps or joins a cluster, creates the transport,
+ * answers peer queries, and runs the second-cluster guard and `--auto-replace`. All I/O goes through ports.
  */
 import { type Configuration, memberOf, type PeerId, peerIdOf, peersOf } from '@leasehold/protocol'
 import { RaftLog, type ReplicatedLog } from '../log/index.js'
@@ -128,7 +128,7 @@ export class RaftEngine implements Engine {
     return context && createPeerPort(context.peerListener, replica, context.members)
   }
 
-  /** Starts the replica and its monitors. Throws PeeringError if another cluster has claimed this member meanwhile. */
+  /** Starts the replica and its monitors. Throws PeeringError if another cluster has enlisted this member meanwhile. */
   async start(replica: Replica & { start(): Promise<void> }): Promise<void> {
     const { peerListener, autoReplace, authenticated } = this.#options
     this.#replica = replica

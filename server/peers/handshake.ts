@@ -50,7 +50,7 @@ export const REFUSED = {
   wrongCluster: 'WRONG_CLUSTER',
   wrongPeer: 'WRONG_PEER',
   unknownPeer: 'UNKNOWN_PEER',
-  /** The certificate does not prove the claimed identity. */
+  /** The certificate does not prove the stated identity. */
   untrusted: 'UNTRUSTED',
   malformed: 'MALFORMED',
 } as const

@@ -145,7 +145,7 @@ export class PeerListener {
     })
   }
 
-  /** Why the certificate does not prove the claimed member, or null. With no claim, any trusted certificate passes. */
+  /** Why the certificate does not prove the stated member, or null. If none is stated, any trusted one passes. */
   #verifySender(handshake: Handshake, socket: Socket): string | null {
     if (handshake.kind === 'hello') return this.sockets.verifyPeer(socket, memberOf(handshake.from))
     const { peer } = handshake.kind === 'ask' ? ((handshake.ask ?? {}) as { readonly peer?: unknown }) : {}

@@ -17,7 +17,7 @@ export interface Disk {
   /** Replaces a file atomically: temporary file, fsync, rename, fsync of the directory. */
   replaceFile(name: string, bytes: Uint8Array): Promise<void>
   /** Opens a fixed-size file for in-place writes. With `create`, a missing one is durably created from `initial`. */
-  openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SlotFile>
+  openSectors(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SectorFile>
   /** Lists the directory's entries, including the volume's own folder. */
   list(): Promise<string[]>
   /** Free space available to this process, as the operating system reports it. */
@@ -27,7 +27,7 @@ export interface Disk {
 }
 
 /** A small file that is written in place. */
-export interface SlotFile {
+export interface SectorFile {
   read(): Promise<Uint8Array>
   /** Returns null if the write finished synchronously. The caller may reuse `bytes` once it has finished. */
   write(offset: number, bytes: Uint8Array, options: { sync: boolean }): Promise<void> | null

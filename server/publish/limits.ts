@@ -13,8 +13,8 @@ export const PUBLISH_LIMITS = {
   bytesPerSecondMax: 2_000,
   /** Interval at which worker states are re-encoded and sent. */
   statesEveryMs: 1_000,
-  /** Each interval is divided into this many time slots, and each client is served in one of them. */
-  slots: 20,
+  /** Each interval is divided into this many ticks, and each client is served in one of them. */
+  ticks: 20,
   /** A reader that is skipped this many times in a row is dropped as too slow. */
   skipsMax: 10,
   /** Maximum number of watches per member. */
@@ -29,7 +29,7 @@ export function assertPublishLimits(l: PublishLimits): void {
   const metaBytesMax = Math.ceil(LIMITS.poolTextBytesMax / workersMax) - workerBytesMax
   const largest = { ...POOL_DEFAULTS, workersMax, workerBytesMax, metaBytesMax, sizedTenantsMax }
   const relations: [boolean, string][] = [
-    [l.statesEveryMs % l.slots === 0, 'a slot is a whole number of milliseconds'],
+    [l.statesEveryMs % l.ticks === 0, 'a tick is a whole number of milliseconds'],
     [l.mapEveryMsMin % l.statesEveryMs === 0, 'the map interval is a multiple of the states interval'],
     [
       2 * (statesBytesOf(largest) + cordonBytesOf(largest)) <= l.bytesPerSecondMax,

@@ -64,8 +64,8 @@ interface PublishedPool {
   states: Map<EncodedMap, Frames>
   /** Cached results of `needsMapEarly`. Cleared every second. */
   early: Map<EncodedMap, { readonly basic: boolean; readonly extended: boolean }>
-  /** The watchers, by time slot. */
-  readonly slots: readonly Set<Watcher>[]
+  /** The watchers, by tick. */
+  readonly groups: readonly Set<Watcher>[]
 }
 
 export class Publisher {
@@ -73,8 +73,8 @@ export class Publisher {
   readonly #limits: PublishLimits
   readonly #pools = new Map<string, PublishedPool>()
   #stopTimer: (() => void) | null = null
-  /** The last time slot that was served, counted from the clock's origin. */
-  #lastSlot = 0
+  /** The last tick that was served, counted from the clock's origin. */
+  #lastTick = 0
   #watches = 0
   #skipped = 0
 
@@ -88,7 +88,7 @@ export class Publisher {
    * readers over time. Throws a ProtocolError with POOL_NOT_FOUND, POOL_CONFLICT or LIMIT_REACHED.
    */
   watch(name: string, phase: number, reader: PoolReader, extended = false): PoolWatch {
-    const { slots, watchesMax } = this.#limits
+    const { ticks, watchesMax } = this.#limits
     if (this.#watches >= watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
     const published = this.#pools.get(name) ?? this.#openPool(name)
@@ -98,19 +98,19 @@ export class Publisher {
     const watcher = {
       reader,
       extended,
-      delayS: Math.floor(phase / slots),
+      delayS: Math.floor(phase / ticks),
       received: latest,
       sentEarly: false,
       skips: 0,
     }
-    const slot = published.slots[phase % slots]!
-    slot.add(watcher)
+    const group = published.groups[phase % ticks]!
+    group.add(watcher)
     this.#watches++
     // The timer runs only while there are watchers.
-    if (this.#stopTimer === null) this.#lastSlot = this.#currentSlot()
-    this.#stopTimer ??= this.#options.clock.every(this.#slotMs, () => this.#tick())
+    if (this.#stopTimer === null) this.#lastTick = this.#currentTick()
+    this.#stopTimer ??= this.#options.clock.every(this.#tickMs, () => this.#tick())
     reader.send([mapFor(watcher, latest), statesFor(watcher, published, latest)])
-    return { epoch: latest.table.epoch, close: () => this.#remove(name, slot, watcher) }
+    return { epoch: latest.table.epoch, close: () => this.#remove(name, group, watcher) }
   }
 
   /** Safe to call twice. Readers are not notified, because their sessions are closing too. */
@@ -123,45 +123,45 @@ export class Publisher {
   #openPool(name: string): PublishedPool {
     const current = this.#options.replica.state.poolMap(name)
     if (current === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
-    const slots = Array.from({ length: this.#limits.slots }, () => new Set<Watcher>())
+    const groups = Array.from({ length: this.#limits.ticks }, () => new Set<Watcher>())
     const latest = encodeIfChanged(current, null, this.#limits)
-    return { current, latest, states: new Map(), early: new Map(), slots }
+    return { current, latest, states: new Map(), early: new Map(), groups }
   }
 
-  #remove(name: string, slot: Set<Watcher>, watcher: Watcher): void {
-    if (!slot.delete(watcher)) return
+  #remove(name: string, group: Set<Watcher>, watcher: Watcher): void {
+    if (!group.delete(watcher)) return
     this.#watches--
-    if (this.#pools.get(name)?.slots.every(({ size }) => size === 0)) this.#pools.delete(name)
+    if (this.#pools.get(name)?.groups.every(({ size }) => size === 0)) this.#pools.delete(name)
     if (this.#pools.size > 0) return
     this.close()
     this.#updateGauges()
   }
 
-  get #slotMs(): number {
-    return this.#limits.statesEveryMs / this.#limits.slots
+  get #tickMs(): number {
+    return this.#limits.statesEveryMs / this.#limits.ticks
   }
 
-  #currentSlot(): number {
-    return Math.floor(this.#options.clock.monotonicMs() / this.#slotMs)
+  #currentTick(): number {
+    return Math.floor(this.#options.clock.monotonicMs() / this.#tickMs)
   }
 
-  /** Serves the time slots that have elapsed. After a long stall, each watcher is served only once. */
+  /** Serves the ticks that have elapsed. After a long stall, each watcher is served only once. */
   #tick(): void {
-    const now = this.#currentSlot()
-    const { slots } = this.#limits
-    for (let slot = Math.max(this.#lastSlot + 1, now - slots + 1); slot <= now; slot++) {
-      if (slot % slots === 0) this.#refresh()
-      for (const [name, published] of this.#pools) this.#serve(name, published, slot)
+    const now = this.#currentTick()
+    const { ticks } = this.#limits
+    for (let tick = Math.max(this.#lastTick + 1, now - ticks + 1); tick <= now; tick++) {
+      if (tick % ticks === 0) this.#refresh()
+      for (const [name, published] of this.#pools) this.#serve(name, published, tick)
     }
-    this.#lastSlot = Math.max(this.#lastSlot, now)
+    this.#lastTick = Math.max(this.#lastTick, now)
   }
 
-  #serve(name: string, published: PublishedPool, slot: number): void {
-    const { latest, slots } = published
-    const second = Math.floor(slot / slots.length)
+  #serve(name: string, published: PublishedPool, tick: number): void {
+    const { latest, groups } = published
+    const second = Math.floor(tick / groups.length)
     const everyS = latest.everyMs / this.#limits.statesEveryMs
     const earlyEveryS = Math.ceil(everyS / this.#limits.earlyMapSpeedup)
-    const watchers = slots[slot % slots.length]!
+    const watchers = groups[tick % groups.length]!
     for (const watcher of watchers) {
       const offsetS = second + watcher.delayS
       const scheduled = offsetS % everyS === 0
@@ -178,11 +178,11 @@ export class Publisher {
     }
   }
 
-  #skip(name: string, slot: Set<Watcher>, watcher: Watcher): void {
+  #skip(name: string, group: Set<Watcher>, watcher: Watcher): void {
     this.#skipped++
     watcher.skips++
     if (watcher.skips < this.#limits.skipsMax) return
-    this.#remove(name, slot, watcher)
+    this.#remove(name, group, watcher)
     watcher.reader.onTooSlow(`the map of ${name} was not read for ${watcher.skips} s`)
   }
 
@@ -205,14 +205,14 @@ export class Publisher {
 
   #endWatches(
     name: string,
-    { slots }: PublishedPool,
+    { groups }: PublishedPool,
     code: ErrorCode,
     detail: string,
     ends: (watcher: Watcher) => boolean,
   ): void {
-    for (const slot of slots) {
-      for (const watcher of [...slot].filter(ends)) {
-        this.#remove(name, slot, watcher)
+    for (const group of groups) {
+      for (const watcher of [...group].filter(ends)) {
+        this.#remove(name, group, watcher)
         watcher.reader.onEnded(code, detail)
       }
     }

@@ -2,11 +2,11 @@
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { LogEntry } from './types.js'
 
-/** The array is compacted once its empty leading slots exceed both this number and half of its length. */
+/** The array is compacted once its empty leading elements exceed both this number and half of its length. */
 const SLACK = 1_024
 
 export class Tail<E extends LogEntry> {
-  /** Slots before `#head` belonged to dropped entries. */
+  /** Elements before `#head` belonged to dropped entries. */
   #entries: (E | undefined)[] = []
   #head = 0
   #first: LogIndex

@@ -35,15 +35,15 @@ t.test('a late registration of a dead process does not make the name count as in
   t.equal(cluster.read<{ peer: string }>(key)?.peer, member.replica.status.self)
 })
 
-t.test('a late claim of a dead process does not make the name count as in use', async (t) => {
+t.test('a late challenge of a dead process does not make the name count as in use', async (t) => {
   const cluster = await onModel(t, 2)
   const [member] = cluster.followers
-  const key = KEYS.claim(member.name)
+  const key = KEYS.challenge(member.name)
   const late = cluster.hold(member.wipe().launch(), touches('put', { key }))
-  await cluster.waitFor('the second process claims the name', () => late.count > 0)
+  await cluster.waitFor('the second process challenges the name', () => late.count > 0)
   member.wipe().launch()
-  await cluster.waitFor('the third process has claimed the name', () => cluster.read(key) !== null)
-  await cluster.advance(ETCD_LIMITS.claimMs / 2)
+  await cluster.waitFor('the third process has challenged the name', () => cluster.read(key) !== null)
+  await cluster.advance(ETCD_LIMITS.challengeMs / 2)
   late.release()
   await cluster.waitFor('the third process serves', () => member.ready)
   t.equal(cluster.read<{ peer: string }>(KEYS.member(member.name))?.peer, member.replica.status.self)
@@ -65,13 +65,13 @@ t.test('a member that stops cleanly leaves the member list, and can return or be
   t.strictSame(namesAt(last), [first.name, last.name].sort())
 })
 
-t.test('the name of a stopped member is taken without a claim', async (t) => {
+t.test('the name of a stopped member is taken without a challenge', async (t) => {
   const cluster = await onModel(t, 2)
   const [member] = cluster.followers
   await member.stop()
-  const claims = cluster.hold(member.wipe().launch(), touches('put', { key: KEYS.claim(member.name) }))
+  const challenges = cluster.hold(member.wipe().launch(), touches('put', { key: KEYS.challenge(member.name) }))
   await cluster.settled()
-  t.equal(claims.count, 0)
+  t.equal(challenges.count, 0)
 })
 
 t.test('a stopped member that holds the format keeps holding it', async (t) => {

@@ -1,4 +1,6 @@
-/** While etcd answers 2 s late, in virtual time: failovers, knocks, starting members, name claims, offers and load. */
+/**
+ * While etcd answers 2 s late, in virtual time: failovers, knocks, starting members, name challenges, offers and load.
+ */
 import { LIMITS, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { createIntake } from '@leasehold/server/intake'

@@ -138,7 +138,7 @@ t.test('a retry of a queued acquire takes over its place, and a cancel frees it'
   t.equal(peer.replies.length, 3, 'a reply after the cancel is dropped')
 })
 
-t.test('a reply to a dropped request never reaches the next request in its slot', async (t) => {
+t.test('a reply to a dropped request never reaches the next request in its entry', async (t) => {
   const { sessions, replica } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)

@@ -199,14 +199,14 @@ t.test('the sidecar file is synced only when the term or vote changes', async (t
   await member.open()
   member.vote()
   await member.flush()
-  t.match(disk.done, { commits: 2, slotWrites: 1, slotSyncs: 1 })
+  t.match(disk.done, { commits: 2, sectorWrites: 1, sectorSyncs: 1 })
   for (let round = 0; round < 5; round += 1) {
     member.append(1, 1)
     await member.flush()
   }
-  t.match(disk.done, { commits: 7, slotWrites: 6, slotSyncs: 1 })
+  t.match(disk.done, { commits: 7, sectorWrites: 6, sectorSyncs: 1 })
   member.vote()
   await member.flush()
-  t.match(disk.done, { commits: 8, slotWrites: 7, slotSyncs: 2 })
+  t.match(disk.done, { commits: 8, sectorWrites: 7, sectorSyncs: 2 })
   await member.store.close()
 })

@@ -84,11 +84,11 @@ t.test('losing synced batches is detected as LOST_TAIL', async (t) => {
 t.test('the caller chooses whether unsynced file writes survive a crash', async (t) => {
   for (const kept of [false, true]) {
     const disk = new MemoryDisk()
-    const slots = await disk.openSlots('side', { create: true, initial: bytes('....') })
-    await slots.write(0, bytes('ab'), { sync: true })
-    await slots.write(2, bytes('cd'), { sync: false })
+    const sectors = await disk.openSectors('side', { create: true, initial: bytes('....') })
+    await sectors.write(0, bytes('ab'), { sync: true })
+    await sectors.write(2, bytes('cd'), { sync: false })
     disk.crash({ kept: () => kept })
-    await t.rejects(async () => slots.write(0, bytes('x'), { sync: true }), { message: /closed/ })
+    await t.rejects(async () => sectors.write(0, bytes('x'), { sync: true }), { message: /closed/ })
     t.equal(Buffer.from((await disk.readFile('side'))!).toString(), kept ? 'abcd' : 'ab..')
   }
 })

@@ -179,7 +179,7 @@ class PendingRequest implements ReplySink {
   /** Ends the open poll's timer, or the parking. */
   #cancelTimer: (() => void) | null = null
   /** This poll has taken its waiter back from another member. */
-  #reclaimed = false
+  #reattached = false
   /** An attempt is on its way through the log. */
   #submitting = false
   /** When the request fails with OUTCOME_UNKNOWN. Infinity while it waits in a lease's queue. */
@@ -215,7 +215,7 @@ class PendingRequest implements ReplySink {
 
   startPoll(pollMs: number): void {
     this.#poll = 'open'
-    this.#reclaimed = false
+    this.#reattached = false
     this.#cancelTimer = this.#intake.clock.after(pollMs, () => this.#endPoll())
   }
 
@@ -237,12 +237,12 @@ class PendingRequest implements ReplySink {
    * A member that thaws may submit an attempt that the client abandoned long ago, and so take over the waiter. A poll
    * takes it back only once, so that two open polls on different members do not alternate, unless it is disconnected.
    */
-  reclaim(): void {
+  reattach(): void {
     if (this.#submitting || this.#registry.isSuperseded(this, this.#waiter)) return
     const { state, status } = this.#intake.replica
     const member = state.memberOfWaiter(this.#waiter!)
-    if (member === status.memberId || (member !== null && this.#reclaimed)) return
-    this.#reclaimed = true
+    if (member === status.memberId || (member !== null && this.#reattached)) return
+    this.#reattached = true
     this.dispatch()
   }
 
@@ -344,8 +344,8 @@ class PendingRequest implements ReplySink {
 
   #onDisconnect(): void {
     if (this.#done) return
-    // A poll that is abandoned before it is queued may be stale, with the client now at another member. Parking it gives
-    // that member time to reclaim the waiter, which is then never reported lost.
+    // A poll that is abandoned before it is queued may be stale, with the client now at another member. Parking it
+    // gives that member time to reattach the waiter, which is then never reported lost.
     if (this.#poll !== null && this.#waiter === null) {
       this.#resolve(null)
       this.#endPoll()

@@ -11,7 +11,7 @@ import type { HttpLimits } from '../limits.js'
 
 interface PolledRequest {
   /** Resubmits the request if its waiter is no longer attached to this member. */
-  reclaim(): void
+  reattach(): void
 }
 
 const PARAMETERS = ['name', 'holder', 'ttlMs', 'priority', 'lockDelayMs', 'meta', 'slots'] as const
@@ -63,7 +63,7 @@ export class Polls<R extends PolledRequest> {
     this.#armed = true
     this.#clock.after(this.#limits.pollCheckMs, () => {
       this.#armed = false
-      for (const request of [...this.#active]) request.reclaim()
+      for (const request of [...this.#active]) request.reattach()
       this.#arm()
     })
   }

@@ -64,7 +64,7 @@ function identify(context: Context, request: FastifyRequest): AuthContext | Prom
   if (request.routeOptions.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
-  // Until the caller is authenticated, log its address instead of the name that it claims.
+  // Until the caller is authenticated, log its address instead of the name that it gives.
   if (replica.state.access.enabled) request.span.principal = caller.address
   return guard.identify(caller, parseCredential(request, replica.state.access.enabled), principal)
 }

@@ -63,7 +63,7 @@ const summary = {
   workers: Type.Object({
     up: Count('Workers that are in the map and checking in'),
     down: Count('Workers that missed their check-in but are still in their shards'),
-    waiting: Count('Workers that have joined and enter the map when the settle window ends and it has a slot'),
+    waiting: Count('Workers that have joined and enter the map when the settle window ends and it has room'),
     forgotten: Count('Tombstones of workers that crashed or were removed within the last hour'),
   }),
   frozen: Type.Boolean({ description: 'True if so many workers are down that replacement has stopped' }),
@@ -76,7 +76,7 @@ const Warning = Type.Object({
   kind: Enum(
     ['short', 'crowded', 'vacant', 'frozen', 'full', 'disposed'],
     'short: too few workers; crowded: a small zone is overloaded; vacant: shards have gaps; frozen: see frozen; ' +
-      'full: new workers wait for a slot; disposed: exits without leave() may have left tenants no worker',
+      'full: new workers wait for room in the map; disposed: exits without leave() may have left tenants no worker',
   ),
   detail: Type.String({ description: 'Explanation for humans' }),
 })
@@ -130,7 +130,7 @@ export const PoolMapResponse = Type.Object({
       zone: Zone,
       weight: Weight,
       state: State,
-      place: Nullable(Count('In an isolated pool, the slot by which shards refer to the worker; otherwise null')),
+      place: Nullable(Count('In an isolated pool, the place by which shards refer to the worker; otherwise null')),
       sinceMs: Ms('Cluster time since which the worker has been in the map with this weight'),
       weightBefore: Count('The weight before sinceMs; 0 if the worker was not in the map'),
       meta: Nullable(Meta),
@@ -195,7 +195,7 @@ export const SizeBody = Exact({ size: Size("The tenant's own shard size") })
 export const SizeResponse = Type.Object({ pool: Name, tenant: Tenant, size: Nullable(Size('Null once removed')) })
 export const Sizes = Type.Object({ sizes: StoredSizes })
 const Flags = Type.Array(Type.Union([Type.Literal('short'), Type.Literal('uneven'), Type.Literal('vacant')]), {
-  description: 'short: fewer workers than shardSize; uneven: a zone had too few; vacant: a slot has no worker',
+  description: 'short: fewer workers than shardSize; uneven: a zone had too few; vacant: a place has no worker',
 })
 const shard = {
   tenant: Tenant,

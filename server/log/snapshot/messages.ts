@@ -8,7 +8,7 @@ import { ProtocolError } from '@leasehold/protocol'
 
 export const BULK = {
   chunk: 1,
-  /** The chunk has been processed, which frees a slot in the window. */
+  /** The chunk has been processed, which frees a place in the window. */
   ack: 2,
   /** The receiver aborted the transfer, or needs no snapshot. */
   reject: 3,

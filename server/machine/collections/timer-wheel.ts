@@ -13,10 +13,10 @@
 export interface Timer {
   /** The expiry time. May be increased in place; after decreasing it, call `TimerWheel.reschedule`. */
   endMs: number
-  /** The time under which the item is scheduled. Only TimerWheel writes this and `slot`. */
+  /** The time under which the item is scheduled. Only TimerWheel writes this and `position`. */
   placedMs: number
   /** The item's index in its bucket or in the heap. */
-  slot: number
+  position: number
 }
 
 const FINE_MS = 64
@@ -81,7 +81,7 @@ export class TimerWheel<T extends Timer> {
     const lastCoarse = this.#coarse + COARSE_BUCKETS - 1
     if (coarse > lastCoarse) item.placedMs = lastCoarse * COARSE_MS
     const bucket = coarse <= this.#coarse + 1 ? this.#fineBucket(endMs) : this.#coarseBucket(item.placedMs)
-    item.slot = bucket.length
+    item.position = bucket.length
     bucket.push(item)
   }
 
@@ -96,14 +96,14 @@ export class TimerWheel<T extends Timer> {
   remove(item: T): void {
     const near = Math.floor(item.placedMs / FINE_MS) <= this.#fine
     const coarse = this.#coarseBucket(item.placedMs)
-    const far = coarse[item.slot] === item ? coarse : this.#fineBucket(item.placedMs)
+    const far = coarse[item.position] === item ? coarse : this.#fineBucket(item.placedMs)
     const container = near ? this.#heap : far
     const last = container.pop()!
     if (last === item) return
-    const at = item.slot
+    const at = item.position
     if (!near) {
       container[at] = last
-      last.slot = at
+      last.position = at
       return
     }
     // Compare with the parent, not with the removed item, whose serial may already have changed.
@@ -153,11 +153,11 @@ export class TimerWheel<T extends Timer> {
       const parent = heap[parentAt]!
       if (!this.#precedes(item, parent)) break
       heap[at] = parent
-      parent.slot = at
+      parent.position = at
       at = parentAt
     }
     heap[at] = item
-    item.slot = at
+    item.position = at
   }
 
   #siftDown(item: T, from: number): void {
@@ -172,10 +172,10 @@ export class TimerWheel<T extends Timer> {
       const child = heap[childAt]!
       if (!this.#precedes(child, item)) break
       heap[at] = child
-      child.slot = at
+      child.position = at
       at = childAt
     }
     heap[at] = item
-    item.slot = at
+    item.position = at
   }
 }

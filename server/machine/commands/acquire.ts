@@ -55,7 +55,7 @@ function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlin
   const waiter: Waiter = {
     saved: 0,
     change: -1,
-    slot: 0,
+    position: 0,
     placedMs: 0,
     record,
     id,

@@ -1,4 +1,4 @@
-/** Handles WorkerJoin, WorkerCheckIn, WorkerLeave and WorkerCordon. Membership works like a lease on the worker's id. */
+/** Handles WorkerJoin, WorkerCheckIn, WorkerLeave and WorkerCordon. Membership is like a lease on the worker's id. */
 import {
   clusterMs,
   fencingToken,
@@ -57,7 +57,7 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   const { pools, time } = state
   const pool = pools.get(name)
   if (pool === null) return noSuch('pool', name)
-  // Expire overdue workers first, which may free the id or a slot.
+  // Expire overdue workers first, which may free the id or an entry.
   reconcile(state, pool)
   const existing = pools.worker(name, id)
   const held = existing !== null && isLive(existing)
@@ -145,12 +145,12 @@ function checkCapacity(state: State, pool: Pool, existing: Worker | null, comman
       `worker must be at most ${spec.workerBytesMax} bytes in ${name}, not ${id.length}`,
     )
   }
-  // A replacement for a worker that is down may join a full pool and wait for a slot. Format 3 rejected it, which left
-  // the pool frozen.
+  // A replacement for a worker that is down may join a full pool and wait for an entry. Format 3 rejected it, which
+  // left the pool frozen.
   const counts = (one: Worker): boolean => isLive(one) || (isInMap(one) && !state.pools.tracksReplacement)
   const others = workers.filter((one) => one !== existing && counts(one))
-  const hasSlot = existing !== null && (isInMap(existing) || isLive(existing))
-  if (!hasSlot && others.length >= spec.workersMax) {
+  const hasEntry = existing !== null && (isInMap(existing) || isLive(existing))
+  if (!hasEntry && others.length >= spec.workersMax) {
     return rejected('LIMIT_REACHED', `${name} has ${others.length} workers, as many as its workersMax allows`)
   }
   const zones = new Set([zone, ...workers.flatMap((one) => [one.zone, one.nextZone])])

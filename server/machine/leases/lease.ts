@@ -106,7 +106,7 @@ export function blankLease(name: string): Lease {
     name,
     saved: 0,
     placedMs: 0,
-    slot: 0,
+    position: 0,
     lockDelayMs: 0,
     principal: '',
     meta: null,

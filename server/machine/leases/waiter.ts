@@ -63,7 +63,7 @@ export const waiterCodec: Codec<Waiter> = {
   decode: (key, fields) => ({
     saved: 0,
     change: -1,
-    slot: 0,
+    position: 0,
     placedMs: 0,
     record: null,
     id: Number(key),

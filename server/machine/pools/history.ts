@@ -56,17 +56,17 @@ export function recordDeparture(state: State, pool: Pool, worker: Worker): void 
 export function trimHistory(state: State, pool: Pool): void {
   trimRemovedSizes(state, pool)
   const { spec, name } = pool
-  let slots = keepsHistory(spec) ? departuresMaxOf(spec) : 0
+  let entries = keepsHistory(spec) ? departuresMaxOf(spec) : 0
   for (const row of departuresNewestFirst(pool)) {
     const needed = inWindow(state, pool, row.untilMs) || state.pools.worker(name, row.id)?.state === WORKER.forgotten
-    if (needed && row.id.length <= spec.workerBytesMax && slots-- > 0) continue
+    if (needed && row.id.length <= spec.workerBytesMax && entries-- > 0) continue
     pool.departures.delete(departureKey(row))
     state.pools.departures.remove(departureKey(row), row)
   }
 }
 
 /**
- * A removed size keeps its row for the lookback window. If the map needs the slot earlier, the size counts for all
+ * A removed size keeps its row for the lookback window. If the map needs the entry earlier, the size counts for all
  * tenants instead, which makes their lookback larger but never incomplete.
  */
 function trimRemovedSizes(state: State, pool: Pool): void {

@@ -81,7 +81,7 @@ function blankPool(name: string, epoch: number, version: number, windowMs: numbe
     saved: 0,
     change: -1,
     placedMs: 0,
-    slot: 0,
+    position: 0,
     endMs: 0,
     name,
     epoch,

@@ -10,7 +10,7 @@ import type { State } from '../state.js'
 import { recordDeparture, recordSpares, trimHistory } from './history.js'
 import { fillVacancies, openToAllMs, placeFor } from './places.js'
 import type { Pool } from './pool.js'
-import { pruneTombstones, recordLoss, slotsForNewcomers } from './tombstones.js'
+import { pruneTombstones, recordLoss, roomForNewcomers } from './tombstones.js'
 import { isEntering, isInMap, isLive, isTombstone, isWaiting, type Worker } from './worker.js'
 
 /** A pool's first workers enter once none has joined for this fraction of the settle window. */
@@ -26,7 +26,7 @@ export function reconcile(state: State, pool: Pool): void {
   forgetWorkers(state, pool)
   pruneForgotten(state, pool)
   if (state.pools.tracksReplacement && pool.workers.some(isWaiting)) {
-    // Slots may have become free for workers that were waiting for one.
+    // Entries may have become free for workers that were waiting for one.
     admitWorkers(state, pool)
     pruneForgotten(state, pool)
   }
@@ -58,7 +58,7 @@ function expireWorkers(state: State, pool: Pool): void {
 function admitWorkers(state: State, pool: Pool): void {
   const { nowMs } = state.time
   const ready = pool.workers.filter((one) => isEntering(one) && nextChangeMs(pool, one) <= nowMs)
-  const entering = limitToSlots(state, pool, ready)
+  const entering = limitToRoom(state, pool, ready)
   const serving = pool.workers.filter(isInMap).length
   if (entering.length === 0) setWindow(state, pool, 0)
   else if (serving === 0) setWindow(state, pool, firstEntryMs(pool, entering))
@@ -75,12 +75,12 @@ function admitWorkers(state: State, pool: Pool): void {
 }
 
 /**
- * Drops the newcomers for which the map has no slot yet, the last to join first. Format 3 refused their joins instead.
+ * Drops the newcomers for which the map has no entry yet, the last to join first. Format 3 refused their joins instead.
  */
-function limitToSlots(state: State, pool: Pool, entering: Worker[]): Worker[] {
+function limitToRoom(state: State, pool: Pool, entering: Worker[]): Worker[] {
   if (!state.pools.tracksReplacement || entering.length === 0) return entering
   const newcomers = entering.filter((one) => one.state === WORKER.waiting).sort((a, b) => a.token - b.token)
-  const blocked = new Set(newcomers.slice(slotsForNewcomers(state, pool)))
+  const blocked = new Set(newcomers.slice(roomForNewcomers(state, pool)))
   return entering.filter((one) => !blocked.has(one))
 }
 
@@ -102,13 +102,13 @@ export function retire(state: State, pool: Pool, worker: Worker): void {
   if (!state.pools.tracksReplacement) admitSuccessor(state, pool, worker)
   const stays = mustStay(state, pool, worker)
   markGone(state, pool, worker, stays ? WORKER.down : WORKER.forgotten)
-  // Afterwards, so that the successor can take the worker's slot and place.
+  // Afterwards, so that the successor can take the worker's entry and place.
   if (state.pools.tracksReplacement) admitSuccessor(state, pool, worker)
 }
 
 /** Admits a waiting worker at once, from the same zone if possible, so a rolling update never shrinks the fleet. */
 function admitSuccessor(state: State, pool: Pool, left: Worker): void {
-  const waiting = limitToSlots(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
+  const waiting = limitToRoom(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
   const next = waiting.find(({ nextZone }) => nextZone === left.zone) ?? waiting[0]
   if (next !== undefined) admitWorker(state, pool, next)
 }

@@ -23,7 +23,7 @@ export function findSpecConflict(
   contents: PoolContents,
 ): string | null {
   const { published, present, hasWorkers, sizedTenants: sized, tenants } = contents
-  // Replacements that wait for a slot may exceed the present workersMax.
+  // Replacements that wait for an entry may exceed the present workersMax.
   if (published.length > spec.workersMax && spec.workersMax < oldSpec.workersMax)
     return `${name} has ${published.length} workers, and workersMax is ${spec.workersMax}`
   const long = published.find(({ id }) => id.length > spec.workerBytesMax)

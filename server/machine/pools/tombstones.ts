@@ -90,7 +90,7 @@ function toKeep(pool: Pool, all: readonly Worker[], cutoffMs: number): Worker[] 
   const suspect = rolledOver ? [] : single.slice(0, Math.max(reachOf(pool), share))
   const down = workers.filter(({ state }) => state === WORKER.down).length
   const unreplaced = eligible.slice(0, Math.max(0, pool.unreplaced - down))
-  const limit = Math.min(Math.max(2 * reachOf(pool), share), freeSlots(pool))
+  const limit = Math.min(Math.max(2 * reachOf(pool), share), freeEntries(pool))
   return [...new Set([...suspect, ...unreplaced])].slice(0, limit)
 }
 
@@ -103,24 +103,24 @@ function toKeepInFormat3(pool: Pool, all: readonly Worker[], cutoffMs: number): 
   return all.slice(0, most).filter((one) => !hasLeft(one) && one.goneMs > cutoffMs)
 }
 
-/** Counts the map's slots that are empty or hold a tombstone. A returning worker keeps its own tombstone's slot. */
-function freeSlots({ workers, spec }: Pool): number {
+/** Counts the map's entries that are empty or hold a tombstone. A returning worker keeps its own tombstone's entry. */
+function freeEntries({ workers, spec }: Pool): number {
   return (
     spec.workersMax - workers.filter((one) => isInMap(one) || (isLive(one) && one.state === WORKER.forgotten)).length
   )
 }
 
 /**
- * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of
+ * How many new workers fit into the map now. The tombstones that containment needs keep their entries, up to a tenth of
  * workersMax; otherwise each newcomer to a full pool would evict one. If a tenth is too few to contain any tenant, they
  * keep none; format 4 made newcomers wait even then.
  */
-export function slotsForNewcomers(state: State, pool: Pool): number {
+export function roomForNewcomers(state: State, pool: Pool): number {
   const { spec } = pool
-  if (state.pools.tracksExits && tenth(spec.workersMax) < smallestReachOf(pool)) return Math.max(0, freeSlots(pool))
+  if (state.pools.tracksExits && tenth(spec.workersMax) < smallestReachOf(pool)) return Math.max(0, freeEntries(pool))
   const suspect = pool.workers.filter((one) => isTombstone(one) && !hasLeft(one) && !one.massLoss).length
   const reserved = spec.class === 'isolated' ? 0 : Math.min(suspect, reachOf(pool), tenth(spec.workersMax))
-  return Math.max(0, freeSlots(pool) - reserved)
+  return Math.max(0, freeEntries(pool) - reserved)
 }
 
 export function healthOf(state: State, pool: Pool): PoolHealth {
@@ -128,7 +128,7 @@ export function healthOf(state: State, pool: Pool): PoolHealth {
   const tombstones = pool.workers.filter(isTombstone)
   const strands = pool.spec.class === 'stateless' && tombstones.length >= smallestReachOf(pool)
   return {
-    unplaced: Math.max(0, newcomers - slotsForNewcomers(state, pool)),
+    unplaced: Math.max(0, newcomers - roomForNewcomers(state, pool)),
     strandingDisposals: strands ? tombstones.filter(mayBeOrderly).length : 0,
   }
 }

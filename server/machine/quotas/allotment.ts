@@ -49,7 +49,7 @@ export const allotmentCodec: Codec<Allotment> = {
     saved: 0,
     change: -1,
     placedMs: 0,
-    slot: 0,
+    position: 0,
     quota: fields.text(),
     member: fields.text(),
     incarnation: fields.int(),

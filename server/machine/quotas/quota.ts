@@ -139,7 +139,7 @@ export function checkQuota({ name, buckets, outstanding }: Quota): void {
   }
 }
 
-const NO_TIMER: Timer = { endMs: 0, placedMs: 0, slot: 0 }
+const NO_TIMER: Timer = { endMs: 0, placedMs: 0, position: 0 }
 
 /** Flag bits of a stored row. */
 const DELETED = 1

@@ -271,7 +271,7 @@ export class Quotas {
       saved: 0,
       change: -1,
       placedMs: 0,
-      slot: 0,
+      position: 0,
       quota,
       member,
       incarnation,

@@ -30,7 +30,7 @@ export interface BlockView {
   readonly blockedMs: number
 }
 
-const UNSAVED = { saved: 0, change: -1, placedMs: 0, slot: 0 }
+const UNSAVED = { saved: 0, change: -1, placedMs: 0, position: 0 }
 
 const codec: Codec<Suspension> = {
   name: 'suspensions',

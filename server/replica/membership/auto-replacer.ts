@@ -39,7 +39,7 @@ export class AutoReplacer {
     this.close = options.clock.every(CHECK_MS, () => this.#check())
   }
 
-  /** An empty directory has contacted this member. Without a certificate, its claim to a name proves nothing. */
+  /** An empty directory has contacted this member. Without a certificate, the name that it gives proves nothing. */
   announced(peer: PeerId, address: string): void {
     const { authenticated, replica } = this.#options
     const member = memberOf(peer)

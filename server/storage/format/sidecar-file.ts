@@ -2,18 +2,18 @@
  * The sidecar file keeps the term, vote and flush number outside the volume, to detect a lost tail of the volume. It is
  * written after a batch has synced and before the batch is acknowledged, so it is never ahead of an intact volume.
  *
- * It has two slots, and all writes go to the one that was not fsynced last. Only a change of term or vote is fsynced,
- * which swaps the slots' roles. The last fsynced record is therefore never overwritten before the next is durable.
+ * It has two sectors, and all writes go to the one that was not fsynced last. Only a change of term or vote is fsynced,
+ * which swaps the sectors' roles. The last fsynced record is therefore never overwritten before the next is durable.
  */
-import type { Disk, SlotFile } from '../../ports/index.js'
+import type { Disk, SectorFile } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
 import { getU32, putU32, putU64, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
 import { SIDECAR_FILE } from './files.js'
 
 /** One sector, which a disk writes atomically. */
-const SLOT_BYTES = 512
-const SLOTS = 2
+const SECTOR_BYTES = 512
+const SECTORS = 2
 /** Offset of the flush number, after the checksum and the synced flag. */
 const FLUSH_AT = 5
 
@@ -23,23 +23,23 @@ export interface SidecarRecord {
   readonly votedFor: string | null
 }
 
-function encodeSlot(record: SidecarRecord, synced: boolean): Uint8Array {
-  const writer = new Writer(SLOT_BYTES)
+function encodeSector(record: SidecarRecord, synced: boolean): Uint8Array {
+  const writer = new Writer(SECTOR_BYTES)
   writer.u32(0)
   writer.u8(synced ? 1 : 0)
   writer.u64(record.flush)
   writer.u64(record.term)
   writer.u8(record.votedFor === null ? 0 : 1)
   writer.text(record.votedFor ?? '')
-  if (writer.length > SLOT_BYTES) throw new RangeError('the vote is too long for the sidecar file')
-  const bytes = new Uint8Array(SLOT_BYTES)
+  if (writer.length > SECTOR_BYTES) throw new RangeError('the vote is too long for the sidecar file')
+  const bytes = new Uint8Array(SECTOR_BYTES)
   bytes.set(writer.view(0))
   putU32(bytes, 0, crc32c(bytes, 4))
   return bytes
 }
 
-function decodeSlot(bytes: Uint8Array): (SidecarRecord & { synced: boolean }) | null {
-  if (bytes.length !== SLOT_BYTES || getU32(bytes, 0) !== crc32c(bytes, 4) >>> 0) return null
+function decodeSector(bytes: Uint8Array): (SidecarRecord & { synced: boolean }) | null {
+  if (bytes.length !== SECTOR_BYTES || getU32(bytes, 0) !== crc32c(bytes, 4) >>> 0) return null
   const reader = new Reader(bytes.subarray(4))
   const synced = reader.u8() === 1
   const flush = reader.u64()
@@ -49,47 +49,51 @@ function decodeSlot(bytes: Uint8Array): (SidecarRecord & { synced: boolean }) | 
   return { flush, term, votedFor: voted ? vote : null, synced }
 }
 
-/** Returns the newest valid record in the file's contents. Throws a CorruptionError if neither slot verifies. */
-export function readSidecar(bytes: Uint8Array): SidecarRecord & { slot: number; synced: boolean } {
-  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDECAR_FILE}" has the wrong size.`)
-  let newest: (SidecarRecord & { slot: number; synced: boolean }) | null = null
-  for (let slot = 0; slot < SLOTS; slot += 1) {
-    const record = decodeSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES))
-    if (record !== null && (newest === null || record.flush > newest.flush)) newest = { ...record, slot }
+/** Returns the newest valid record in the file's contents. Throws a CorruptionError if neither sector verifies. */
+export function readSidecar(bytes: Uint8Array): SidecarRecord & { sector: number; synced: boolean } {
+  if (bytes.length !== SECTORS * SECTOR_BYTES)
+    throw new CorruptionError(`The file "${SIDECAR_FILE}" has the wrong size.`)
+  let newest: (SidecarRecord & { sector: number; synced: boolean }) | null = null
+  for (let sector = 0; sector < SECTORS; sector += 1) {
+    const record = decodeSector(bytes.subarray(sector * SECTOR_BYTES, (sector + 1) * SECTOR_BYTES))
+    if (record !== null && (newest === null || record.flush > newest.flush)) newest = { ...record, sector }
   }
   if (newest === null) throw new CorruptionError(`The file "${SIDECAR_FILE}" fails its checksums.`)
   return newest
 }
 
 export class SidecarFile {
-  readonly #slots: SlotFile
-  /** The slot that the next write goes to. */
+  readonly #sectors: SectorFile
+  /** The sector that the next write goes to. */
   #scratch: number
   /** The last unsynced record. Its encoding is reused, because usually only the flush number changes. */
   #last: SidecarRecord | null = null
-  #bytes: Uint8Array = new Uint8Array(SLOT_BYTES)
+  #bytes: Uint8Array = new Uint8Array(SECTOR_BYTES)
 
-  private constructor(slots: SlotFile, scratch: number) {
-    this.#slots = slots
+  private constructor(sectors: SectorFile, scratch: number) {
+    this.#sectors = sectors
     this.#scratch = scratch
   }
 
-  /** Creates the file for a new directory, with both slots synced. */
+  /** Creates the file for a new directory, with both sectors synced. */
   static async create(disk: Disk, record: SidecarRecord): Promise<void> {
-    const slot = encodeSlot(record, true)
-    const initial = new Uint8Array(SLOTS * SLOT_BYTES)
-    for (let at = 0; at < SLOTS; at += 1) initial.set(slot, at * SLOT_BYTES)
+    const sector = encodeSector(record, true)
+    const initial = new Uint8Array(SECTORS * SECTOR_BYTES)
+    for (let at = 0; at < SECTORS; at += 1) initial.set(sector, at * SECTOR_BYTES)
     await disk.replaceFile(SIDECAR_FILE, initial)
   }
 
   /** Opens the file and reads its newest record. Throws a CorruptionError. */
   static async open(disk: Disk): Promise<{ sidecar: SidecarFile; record: SidecarRecord }> {
-    const slots = await disk.openSlots(SIDECAR_FILE, { create: false, initial: new Uint8Array(SLOTS * SLOT_BYTES) })
+    const sectors = await disk.openSectors(SIDECAR_FILE, {
+      create: false,
+      initial: new Uint8Array(SECTORS * SECTOR_BYTES),
+    })
     try {
-      const record = readSidecar(await slots.read())
-      return { sidecar: new SidecarFile(slots, record.synced ? 1 - record.slot : record.slot), record }
+      const record = readSidecar(await sectors.read())
+      return { sidecar: new SidecarFile(sectors, record.synced ? 1 - record.sector : record.sector), record }
     } catch (error) {
-      await slots.close()
+      await sectors.close()
       throw error
     }
   }
@@ -97,18 +101,18 @@ export class SidecarFile {
   /** Set `sync` if the term or vote changed. Returns null if it finished synchronously. Writes must not overlap. */
   write(record: SidecarRecord, sync: boolean): Promise<void> | null {
     if (sync) return this.#writeSynced(record)
-    return this.#slots.write(this.#scratch * SLOT_BYTES, this.#encode(record), { sync })
+    return this.#sectors.write(this.#scratch * SECTOR_BYTES, this.#encode(record), { sync })
   }
 
   async #writeSynced(record: SidecarRecord): Promise<void> {
-    await this.#slots.write(this.#scratch * SLOT_BYTES, encodeSlot(record, true), { sync: true })
+    await this.#sectors.write(this.#scratch * SECTOR_BYTES, encodeSector(record, true), { sync: true })
     this.#scratch = 1 - this.#scratch
   }
 
   #encode(record: SidecarRecord): Uint8Array {
     const last = this.#last
     if (last === null || last.term !== record.term || last.votedFor !== record.votedFor) {
-      this.#bytes = encodeSlot(record, false)
+      this.#bytes = encodeSector(record, false)
     } else {
       putU64(this.#bytes, FLUSH_AT, record.flush)
       putU32(this.#bytes, 0, crc32c(this.#bytes, 4))
@@ -118,7 +122,7 @@ export class SidecarFile {
   }
 
   async close(): Promise<void> {
-    await this.#slots.close()
+    await this.#sectors.close()
   }
 }
 

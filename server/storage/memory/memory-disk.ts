@@ -5,17 +5,17 @@
  *
  * A simulated process opens its store on `mount()`, so that it cannot touch the disk after it has crashed.
  */
-import type { Disk, Key, SlotFile, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
+import type { Disk, Key, SectorFile, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
 import { StorageError } from '../errors.js'
 import { VOLUME_NAME } from '../format/files.js'
 import { packRows } from '../format/packed-rows.js'
 import { MemoryRows, type RowChange } from './memory-rows.js'
 
-/** An atomic write: a batch, a file replacement, or a slot (one sector). */
+/** An atomic write: a batch, a file replacement, or a sector. */
 export type DiskStep =
   | { readonly kind: 'commit'; readonly puts: number; readonly dels: number }
   | { readonly kind: 'replace'; readonly name: string }
-  | { readonly kind: 'slot'; readonly name: string; readonly sync: boolean }
+  | { readonly kind: 'sector'; readonly name: string; readonly sync: boolean }
 
 export type DiskRead =
   | { readonly kind: 'get' }
@@ -61,7 +61,7 @@ export class MemoryDisk implements Disk {
   /** Batches beyond this size fail with DISK_FULL. Only rows count toward it. */
   capacityBytes = Number.POSITIVE_INFINITY
   /** Counts of completed steps. */
-  readonly done = { commits: 0, replaces: 0, slotWrites: 0, slotSyncs: 0 }
+  readonly done = { commits: 0, replaces: 0, sectorWrites: 0, sectorSyncs: 0 }
   #rows: MemoryRows | null = null
   readonly #files = new Map<string, StoredFile>()
   #holder: object | null = null
@@ -80,7 +80,7 @@ export class MemoryDisk implements Disk {
       openVolume: (options) => ifAlive(() => this.openVolume(options)),
       readFile: (name) => ifAlive(() => this.readFile(name)),
       replaceFile: (name, bytes) => ifAlive(() => this.replaceFile(name, bytes)),
-      openSlots: (name, options) => ifAlive(() => this.openSlots(name, options)),
+      openSectors: (name, options) => ifAlive(() => this.openSectors(name, options)),
       list: () => ifAlive(() => this.list()),
       freeBytes: () => ifAlive(() => this.freeBytes()),
       close: async () => {
@@ -222,7 +222,7 @@ export class MemoryDisk implements Disk {
     })
   }
 
-  async openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SlotFile> {
+  async openSectors(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SectorFile> {
     if (!this.#files.has(name)) {
       if (!options.create) {
         throw new StorageError('MISSING_FILES', `The file "${name}" is missing from the data directory.`)
@@ -238,8 +238,8 @@ export class MemoryDisk implements Disk {
       },
       write: async (offset, bytes, { sync }) => {
         const copy = Uint8Array.from(bytes)
-        if (!open || this.#generation !== generation) throw new Error('this slot file is closed')
-        await this.#step({ kind: 'slot', name, sync }, () => this.#writeSlot(name, offset, copy, sync))
+        if (!open || this.#generation !== generation) throw new Error('this sector file is closed')
+        await this.#step({ kind: 'sector', name, sync }, () => this.#writeSector(name, offset, copy, sync))
       },
       close: async () => {
         open = false
@@ -247,16 +247,16 @@ export class MemoryDisk implements Disk {
     }
   }
 
-  #writeSlot(name: string, offset: number, bytes: Uint8Array, sync: boolean): void {
+  #writeSector(name: string, offset: number, bytes: Uint8Array, sync: boolean): void {
     const file = this.#files.get(name)
-    if (!file) throw new Error('this slot file is closed')
-    if (offset + bytes.length > file.written.length) throw new RangeError('write past the end of the slot file')
+    if (!file) throw new Error('this sector file is closed')
+    if (offset + bytes.length > file.written.length) throw new RangeError('write past the end of the sector file')
     // Copy on write: `written` may share its buffer with `synced`.
     if (!sync || file.synced !== file.written) file.written = Uint8Array.from(file.written)
     file.written.set(bytes, offset)
     if (sync) file.synced = file.written
-    this.done.slotWrites += 1
-    if (sync) this.done.slotSyncs += 1
+    this.done.sectorWrites += 1
+    if (sync) this.done.sectorSyncs += 1
   }
 
   async list(): Promise<string[]> {

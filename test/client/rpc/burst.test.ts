@@ -52,7 +52,7 @@ t.test('renewals, releases and reads do not wait behind a burst', async (t) => {
   await cluster.time.advance(100)
   const startMs = cluster.time.nowMs
   await cluster.time.until(Promise.all([kept.renew(), freed.release()]))
-  t.equal(cluster.time.nowMs, startMs, 'even if acquires fill all the slots available to them')
+  t.equal(cluster.time.nowMs, startMs, 'even if acquires fill all the places available to them')
   admitUpTo(cluster, member!, 5)
   await cluster.time.advance(3_000)
   const readMs = cluster.time.nowMs

@@ -207,7 +207,7 @@ t.test('a join or a spec change that would overflow the map is rejected', async 
   t.match(f.do(setPool({ workersMax: 9, workerBytesMax: 1 })), { code: codeOf('POOL_CONFLICT'), fields: [/longer/] })
   f.crash('w0')
   f.runFor(TTL_MS + 5_000)
-  t.equal(f.do(join('w0')).code, OK, 'a returning worker keeps its slot')
+  t.equal(f.do(join('w0')).code, OK, 'a returning worker keeps its entry')
   const zones = new PoolFixture(AT_ONCE)
   for (let i = 0; i < LIMITS.zonesPerPoolMax; i++) zones.join(`w${i}`, `z${i}`)
   t.match(zones.do(join('more', { zone: 'more' })), { code: codeOf('LIMIT_REACHED'), fields: [/32 zones/] })

@@ -93,7 +93,7 @@ t.test('isolated: a worker whose tenant is freed fills a vacant place', async (t
   t.match(
     fleet.do(setPool({ ...fleet.view.spec, workersMax: 1 })),
     { code: codeOf('POOL_CONFLICT') },
-    'the vacant place needs a slot',
+    'the vacant place needs an entry',
   )
   fleet.do(free('late'))
   t.same(fleet.targets('tenant-0'), ['new'])

@@ -152,7 +152,7 @@ t.test('stored sizes are limited in number, recorded in the history and deleted 
   t.same([...eventsOf(w, setSize('a b', 8)), ...eventsOf(w, setSize('none', null))], [])
   w.do(setSize('c', 1))
   t.match(w.do(setSize('d', 2)), rejection('POOL_CONFLICT', /"d": ingest allows 2; raise its sizedTenantsMax/))
-  t.equal(w.do(setSize('a b', 64)).code, OK, 'a change needs no slot')
+  t.equal(w.do(setSize('a b', 64)).code, OK, 'a change needs no entry')
   t.equal(w.do(first).code, OK)
   t.same(
     [
@@ -174,7 +174,7 @@ t.test('stored sizes are limited in number, recorded in the history and deleted 
   t.match(w.do(setSize('a', 2)), rejection('POOL_CONFLICT', /isolated class/))
 })
 
-t.test("a removed size stays in its own tenant's lookback, and in everyone's if its slot is needed", async (t) => {
+t.test("a removed size stays in its own tenant's lookback, and in everyone's if its entry is needed", async (t) => {
   const w = fleet({ lookbackMs: 5_000 })
   w.runFor(7_000)
   const reach = () => ['a', 'other'].map((tenant) => lookbackOf(w.map, tenant).length)

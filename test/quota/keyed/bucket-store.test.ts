@@ -244,15 +244,15 @@ t.test('a segment finds every key until it is removed, whatever else was removed
     const low = hash.hash(key).low
     // All in one segment.
     const segment = table.openSegment(7)
-    const slot = segment.find(7, low)
-    if (slot >= 0 !== present.has(key)) wrong++
-    if (slot < 0) {
+    const cell = segment.find(7, low)
+    if (cell >= 0 !== present.has(key)) wrong++
+    if (cell < 0) {
       const added = segment.add(7, low, 0)
       segment.fullMs[added] = step
       present.set(key, step)
     } else {
-      if (segment.fullAtMs(slot) !== present.get(key)) wrong++
-      segment.remove(slot)
+      if (segment.fullAtMs(cell) !== present.get(key)) wrong++
+      segment.remove(cell)
       present.delete(key)
     }
     if (step % 5_000 === 0) segment.shrink()

@@ -81,5 +81,5 @@ export const metaText = (meta: string | null = null): string => (meta === null ?
 const FLAGS: Readonly<Record<string, string>> = {
   short: 'short: fewer workers than the shard size',
   uneven: 'uneven: a zone had too few workers',
-  vacant: 'vacant: a slot currently has no worker',
+  vacant: 'vacant: a place currently has no worker',
 }

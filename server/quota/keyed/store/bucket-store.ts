@@ -94,30 +94,30 @@ export class BucketStore {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
-    let slot = segment === undefined ? -1 : segment.find(high, low)
-    if (returned > 0 && slot >= 0) charge(segment!, slot, -returned, nowMs)
+    let cell = segment === undefined ? -1 : segment.find(high, low)
+    if (returned > 0 && cell >= 0) charge(segment!, cell, -returned, nowMs)
     const plan = table.planIndex(name)
     const limit = table.limitOf(plan)
     // Switch even if the take is rejected, so that an upgraded key does not wait at its old rate.
-    if (slot >= 0 && wanted > 0 && segment!.isFaster(slot, plan)) segment!.switchPlan(slot, plan, nowMs)
-    const available = slot < 0 ? limit : segment!.availableAt(slot, plan, nowMs)
+    if (cell >= 0 && wanted > 0 && segment!.isFaster(cell, plan)) segment!.switchPlan(cell, plan, nowMs)
+    const available = cell < 0 ? limit : segment!.availableAt(cell, plan, nowMs)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
-      if (slot < 0) {
+      if (cell < 0) {
         if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
         segment = table.openSegment(high)
-        slot = segment.add(high, low, nowMs, plan)
+        cell = segment.add(high, low, nowMs, plan)
         this.count++
-      } else segment!.switchPlan(slot, plan, nowMs)
-      charge(segment!, slot, granted, nowMs)
+      } else segment!.switchPlan(cell, plan, nowMs)
+      charge(segment!, cell, granted, nowMs)
     }
     // A peek wants no tokens, but still learns when `least` will be available.
     const lacks = granted < wanted || available < least
     let retryAfterMs = lacks ? 1 : 0
     let fullMs = 0
-    if (slot >= 0) {
-      if (lacks) retryAfterMs = segment!.waitMs(slot, plan, least, nowMs)
-      fullMs = Math.ceil(Math.max(0, segment!.fullAtMs(slot) - nowMs))
+    if (cell >= 0) {
+      if (lacks) retryAfterMs = segment!.waitMs(cell, plan, least, nowMs)
+      fullMs = Math.ceil(Math.max(0, segment!.fullAtMs(cell) - nowMs))
     }
     return { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
   }
@@ -127,8 +127,8 @@ export class BucketStore {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     const segment = table.segment(high)
-    const slot = segment?.find(high, low) ?? -1
-    const plan = slot < 0 ? undefined : table.planName(segment!.plans[slot]!)
+    const cell = segment?.find(high, low) ?? -1
+    const plan = cell < 0 ? undefined : table.planName(segment!.plans[cell]!)
     return this.take(view, key, { least: 0, wanted: 0, returned: 0, plan }, nowMs)
   }
 
@@ -146,15 +146,15 @@ export class BucketStore {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
-    let slot = segment?.find(high, low) ?? -1
-    if (slot < 0) {
+    let cell = segment?.find(high, low) ?? -1
+    if (cell < 0) {
       if (tokens <= 0) return
       if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
       segment = table.openSegment(high)
-      slot = segment.add(high, low, nowMs)
+      cell = segment.add(high, low, nowMs)
       this.count++
     }
-    charge(segment!, slot, tokens, nowMs)
+    charge(segment!, cell, tokens, nowMs)
   }
 
   /** Fills the key's bucket. */
@@ -181,14 +181,14 @@ export class BucketStore {
     this.dedup.sweep(nowMs)
     for (const table of this.#tables.values()) {
       for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SEGMENTS_PER_SWEEP)) {
-        for (let slot = segment.slots - 1; slot >= 0; slot--) {
-          // A removal may shift another bucket into this slot.
+        for (let cell = segment.cells - 1; cell >= 0; cell--) {
+          // A removal may shift another bucket into this cell.
           while (
-            isOccupied(segment, slot) &&
-            (segment.marks[slot]! & (MARK.replicate | MARK.refunded)) === 0 &&
-            segment.fullAtMs(slot) <= nowMs
+            isOccupied(segment, cell) &&
+            (segment.marks[cell]! & (MARK.replicate | MARK.refunded)) === 0 &&
+            segment.fullAtMs(cell) <= nowMs
           ) {
-            segment.remove(slot)
+            segment.remove(cell)
             this.count--
           }
         }
@@ -223,33 +223,33 @@ export class BucketStore {
 
   /** Sets `mark` on every bucket, for a full sync or a full snapshot. */
   markAll(mark: number): void {
-    this.#forEach((segment, slot) => {
+    this.#forEach((segment, cell) => {
       segment.marked |= mark
-      segment.marks[slot]! |= mark
+      segment.marks[cell]! |= mark
     })
   }
 
   /** Called when a full sync starts. Exempts buckets with unreplicated local changes, which the sender cannot know. */
   markUnconfirmed(): void {
-    this.#forEach(({ marks }, slot) => {
-      if ((marks[slot]! & MARK.replicate) === 0) marks[slot]! |= MARK.unconfirmed
+    this.#forEach(({ marks }, cell) => {
+      if ((marks[cell]! & MARK.replicate) === 0) marks[cell]! |= MARK.unconfirmed
     })
   }
 
   /** Called when a full sync is complete. Fills the buckets that it did not mention. */
   resetUnconfirmed(nowMs: number): void {
-    this.#forEach((segment, slot) => {
-      if ((segment.marks[slot]! & MARK.unconfirmed) === 0 || segment.fullAtMs(slot) <= nowMs) return
+    this.#forEach((segment, cell) => {
+      if ((segment.marks[cell]! & MARK.unconfirmed) === 0 || segment.fullAtMs(cell) <= nowMs) return
       const { width } = segment.epoch
-      segment.fullMs.fill(nowMs, slot * width, (slot + 1) * width)
-      segment.mark(slot, MARK.persist | MARK.refunded)
+      segment.fullMs.fill(nowMs, cell * width, (cell + 1) * width)
+      segment.mark(cell, MARK.persist | MARK.refunded)
     })
   }
 
-  #forEach(visit: (segment: Segment, slot: number) => void): void {
+  #forEach(visit: (segment: Segment, cell: number) => void): void {
     for (const table of this.#tables.values())
       for (const segment of table.segments())
-        for (let slot = 0; slot < segment.slots; slot++) if (isOccupied(segment, slot)) visit(segment, slot)
+        for (let cell = 0; cell < segment.cells; cell++) if (isOccupied(segment, cell)) visit(segment, cell)
   }
 
   /**
@@ -269,10 +269,10 @@ export class BucketStore {
     for (let at = 0; at < rows.length; at += rowBytes(rowWidth)) {
       const [high, low] = [data.getUint32(at), data.getUint32(at + 4)]
       const segment = table.openSegment(high)
-      let slot = segment.find(high, low)
-      if (slot < 0) {
+      let cell = segment.find(high, low)
+      if (cell < 0) {
         if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
-        slot = segment.add(high, low, nowMs)
+        cell = segment.add(high, low, nowMs)
         this.count++
       }
       const plan = Math.min(data.getUint8(at + 8), table.planCount - 1)
@@ -284,11 +284,11 @@ export class BucketStore {
         fullMs[index] = nowMs - passedMs + tokenMs * (isOutdated ? Math.min(burst, tokens) : tokens)
         fullAtMs = Math.max(fullAtMs, fullMs[index]!)
       }
-      const soonerMs = segment.fullAtMs(slot) - fullAtMs
-      if (soonerMs > 0 && (segment.marks[slot]! & MARK.replicate) !== 0) continue
-      segment.fullMs.set(fullMs, slot * width)
-      segment.plans[slot] = plan
-      segment.mark(slot, soonerMs > L.keyReplicateMsMin ? MARK.persist | MARK.refunded : MARK.persist)
+      const soonerMs = segment.fullAtMs(cell) - fullAtMs
+      if (soonerMs > 0 && (segment.marks[cell]! & MARK.replicate) !== 0) continue
+      segment.fullMs.set(fullMs, cell * width)
+      segment.plans[cell] = plan
+      segment.mark(cell, soonerMs > L.keyReplicateMsMin ? MARK.persist | MARK.refunded : MARK.persist)
     }
   }
 
@@ -312,13 +312,13 @@ export class BucketStore {
     if (segment === null) return
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) >>> 0
     let [victim, soonestMs, tries] = [-1, Number.POSITIVE_INFINITY, EVICTION_SAMPLES]
-    for (let step = 0; step < segment.slots && tries > 0; step++) {
-      const slot = (this.#random + step) & (segment.slots - 1)
-      if (!isOccupied(segment, slot)) continue
+    for (let step = 0; step < segment.cells && tries > 0; step++) {
+      const cell = (this.#random + step) & (segment.cells - 1)
+      if (!isOccupied(segment, cell)) continue
       tries--
-      const fullAtMs = segment.fullAtMs(slot)
+      const fullAtMs = segment.fullAtMs(cell)
       if (fullAtMs >= soonestMs) continue
-      victim = slot
+      victim = cell
       soonestMs = fullAtMs
     }
     if (soonestMs > nowMs) this.evicted++
@@ -334,18 +334,18 @@ export class BucketStore {
 
 /** Whether this version belongs to an earlier quota of the same name, which was deleted and then re-created. */
 const isFromDeletedQuota = (version: number, { made = 0 }: QuotaView): boolean => version < made
-const isOccupied = ({ hashes }: Segment, slot: number): boolean => hashes[2 * slot] !== 0 || hashes[2 * slot + 1] !== 0
+const isOccupied = ({ hashes }: Segment, cell: number): boolean => hashes[2 * cell] !== 0 || hashes[2 * cell + 1] !== 0
 export const rowBytes = (width: number): number => 9 + 8 * width
 
-function charge(segment: Segment, slot: number, tokens: number, nowMs: number): void {
+function charge(segment: Segment, cell: number, tokens: number, nowMs: number): void {
   const { epoch, fullMs } = segment
-  const rates = epoch.plans[segment.plans[slot]!]!
-  const base = slot * epoch.width
+  const rates = epoch.plans[segment.plans[cell]!]!
+  const base = cell * epoch.width
   for (let at = 0; at < rates.length; at++) {
     const fromMs = Math.max(nowMs, fullMs[base + at]!)
     fullMs[base + at] = Math.max(nowMs, Math.min(nowMs + DEBT_MS_MAX, fromMs + tokens * rates[at]!.tokenMs))
   }
-  segment.mark(slot, MARK.replicate | MARK.persist | (tokens < 0 ? MARK.refunded : 0))
+  segment.mark(cell, MARK.replicate | MARK.persist | (tokens < 0 ? MARK.refunded : 0))
 }
 
 /** Serializes the segment's buckets that have `mark`, and clears it. */
@@ -353,18 +353,18 @@ function drainSegment(segment: Segment, mark: number, skipWithinMs: number, nowM
   const { width, plans } = segment.epoch
   const rows = new DataView(new ArrayBuffer(segment.count * rowBytes(width)))
   let end = 0
-  for (let slot = 0; slot < segment.slots; slot++) {
-    if ((segment.marks[slot]! & mark) === 0) continue
-    segment.marks[slot]! &= ~mark
+  for (let cell = 0; cell < segment.cells; cell++) {
+    if ((segment.marks[cell]! & mark) === 0) continue
+    segment.marks[cell]! &= ~mark
     // A refunded bucket is included even if it is full, because other copies still show it as emptier.
-    const refunded = (segment.marks[slot]! & MARK.refunded) !== 0
-    if ((segment.marks[slot]! & (MARK.replicate | MARK.persist)) === 0) segment.marks[slot]! &= ~MARK.refunded
-    if (segment.fullAtMs(slot) - nowMs < skipWithinMs && !refunded) continue
-    rows.setUint32(end, segment.hashes[2 * slot]!)
-    rows.setUint32(end + 4, segment.hashes[2 * slot + 1]!)
-    rows.setUint8(end + 8, segment.plans[slot]!)
-    for (const [at, { tokenMs }] of plans[segment.plans[slot]!]!.entries()) {
-      rows.setFloat64(end + 9 + 8 * at, Math.max(0, segment.fullMs[slot * width + at]! - nowMs) / tokenMs)
+    const refunded = (segment.marks[cell]! & MARK.refunded) !== 0
+    if ((segment.marks[cell]! & (MARK.replicate | MARK.persist)) === 0) segment.marks[cell]! &= ~MARK.refunded
+    if (segment.fullAtMs(cell) - nowMs < skipWithinMs && !refunded) continue
+    rows.setUint32(end, segment.hashes[2 * cell]!)
+    rows.setUint32(end + 4, segment.hashes[2 * cell + 1]!)
+    rows.setUint8(end + 8, segment.plans[cell]!)
+    for (const [at, { tokenMs }] of plans[segment.plans[cell]!]!.entries()) {
+      rows.setFloat64(end + 9 + 8 * at, Math.max(0, segment.fullMs[cell * width + at]! - nowMs) / tokenMs)
     }
     end += rowBytes(width)
   }

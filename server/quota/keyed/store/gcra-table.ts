@@ -27,7 +27,7 @@ interface SpecEpoch {
 }
 
 export const SEGMENTS = 256
-const SLOTS_MIN = 8
+const CELLS_MIN = 8
 /** The jitter tolerance is this fraction of the emission interval, up to `EARLY_MS_MAX`. */
 const EARLY_RATIO = 0.05
 const EARLY_MS_MAX = 1_000
@@ -49,13 +49,13 @@ function toGcraRate({ tokens, perMs, burst }: Bandwidth): GcraRate {
 export const MARK = { replicate: 1, persist: 2, refunded: 4, resync: 8, unconfirmed: 16 } as const
 
 export class Segment {
-  /** The high and low 32 bits of each slot's key hash. Both are 0 in an empty slot. */
-  hashes = new Uint32Array(2 * SLOTS_MIN)
-  /** For each slot and bandwidth, the monotonic time at which it will be full. */
+  /** The high and low 32 bits of each cell's key hash. Both are 0 in an empty cell. */
+  hashes = new Uint32Array(2 * CELLS_MIN)
+  /** For each cell and bandwidth, the monotonic time at which it will be full. */
   fullMs: Float64Array
-  marks = new Uint8Array(SLOTS_MIN)
+  marks = new Uint8Array(CELLS_MIN)
   /** The index of the plan that each bucket is stored under. */
-  plans = new Uint8Array(SLOTS_MIN)
+  plans = new Uint8Array(CELLS_MIN)
   /** A superset of the marks that its buckets are to be drained for, so that clean segments can be skipped. */
   marked = 0
   count = 0
@@ -63,48 +63,48 @@ export class Segment {
 
   constructor(epoch: SpecEpoch) {
     this.epoch = epoch
-    this.fullMs = new Float64Array(SLOTS_MIN * epoch.width)
+    this.fullMs = new Float64Array(CELLS_MIN * epoch.width)
   }
 
-  get slots(): number {
+  get cells(): number {
     return this.marks.length
   }
 
-  /** Returns the key's slot. If the key is absent, returns -1 minus the slot that it would be inserted at. */
+  /** Returns the key's cell. If the key is absent, returns -1 minus the cell that it would be inserted at. */
   find(high: number, low: number): number {
     const { hashes } = this
     const mask = this.marks.length - 1
-    for (let slot = low & mask; ; slot = (slot + 1) & mask) {
-      const h = hashes[2 * slot]!
-      const l = hashes[2 * slot + 1]!
-      if (h === high && l === low) return slot
-      if (h === 0 && l === 0) return -1 - slot
+    for (let cell = low & mask; ; cell = (cell + 1) & mask) {
+      const h = hashes[2 * cell]!
+      const l = hashes[2 * cell + 1]!
+      if (h === high && l === low) return cell
+      if (h === 0 && l === 0) return -1 - cell
     }
   }
 
-  /** Inserts a full bucket for a key that has none, and returns its slot. */
+  /** Inserts a full bucket for a key that has none, and returns its cell. */
   add(high: number, low: number, nowMs: number, plan = 0): number {
-    if (4 * (this.count + 1) > 3 * this.slots) this.#resize(2 * this.slots)
-    const slot = -1 - this.find(high, low)
-    this.hashes[2 * slot] = high
-    this.hashes[2 * slot + 1] = low
+    if (4 * (this.count + 1) > 3 * this.cells) this.#resize(2 * this.cells)
+    const cell = -1 - this.find(high, low)
+    this.hashes[2 * cell] = high
+    this.hashes[2 * cell + 1] = low
     const { width } = this.epoch
-    for (let at = 0; at < width; at++) this.fullMs[slot * width + at] = nowMs
-    this.marks[slot] = 0
-    this.plans[slot] = plan
+    for (let at = 0; at < width; at++) this.fullMs[cell * width + at] = nowMs
+    this.marks[cell] = 0
+    this.plans[cell] = plan
     this.count++
-    return slot
+    return cell
   }
 
   /** Backward-shift deletion: later entries of the probe sequence move up, so no tombstones are needed. */
-  remove(slot: number): void {
+  remove(cell: number): void {
     const { hashes } = this
-    const mask = this.slots - 1
-    let hole = slot
+    const mask = this.cells - 1
+    let hole = cell
     for (let next = (hole + 1) & mask; ; next = (next + 1) & mask) {
       const low = hashes[2 * next + 1]!
       if (hashes[2 * next] === 0 && low === 0) break
-      // An entry can move into the hole only if its home slot is not after the hole.
+      // An entry can move into the hole only if its home cell is not after the hole.
       if (((next - (low & mask)) & mask) < ((next - hole) & mask)) continue
       this.#copy(this, next, hole)
       hole = next
@@ -116,16 +116,16 @@ export class Segment {
   }
 
   /** When all of the bucket's bandwidths will be full. */
-  fullAtMs(slot: number): number {
+  fullAtMs(cell: number): number {
     const { width } = this.epoch
-    let last = this.fullMs[slot * width]!
-    for (let at = 1; at < width; at++) last = Math.max(last, this.fullMs[slot * width + at]!)
+    let last = this.fullMs[cell * width]!
+    for (let at = 1; at < width; at++) last = Math.max(last, this.fullMs[cell * width + at]!)
     return last
   }
 
   /** Sets marks on a bucket that has changed, and clears `unconfirmed`. */
-  mark(slot: number, marks: number): void {
-    this.marks[slot] = (this.marks[slot]! & ~MARK.unconfirmed) | marks
+  mark(cell: number, marks: number): void {
+    this.marks[cell] = (this.marks[cell]! & ~MARK.unconfirmed) | marks
     this.marked |= marks
   }
 
@@ -134,13 +134,13 @@ export class Segment {
     const { names, plans, width: oldWidth } = this.epoch
     const to = names.map((name) => Math.max(0, epoch.names.indexOf(name)))
     const conversions = plans.map((before, plan) => conversionOf(before, epoch.plans[to[plan]!]!))
-    const fullMs = new Float64Array(this.slots * epoch.width)
-    for (let slot = 0; slot < this.slots; slot++) {
-      if (this.hashes[2 * slot] === 0 && this.hashes[2 * slot + 1] === 0) continue
-      const plan = this.plans[slot]!
-      convertUsage(conversions[plan]!, this.fullMs, slot * oldWidth, fullMs, slot * epoch.width, epoch.sinceMs)
-      this.plans[slot] = to[plan]!
-      this.marks[slot]! |= MARK.persist
+    const fullMs = new Float64Array(this.cells * epoch.width)
+    for (let cell = 0; cell < this.cells; cell++) {
+      if (this.hashes[2 * cell] === 0 && this.hashes[2 * cell + 1] === 0) continue
+      const plan = this.plans[cell]!
+      convertUsage(conversions[plan]!, this.fullMs, cell * oldWidth, fullMs, cell * epoch.width, epoch.sinceMs)
+      this.plans[cell] = to[plan]!
+      this.marks[cell]! |= MARK.persist
     }
     this.marked |= MARK.persist
     this.fullMs = fullMs
@@ -148,25 +148,25 @@ export class Segment {
   }
 
   /** The tokens available under `plan`. Does not modify the bucket. */
-  availableAt(slot: number, plan: number, nowMs: number): number {
+  availableAt(cell: number, plan: number, nowMs: number): number {
     const { plans, width } = this.epoch
     const rates = plans[plan]!
-    if (this.plans[slot] === plan) return availableTokens(rates, this.fullMs, slot * width, nowMs)
-    return availableTokens(rates, this.#convert(slot, plan, nowMs), 0, nowMs)
+    if (this.plans[cell] === plan) return availableTokens(rates, this.fullMs, cell * width, nowMs)
+    return availableTokens(rates, this.#convert(cell, plan, nowMs), 0, nowMs)
   }
 
   /** When each bandwidth would be full if the bucket were converted to `plan`. Does not modify the bucket. */
-  #convert(slot: number, plan: number, nowMs: number): Float64Array {
+  #convert(cell: number, plan: number, nowMs: number): Float64Array {
     const { plans, width } = this.epoch
     const converted = new Float64Array(plans[plan]!.length)
-    convertUsage(conversionOf(plans[this.plans[slot]!]!, plans[plan]!), this.fullMs, slot * width, converted, 0, nowMs)
+    convertUsage(conversionOf(plans[this.plans[cell]!]!, plans[plan]!), this.fullMs, cell * width, converted, 0, nowMs)
     return converted
   }
 
   /** Time until `tokens` are available under `plan`. The bucket refills at the rate of the plan it is stored under. */
-  waitMs(slot: number, plan: number, tokens: number, nowMs: number): number {
+  waitMs(cell: number, plan: number, tokens: number, nowMs: number): number {
     const { plans, width } = this.epoch
-    const own = plans[this.plans[slot]!]!
+    const own = plans[this.plans[cell]!]!
     let longest = 1
     const rates = plans[plan]!
     const sources = own === rates ? null : conversionOf(own, rates).sources
@@ -174,47 +174,47 @@ export class Segment {
       const { tokenMs, burst, earlyMs } = rates[index]!
       const usedMax = burst - tokens + earlyMs / tokenMs
       for (const at of sources?.[index] ?? [index]) {
-        longest = Math.max(longest, this.fullMs[slot * width + at]! - nowMs - usedMax * own[at]!.tokenMs)
+        longest = Math.max(longest, this.fullMs[cell * width + at]! - nowMs - usedMax * own[at]!.tokenMs)
       }
     }
     return Math.ceil(longest)
   }
 
   /** Whether `plan` refills faster than the plan that the bucket is stored under. */
-  isFaster(slot: number, plan: number): boolean {
+  isFaster(cell: number, plan: number): boolean {
     const { tokenMs } = this.epoch
-    return tokenMs[plan]! < tokenMs[this.plans[slot]!]!
+    return tokenMs[plan]! < tokenMs[this.plans[cell]!]!
   }
 
   /** Converts the bucket to `plan`. */
-  switchPlan(slot: number, plan: number, nowMs: number): void {
-    if (this.plans[slot] === plan) return
+  switchPlan(cell: number, plan: number, nowMs: number): void {
+    if (this.plans[cell] === plan) return
     const { width } = this.epoch
-    const fullMs = this.#convert(slot, plan, nowMs)
-    this.fullMs.fill(0, slot * width, (slot + 1) * width)
-    this.fullMs.set(fullMs, slot * width)
-    this.mark(slot, MARK.replicate | MARK.persist | MARK.refunded)
-    this.plans[slot] = plan
+    const fullMs = this.#convert(cell, plan, nowMs)
+    this.fullMs.fill(0, cell * width, (cell + 1) * width)
+    this.fullMs.set(fullMs, cell * width)
+    this.mark(cell, MARK.replicate | MARK.persist | MARK.refunded)
+    this.plans[cell] = plan
   }
 
   /** Releases memory if the segment is less than one eighth full. */
   shrink(): void {
-    let slots = this.slots
-    while (slots > SLOTS_MIN && 8 * this.count < slots) slots /= 2
-    if (slots < this.slots) this.#resize(slots)
+    let cells = this.cells
+    while (cells > CELLS_MIN && 8 * this.count < cells) cells /= 2
+    if (cells < this.cells) this.#resize(cells)
   }
 
-  #resize(slots: number): void {
+  #resize(cells: number): void {
     const { hashes, fullMs, marks, plans } = this
     const before = { hashes, fullMs, marks, plans }
-    this.hashes = new Uint32Array(2 * slots)
-    this.fullMs = new Float64Array(slots * this.epoch.width)
-    this.marks = new Uint8Array(slots)
-    this.plans = new Uint8Array(slots)
-    for (let slot = 0; slot < before.marks.length; slot++) {
-      const high = before.hashes[2 * slot]!
-      const low = before.hashes[2 * slot + 1]!
-      if (high !== 0 || low !== 0) this.#copy(before, slot, -1 - this.find(high, low))
+    this.hashes = new Uint32Array(2 * cells)
+    this.fullMs = new Float64Array(cells * this.epoch.width)
+    this.marks = new Uint8Array(cells)
+    this.plans = new Uint8Array(cells)
+    for (let cell = 0; cell < before.marks.length; cell++) {
+      const high = before.hashes[2 * cell]!
+      const low = before.hashes[2 * cell + 1]!
+      if (high !== 0 || low !== 0) this.#copy(before, cell, -1 - this.find(high, low))
     }
   }
 

@@ -9,7 +9,7 @@ export class SipHash {
   readonly secret: Uint8Array
   readonly #k: Int32Array
   readonly #v = new Int32Array(8)
-  /** The two halves of the last hash, unsigned. They are never both 0, which marks an empty slot in a table. */
+  /** The two halves of the last hash, unsigned. They are never both 0, which marks an empty cell in a table. */
   high = 0
   low = 0
 

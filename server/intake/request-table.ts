@@ -1,0 +1,190 @@
+/**
+ * The outstanding requests of one dispatcher, and their totals for the dispatcher and the member. Entries are reused,
+ * so a request allocates no object. Every counter that an entry increments is decremented once, however the request
+ * ends.
+ */
+import {
+  CLASS,
+  type Criticality,
+  classOf,
+  isChange,
+  OP,
+  type Op,
+  type TakeRequest,
+  type WorkClass,
+} from '@leasehold/protocol'
+import type { Intake } from './intake.js'
+import type { PrincipalLoad } from './limiter/concurrency-limiter.js'
+import { ENTRIES_MAX } from './limits.js'
+
+/** A request's header, without its operation. */
+export interface Header {
+  readonly id: number
+  readonly attempt: number
+  readonly remainingMs: number
+  readonly bodyBytes: number
+  readonly criticality: Criticality
+}
+
+/**
+ * An entry goes from free to in flight (admitted, not yet answered), possibly to waiting (an acquire in a lease's
+ * queue), and back to free.
+ */
+export interface Entry {
+  readonly index: number
+  /** How often the entry has been used. It keeps a late reply to a dropped request from reaching the next one. */
+  generation: number
+  id: number
+  attempt: number
+  /** 0 if the entry is free. */
+  op: Op | 0
+  bytes: number
+  startMs: number
+  /** The request is rejected if it has not entered the log by this time. */
+  dueMs: number
+  /** Requests in flight when this one arrived. */
+  depth: number
+  /** The limiter's queueing delay when this request arrived. */
+  queueMs: number
+  waiting: boolean
+  /** Set while the limiter counts the request as an in-flight write; otherwise 0. */
+  workClass: WorkClass | 0
+  /** An acquire's request token key, by which a retry takes over its place in the queue. */
+  key: number | string | null
+  /** The request, if it is a take. */
+  take: TakeRequest | null
+}
+
+export class RequestTable {
+  readonly load: PrincipalLoad
+  readonly #intake: Intake
+  readonly #onAbandoned: (entry: Entry) => void
+  readonly #all: Entry[] = []
+  readonly #free: Entry[] = []
+  /** Waiting acquires, by the key of their request token. */
+  readonly #queued = new Map<number | string, Entry>()
+  inFlight = 0
+  inFlightBytes = 0
+  waiting = 0
+  pages = 0
+
+  /** `onAbandoned` is called for each request that is freed without a reply. */
+  constructor(intake: Intake, principal: string, onAbandoned: (entry: Entry) => void) {
+    this.#intake = intake
+    this.#onAbandoned = onAbandoned
+    this.load = intake.limiter.register(principal)
+  }
+
+  /** The entry of a ticket, or undefined if its request has already ended. */
+  find(ticket: number): Entry | undefined {
+    const entry = this.#all[ticket % ENTRIES_MAX]
+    return entry !== undefined && entry.op !== 0 && ticketOf(entry) === ticket ? entry : undefined
+  }
+
+  isQueued(key: number | string): boolean {
+    return this.#queued.has(key)
+  }
+
+  occupy(op: Op, header: Header, nowMs: number): Entry {
+    const entry = this.#free.pop() ?? this.#newEntry()
+    entry.id = header.id
+    entry.attempt = header.attempt
+    entry.op = op
+    entry.bytes = header.bodyBytes
+    entry.startMs = nowMs
+    entry.dueMs = nowMs + header.remainingMs
+    entry.depth = this.#intake.inFlight
+    entry.queueMs = this.#intake.limiter.queueMs
+    if (isChange(op)) {
+      entry.workClass = classOf(op, header.attempt)
+      this.#intake.limiter.begin(this.load, entry.workClass)
+    }
+    if (isPaged(op)) this.pages++
+    this.inFlight++
+    this.inFlightBytes += entry.bytes
+    this.#intake.inFlight++
+    this.#intake.inFlightBytes += entry.bytes
+    return entry
+  }
+
+  release(entry: Entry): void {
+    if (entry.waiting) {
+      this.waiting--
+      this.#intake.waiting--
+      if (entry.key !== null && this.#queued.get(entry.key) === entry) this.#queued.delete(entry.key)
+    } else this.#leaveFlight(entry)
+    if (isPaged(entry.op)) this.pages--
+    entry.op = 0
+    entry.waiting = false
+    entry.key = null
+    entry.take = null
+    entry.generation++
+    this.#free.push(entry)
+  }
+
+  /** Marks an acquire as waiting. An earlier attempt of the same request is dropped without a reply. */
+  queue(entry: Entry): void {
+    if (entry.waiting) return
+    this.#leaveFlight(entry)
+    entry.waiting = true
+    this.waiting++
+    this.#intake.waiting++
+    if (entry.key === null) return
+    this.dequeue(entry.key)
+    this.#queued.set(entry.key, entry)
+  }
+
+  dequeue(key: number | string): void {
+    const earlier = this.#queued.get(key)
+    if (earlier !== undefined) this.#abandon(earlier)
+  }
+
+  /** Frees all entries. */
+  close(): void {
+    for (const entry of this.#all) if (entry.op !== 0) this.#abandon(entry)
+    this.#intake.limiter.unregister(this.load)
+  }
+
+  #abandon(entry: Entry): void {
+    this.#onAbandoned(entry)
+    this.release(entry)
+  }
+
+  #newEntry(): Entry {
+    const entry: Entry = {
+      index: this.#all.length,
+      generation: 0,
+      id: 0,
+      attempt: 0,
+      op: 0,
+      bytes: 0,
+      startMs: 0,
+      dueMs: 0,
+      depth: 0,
+      queueMs: 0,
+      waiting: false,
+      workClass: 0,
+      key: null,
+      take: null,
+    }
+    this.#all.push(entry)
+    return entry
+  }
+
+  #leaveFlight(entry: Entry): void {
+    if (entry.workClass !== 0) this.#intake.limiter.end(this.load, entry.workClass)
+    entry.workClass = 0
+    this.inFlight--
+    this.inFlightBytes -= entry.bytes
+    this.#intake.inFlight--
+    this.#intake.inFlightBytes -= entry.bytes
+  }
+}
+
+export const ticketOf = (entry: Entry): number => entry.generation * ENTRIES_MAX + entry.index
+
+const PAGED_OPS: ReadonlySet<Op | 0> = new Set([OP.list, OP.history, OP.quotaList, OP.quotaTop, OP.poolList])
+export const isPaged = (op: Op | 0): boolean => PAGED_OPS.has(op)
+
+/** True for the classes that renew or release a lease. Only the fixed limits reject them. */
+export const isVital = (workClass: WorkClass | 0): boolean => workClass !== 0 && workClass <= CLASS.release
