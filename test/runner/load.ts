@@ -19,6 +19,8 @@ async function load(): Promise<void> {
     t.comment(FILE_COMMENT + file)
     await import(pathToFileURL(compiled(file)).href)
   }
+  // The timeout that a quick file sets for itself would apply to all files of this process together.
+  if (files.length > 1) t.setTimeout(Number(process.env.TAP_TIMEOUT) * 1_000)
   process.off('exit', cutShort)
 }
 

@@ -17,7 +17,8 @@ const LOGS = '.tap/logs'
 /** The jobs that must cover the protocol and the state machine. */
 const COVERING = ['test/machine', 'test/protocol']
 /** Reasons to skip that no installation removes, and that `--require-programs` therefore accepts. */
-const MACHINE_LIMIT = /\b(?:root|Linux|Node \d+|user namespaces|mount|cannot (?:create|add|set|trace))\b|\/proc/
+const MACHINE_LIMIT =
+  /\b(?:root|Linux|Node \d+|namespaces?(?! need iproute2)|cannot (?:add|set|trace|be mounted))\b|\/proc/
 
 function parseCommandLine() {
   try {
@@ -65,6 +66,6 @@ await schedule(plan(files), run)
 const isCovered = !coverage || (await checkCoverage())
 tallies.sort((a, b) => a.file.localeCompare(b.file))
 for (const line of formatProblems(tallies, again)) console.log(line)
-console.log(`${files.length} files in ${secondsSince(0)}`)
+console.log(`time: ${secondsSince(0)}`)
 console.log(`${long ? 'long tests' : 'tests'}: ${formatCounts(tallies)}`)
 process.exitCode = isCovered && files.length > 0 && tallies.every(({ failures }) => failures.length === 0) ? 0 : 1

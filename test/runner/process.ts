@@ -4,12 +4,13 @@ import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { LONG } from '../simulation/budget.js'
 import { isLong, type Job, WEIGHT } from './plan.js'
 import type { Output } from './tally.js'
 
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 /** Replace tap's default of 30 s. Long enough for a busy machine, and still end a hang. */
-const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: 3_600_000 }
+const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: LONG.timeout }
 /** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
 const GRACE_MS = 60_000
 const NICEST = '19'

@@ -54,7 +54,7 @@ function runOn(t: Test, files: Readonly<Record<string, string>>, ...args: string
   return new Promise((resolve) =>
     execFile(process.execPath, [join(import.meta.dirname, 'main.js'), ...args], options, (error, stdout) => {
       const summary = stdout.split('\n').filter((line) => /^(?:\w[\w ]*: | {2}\S| {4}[-+]\d)/.test(line))
-      resolve([error?.code ?? 0, summary.filter((line) => !/^(?:not )?ok /.test(line))])
+      resolve([error?.code ?? 0, summary.filter((line) => !/^(?:(?:not )?ok|time:) /.test(line))])
     }),
   )
 }
