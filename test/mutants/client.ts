@@ -61,8 +61,8 @@ export const clientMutants: readonly Mutant[] = [
   {
     name: 'client: a fence accepts the fencing token just below the highest',
     claim: 'a fence rejects every fencing token below the highest it has seen',
-    find: 'LOWEST_TOKEN))\n      if (grant.token < highest) throw',
-    replace: 'LOWEST_TOKEN))\n      if (grant.token < highest - 1) throw',
+    find: 'checkedStored(resource, value)))\n      if (grant.token < highest) throw',
+    replace: 'checkedStored(resource, value)))\n      if (grant.token < highest - 1) throw',
     tests: ['test/client/fence.test.ts'],
   },
   {
