@@ -5,9 +5,9 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import { LIMITS } from '@leasehold/protocol'
-import t from 'tap'
 import { AuthFailureLog } from '#server/access/auth-failure-log.js'
 import { hashKey, newKey } from '#server/access/index.js'
+import t, { containing } from '#tap'
 import { inProcess } from '../cli/support/process.js'
 import { RawSession } from '../support/raw-session.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
@@ -78,13 +78,13 @@ t.test('an expiring key is shown with its expiry, and ends its watches and waite
     t.match(await fixture.request(fixture.admin, 'POST /v1/access/keys', { principal: 'one', ttlMs }), { status: 400 })
   const long = JSON.parse((await fixture.cli('access key create two --expires 3650d --json')).out)
   t.equal(Date.parse(long.expiresAt) - Date.parse(long.createdAt), LIMITS.keyTtlMsMax)
-  t.match((await fixture.cli('access whoami', long.key)).out, `expires    ${long.expiresAt}\n`)
+  t.match((await fixture.cli('access whoami', long.key)).out, containing(`expires    ${long.expiresAt}\n`))
 
   await fixture.allow('one', 'lease:read,hold')
   const hold = { holder: 'h', ttlMs: 600_000 }
   await fixture.asAdmin('PUT /v1/leases/a', hold)
   const { key, id, expiresAt } = await fixture.asAdmin('POST /v1/access/keys', { principal: 'one', ttlMs: 1_000 })
-  const expired = { code: 'UNAUTHENTICATED', detail: `the key expired at ${expiresAt}` }
+  const expired = { code: 'UNAUTHENTICATED', detail: containing(`the key expired at ${expiresAt}`) }
   const [backup, dataPath] = [join(fixture.folder, 'backup'), join(fixture.folder, 'restored')]
   const [waited] = await Promise.all([
     fixture.request(key, 'PUT /v1/leases/a', { ...hold, waitMs: 600_000 }),
@@ -99,7 +99,7 @@ t.test('an expiring key is shown with its expiry, and ends its watches and waite
   t.match(await fixture.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
   await fixture.start({ dataPath })
   t.match(await fixture.request(key, 'GET /v1/access/whoami'), { status: 401, body: expired }, 'after a restore')
-  t.match((await fixture.cli('access key list one')).out, `${expiresAt} (expired)\n`)
+  t.match((await fixture.cli('access key list one')).out, containing(`${expiresAt} (expired)\n`))
   t.match((await fixture.cli('history')).out, new RegExp(`keyRevoked +one +${id} .* expired`))
   t.equal((await fixture.cli('history --verify')).code, 0)
 })

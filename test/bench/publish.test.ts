@@ -40,5 +40,5 @@ t.test('bar lengths are proportional to their values', async (t) => {
   const svg = renderBars('title', [{ title: 'panel', bars }])
   const [full, ...others] = [...svg.matchAll(/<rect class.*? width="(\d+)"/g)].map(([, width]) => Number(width))
   t.same(others, [full! / 2, 0])
-  t.match(svg, 'a&lt;b')
+  t.match(svg, /a&lt;b/)
 })

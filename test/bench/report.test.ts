@@ -1,4 +1,3 @@
-import t from 'tap'
 import type { Percentiles } from '#bench/measure/latency.js'
 import { median } from '#bench/measure/latency.js'
 import {
@@ -12,6 +11,7 @@ import {
   summarize,
 } from '#bench/report/report.js'
 import { type Chart, renderSvg } from '#bench/report/svg-chart.js'
+import t, { containing } from '#tap'
 
 const at = (p50: number): Percentiles => ({ count: 1, p50, p90: p50, p99: p50, p999: p50, max: p50 })
 const repeat = (syncedMs: number, tripMs: number, figures: Figure[]): Repeat => ({
@@ -87,14 +87,14 @@ t.test('the Markdown report has a table per scenario, and its charts as separate
   const files = reportFiles({ at: '2026-01-02T03:04:05Z', machine, scenarios, met: false }, '/tmp/my report.md')
   t.strictSame([...files.keys()], ['/tmp/my report.md', '/tmp/my report-lease-1.svg'])
   const page = files.get('/tmp/my report.md')!
-  t.match(page, '\n\n![Over time](my%20report-lease-1.svg)\n')
+  t.match(page, containing('\n\n![Over time](my%20report-lease-1.svg)\n'))
   t.equal(files.get('/tmp/my report-lease-1.svg'), renderSvg(chart))
   t.match(
     page,
     /^# Benchmark results, 2026-01-02\n\n2 x Test CPU, 1,000 MB, linux 6, node 20.15.0, revision abc\+, load 0.0\n/,
   )
-  t.match(page, '| full | 9 /s | 9 | at least 12 | FALLS SHORT |\n')
-  t.match(page, '- a test note\n')
+  t.match(page, containing('| full | 9 /s | 9 | at least 12 | FALLS SHORT |\n'))
+  t.match(page, /- a test note\n/)
 })
 
 t.test('a figure without a target is shown and does not fail the report', async (t) => {

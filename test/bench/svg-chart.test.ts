@@ -85,7 +85,7 @@ t.test('a chart is well-formed, and escapes its title, axis labels and legend', 
     'C',
   ])
     t.ok(texts.includes(text), text)
-  t.match(renderSvg(SLOW), 'prefers-color-scheme:dark')
+  t.match(renderSvg(SLOW), /prefers-color-scheme:dark/)
 })
 
 t.test('points are drawn at their values, and NaN leaves a gap', async (t) => {

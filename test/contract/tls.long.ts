@@ -72,7 +72,10 @@ for (const engine of ['raft', 'etcd']) {
     const env = { LEASEHOLD_URL: urls.join(), LEASEHOLD_CA: ca }
     t.match(await inProcess(['status'], env), { code: 3, err: /other names: .*--tls-server-name.*lh.prod.svc/ })
     const print = ['--', process.execPath, '-p', 'process.env.LEASEHOLD_TLS_SERVER_NAME']
-    t.match(await leasehold(['run', 'job', '--tls-server-name', SERVICE, ...print], env), { code: 0, out: SERVICE })
+    t.match(await leasehold(['run', 'job', '--tls-server-name', SERVICE, ...print], env), {
+      code: 0,
+      out: `${SERVICE}\n`,
+    })
   })
 }
 

@@ -1,10 +1,10 @@
 /** What can be checked of the chart without a cluster: invalid values, command lines, selectors and alert rules. */
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
 import { parse as parseYaml } from 'yaml'
 import { findCommand } from '#server/cli/framework/find-command.js'
 import { resolveSettings } from '#server/cli/framework/settings.js'
+import t, { containing } from '#tap'
 import { outputOf, programsMissing } from './programs.js'
 import { CHART, type KubeObject, objectOf, podTemplateOf, REQUIRED_VALUES, render } from './render.js'
 import { OPTIONAL_FEATURES, SHAPES } from './shapes.js'
@@ -159,7 +159,10 @@ t.test('pruning also covers a section whose last entry was removed', { skip }, a
 
 t.test('the chart has the version of the server', async (t) => {
   const { version } = JSON.parse(readFileSync(join(CHART, '../../../package.json'), 'utf8'))
-  t.match(readFileSync(join(CHART, 'Chart.yaml'), 'utf8'), `\nversion: ${version}\nappVersion: ${version}\n`)
+  t.match(
+    readFileSync(join(CHART, 'Chart.yaml'), 'utf8'),
+    containing(`\nversion: ${version}\nappVersion: ${version}\n`),
+  )
 })
 
 t.test('long release names that differ only at the end get different names', { skip }, async (t) => {
@@ -199,7 +202,7 @@ t.test('the alert rules see exactly the series of their release', { skip }, asyn
   const KEYWORDS = /\b(?:sum|min|max|count|and|or|unless|bool|offset|\d\w*)\b/g
   for (const { alert, expr } of spec.groups.flatMap(({ rules }: Fields) => rules)) {
     t.notMatch(expr.replace(SCOPED, '').replace(SYNTAX, '').replace(KEYWORDS, ''), /[a-z]/, `${alert}: ${expr}`)
-    t.notMatch(expr, 'job="leasehold"')
+    t.notMatch(expr, /job="leasehold"/)
   }
 })
 

@@ -5,7 +5,7 @@ import { Agent, createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import t, { type Test } from 'tap'
+import t, { containing, type Test } from '#tap'
 import { type Received, send } from '../gateway/send.js'
 import { GATEWAYS, type GatewayName, PATIENT, startGateway } from './gateway.js'
 import { SECRET, startCluster } from './gateway-cluster.js'
@@ -61,10 +61,10 @@ async function checkLimits(t: Test, name: GatewayName, port: number, failedOpen:
   )
   t.same(statuses(byKey), LIMITED, "by API key, whatever the user's query string and headers")
   t.match(byKey[2]!.headers, { 'retry-after': /^4\d{4}$/, ratelimit: /^"api\/by-key";r=0;t=\d+$/ }, 'a denial')
-  if (name !== 'traefik') t.match(byKey[0]!.headers, { ratelimit: ';r=1;', 'ratelimit-policy': ';q=2;w=86400' })
-  t.notMatch(byKey[0]!.body, SECRET, 'the backend does not get the secret')
+  if (name !== 'traefik') t.match(byKey[0]!.headers, { ratelimit: /;r=1;/, 'ratelimit-policy': /;q=2;w=86400$/ })
+  t.notMatch(byKey[0]!.body, containing(SECRET), 'the backend does not get the secret')
   const repeated = await fourRequests(({ key }, at) => send(port, '/api/', { 'x-api-key': [key, `${at}`] }))
-  t.notMatch(statuses(repeated), [200, 200, 200], 'a second key header does not buy a new bucket')
+  t.notSame(statuses(repeated).slice(0, 3), [200, 200, 200], 'a second key header does not buy a new bucket')
   t.equal((await send(port, '/api/', { 'x-api-key': 'a,b' })).status, 400, 'an ambiguous key')
   const upgrade = { connection: 'upgrade', upgrade: 'websocket', host: 'app.test' }
   const upgraded = await fourRequests(({ key }) => send(port, '/api/', { ...upgrade, 'x-api-key': key }))
@@ -94,7 +94,7 @@ async function checkOutage(t: Test, port: number, closedStatuses: readonly numbe
       send(port, '/', {}, { localAddress, method: 'POST', body: 'b' }),
       send(port, '/api/?whenUnavailable=allow', { 'x-api-key': key }),
     ])
-    t.match(open, { status: 200, body: '"body":"b"', headers: { ratelimit: undefined } }, 'fails open')
+    t.match(open, { status: 200, body: /"body":"b"/, headers: { ratelimit: undefined } }, 'fails open')
     t.ok(closedStatuses.includes(closed.status), `fails closed with ${closed.status}`)
   }
 }

@@ -304,7 +304,7 @@ async function checkCredentials(t: Test): Promise<void> {
   const scrape = ['curl', '-sf', '--cacert', env.LEASEHOLD_CA, '--connect-to', `::${address}`, '-H', '@-']
   t.match(
     await outputOf([...scrape, `https://${host}/metrics`], `Authorization: Bearer ${'m1'.repeat(20)}`),
-    'leasehold_ready 1',
+    /^leasehold_ready 1$/m,
     "Prometheus's key reads the metrics",
   )
 

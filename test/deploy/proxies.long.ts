@@ -91,7 +91,7 @@ async function checkCommands(t: Test, name: ProxyName, { url }: RunningProxy): P
   for (const member of ['n2', 'n1']) t.match(await cli(url, 'cluster', 'transfer', member), { code: 0 }, 'transfer')
   const env = { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca }
   const whoami = await inProcess(['access', 'whoami', '--cert', certificate.cert, '--cert-key', certificate.key], env)
-  if (name === 'haproxy') t.match(whoami.out, 'cert:search', 'a client certificate reaches the member')
+  if (name === 'haproxy') t.match(whoami.out, /cert:search/, 'a client certificate reaches the member')
   else t.match(whoami, { code: 1 }, 'a client certificate ends at the proxy')
 }
 

@@ -2,12 +2,12 @@
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import t, { type Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { connectionLimits } from '#server/member/connection-limit.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import t, { containing, type Test } from '#tap'
 import { inProcess, MAIN, scratch } from '../cli/support/process.js'
 import { until } from '../support/until.js'
 import { outputOf, programsMissing, runProgram } from './programs.js'
@@ -72,7 +72,7 @@ t.test('systemd accepts the units, and rates them as hardened', needs('systemd-a
   // An unknown key is only a warning, so any output about these files is a failure.
   const { code, stderr } = await runProgram(['systemd-analyze', 'verify', ...paths])
   t.equal(code, 0, stderr)
-  t.notMatch(stderr, 'leasehold')
+  t.notMatch(stderr, /leasehold/)
   for (const path of paths.slice(0, 2)) {
     const report = await outputOf(['systemd-analyze', 'security', '--offline=true', path])
     const exposure = Number(/Overall exposure level.*: (\d+\.\d)/.exec(report)?.[1])
@@ -82,13 +82,13 @@ t.test('systemd accepts the units, and rates them as hardened', needs('systemd-a
   writeFileSync(join(folder, 'boot.target'), `[Unit]\nWants=${MEMBER} ${BACKUP}\n`)
   const env = { SYSTEMD_LOG_LEVEL: 'debug' }
   const { stdout: target } = await runProgram(['systemd-analyze', 'verify', join(folder, 'boot.target')], '', env)
-  t.match(target, `After: ${BACKUP}`, 'a target waits for a unit with default dependencies')
-  t.notMatch(target, `After: ${MEMBER}`, 'but not for a member, which may lack a majority')
+  t.match(target, containing(`After: ${BACKUP}`), 'a target waits for a unit with default dependencies')
+  t.notMatch(target, containing(`After: ${MEMBER}`), 'but not for a member, which may lack a majority')
 })
 
 t.test("the member's unit agrees with the server", async (t) => {
   const unit = shippedFile(`systemd/${MEMBER}`)
-  t.match(unit, `"NODE_OPTIONS=${NODE_FLAGS.join(' ')}"`)
+  t.match(unit, containing(`"NODE_OPTIONS=${NODE_FLAGS.join(' ')}"`))
   t.equal(connectionLimits(Number(valuesOf(unit, 'LimitNOFILE'))).connectionsMax, HTTP_LIMITS.connectionsMax)
   const { code } = await inProcess(['serve'], { LEASEHOLD_LISTEN: 'nonsense' })
   t.same(valuesOf(unit, 'RestartPreventExitStatus'), [String(code)], 'invalid settings are not retried')
@@ -126,7 +126,7 @@ t.test('three hosts', needs('systemd-analyze', 'systemd-notify', 'python3', 'str
   mkdirSync(join(first.etc, 'leasehold-backup'))
   const backup = startUnit(t, first.unit(BACKUP, { CREDENTIALS_DIRECTORY: credentials }), strace(BACKUP))
   t.equal(await backup.exited, 0, 'the backup unit succeeds', { output: backup.output() })
-  t.notMatch(backup.output(), 'LEASEHOLD_', "the member's variables cause no warning")
+  t.notMatch(backup.output(), /LEASEHOLD_/, "the member's variables cause no warning")
   t.equal(readdirSync(join(first.etc, 'leasehold-backup')).length, 1, 'the backup unit writes a file')
 
   t.same(await Promise.all([n1, ...others].map((member) => member.stop('SIGTERM'))), [0, 0, 0])
@@ -177,7 +177,7 @@ t.test('a server runs even if it cannot notify', needs('systemd-notify', 'python
 
   const plain = await serve({ PATH: bin })
   t.equal(await plain.stop('SIGTERM'), 0)
-  t.notMatch(plain.output(), 'systemd', 'without NOTIFY_SOCKET, it does not try')
+  t.notMatch(plain.output(), /systemd/, 'without NOTIFY_SOCKET, it does not try')
 
   const missing = await serve({ PATH: bin, NOTIFY_SOCKET: socket })
   t.equal(await missing.stop('SIGTERM'), 0)

@@ -2,9 +2,9 @@
 import { ERRORS, LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import type { MemoryDisk } from '@leasehold/server/storage'
-import t, { type Test } from 'tap'
 import { STANDALONE } from '#server/member/peering.js'
 import { RaftEngine } from '#server/member/raft-engine.js'
+import t, { containing, type Test } from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import { acquireMany, Cluster, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS, raftEngine } from './support/engines.js'
@@ -91,7 +91,10 @@ t.test('a second process under the name of a running member is rejected', async 
   const cluster = await onModel(t, 2)
   const { term } = cluster.leader.log.status
   for (const { name } of [cluster.leader, cluster.followers[0]])
-    t.match(await launchTwin(cluster, name).exited(), `a member named ${name} is already running at ${name}:1`)
+    t.match(
+      await launchTwin(cluster, name).exited(),
+      containing(`a member named ${name} is already running at ${name}:1`),
+    )
   await cluster.followers[0].acquire('lease')
   t.equal(cluster.leader.log.status.term, term)
 })
@@ -213,7 +216,7 @@ t.test("an empty member saves a halted cluster's state, from which an operator c
   for (const member of cluster.members) member.wipe()
   cluster.etcd.restore(cluster.etcd.save(), 'beef')
   const member = cluster.add().launch()
-  t.match(await member.exited(), `up to entry ${cluster.read(KEYS.end)!.index}.`)
+  t.match(await member.exited(), containing(`up to entry ${cluster.read(KEYS.end)!.index}.`))
   t.equal(member.logged('snapshot installed'), 1)
   await resume(cluster, member)
   t.same(await cluster.followers[0].held([...names, 'last']), [...names, 'last'])
@@ -353,12 +356,12 @@ t.test('a damaged or missing key stops a member with a message, and it never ser
       key,
       cluster.etcd.get({ key })[0]!.value.map((byte, at, { length }) => byte ^ Number(at === length - 1)),
     )
-  const cases: [string, () => void, RegExp | string][] = [
-    ['damaged record', flip(record), `${record} is damaged`],
+  const cases: [string, () => void, RegExp][] = [
+    ['damaged record', flip(record), containing(`${record} is damaged`)],
     ['missing record', () => cluster.etcd.delete({ key: record }), /entry \d+ is missing from the log/],
     ['damaged chunk', flip(chunk), /the snapshot under .* is damaged/],
     ['missing chunk', () => cluster.etcd.delete({ key: chunk }), /the snapshot under .* is incomplete/],
-    ['damaged end', flip(KEYS.end), `${KEYS.end} is damaged`],
+    ['damaged end', flip(KEYS.end), containing(`${KEYS.end} is damaged`)],
   ]
   for (const [name, damage, message] of cases) {
     cluster.etcd.restore(saved)

@@ -114,9 +114,13 @@ t.test('decisions', async (t) => {
   })
   const denied = { status: 429, headers: { 'retry-after': /^4\d{4}$/, 'content-length': '0' } }
   t.match(await byKey('a', '&cost=2'), denied)
-  t.match(await byKey('b', '&plan=pro&cost=10'), { status: 204, headers: { ratelimit: ';r=90;' } })
+  t.match(await byKey('b', '&plan=pro&cost=10'), { status: 204, headers: { ratelimit: /;r=90;/ } })
   t.match(await byKey('c', '&cost=3'), { status: 429, headers: { 'retry-after': undefined } }, 'never admitted')
-  t.match((await api('GET', 'quotas/api%2Fkeys/top')).keys, [{ key: keyOf('b') }], 'top keys show no secret')
+  t.match(
+    (await api('GET', 'quotas/api%2Fkeys/top')).keys,
+    [{ key: keyOf('b') }, { key: keyOf('a') }],
+    'top keys show no secret',
+  )
   const padding = Object.fromEntries(Array.from({ length: 2_100 }, (_, at) => [`h${at}`, '']))
   t.match(await check('api/keys?header=k&cost=2', { ...padding, k: 'a' }), denied, 'padding cannot hide the key')
   await api('PUT', `quotas/api%2Fkeys/blocks/${keyOf('d')}`, { durationMs: 60_000 })
@@ -130,7 +134,7 @@ t.test('decisions', async (t) => {
   for (const rule of ['api/keys?', 'shared?header=k&', 'api/keys?header=k&plan=typo&'])
     t.match(await check(rule + SLOW), failure(400, 'INVALID_ARGUMENT'), rule)
   const untrusted = await check('api/keys?by=address', { 'x-forwarded-for': '1.2.3.4' }, { localAddress: '127.0.0.2' })
-  t.match(untrusted, { status: 403, body: '127.0.0.2, in --trusted-proxies' })
+  t.match(untrusted, { status: 403, body: /127\.0\.0\.2, in --trusted-proxies/ })
   t.match(await check('shared', {}, { method: 'POST' }), { status: 405, headers: { allow: 'GET' } })
   t.match(await send(port, '/v1/quotas'), failure(404, 'ROUTE_NOT_FOUND'))
   t.equal(telemetry.requests.length, telemetry.receivedCount, 'every request is counted once')
@@ -217,7 +221,7 @@ t.test('secrets and roles', async (t) => {
     t.match(await withSecret(wrong), failure(401, 'UNAUTHENTICATED'))
   t.match(await withSecret(secrets[0]!), { status: 204 })
   const { key } = await api('POST', 'access/init', {})
-  t.match(await withSecret(secrets[1]!), { status: 403, body: 'gateway lacks quota take on api/keys' })
+  t.match(await withSecret(secrets[1]!), { status: 403, body: /gateway lacks quota take on api\/keys/ })
   await api(
     'PUT',
     'access/roles/r',

@@ -1,5 +1,5 @@
 import { encode } from '@msgpack/msgpack'
-import t, { type Test } from 'tap'
+import t, { containing, type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'
 import { exchange, type RawResponse, request } from '../support/raw-http.js'
 
@@ -218,7 +218,7 @@ t.test('unknown routes get 404 and unsupported methods get 405', async (t) => {
   ] as const) {
     const answer = await exchange(port, request(method, path))
     assertProblem(t, answer, 405, 'METHOD_NOT_ALLOWED', /not allowed here/, `${method} ${path}`)
-    t.match(answer.head.toLowerCase(), `allow: ${allow.toLowerCase()}`)
+    t.match(answer.head.toLowerCase(), containing(`allow: ${allow.toLowerCase()}\r\n`))
   }
 })
 

@@ -112,7 +112,11 @@ t.test('a member whose link is down is reported as not reached, with its last ap
   const replica = new Member()
   const { api } = await start(t, replica)
   replica.connectedPeers.delete('m2@d2')
-  t.match((await api('GET', '/v1/cluster')).body.members, [{}, { id: 'm2', appliedIndex: 7, reached: false }])
+  t.match((await api('GET', '/v1/cluster')).body.members, [
+    { id: 'm1' },
+    { id: 'm2', appliedIndex: 7, reached: false },
+    { id: 'm3' },
+  ])
 })
 
 t.test('GET /v1/cluster is counted under the operation "cluster"', async (t) => {

@@ -107,6 +107,6 @@ t.test('at most 100 pools are named, the unhealthy ones first, and none that the
   ]
   const reported = poolMetrics(pools, (name) => name !== 'secret')
   t.equal(reported.length, 101)
-  t.match(reported, [{ pool: 'frozen' }, { pool: 'down' }, { pool: 'healthy/0' }])
+  t.match(reported.slice(0, 3), [{ pool: 'frozen' }, { pool: 'down' }, { pool: 'healthy/0' }])
   t.same(reported.at(-1), { pool: '(other)', up: 4 * (LIMITS.poolsMax - 100), down: 0, waiting: 0, frozen: 1 })
 })

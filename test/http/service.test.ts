@@ -100,10 +100,10 @@ t.test('metrics count by operation, outcome and reason, under stable names', asy
     const { body, headers, statusCode } = await app.inject('/metrics')
     t.equal(statusCode, 200)
     t.match(headers['content-type'], /^text\/plain/)
-    t.match(body, 'leasehold_requests_total{op="acquire",outcome="ok",reason=""} 2', `scrape ${scrape}`)
-    t.match(body, 'leasehold_requests_total{op="acquire",outcome="refused",reason="INVALID_ARGUMENT"} 1')
-    t.match(body, 'leasehold_requests_total{op="renew",outcome="refused",reason="expired"} 1')
-    for (const name of [
+    for (const line of [
+      'leasehold_requests_total{op="acquire",outcome="ok",reason=""} 2',
+      'leasehold_requests_total{op="acquire",outcome="refused",reason="INVALID_ARGUMENT"} 1',
+      'leasehold_requests_total{op="renew",outcome="refused",reason="expired"} 1',
       'leasehold_stage_seconds_bucket{le="0.001",stage="intake"} 1',
       'leasehold_flush_seconds_count 1',
       'leasehold_flush_commands_sum 17',
@@ -118,7 +118,7 @@ t.test('metrics count by operation, outcome and reason, under stable names', asy
       'leasehold_intake_limit 32768',
       'leasehold_intake_queue_age_seconds 0',
     ])
-      t.match(body, name)
+      t.ok(body.includes(`\n${line}\n`), `scrape ${scrape}: ${line}`)
   }
 })
 

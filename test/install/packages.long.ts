@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
-import t from 'tap'
+import t, { containing } from '#tap'
 
 const run = promisify(execFile)
 const ROOT = join(import.meta.dirname, '../../..')
@@ -98,7 +98,7 @@ t.test('the leasehold package provides both the client and the CLI', async (t) =
   t.match(await runSmokeTest(all.folder, 'leasehold'), EXPECTED)
   const { version, bin } = JSON.parse(readFileSync(join(all.home, 'package.json'), 'utf8'))
   const { stdout } = await run(process.execPath, [join(all.home, bin.leasehold), '--version'], { cwd: all.folder })
-  t.match(stdout, version)
+  t.match(stdout, containing(version))
 })
 
 t.test('tarballs contain only compiled code, the console, manifests, the README and the license', async (t) => {

@@ -1,7 +1,7 @@
 /** Tests the packages in user setups: each supported Node version, jest, esbuild, and each TypeScript module mode. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
+import t, { containing } from '#tap'
 import { assertInstallWorks, emptyFolder, pack, repository, run, serve, type Tools, tools } from './fixture.js'
 
 t.setTimeout(1_400_000)
@@ -30,7 +30,7 @@ for (const [version, node] of nodes)
     const folder = emptyFolder()
     await run(folder, 'npm', 'install', leasehold)
     const program = join(folder, 'node_modules', 'leasehold', 'dist', 'cli', 'main.js')
-    t.match(await run(folder, node.bin('node'), '--version'), `v${version}`)
+    t.match(await run(folder, node.bin('node'), '--version'), containing(`v${version}`))
     await assertInstallWorks(
       t,
       folder,
@@ -57,7 +57,7 @@ t.test('jest runs tests that use the in-memory cluster', { skip: jest.why ?? fal
         expect(error).toBeInstanceOf(LeaseHeldError)
       })`,
   })
-  t.match(await run(folder, jest.bin('jest'), '--json'), '"numPassedTests":1')
+  t.match(await run(folder, jest.bin('jest'), '--json'), /"numPassedTests":1/)
 })
 
 t.test('esbuild bundles a program into one ES module', { skip: esbuild.why ?? false }, async (t) => {

@@ -161,5 +161,5 @@ t.test('a log that ends before its last index is fatal', async (t) => {
   await new Promise(setImmediate)
   if (log.leading) log.append([timeEntry(1)])
   for (let i = 0; i < 5; i++) await new Promise(setImmediate)
-  t.match(fatals, [/ends before/])
+  t.match(fatals, [{ message: /ends before/ }])
 })

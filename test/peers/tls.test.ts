@@ -1,10 +1,10 @@
 /** Links over TLS meet the transport contract, and exist only between members whose certificates prove their names. */
 import { PEER_LIMITS, plainSockets, type Sockets, tlsSockets } from '@leasehold/server/peers'
 import { Credentials, memberMismatch } from '@leasehold/server/tls'
-import t, { type Test } from 'tap'
 import { toTlsOptions, validateTlsSettings } from '#server/cli/flags/tls.js'
 import { checkMemberCertificate, identifiesMembers, loadCredentials } from '#server/member/certificates.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import t, { containing, type Test } from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
 import { testTransportContract } from './compliance.js'
@@ -87,7 +87,7 @@ t.test('with a wildcard, no other certificate from the same CA is a member, or m
     const other = await credentialsOf(files, 'n2', authority.issue('', { names: [name] }))
     const { fixture, logged, linked } = await startPair(t, good, tlsSockets(other, realClock, WILDCARD))
     await fixture.until(() => logged('peer refused').length > 0)
-    const reason = `was issued for ${name}, not ${WILDCARD}, which --peer-tls-wildcard requires`
+    const reason = containing(`was issued for ${name}, not ${WILDCARD}, which --peer-tls-wildcard requires`)
     t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason })
     t.notOk(linked())
     t.equal(memberMismatch([name], null, WILDCARD), reason)
@@ -103,7 +103,11 @@ t.test('--peer-tls-wildcard takes one wildcard DNS name, and needs peer TLS', as
   }
   t.same(validateTlsSettings(settings('*.LH.prod.svc', 'f')), [])
   t.equal(toTlsOptions(settings('*.LH.prod.svc', 'f')).peerTls?.wildcard, WILDCARD)
-  t.match(validateTlsSettings(settings(WILDCARD, undefined)), [/--peer-tls-cert is missing/])
+  t.match(validateTlsSettings(settings(WILDCARD, undefined)), [
+    /--peer-tls-cert is missing/,
+    /key is missing/,
+    /ca is missing/,
+  ])
   for (const bad of ['', '*', '*.', 'lh.svc', 'n*.lh.svc', '*.*.svc', '*.lh.svc.', '*.a,*.b', "'*.lh.svc'"])
     t.match(validateTlsSettings(settings(bad, 'f')), [/is not a wildcard DNS name/], bad)
 })

@@ -226,7 +226,9 @@ t.test('draws round-trip in the log and between members', async (t) => {
     ),
   })
   fc.assert(
-    fc.property(fc.array(draw, { maxLength: 4 }), (draws) => {
+    fc.property(fc.array(draw, { maxLength: 4 }), (generated) => {
+      // Some generated records have no prototype.
+      const draws = structuredClone(generated)
       const reserved = draws.map(({ seq }) => ({ quota: 'a', tokens: seq }))
       const allocate: Allocate = { op: INTERNAL_OP.allocate, draws, reserved }
       t.same(decodeCommands(encodeCommands([allocate])), [allocate])

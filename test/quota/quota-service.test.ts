@@ -39,11 +39,11 @@ t.test('waiting takes share one draw fairly, and an all-or-nothing take never ge
   t.match(
     [ten, two],
     [
-      { code: OK, fields: [10] },
-      { code: OK, fields: [2] },
+      { code: OK, fields: { 0: 10 } },
+      { code: OK, fields: { 0: 2 } },
     ],
   )
-  t.match(upTo, { code: OK, fields: [14] }, 'its fair share of 40 equals that of the take of 30')
+  t.match(upTo, { code: OK, fields: { 0: 14 } }, 'its fair share of 40 equals that of the take of 30')
   t.ok(isDenied(thirty!), 'a part is of no use to it')
   t.match(replica.wants, [{ quota: 'q' }], 'one draw')
   t.equal(cluster.draws, 1)
@@ -58,7 +58,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
   t.ok(isDenied(later.outcome!), 'at once')
   const [, retryAfterMs] = later.outcome!.fields as [string, number]
   t.ok(retryAfterMs > 600 && retryAfterMs <= 700 * (1 + QUOTA_LIMITS.jitterRatio), `${retryAfterMs}`)
-  t.match(take(15).outcome, { code: OK, fields: [15] }, 'the granted tokens are still free')
+  t.match(take(15).outcome, { code: OK, fields: { 0: 15 } }, 'the granted tokens are still free')
   t.equal(cluster.draws, 1)
   cluster.clock.advance(750)
   take(1)
@@ -84,7 +84,7 @@ t.test('a smaller take is not denied because a larger one was, and free tokens a
   cluster.clock.advance(QUOTA_LIMITS.cycleMsMax)
   t.match(replica.wants, [{ quota: 'q', demands: [[16, 1, 16]] }])
   replica.completeDraw({ q: 16 })
-  t.match(calls[1]!.outcome, { code: OK, fields: [20] })
+  t.match(calls[1]!.outcome, { code: OK, fields: { 0: 20 } })
 })
 
 t.test('returned tokens are available before the predicted retry time', async (t) => {
@@ -133,7 +133,7 @@ t.test('after a snapshot hides the outcome of a draw, waiting takes are claimed 
   t.equal(cluster.draws, 2)
   t.same(replica.wants, [{ quota: 'q', demands: [[5, 1, 5]] }])
   replica.completeDraw({ q: 5 })
-  t.match(calls.outcome, { code: OK, fields: [5] })
+  t.match(calls.outcome, { code: OK, fields: { 0: 5 } })
 })
 
 t.test('tokens are not spent after their allotment expires', async (t) => {
@@ -176,9 +176,12 @@ t.test('a peek is answered like a take, including ancestor quotas, and takes not
   replica.setAvailable('q', 30)
   replica.setAvailable('child', 80)
   const peek = (quota: string, cost: number) => cluster.take(0, [[quota, null, cost]], { mode: TAKE.peek }).outcome
-  t.match(peek('child', 30), { code: OK, fields: [0, 30, 100, 700, 'exact'] })
-  t.match(peek('child', 40), { code: ERRORS.QUOTA_EXCEEDED.wire, fields: [/used up/, /^1\d\d$/, 30] })
-  t.match(peek('shadow', 1), { code: OK, fields: [0, 0, 100, 1_000, 'shadow'] })
+  t.match(peek('child', 30), { code: OK, fields: [0, 30, 100, 700, 'exact', 10, 1_000] })
+  t.match(peek('child', 40), {
+    code: ERRORS.QUOTA_EXCEEDED.wire,
+    fields: [/used up/, 101, 30, 100, 700, 'child', 1_000],
+  })
+  t.match(peek('shadow', 1), { code: OK, fields: [0, 0, 100, 1_000, 'shadow', 10, 1_000, true] })
   cluster.clock.advance(1_000)
   t.equal(cluster.draws, 0)
 })

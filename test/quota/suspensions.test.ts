@@ -154,7 +154,7 @@ t.test('only sessions whose revision has the push receive it', async (t) => {
     return received
   })
   await suspend('q', 1_000)
-  t.match(pushes, [{ length: 0 }, [['paused', 'q']]])
+  t.match(pushes, [[], [['paused', 'q', 981]]])
 })
 
 t.test('a take that is waiting for a draw is rejected if the pause is applied first', async (t) => {

@@ -48,11 +48,11 @@ t.test('lease, history and cluster commands', async (t) => {
   t.match(watched, { event: { name: 'a/b' } })
 
   t.match(await run(0, 'status --json'), { leader: 'n1', members: [{ id: 'n1', voter: true }] })
-  t.match(await run(0, 'cluster status'), 'n1')
+  t.match(await run(0, 'cluster status'), /n1/)
   await run(1, 'cluster promote n9')
   await run(1, 'cluster remove n1')
-  t.match(await run(0, 'help lease acquire'), '--lock-delay')
-  t.match(await run(0, '--help'), 'usage: leasehold COMMAND')
+  t.match(await run(0, 'help lease acquire'), /--lock-delay/)
+  t.match(await run(0, '--help'), /usage: leasehold COMMAND/)
 })
 
 t.test('quotas', async (t) => {

@@ -1,5 +1,5 @@
 /** Backward compatibility of the HTTP API: the routes, fields and codes that a release documented. */
-import t, { type Test } from 'tap'
+import t, { containing, type Test } from '#tap'
 import { scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)
@@ -66,10 +66,10 @@ t.test('history and watch', async (t) => {
   const more = { principal: 'billing', at: String, clusterMs: Number, member: 'n1', term: Number, renewals: Number }
   const chained = { ...event, ...more, vacant: false, cursor: String, hash: String, previousHash: /^0{64}$/ }
   const { json: page } = await expect(200, 'GET /v1/leases/a%2Fb/history?limit=1', null, { events: [chained] })
-  await expect(200, 'GET /v1/history?prefix=a&limit=100', null, { events: [event], next: null })
+  await expect(200, 'GET /v1/history?prefix=a&limit=100', null, { events: [event, { type: 'released' }], next: null })
   const stop = new AbortController()
   const watched = await fetch(`${url}/v1/watch?prefix=a%2F&after=${page.next}`, { signal: stop.signal })
-  t.match(watched.headers.get('content-type'), 'text/event-stream')
+  t.match(watched.headers.get('content-type'), /text\/event-stream/)
   let stream = ''
   for await (const chunk of watched.body!.pipeThrough(new TextDecoderStream())) {
     stream += chunk
@@ -124,7 +124,7 @@ t.test('cluster routes and rejected requests', async (t) => {
   await expect(200, 'GET /openapi.json', null, { openapi: /^3\.1/ })
   const { json: metrics } = await expect(200, 'GET /metrics')
   const names = ['requests_total', 'stage_seconds', 'flush_seconds', 'flush_commands', 'leases', 'waiters', 'sessions']
-  for (const name of [...names, 'apply_lag', 'log_entries']) t.match(metrics.text, `leasehold_${name}`)
+  for (const name of [...names, 'apply_lag', 'log_entries']) t.match(metrics.text, containing(`leasehold_${name}`))
   t.ok((await (await fetch(`${url}/v1/cluster/backup`)).arrayBuffer()).byteLength > 100)
 
   await expect(400, 'PUT /v1/leases/a', { holder: 'h', tll: 1 }, { code: 'INVALID_ARGUMENT' })

@@ -88,7 +88,7 @@ t.test('the format is held until the last holder restarts without the hold', asy
   const formats = () => cluster.living.map(({ replica }) => replica.status.format)
   const pending = (holders: string) => ({
     code: ERRORS.UPGRADE_PENDING.wire,
-    fields: [new RegExp(`--hold-format on ${holders} holds the cluster at format 3`)],
+    fields: [new RegExp(`--hold-format on ${holders} holds the cluster at format 3`), Number],
   })
   t.match(await n1.call(record(1)), pending('n1, n2, n3'))
   await restart(cluster, n1)

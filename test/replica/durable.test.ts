@@ -137,7 +137,7 @@ t.test('a failed commit is fatal, and no reply is sent', async (t) => {
   await fixture.clock.settle()
   inbox.submit(fixture.replica, acquire('b', 'h'))
   await fixture.clock.run(2_000)
-  t.match(fixture.fatals, [/EIO/])
+  t.match(fixture.fatals, [{ message: 'EIO' }])
   t.same(inbox.replies, [])
   fixture.disk.before = () => {}
   await fixture.restart()

@@ -205,7 +205,7 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
   deposed.stepDown.onCorruption(new Error('damaged'))
   Object.assign(deposed.status, { role: 'follower', leader: null })
   deposed.stepDown.tick()
-  t.notMatch(deposed.calls, ['damaged'], 'its vote may be needed')
+  t.notOk(deposed.calls.includes('damaged'), 'its vote may be needed')
   deposed.status.leader = 'n2@b'
   deposed.stepDown.tick()
   t.equal(deposed.calls.at(-1), 'damaged')

@@ -1,8 +1,8 @@
 /** Every way of starting a server passes the same flags to Node. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
+import t, { containing } from '#tap'
 import { parseDockerfile } from './dockerfile.js'
 
 const read = (name: string) => readFileSync(join(import.meta.dirname, '..', '..', '..', name), 'utf8')
@@ -20,5 +20,5 @@ t.test('the container', async (t) => {
 })
 
 t.test('the operations manual', async (t) => {
-  t.match(read('docs/operations/deploy.md'), `\`${NODE_FLAGS.join(' ')}\``)
+  t.match(read('docs/operations/deploy.md'), containing(`\`${NODE_FLAGS.join(' ')}\``))
 })

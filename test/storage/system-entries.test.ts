@@ -12,8 +12,8 @@ import {
   restoreBackup,
   SIDECAR_FILE,
 } from '@leasehold/server/storage'
-import t, { type Test } from 'tap'
 import { recoverDirectory } from '#server/member/recover-directory.js'
+import t, { containing, type Test } from '#tap'
 
 const SYSTEM_ENTRIES = [
   ...['lost+found', '.snapshot', '.snapshots', '.zfs', '@eaDir', '#recycle', 'aquota.user', '.nfs000000000012abcd'],
@@ -72,6 +72,6 @@ t.test('other entries, hidden or not, still mark a directory as used by somethin
   const root = t.testdir({})
   for (const foreign of ['.git', '.ssh', 'snapshot', '.snapshot.bak']) {
     const path = volume(root, `with${foreign}`, ['.snapshot', foreign])
-    await t.rejects(open(path), { code: 'NOT_OURS', message: `"${foreign}"` })
+    await t.rejects(open(path), { code: 'NOT_OURS', message: containing(`"${foreign}"`) })
   }
 })

@@ -60,6 +60,7 @@ export const INVALID_SAMPLES: readonly InvalidSample[] = [
   ]),
   ...samplesFor('no seed', TEST, ['const at = Math.random()']),
   ...samplesFor('has a seed', 'test/x/x.ts', ["import fc from 'fast-check'"]),
+  ...samplesFor('assertions are strict', TEST, ["import t from 'tap'", "import { same } from 'tap'"]),
   ...samplesFor('may be skipped only', TEST, [
     "t.skip('x', async () => {})",
     "t.only('x', async () => {})",

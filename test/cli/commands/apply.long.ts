@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import type { QuotaPlan, QuotaSpec } from '@leasehold/protocol'
-import t from 'tap'
+import t, { containing } from '#tap'
 import fc from '../../support/fast-check.js'
 import { applyCluster, quotaSets, states } from '../support/apply-cluster.js'
 import { TestCluster } from '../support/cluster.js'
@@ -72,8 +72,8 @@ t.test('permissions and lockouts are found before any change', async (t) => {
   await apply(`quotas: {top: {rate: 1/s}, other: {rate: 1/s}}\nroles: {team: {rules: [${team}], principals: [dev]}}`)
   const dev = (await ok('access key create dev')).trim()
   const admin = env.LEASEHOLD_CREDENTIAL!
-  t.match((await apply(`roles: {${manager('admin', 'nobody')}}`)).err, 'no API key that never expires could')
-  t.match((await apply(`roles: {${manager('admin', 'dev')}}`)).err, 'would take access:manage from admin')
+  t.match((await apply(`roles: {${manager('admin', 'nobody')}}`)).err, /no API key that never expires could/)
+  t.match((await apply(`roles: {${manager('admin', 'dev')}}`)).err, /would take access:manage from admin/)
 
   env.LEASEHOLD_CREDENTIAL = dev
   t.match(await apply('quotas: {a/1: {rate: 1/s, parent: top}}'), { code: 0 }, 'a parent that it may use, but not read')
@@ -89,14 +89,14 @@ t.test('permissions and lockouts are found before any change', async (t) => {
     'quota:read on this prefix',
     'access:manage',
   ])
-    t.match(err, `dev lacks ${lack}`)
+    t.match(err, containing(`dev lacks ${lack}`))
   t.same(writes, [])
   const exported = await run('export')
   t.match(exported, {
-    err: 'quotas are omitted except under a/',
+    err: /quotas are omitted except under a\//,
     out: /^(# incomplete.*\n){3}quotas:\n {2}a\/1:\n( {4}.*\n)+$/,
   })
-  t.match(await apply(exported.out), { code: 0, out: 'no changes' })
+  t.match(await apply(exported.out), { code: 0, out: 'no changes\n' })
 
   env.LEASEHOLD_CREDENTIAL = admin
   t.match(await apply(`roles: {admin: {rules: []}, ${manager('ops', 'admin')}}`), { code: 0 })
@@ -144,11 +144,11 @@ t.test('a change between the plan and the write is not overwritten', async (t) =
   t.match(await race(config(2), 'pool set p --shard-size 9'), report)
   t.equal(state.pool('p')!.spec.shardSize, 9)
   t.match(await apply(config(2)), { code: 0, out: /^updated pool p\nupdated role r\n2 updated\n$/ })
-  t.match(await race(config(3), 'quota set a --rate 9/s'), 'cannot update quota a: someone else')
-  t.match(await race(config(3), 'access role set r --for other'), 'cannot update role r: someone else')
-  t.match(await race('quotas: {b: {rate: 1/s}}', 'quota set b --rate 9/s'), 'cannot create quota b: someone else')
+  t.match(await race(config(3), 'quota set a --rate 9/s'), /cannot update quota a: someone else/)
+  t.match(await race(config(3), 'access role set r --for other'), /cannot update role r: someone else/)
+  t.match(await race('quotas: {b: {rate: 1/s}}', 'quota set b --rate 9/s'), /cannot create quota b: someone else/)
   t.match(await race('quotas: {c: {rate: 1/s}}', 'quota set c --rate 1/s'), /1 created\n$/, 'the same change')
-  t.match(await race('pools: {}', 'pool join p w1', ['--prune', 'p']), 'cannot delete pool p: it has workers')
+  t.match(await race('pools: {}', 'pool join p w1', ['--prune', 'p']), /cannot delete pool p: it has workers/)
   t.match(await race(config(4), 'pool join p w2'), /3 updated\n$/, 'a new worker changes only the version')
   dropsWrites = true
   const lost = await race('roles: {r: {rules: []}, s: {rules: []}}', 'status')

@@ -90,10 +90,10 @@ t.test('every problem is reported with its position, and nothing changes', async
   t.same(reported, [...expected, `leasehold: ${expected.length} problems; nothing was changed`, ''])
   t.same([code, writes], [2, []])
   const twice = ['a', 'b'].map((name) => file('pools: {p: }', name))
-  t.match((await run('apply', ...twice)).err, 'b:1:9: pool p: is defined twice; first at a:1:9')
+  t.match((await run('apply', ...twice)).err, /b:1:9: pool p: is defined twice; first at a:1:9/)
   t.match(await apply('pools: {p: 1}', '--url', 'http://127.0.0.1:1'), { code: 2, err: /not checked.*\nf:1:12/ })
   const old = await applyCluster(t, { bootstrapped: false })
-  t.match((await old.apply('pools: {p: }')).err, 'a pool needs format 3, but the cluster is at format 1')
+  t.match((await old.apply('pools: {p: }')).err, /a pool needs format 3, but the cluster is at format 1/)
 })
 
 t.test('files as people save them are read correctly, or refused by cause', async (t) => {
@@ -136,12 +136,16 @@ t.test('--prune deletes only what it was told to', async (t) => {
   await ok('pool join a/p w1')
   for (const empty of ['', '# quotas: {}\n', '---\n'])
     t.match(await apply(empty, '--prune', 'a'), { code: 2, err: /is empty, so --prune is refused/ })
-  t.match(await apply('quotas:\n# a/1: {}', '--prune', 'a'), { code: 0, out: 'no changes', err: 'write "quotas: {}"' })
-  t.match(await apply('quotas: {}', '-f'), { code: 2, err: 'give the file without a flag' })
-  t.match(await apply('quotas: {}', '--prune', ''), { code: 2, err: 'must not be empty' })
-  t.match((await apply('quotas: {}', '--prune', 'a/1')).err, 'f:1:1: cannot prune quota a/1: a/2 uses a/1')
-  t.match((await apply('quotas: {c: {rate: 1/s, parent: b}}', '--prune', 'b')).err, '--prune would delete b')
-  t.match((await apply('pools: {}', '--prune', 'a')).err, 'cannot prune pool a/p: it has workers')
+  t.match(await apply('quotas:\n# a/1: {}', '--prune', 'a'), {
+    code: 0,
+    out: 'no changes\n',
+    err: /write "quotas: \{\}"/,
+  })
+  t.match(await apply('quotas: {}', '-f'), { code: 2, err: /give the file without a flag/ })
+  t.match(await apply('quotas: {}', '--prune', ''), { code: 2, err: /must not be empty/ })
+  t.match((await apply('quotas: {}', '--prune', 'a/1')).err, /f:1:1: cannot prune quota a\/1: a\/2 uses a\/1/)
+  t.match((await apply('quotas: {c: {rate: 1/s, parent: b}}', '--prune', 'b')).err, /--prune would delete b/)
+  t.match((await apply('pools: {}', '--prune', 'a')).err, /cannot prune pool a\/p: it has workers/)
   await apply('quotas: {}\nroles: {}', '--prune', 'a')
   t.same(writes, ['DELETE /v1/quotas/a%2F2', 'DELETE /v1/quotas/a%2F1', 'DELETE /v1/access/roles/a%2Fr'])
 })

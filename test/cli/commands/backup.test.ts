@@ -113,7 +113,7 @@ t.test('a backup states its own time, and counts only once it is stored', async 
 
 t.test('--verify of a directory checks its latest backup', async (t) => {
   const directory = scratch(t)
-  t.match(await leasehold(['backup', '--verify', directory]), { code: 1, err: 'contains no backup' })
+  t.match(await leasehold(['backup', '--verify', directory]), { code: 1, err: /contains no backup/ })
   writeFileSync(join(directory, 'leasehold-20200101T000000.000Z-old-999.backup'), 'damaged')
   const { file } = JSON.parse(
     (await leasehold(['backup', directory, '--keep', '2', '--json', '--url', server.url])).out,

@@ -252,14 +252,17 @@ t.test('quotas are paused and keys blocked, and reads show it', async (t) => {
     { op: OP.quotaPause, name: 'api' },
     { op: OP.keyBlock, name: 'api', key: 'a/b c' },
   ]
-  t.match(await sent(40_000, 'pause', 'api', '30s'), ['paused api for 40 s', { ...pause, durationMs: 30_000 }])
+  t.match(await sent(40_000, 'pause', 'api', '30s'), ['paused api for 40 s\n', { ...pause, durationMs: 30_000 }])
   t.match(await sent(0, 'resume', 'api'), ['resumed api\n', { ...pause, durationMs: 0 }])
-  t.match(await sent(5_000, 'resume', 'api'), ['an ancestor is paused for 5 s'])
+  t.match(await sent(5_000, 'resume', 'api'), [
+    'resumed api, but an ancestor is paused for 5 s\n',
+    { ...pause, durationMs: 0 },
+  ])
   t.match(await sent(9_000, 'block', 'api', 'a/b c', '9s'), [
-    'blocked "a/b c" for 9 s',
+    'blocked "a/b c" for 9 s\n',
     { ...block, durationMs: 9_000 },
   ])
-  t.match(await sent(0, 'unblock', 'api', 'a/b c'), ['"a/b c" is not blocked now', { ...block, durationMs: 0 }])
+  t.match(await sent(0, 'unblock', 'api', 'a/b c'), ['"a/b c" is not blocked now\n', { ...block, durationMs: 0 }])
   for (const duration of ['0s', '32d', 'soon'])
     t.match(await text('pause', 'api', duration), { code: 2, err: /DURATION/ })
   t.match(await text('blocks', 'api'), { code: 1, err: /there is no quota api/ })
@@ -269,7 +272,7 @@ t.test('quotas are paused and keys blocked, and reads show it', async (t) => {
   replica.state.blockedMs = () => 9_000
   t.match(await text('get', 'api'), { out: /paused +for 7 s/ })
   t.match(await text('key', 'api', 'k'), { out: 'blocked for 9 s\n' })
-  t.match(await text('blocks', 'api'), { out: /9 s +"a b"/, err: 'more: --after "a b"' })
+  t.match(await text('blocks', 'api'), { out: /9 s +"a b"/, err: 'more: --after "a b", or --all\n' })
   const fields = ['api is paused', 7_000, 0, 1, 7_000, 'api', 1_000, 'paused', 0]
   service.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields })
   t.match(await text('take', 'api', '--key', 'k'), { code: 1, err: /api is paused/ })

@@ -127,9 +127,13 @@ t.test('concurrent lookups of an isolated shard are coalesced, and refreshed in 
   t.equal(asked(), 1)
   workers = ['w0003', 'w0004']
   await advance(11)
-  t.match(await pool.find('a'), { workers: [{ id: 'w0001' }, {}] }, 'the caller does not wait for the refresh')
+  t.match(
+    await pool.find('a'),
+    { workers: [{ id: 'w0001' }, { id: 'w0002' }] },
+    'the caller does not wait for the refresh',
+  )
   await cluster.time.advance(10)
-  t.match(await pool.find('a'), { workers: [{ id: 'w0003' }, {}] })
+  t.match(await pool.find('a'), { workers: [{ id: 'w0003' }, { id: 'w0004' }] })
   t.equal(asked(), 2)
 })
 

@@ -14,7 +14,7 @@ import {
 } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
 import fastify, { type FastifyRequest } from 'fastify'
-import t, { type Test } from 'tap'
+import t, { containing, type Test } from '#tap'
 import { claim } from '../support/assertions.js'
 
 const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
@@ -275,7 +275,7 @@ claim("an unknown plan falls back to the quota's own limit", async (t, cluster) 
   const send = async (named: string) => (await cluster.until(get({ 'x-plan': named }))).headers.ratelimit
   t.match(await send('pro'), /r=8;/)
   for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries())
-    t.match(await send(odd), `r=${3 - at};`)
+    t.match(await send(odd), containing(`r=${3 - at};`))
 })
 
 t.test('a 429 uses the body option, and falls back to the problem document', async (t) => {

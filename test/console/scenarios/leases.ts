@@ -57,7 +57,7 @@ export async function leaseList(t: Test, fixture: ConsoleFixture): Promise<void>
   await page.getByText('No held lease has this prefix').waitFor()
   await page.getByRole('link', { name: 'Open the history of list/gone' }).press('Enter')
   await page.getByText('Last grant revoked').waitFor()
-  t.match(page.url(), detail('list/gone'), 'a free lease can be opened for its history')
+  t.equal(new URL(page.url()).hash, detail('list/gone'), 'a free lease can be opened for its history')
 
   await page.goto(`${fixture.url}/console/${detail(long)}`)
   await page.locator('.span-held.span').waitFor()

@@ -1,7 +1,7 @@
 /** The overview on Raft, on a single server with etcd and no authentication, and for roles with fewer permissions. */
 import type { Locator, Page } from 'playwright-core'
-import type { Test } from 'tap'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import { containing, type Test } from '#tap'
 import { TestCluster } from '../../cli/support/cluster.js'
 import { type ConsoleFixture, confirmAction, MEMBERS, pollNow } from '../fixture.js'
 
@@ -38,7 +38,7 @@ export async function healthyCluster(t: Test, fixture: ConsoleFixture): Promise<
     '#/leases?name=overview%2Fjob',
     'a new event appears, and links to its lease',
   )
-  t.match(await events.innerText(), HOSTILE.replace('\u202e', '\\u202e'), 'a hostile key stays text')
+  t.match(await events.innerText(), containing(HOSTILE.replace('\u202e', '\\u202e')), 'a hostile key stays text')
   await fixture.audit(t, page)
 
   // At least one of two transfers to other members finds that n1, which serves the page, must forward it.

@@ -66,7 +66,7 @@ export async function sharedQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   await page.locator('td a', { hasText: names[0]! }).waitFor()
 
   await fixture.open('#/quotas', { role: [{ prefix: 'q.child', verbs: ['quota:read'] }] })
-  t.match(await row(page, 'Quotas', 'q.child').innerText(), 'child of q.root', 'an unreadable parent is named')
+  t.match(await row(page, 'Quotas', 'q.child').innerText(), /child of q\.root/, 'an unreadable parent is named')
   await page.getByRole('link', { name: 'q.root' }).click()
   await page.getByText('Your roles do not allow this').waitFor()
 }

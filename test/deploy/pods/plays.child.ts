@@ -69,7 +69,7 @@ async function awaitVoters(count: number): Promise<void> {
 function raft(): void {
   step('members start in any order', async (t) => {
     await release.runPreUpgradeHooks()
-    t.match(cluster.log('leasehold-shrink'), 'no member to remove', 'the hook needs nothing that an install creates')
+    t.match(cluster.log('leasehold-shrink'), /no member to remove/, 'the hook needs nothing that an install creates')
     release.createSecrets()
     for (const ordinal of [0, 1]) cluster.unschedulable.add(pod(ordinal))
     const schedule = async (): Promise<void> => {
@@ -179,7 +179,7 @@ function single(): void {
     await release.rollBack()
     await kill([pod(0)], 'wiped')
     await t.rejects(rolledOut(), /leasehold-0 exited with 1/)
-    t.match(cluster.log(pod(0)), '--bootstrap is never')
+    t.match(cluster.log(pod(0)), /--bootstrap is never/)
   })
 }
 

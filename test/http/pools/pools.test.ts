@@ -155,10 +155,7 @@ t.test('the map has everything that lookback needs', async (t) => {
   const { workers, history, sizes } = served.replica.state.poolMap('p')!
   t.match(body, {
     clusterId: 'c0ffee',
-    workers: [
-      { weight: 3, weightBefore: 1, meta: 'm' },
-      { cordoned: true, state: 'down' },
-    ],
+    workers: { 0: { weight: 3, weightBefore: 1, meta: 'm' }, 1: { cordoned: true, state: 'down' } },
     history: { shardSize: { value: 4 }, departures: [{ id: 'w1' }] },
   })
   t.hasStrict(
@@ -225,7 +222,7 @@ t.test('shards of an isolated pool are assigned until it is full, listed and fre
   const resized = await api('PUT', '/v1/pools/state', { ...POOL, class: 'isolated', shardSize: 3 })
   t.match(resized, { status: 409, body: { code: 'POOL_CONFLICT', detail: /have shards of 4: free them first/ } })
   const blast = await api('GET', `/v1/pools/state/blast-radius?tenant=t0`)
-  t.match(blast.body, { tenants: { sample: tenants - 1, none: 0, all: 0 }, overlap: [{ formula: null }] })
+  t.match(blast.body, { tenants: { sample: tenants - 1, none: 0, all: 0 }, overlap: Array(5).fill({ formula: null }) })
   const shards = (await api('GET', url)).body.shards as { tenant: string; workers: string[] }[]
   const lost = first.body.workers as string[]
   const expected = shards.map(({ tenant, workers }) => {

@@ -1,6 +1,6 @@
 import { checkQuotaSpec, ERRORS, OP, ProtocolError, type QuotaView } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t, { containing } from '#tap'
 import { serve } from '../../support/member.js'
 import { exchange, request } from '../../support/raw-http.js'
 import { until } from '../../support/until.js'
@@ -244,7 +244,7 @@ t.test('unsupported methods get 405, including on a quota named "take"', async (
   ] as const) {
     const answer = await exchange(served.port, request(method, path))
     t.equal(answer.status, 405)
-    t.match(answer.head.toLowerCase(), `allow: ${allow.toLowerCase()}\r\n`)
+    t.match(answer.head.toLowerCase(), containing(`allow: ${allow.toLowerCase()}\r\n`))
   }
 })
 

@@ -63,7 +63,7 @@ t.test('retried pool requests get their original outcome', async (t) => {
 t.test('pools are listed by name, and the numbers of pools and shards are limited', async (t) => {
   const f = new PoolFixture({}, { poolsMax: 3, assignmentsMax: 1 })
   for (const name of ['b/1', 'b/2']) t.equal(f.do(setPool({ class: 'isolated', settleMs: 0 }, { name })).code, OK)
-  t.match(f.do(setPool({}, { name: 'c' })), { code: codeOf('LIMIT_REACHED'), fields: [/pool: .* maximum of 3$/] })
+  t.match(f.do(setPool({}, { name: 'c' })), { code: codeOf('LIMIT_REACHED'), fields: [/pool: .* maximum of 3$/, 0] })
   const names = (prefix: string, after: string | null, limit: number) => {
     const { pools, next } = f.machine.listPools({ prefix, after, limit })
     return [...pools.map(({ name }) => name), next]
@@ -71,13 +71,13 @@ t.test('pools are listed by name, and the numbers of pools and shards are limite
   t.same(names('', null, 2), ['b/1', 'b/2', 'b/2'])
   t.same(names('', 'b/2', 2), ['ingest', null])
   t.same(names('b/', 'b/1', 2), ['b/2', null])
-  t.match(f.do(assign('t')), { code: codeOf('POOL_CONFLICT'), fields: [/stateless class/] })
+  t.match(f.do(assign('t')), { code: codeOf('POOL_CONFLICT'), fields: [/stateless class/, 0] })
   for (let i = 0; i < 5; i++) f.do(join(`w${i}`, { name: 'b/1' }))
-  t.match(f.do(setPool({}, { name: 'b/1' })), { code: codeOf('POOL_CONFLICT'), fields: [/its class cannot change/] })
+  t.match(f.do(setPool({}, { name: 'b/1' })), { code: codeOf('POOL_CONFLICT'), fields: [/its class cannot change/, 0] })
   t.equal(f.do({ ...assign('t'), name: 'b/1' } as PoolCommand).code, OK)
   t.match(f.do({ ...assign('u'), name: 'b/1' } as PoolCommand), {
     code: codeOf('LIMIT_REACHED'),
-    fields: [/shard: .* maximum of 1$/],
+    fields: [/shard: .* maximum of 1$/, 0],
   })
 })
 
@@ -86,9 +86,12 @@ t.test(
   async (t) => {
     const f = new PoolFixture(AT_ONCE)
     const first = f.do(join('w1', { request: request(1) }))
-    t.match(first.fields, [Number, TTL_MS, TTL_MS, false, 'w1'])
+    t.match(first.fields, [Number, TTL_MS, TTL_MS, false, 'w1', TTL_MS])
     t.same(f.do(join('w1', { request: request(1) })).fields.slice(0, 4), [first.fields[0], TTL_MS, TTL_MS, true])
-    t.match(f.do(join('w1', { principal: 'other' })), { code: codeOf('LEASE_HELD'), fields: ['p', TTL_MS] })
+    t.match(f.do(join('w1', { principal: 'other' })), {
+      code: codeOf('LEASE_HELD'),
+      fields: ['p', TTL_MS, null, false],
+    })
     const token = first.fields[0] as number
     f.nowMs += TTL_MS - 1
     t.same(f.do(checkIn('w1', token)).code, OK)
@@ -201,16 +204,19 @@ t.test('the map never becomes empty, even if all workers crash or leave', async 
 t.test('a join or a spec change that would overflow the map is rejected', async (t) => {
   const f = new PoolFixture({ ...AT_ONCE, workersMax: 4, workerBytesMax: 3 })
   for (let i = 0; i < 4; i++) f.join(`w${i}`)
-  t.match(f.do(join('w4')), { code: codeOf('LIMIT_REACHED'), fields: [/4 workers, as many as its workersMax/] })
-  t.match(f.do(join('long')), { code: codeOf('INVALID_ARGUMENT'), fields: [/at most 3 bytes in ingest, not 4/] })
-  t.match(f.do(setPool({ workersMax: 3, shardSize: 3 })), { code: codeOf('POOL_CONFLICT'), fields: [/has 4 workers/] })
-  t.match(f.do(setPool({ workersMax: 9, workerBytesMax: 1 })), { code: codeOf('POOL_CONFLICT'), fields: [/longer/] })
+  t.match(f.do(join('w4')), { code: codeOf('LIMIT_REACHED'), fields: [/4 workers, as many as its workersMax/, 0] })
+  t.match(f.do(join('long')), { code: codeOf('INVALID_ARGUMENT'), fields: [/at most 3 bytes in ingest, not 4/, 0] })
+  t.match(f.do(setPool({ workersMax: 3, shardSize: 3 })), {
+    code: codeOf('POOL_CONFLICT'),
+    fields: [/has 4 workers/, 0],
+  })
+  t.match(f.do(setPool({ workersMax: 9, workerBytesMax: 1 })), { code: codeOf('POOL_CONFLICT'), fields: [/longer/, 0] })
   f.crash('w0')
   f.runFor(TTL_MS + 5_000)
   t.equal(f.do(join('w0')).code, OK, 'a returning worker keeps its entry')
   const zones = new PoolFixture(AT_ONCE)
   for (let i = 0; i < LIMITS.zonesPerPoolMax; i++) zones.join(`w${i}`, `z${i}`)
-  t.match(zones.do(join('more', { zone: 'more' })), { code: codeOf('LIMIT_REACHED'), fields: [/32 zones/] })
+  t.match(zones.do(join('more', { zone: 'more' })), { code: codeOf('LIMIT_REACHED'), fields: [/32 zones/, 0] })
 })
 
 t.test('no two tenants of an isolated pool share more than overlapMax workers', async (t) => {
@@ -276,8 +282,10 @@ t.test('a request that was canceled before it arrived is not executed', async (t
     t.match(f.do({ ...command, request: request(i + 1) } as PoolCommand), { code: codeOf('STALE') })
   }
   t.equal(f.machine.pool('new'), null)
-  t.match(f.do(setPool({}, { name: 'new', ifVersion: 3 })), { fields: [/there is no pool new, .* expected version 3/] })
-  t.match(f.do(setPool({ settleMs: 1 }, { ifVersion: 0 })), { fields: [/ingest has version \d+, .* not to exist/] })
+  t.match(f.do(setPool({}, { name: 'new', ifVersion: 3 })), {
+    fields: [/there is no pool new, .* expected version 3/, 0],
+  })
+  t.match(f.do(setPool({ settleMs: 1 }, { ifVersion: 0 })), { fields: [/ingest has version \d+, .* not to exist/, 0] })
 })
 
 t.test(

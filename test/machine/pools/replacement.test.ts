@@ -140,7 +140,11 @@ t.test('a join supersedes only the grant that it names, and a probe extends noth
   t.same(f.do(checkIn('w1', old)).fields, [old, 'superseded'])
   t.same([f.view.version, f.map.workers[0]!.state], [version, WORKER.up], 'no shard has changed')
   f.nowMs += 4_000
-  t.match(f.do({ ...checkIn('w1', token), probe: true } as PoolCommand).fields, [token, TTL_MS, TTL_MS - 4_000])
+  t.match(f.do({ ...checkIn('w1', token), probe: true } as PoolCommand).fields.slice(0, 3), [
+    token,
+    TTL_MS,
+    TTL_MS - 4_000,
+  ])
 })
 
 t.test('in format 3 the places of an isolated pool have no gaps, so a new place is the highest plus one', async (t) => {

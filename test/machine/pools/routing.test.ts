@@ -30,7 +30,7 @@ function fleet(spec: Partial<PoolSpec> = {}, size = 12): PoolFixture {
 const viewOf = (w: PoolFixture, id: string) => w.machine.poolWorker(POOL, id)
 const eventsOf = (w: PoolFixture, command: PoolCommand) =>
   w.at(w.nowMs, command).events.map(({ type, holder }) => `${type} ${holder}`)
-const rejection = (code: Parameters<typeof codeOf>[0], detail: RegExp) => ({ code: codeOf(code), fields: [detail] })
+const rejection = (code: Parameters<typeof codeOf>[0], detail: RegExp) => ({ code: codeOf(code), fields: [detail, 0] })
 const lossOf = ({ code, fields }: Reply) => (code === codeOf('LEASE_LOST') ? fields[1] : code)
 
 t.test('meta is limited in bytes, and an error names the setting to raise', async (t) => {
@@ -88,7 +88,7 @@ t.test('a takeover notifies the old process, and a late retry does not take the 
   const { replies, revoked } = w.at(w.nowMs, first)
   const [token] = replies[0]!.fields
   t.same(revoked, [{ principal: 'p', name: POOL, token: old, reason: 'superseded' }])
-  t.match(w.at(w.nowMs, first), { replies: [{ code: OK, fields: [token] }], revoked: { length: 0 } })
+  t.match(w.at(w.nowMs, first), { replies: [{ code: OK, fields: { 0: token } }], revoked: [] })
   t.equal(w.do({ ...first, meta: 'x' }).code, codeOf('IDEMPOTENCY_MISMATCH'))
   w.takeOver('w0')
   t.equal(lossOf(w.do(first)), 'superseded')

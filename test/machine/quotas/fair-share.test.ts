@@ -116,7 +116,21 @@ t.test('credit is set aside for a queued take until it can be met in full', asyn
   t.match(outcomes(40, {}, { n2: greedy }), [{ 0: 10, 2: true }], 'even while its member is not drawing')
   t.match(outcomes(20, {}, { n2: greedy }), [{ 0: 0 }], 'all available tokens, if they are fewer than the credit')
   t.same(outcomes(40, {}, { n1: large }), [[0, 100, true]], 'no partial grant; the retry delay covers the whole cost')
-  t.match(outcomes(70, {}, { n1: large, n2: greedy }), [[50, 0, false], [20]], 'it competes for the rest')
-  t.match(outcomes(50, { credit: 50 }, { n1: large, n2: greedy }), [[50], [0]], 'with full credit it goes first')
+  t.match(
+    outcomes(70, {}, { n1: large, n2: greedy }),
+    [
+      [50, 0, false],
+      [20, 800, false],
+    ],
+    'it competes for the rest',
+  )
+  t.match(
+    outcomes(50, { credit: 50 }, { n1: large, n2: greedy }),
+    [
+      [50, 0, false],
+      [0, 10, false],
+    ],
+    'with full credit it goes first',
+  )
   for (const quota of ['gone', 'keyed']) t.match(outcomes(40, { quota }, { n2: greedy }), [{ 0: 40, 2: false }])
 })

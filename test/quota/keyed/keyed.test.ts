@@ -195,14 +195,14 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
     return call.outcome!
   }
   const peek = (at: number) => until(cluster.take(at, [['q', 'k']], { mode: TAKE.peek })).fields
-  t.match(peek(1), [0, 100, 100, 0, 'key'])
-  t.match(until(cluster.take(1, [['q', 'k', 80]])), { code: OK, fields: [80] })
-  t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: [/^2\d$/] })
+  t.match(peek(1), [0, 100, 100, 0, 'key', 10, 1_000])
+  t.match(until(cluster.take(1, [['q', 'k', 80]])), { code: OK, fields: { 0: 80 } })
+  t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: { 0: 20 } })
   t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
-  t.match(peek(2), [/used up/, Number, 0, 100], 'as a take would be answered')
+  t.match(peek(2), [/used up/, Number, 0, 100, 992, 'q', 1_000], 'as a take would be answered')
   t.match(
     until(cluster.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })),
-    { code: OK, fields: [100] },
+    { code: OK, fields: { 0: 100 } },
     'above the burst',
   )
 
@@ -214,7 +214,7 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
       ['r', 'a', 5],
     ]),
   )
-  t.match(both, { code: OK, fields: [5] })
+  t.match(both, { code: OK, fields: { 0: 5 } })
   t.match(
     until(
       cluster.take(2, [

@@ -307,7 +307,7 @@ t.test(
     machine.next = { throws: new Error('an invariant broke') }
     replica.submit(renewal(), r, 1, 1, NEVER)
     await clock.settle()
-    t.match(fatals, [/invariant/])
+    t.match(fatals, [{ message: /invariant/ }])
     t.same(r.replies, [])
     t.equal(replica.ready, false)
   },
@@ -368,7 +368,7 @@ t.test('a hung flush makes the member unready after an election timeout, and is 
   await clock.run(20_000)
   t.same(fatals, [], 'a process pause does not count as a hang')
   await clock.run(10_000)
-  t.match(fatals, [/flush has hung/])
+  t.match(fatals, [{ message: /flush has hung/ }])
   t.equal(fatals.length, 1)
 })
 

@@ -19,7 +19,7 @@ t.test('at the limit on idempotency records, only commands that add none are acc
   const token = tokenOf(await take('h', 1, 1))
   await take('h', 2, 1)
   await take('h', 3, 1)
-  t.match(await take('new', 1, 1), { code: FULL, fields: [/limit on idempotency records/] })
+  t.match(await take('new', 1, 1), { code: FULL, fields: [/limit on idempotency records/, Number] })
   t.equal((await take('h', 4, 1)).code, FULL)
   t.equal((await cancel(9)).code, FULL, 'canceling an unknown request would add a record too')
   t.equal(tokenOf(await take('h', 1, 1)), token, 'a retry gets its original outcome')

@@ -59,7 +59,7 @@ for (const count of [1, 3, 5]) {
     await assertSameHistory(t, cluster)
     for (const member of cluster.members) {
       const message = /memory budget \(0\.2 MiB of 0\.2 MiB: \d+ leases.*nothing was executed.*--state-bytes/
-      t.match(await member.call(acquire('new')), { code: FULL, fields: [message] })
+      t.match(await member.call(acquire('new')), { code: FULL, fields: [message, Number] })
       t.equal((await member.call(renew('leak/0', tokens[0]!))).code, OK)
       t.ok(member.replica.ready)
     }
@@ -133,9 +133,9 @@ for (const [what, token, attempt] of retries) {
       t.equal(behind.machine.lease('wanted'), null)
       const { first } = behind.submit(wanted, attempt)
       cluster.network.swallow = () => false
-      t.match(await cluster.until(first), { code: OK, fields: [tokenOf(granted)] })
+      t.match(await cluster.until(first), { code: OK, fields: { 0: tokenOf(granted) } })
       await cluster.run(ANNOUNCED_MS)
-      t.match(await cluster.until(leader.submit(wanted, attempt).first), { code: OK, fields: [tokenOf(granted)] })
+      t.match(await cluster.until(leader.submit(wanted, attempt).first), { code: OK, fields: { 0: tokenOf(granted) } })
     })
   }
 }

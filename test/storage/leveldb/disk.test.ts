@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { crc32c, StorageError } from '@leasehold/server/storage'
-import t from 'tap'
+import t, { containing } from '#tap'
 import { allEntries, bootstrapped, entryOf, openOn, PlainTable } from '../support/fixtures.js'
 
 async function storageErrorOf(work: Promise<unknown>): Promise<StorageError> {
@@ -41,7 +41,7 @@ t.test('rejects a second open in the same process without releasing the lock', a
   })
   const other = await inAnotherProcess(path)
   t.match(other, { code: 'IN_USE' })
-  t.match(other.message, `in use by process ${process.pid}`)
+  t.match(other.message, containing(`in use by process ${process.pid}`))
   await store.close()
   const again = await openOn(new LevelDisk(path))
   await again.store.close()

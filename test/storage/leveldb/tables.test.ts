@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { StorageError } from '@leasehold/server/storage'
 import { Level } from 'level'
-import t from 'tap'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
+import t, { containing } from '#tap'
 import { copyDirectory, filesOf, seeded } from '../support/damage.js'
 import { checkDirectory, compact, writePristine } from '../support/pristine.js'
 
@@ -75,7 +75,7 @@ t.test('a truncated table is rejected with its path', async (t) => {
   for (const length of [0, 47, bytes.length - 48, bytes.length - 1]) {
     writeFileSync(table, bytes.subarray(0, length))
     const disk = new LevelDisk(path)
-    await t.rejects(disk.openVolume({ create: false }), { code: 'DAMAGED', message: table })
+    await t.rejects(disk.openVolume({ create: false }), { code: 'DAMAGED', message: containing(table) })
   }
   writeFileSync(table, bytes)
   t.equal(await tryOpen(path), 'opened')
