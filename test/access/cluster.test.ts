@@ -3,8 +3,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
 import { hashKey, newKey } from '#server/access/index.js'
+import t, { type Test } from '#tap'
 import { scratch } from '../cli/support/process.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 

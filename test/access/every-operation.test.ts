@@ -14,10 +14,10 @@ import {
   type Verb,
 } from '@leasehold/protocol'
 import { fastify } from 'fastify'
-import t from 'tap'
 import { WebSocket } from 'ws'
 import { newKey } from '#server/access/index.js'
 import { addAuthHooks } from '#server/http/request/authenticate.js'
+import t from '#tap'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
 import { AccessFixture, QUOTA } from './fixture.js'

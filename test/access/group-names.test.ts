@@ -1,5 +1,5 @@
-import t, { type Test } from 'tap'
 import type { ServerConfig } from '#server/member/server.js'
+import t, { type Test } from '#tap'
 import { inProcess } from '../cli/support/process.js'
 import { AccessFixture } from './fixture.js'
 import { MockIssuer } from './mock-issuer.js'

@@ -1,6 +1,6 @@
 /** What a principal can see, and that it learns nothing about names outside its rights. */
 import { text } from 'node:stream/consumers'
-import t from 'tap'
+import t from '#tap'
 import { AccessFixture, eventually, QUOTA } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }

@@ -1,5 +1,5 @@
 /** Rights in the quota tree: what a tenant may change in its own quota, and which names its errors reveal. */
-import t from 'tap'
+import t from '#tap'
 import { AccessFixture, QUOTA } from './fixture.js'
 
 const FASTER = { bandwidths: [{ tokens: 2_000, perMs: 1_000 }] }

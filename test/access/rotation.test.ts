@@ -1,9 +1,9 @@
 /** Certificate and key files: their encodings, and rotation. */
 import { generateKeyPairSync } from 'node:crypto'
 import { dispatch } from '@leasehold/server/cli'
-import t from 'tap'
 import { loadCredentials } from '#server/member/certificates.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import t from '#tap'
 import { leasehold } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry } from '../support/real.js'

@@ -1,11 +1,11 @@
 /** The copy of fetched issuer keys in the replicated state. */
 import type { ServerResponse } from 'node:http'
 import { LIMITS } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
 import { type IssuerOptions, KeySetSync } from '#server/access/index.js'
 import { Issuers } from '#server/access/issuers.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
 import { realClock } from '#server/member/clock.js'
+import t, { type Test } from '#tap'
 import { RecordingTelemetry } from '../support/real.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'

@@ -1,5 +1,5 @@
 /** Waiters whose key is revoked or whose role is removed leave their queues, and are never offered the lease. */
-import t from 'tap'
+import t from '#tap'
 import { AccessFixture, eventually } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }

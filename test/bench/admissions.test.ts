@@ -1,7 +1,7 @@
 /** Tests the rate-limit bound checker against a brute-force check of every window. */
 
-import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const BANDWIDTH = { tokens: 3, perMs: 10, burst: 20 }

@@ -1,9 +1,9 @@
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t from 'tap'
 import { COMPETITORS } from '#bench/competitors/index.js'
 import { closedLoop } from '#bench/load/driver.js'
+import t from '#tap'
 
 // A service starts up to three processes, and ZooKeeper's are JVMs.
 t.setTimeout(600_000)

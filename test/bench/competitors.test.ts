@@ -1,5 +1,5 @@
-import t from 'tap'
 import { message, readField } from '#bench/competitors/protobuf.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 t.test('protobuf fields round-trip', async () => {

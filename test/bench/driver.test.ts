@@ -1,5 +1,5 @@
-import t from 'tap'
 import { closedLoop, type Done, openLoop } from '#bench/load/driver.js'
+import t from '#tap'
 import { VirtualTiming } from './virtual.js'
 
 /** A target that serves units one at a time, each in `serviceMs`, and stalls from `stallMs` to `untilMs`. */

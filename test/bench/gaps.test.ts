@@ -1,5 +1,5 @@
-import t from 'tap'
 import { gapMs } from '#bench/measure/gaps.js'
+import t from '#tap'
 
 t.test('the gap is the longest interval without an acknowledgment that the event may have caused', async (t) => {
   t.equal(gapMs([0, 10, 300, 310], 20, 1_000), 290)

@@ -1,6 +1,7 @@
 /** Tests goodput and recovery detection, which the recovery figures of `storm` and `slowdisk` depend on. */
-import t from 'tap'
+
 import { Goodput } from '#bench/measure/goodput.js'
+import t from '#tap'
 
 /** 100 served units per second from t = 1000 ms, except during the given outages. */
 function served(...without: readonly (readonly [fromMs: number, untilMs: number])[]): Goodput {

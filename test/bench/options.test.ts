@@ -1,5 +1,5 @@
-import t from 'tap'
 import { parseOptions, UsageError } from '#bench/options.js'
+import t from '#tap'
 
 const parse = (...argv: string[]) => parseOptions(argv, ['lease', 'renew'])
 function problems(...argv: string[]): string {

@@ -1,8 +1,9 @@
 /** Tests the calculations of the overload scenario. */
-import t from 'tap'
+
 import { recoveryMs } from '#bench/clients/holders.js'
 import { ceilingPerS } from '#bench/scenarios/overload.js'
 import { overloadCharts } from '#bench/scenarios/overload-charts.js'
+import t from '#tap'
 
 t.test('the goodput ceiling splits CPU time between served and rejected cycles', async (t) => {
   const capacity = { perS: 1_000, servedUs: 250, rejectedUs: 10 }

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:net'
-import t from 'tap'
 import { freePorts } from '#bench/system/ports.js'
+import t from '#tap'
 
 const EPHEMERAL_FROM = 32_768
 

@@ -1,9 +1,9 @@
-import t from 'tap'
 import { replaceRegions } from '#bench/publish/page.js'
 import { PLAN } from '#bench/publish/plan.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
+import t from '#tap'
 
 const region = (name: string, text: string): string => `<!-- generated: ${name} -->\n${text}<!-- end generated -->\n`
 

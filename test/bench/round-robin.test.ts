@@ -1,6 +1,7 @@
 /** Tests that the units of a load share frames, like the requests of a busy client. */
-import t from 'tap'
+
 import { RoundRobin } from '#bench/load/round-robin.js'
+import t from '#tap'
 
 t.test('units that start in one event-loop iteration share a sender until a frame is full', async (t) => {
   const roundRobin = new RoundRobin(3)

@@ -1,7 +1,7 @@
-import t from 'tap'
 import { SCENARIOS } from '#bench/scenarios/index.js'
 import { cpuLimitUnavailable } from '#bench/system/cpu-limit.js'
 import { slowFsyncUnavailable } from '#bench/system/slow-fsync.js'
+import t from '#tap'
 import { assertHasTargets, runTiny } from './tiny.js'
 
 // Over a dozen scenarios start servers, one after another.

@@ -1,8 +1,8 @@
 /** Runs one scenario end to end. Those that need an idle machine are in smoke.long.ts. */
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t from 'tap'
 import { runIsolated } from '#bench/system/isolate.js'
+import t from '#tap'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { assertHasTargets, runTiny, TINY } from './tiny.js'
 

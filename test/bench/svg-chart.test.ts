@@ -1,6 +1,7 @@
 /** Tests that charts are well-formed XML, and that each point is where the axis labels put it. */
-import t from 'tap'
+
 import { type Chart, renderSvg } from '#bench/report/svg-chart.js'
+import t from '#tap'
 
 const SLOW: Chart = {
   title: 'p99 <under> "load" & more',

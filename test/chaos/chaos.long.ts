@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
-import t, { type Test } from 'tap'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
+import t, { type Test } from '#tap'
 import { SEED } from '../support/seed.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 

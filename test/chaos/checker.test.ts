@@ -1,5 +1,5 @@
 import { historySeq } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import type { Outcome, RecordedRequest } from '../kill/history.js'
 import { checkChaos, compareHistories } from './checker.js'
 import { type ChaosHistory, type ChaosRead, PREFIX } from './history.js'

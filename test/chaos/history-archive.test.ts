@@ -1,5 +1,5 @@
 import { historySeq } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { completeHistories } from './history-archive.js'
 
 const events = (first: number, last: number, hash = 'h') =>

@@ -1,7 +1,6 @@
 /** Tests the network namespaces: a partition silently drops packets in the given direction until it is healed. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import t, { type Test } from 'tap'
 import {
   memberAddress,
   memberNamespace,
@@ -9,6 +8,7 @@ import {
   NetworkNamespaces,
   networkUnavailable,
 } from '#bench/system/network.js'
+import t, { type Test } from '#tap'
 import { until } from '../support/until.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 

@@ -1,6 +1,6 @@
 /** Tests the quota checker against a brute-force search of all windows, and against known overdrafts. */
 
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { checkTakes, findUnusedQuotas, LEAF_QUOTAS, QUOTAS, type Take, totalAdmitted } from './quota-checker.js'
 

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import type { FaultTarget, InjectedFault } from './nemeses.js'
 import { ChaosTally } from './tally.js'
 

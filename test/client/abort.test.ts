@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events'
 import { onAbort } from '@leasehold/client/internals'
-import t from 'tap'
+import t from '#tap'
 
 /** Creates named callbacks, and records the order in which they are called. */
 function waiters() {

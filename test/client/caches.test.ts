@@ -2,7 +2,7 @@
 import type { Client, Pool } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { claim, failure } from './support/assertions.js'
 import { type Answer, error, FakeWorld } from './support/fake.js'
 

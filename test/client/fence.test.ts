@@ -16,7 +16,7 @@ import {
 } from '@leasehold/client/fence'
 import fastify, { type FastifyRequest } from 'fastify'
 import { Level } from 'level'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 t.test('a fencing token is rejected if and only if a higher one came before it', async () => {

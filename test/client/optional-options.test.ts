@@ -10,7 +10,7 @@ import type * as RateLimit from '@leasehold/client/ratelimit'
 import { addressKey, rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import type * as Testing from '@leasehold/client/testing'
 import { createTestCluster } from '@leasehold/client/testing'
-import t from 'tap'
+import t from '#tap'
 
 type OptionalKeys<T> = { [K in keyof T]-?: object extends Pick<T, K> ? K : never }[keyof T]
 

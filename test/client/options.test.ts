@@ -1,7 +1,7 @@
 /** Validation of client options, and the retry policy that they configure. */
 import type { AcquireOptions, ClientOptions, QuotaItem } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { claim, failure } from './support/assertions.js'
 import { error, FakeWorld } from './support/fake.js'
 

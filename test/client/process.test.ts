@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import t from 'tap'
+import t from '#tap'
 import { serve } from '../support/member.js'
 
 const run = promisify(execFile)

@@ -2,7 +2,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { RequestEvent } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from './support/assertions.js'
 import { error, FakeWorld } from './support/fake.js'
 

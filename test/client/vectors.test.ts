@@ -19,7 +19,7 @@ import {
   SURVIVAL,
   WORKER,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from './support/assertions.js'
 import { type Answer, error, FakeWorld } from './support/fake.js'
 import { FakeCluster } from './support/fake-cluster.js'

@@ -12,7 +12,7 @@ import {
   term,
   wallMs,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from './support/assertions.js'
 import { FakeWorld, type Received } from './support/fake.js'
 

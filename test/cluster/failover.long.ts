@@ -1,6 +1,6 @@
 /** Failover tests with real clients and three in-memory members: leases, queues and watches survive member failures. */
 import type { Client, LeaseholdError } from '@leasehold/client'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { Trio } from '../support/trio.js'
 
 function testWithTrio(name: string, check: (t: Test, trio: Trio) => Promise<void>): void {

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { createClient, type Quota } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../cli/support/cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const

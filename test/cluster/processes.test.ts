@@ -1,7 +1,7 @@
 /** Failover test with three server processes on LevelDB and real clients: SIGKILL and SIGTERM under load. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../cli/support/cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const

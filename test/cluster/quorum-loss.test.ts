@@ -1,6 +1,6 @@
 /** What users of the client library see when their only member loses its majority. */
 import type { LeaseholdError } from '@leasehold/client'
-import t from 'tap'
+import t from '#tap'
 import { Trio } from '../support/trio.js'
 
 for (const role of ['leader', 'follower']) {

@@ -3,7 +3,7 @@
  * Clients keep running: none may see an error, and no acknowledged write may be lost.
  */
 import { type Client, createClient } from '@leasehold/client'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { checkChaos } from '../chaos/checker.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
 import { TestCluster } from '../cli/support/cluster.js'

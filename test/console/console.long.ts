@@ -3,7 +3,7 @@
  * members running. `ONLY=leases,pools` selects files or functions by name.
  */
 import { readdirSync } from 'node:fs'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { chromiumMissing } from './browser.js'
 import { ConsoleFixture } from './fixture.js'
 

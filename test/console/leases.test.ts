@@ -8,7 +8,7 @@ import { kindsOf, LANES_MAX, layOut, rangeOf, ticksOf } from '@leasehold/console
 import { chainedEvent, eventBytes } from '@leasehold/protocol'
 import type { Body } from '@leasehold/server/bodies'
 import { chainHash } from '@leasehold/server/cli'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 type EventBody = Body<'HistoryEvent'>

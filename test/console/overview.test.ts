@@ -2,7 +2,7 @@
 import { type Activity, type Cluster, LAG_MAX, type Member } from '@leasehold/console/views/overview/cluster.js'
 import { describeEvent } from '@leasehold/console/views/overview/events.js'
 import { findingsOf } from '@leasehold/console/views/overview/health.js'
-import t from 'tap'
+import t from '#tap'
 
 const APPLIED = 500_000
 const DOWN = { reached: false }

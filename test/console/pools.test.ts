@@ -16,7 +16,7 @@ import {
   toggleWorker,
 } from '@leasehold/console/views/pools/selection.js'
 import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 const worker = (id: string, zone: string, state: Worker['state'] = 'up'): Worker => ({
   id,

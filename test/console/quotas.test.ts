@@ -2,7 +2,7 @@
 import { formatTick } from '@leasehold/console/ui/format.js'
 import * as model from '@leasehold/console/views/quotas/model.js'
 import { QUOTA_DEFAULTS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 const per = (tokens: number, perMs: number) => ({ tokens, perMs, burst: tokens })
 const quota = (name: string, more: Partial<model.Quota> = {}): model.Quota => ({

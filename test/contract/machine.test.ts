@@ -15,7 +15,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { leaseContract } from './leases.js'
 import type { Connection, ContractTarget, PendingReply } from './target.js'
 

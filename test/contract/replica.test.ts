@@ -1,7 +1,7 @@
 /** Runs the lease contract against a replica on an in-memory disk, including batching, flushes and time entries. */
 import { historySeq, parseCommand } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
 import { leaseContract } from './leases.js'
 import type { Connection, ContractTarget } from './target.js'

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { ServerProcess } from '../support/server-process.js'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'

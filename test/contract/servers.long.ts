@@ -1,5 +1,5 @@
 /** Runs the lease contract against three server processes. Connections and reconnections go round-robin. */
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'

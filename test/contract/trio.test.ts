@@ -1,6 +1,6 @@
 /** Runs the lease contract against three in-memory members. Connections and reconnections go round-robin. */
 import { historySeq, type LeaseView, parseCommand } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { Inbox } from '../support/replica-fixture.js'
 import { Trio } from '../support/trio.js'
 import { leaseContract } from './leases.js'

@@ -5,7 +5,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import t from 'tap'
+import t from '#tap'
 import { scratch } from '../cli/support/process.js'
 import { programsMissing, runProgram } from './programs.js'
 

@@ -1,8 +1,8 @@
 /** Runs the rendered chart's containers as processes in network namespaces. No kubelet or container runtime takes part. */
 import { join } from 'node:path'
-import t from 'tap'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { networkUnavailable } from '#bench/system/network.js'
+import t from '#tap'
 import { assertSupported } from './pods/fields.js'
 import { ISOLATED } from './pods/network.js'
 import { programsMissing } from './programs.js'

@@ -1,5 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
-import t from 'tap'
+import t from '#tap'
 import { fillRegions } from './markdown.js'
 import { generatePages, referencePath } from './pages.js'
 

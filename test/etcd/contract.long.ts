@@ -12,8 +12,8 @@ import {
   type Transaction,
   type TransactionResult,
 } from '@leasehold/server/ports'
-import t from 'tap'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import t from '#tap'
 import { SEED } from '../support/seed.js'
 import { EtcdModel } from './model/index.js'
 import { Cluster, type Member } from './support/cluster.js'

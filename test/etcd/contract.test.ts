@@ -1,5 +1,5 @@
 /** The `ReplicatedLog` contract, on built-in Raft and on the etcd engine with a model of etcd. */
-import t from 'tap'
+import t from '#tap'
 import { Cluster } from './support/cluster.js'
 import { SHORT_TAIL, testContract } from './support/contract.js'
 import { FREQUENT_SNAPSHOTS, raftEngine } from './support/engines.js'

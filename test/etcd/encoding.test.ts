@@ -2,10 +2,10 @@
 import { clusterMs, incarnation, logIndex, ProtocolError, term, wallMs } from '@leasehold/protocol'
 import { EtcdClusterError, Keys } from '@leasehold/server/etcd'
 import { entriesFromDrafts } from '@leasehold/server/log'
-import t from 'tap'
 import { encodeValue, LAYOUT, parseControl } from '#server/etcd/control.js'
 import { decodeReport, encodeReport } from '#server/etcd/peer-report.js'
 import { countParts, decodeRecord, encodeRecord, type LogRecord } from '#server/etcd/records.js'
+import t from '#tap'
 import { acquire } from '../replica/support/commands.js'
 import fc from '../support/fast-check.js'
 

@@ -2,7 +2,7 @@
 import { LIMITS, OK } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { ETCD_LOW } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { acquire, release, tokenOf } from '../replica/support/commands.js'
 import { type Fate, NO_FAULTS } from './model/index.js'
 import { acquireMany, type Member } from './support/cluster.js'

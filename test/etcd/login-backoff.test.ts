@@ -1,6 +1,7 @@
 /** The pauses between attempts with a password that etcd has rejected. */
-import t from 'tap'
+
 import { LoginBackoff } from '#server/etcd-client/login-backoff.js'
+import t from '#tap'
 
 const REJECTED = 'etcdserver: authentication failed, invalid user ID or password'
 

@@ -2,7 +2,7 @@
 import { TestMachine } from '@leasehold/client/testing'
 import { EtcdSession, type MoveReport, resumeAfterMove } from '@leasehold/server/etcd'
 import { silent } from '@leasehold/server/ports'
-import t from 'tap'
+import t from '#tap'
 import { acquire, tokenOf } from '../replica/support/commands.js'
 import type { EtcdModel } from './model/index.js'
 import { acquireMany } from './support/cluster.js'

@@ -2,7 +2,7 @@
 
 import { LIMITS, memberOf } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import t from 'tap'
+import t from '#tap'
 import type { Member } from './support/cluster.js'
 import { KEYS, ModelCluster, onModel, touches } from './support/model-cluster.js'
 

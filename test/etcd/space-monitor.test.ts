@@ -1,7 +1,7 @@
 /** What a member concludes from etcd's size, quota and compactions. */
 
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import t from 'tap'
+import t from '#tap'
 import { type ModelCluster, onModel } from './support/model-cluster.js'
 
 t.test('a cluster that has stopped writing resumes, although etcd updates its size only after a write', async (t) => {

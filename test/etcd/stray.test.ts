@@ -1,5 +1,5 @@
 /** Endpoints that belong to another etcd, and stale reads, on the model. Neither may fork or halt a healthy cluster. */
-import t from 'tap'
+import t from '#tap'
 import type { EtcdModel, SavedEtcd } from './model/index.js'
 import { acquireMany, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'

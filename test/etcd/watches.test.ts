@@ -2,7 +2,7 @@
 import { chainedFromFields, ERRORS, OP } from '@leasehold/protocol'
 import { createIntake } from '@leasehold/server/intake'
 import { createSessions } from '@leasehold/server/session'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { Peer } from '../support/pair.js'
 import { acquireMany } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'

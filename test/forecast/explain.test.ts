@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
 import { countMoved, explain, poolWarnings, ShardStats } from '@leasehold/server/forecast'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const worker = (id: string, zone = 'a', state: PoolWorker['state'] = WORKER.up, weight = 1): PoolWorker => ({

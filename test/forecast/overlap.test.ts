@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { type Card, Deck, WORKER, zonesOf } from '@leasehold/protocol'
 import { expectedLoss, expectedOverlap, ShardStats, syntheticTenants } from '@leasehold/server/forecast'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const fleet = (sizes: readonly number[]): Card[] =>

@@ -7,7 +7,7 @@ import {
   ProtocolError,
 } from '@leasehold/protocol'
 import type { ChangeOutcome, ClusterChange, MemberStatus, PeerPort } from '@leasehold/server/replica'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'

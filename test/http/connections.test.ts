@@ -1,7 +1,7 @@
 /** At the connection limit, health probes are still served and other requests get a clear error. */
 import { connect, type Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { RawSession } from '../support/raw-session.js'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { memoryReplica, serve } from '../support/member.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'

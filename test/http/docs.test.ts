@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { describeRoutes } from '@leasehold/server/http'
 import { fastify } from 'fastify'
-import t from 'tap'
+import t from '#tap'
 import { serve } from '../support/member.js'
 import { FakeReplica } from './support/fake-replica.js'
 import { fetchDocument } from './support/request.js'

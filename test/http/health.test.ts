@@ -1,7 +1,7 @@
 /** `/readyz` names the cause of every 503, and health probes work under any `Host`. */
 import { createHttp } from '@leasehold/server/http'
 import type { MemberStatus, Replica } from '@leasehold/server/replica'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'

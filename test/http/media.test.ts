@@ -1,5 +1,5 @@
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t from '#tap'
 import { serve } from '../support/member.js'
 import { FakeReplica } from './support/fake-replica.js'
 

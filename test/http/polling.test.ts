@@ -4,7 +4,7 @@ import type { Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import { silent } from '@leasehold/server/ports'
 import type { FastifyRequest } from 'fastify'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, seeded } from '../replica/support/cluster.js'
 
 const STILL_WAITING = { status: 409, code: 'STILL_WAITING', retryable: true }

@@ -7,7 +7,7 @@ import { ERRORS, encodeCursor, OFFERED, OK, OP, QUEUED, waiterId } from '@leaseh
 import { createHttp } from '@leasehold/server/http'
 import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { DISK_LOW } from '@leasehold/server/replica'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { RawSession } from '../support/raw-session.js'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'

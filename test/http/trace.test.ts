@@ -1,5 +1,5 @@
 import { createTraceparent, parseTraceparent } from '@leasehold/server/http'
-import t from 'tap'
+import t from '#tap'
 import { realRandom } from '../support/real.js'
 
 const TRACE = '0af7651916cd43dd8448eb211c80319c'

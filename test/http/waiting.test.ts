@@ -1,7 +1,7 @@
 import { ERRORS, OFFERED, OK, OP, QUEUED, type RequestToken, waiterId } from '@leasehold/protocol'
 import { createHttp } from '@leasehold/server/http'
 import { createIntake } from '@leasehold/server/intake'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { memoryReplica, type Served, serve } from '../support/member.js'
 import { RecordingTelemetry, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { ProtocolError } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { event } from '../support/event.js'
 import { sentEvents } from '../support/events.js'
 import { type Served, serve } from '../support/member.js'

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const ROOT = join(import.meta.dirname, '../../..')

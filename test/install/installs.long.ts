@@ -1,8 +1,8 @@
 /** Installs from a git URL and from tarballs with each package manager, and checks that server and client work. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import t from '#tap'
 import { assertInstallWorks, emptyFolder, pack, repository, run, serve, serveWith, tools } from './fixture.js'
 
 t.setTimeout(1_400_000)

@@ -1,8 +1,8 @@
 /** The concurrency limiter in front of a simulated member: what it admits under overload, and for which principals. */
 import { CRITICALITY, OP } from '@leasehold/protocol'
-import t from 'tap'
 import { ConcurrencyLimiter } from '#server/intake/limiter/concurrency-limiter.js'
 import { LIMITER } from '#server/intake/limits.js'
+import t from '#tap'
 import { type MemberOptions, SimulatedMember } from './simulated-load.js'
 
 /** A container with a quarter of a core: the member runs for 25 ms of every 100 ms. */

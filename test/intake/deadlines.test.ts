@@ -1,7 +1,7 @@
 /** Expired requests write no log entries. Runs in virtual time, on a disk whose flushes the test controls. */
 import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol'
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
-import t from 'tap'
+import t from '#tap'
 import { startFakeReplica, waitingFor } from '../replica/support/fakes.js'
 import { RecordingTelemetry, realRandom } from '../support/real.js'
 

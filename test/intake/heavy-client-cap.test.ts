@@ -1,7 +1,8 @@
 /** The cap on a heavy client's in-flight writes follows the delay that other clients see. */
-import t from 'tap'
+
 import { HeavyClientCap } from '#server/intake/limiter/heavy-client-cap.js'
 import { LIMITER } from '#server/intake/limits.js'
+import t from '#tap'
 
 function after(
   cap: HeavyClientCap,

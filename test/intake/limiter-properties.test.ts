@@ -1,8 +1,8 @@
 /** Properties of the concurrency limiter that hold after any history of loads, CPU speeds and disk latencies. */
 import assert from 'node:assert/strict'
 import { CRITICALITY, OP } from '@leasehold/protocol'
-import t from 'tap'
 import { LIMITER } from '#server/intake/limits.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { SimulatedMember } from './simulated-load.js'
 

@@ -1,6 +1,7 @@
 /** The states of the concurrency limiter: the transition function, and the paths that simulated loads take. */
-import t from 'tap'
+
 import { type LimiterState, nextState } from '#server/intake/limiter/state.js'
+import t from '#tap'
 import { SimulatedMember } from './simulated-load.js'
 
 const STATES: readonly LimiterState[] = ['open', 'catchingUp', 'shrinking', 'overloaded']

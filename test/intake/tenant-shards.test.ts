@@ -1,6 +1,6 @@
 import { deckOf, NO_PEAK, type PoolMap, type PoolView, type ShardFields, WORKER } from '@leasehold/protocol'
 import { TenantShards } from '@leasehold/server/intake'
-import t from 'tap'
+import t from '#tap'
 import { EmptyState } from '../support/empty-state.js'
 import { poolMap, worker, workers } from '../support/pool-maps.js'
 

@@ -9,7 +9,7 @@ import {
   term,
   wallMs,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { checkKillHistory, localDeadlineMs } from './checker.js'
 import type { KillHistory, KillOp, Outcome, RecordedRequest } from './history.js'
 

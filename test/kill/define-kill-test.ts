@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { checkKillHistory } from './checker.js'
 import { runKillRounds } from './rounds.js'
 

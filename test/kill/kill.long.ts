@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { SEED } from '../support/seed.js'
 import { defineKillTest } from './define-kill-test.js'
 

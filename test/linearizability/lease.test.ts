@@ -1,5 +1,5 @@
 /** Tests the lease model on small valid and invalid histories, including the counterexamples that it reports. */
-import t from 'tap'
+import t from '#tap'
 import { checkLinearizability } from './check.js'
 import { pairOperations } from './history.js'
 import { checkLeaseEvents, type LeaseEvent } from './lease-events.js'

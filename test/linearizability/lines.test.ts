@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { canonicalText, parseExactly } from './exact-number.js'
 import { pairOperations } from './history.js'

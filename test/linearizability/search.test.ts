@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { seeded } from '../kill/workload.js'
 import fc from '../support/fast-check.js'
 import { bruteForce } from './brute-force.js'

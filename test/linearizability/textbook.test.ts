@@ -1,5 +1,5 @@
 /** Tests the checker on textbook histories with known verdicts. */
-import t from 'tap'
+import t from '#tap'
 import { checkLinearizability } from './check.js'
 import { pairOperations } from './history.js'
 import { readLines } from './lines.js'

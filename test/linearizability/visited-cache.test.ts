@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { VisitedCache } from './visited-cache.js'
 

@@ -2,7 +2,7 @@
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 

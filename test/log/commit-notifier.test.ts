@@ -1,7 +1,7 @@
 /** When the leader sends a new commit index: after a short delay, or immediately if a follower may be waiting. */
 import { LOG_LIMITS, type ReplicaEntry } from '@leasehold/server/log'
-import t from 'tap'
 import { CommitNotifier } from '#server/log/commit-notifier.js'
+import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 function createFixture() {

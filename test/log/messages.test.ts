@@ -13,7 +13,6 @@ import {
 } from '@leasehold/protocol'
 import { FORWARD, type Forward, REJECTION, type ReplicaEntry } from '@leasehold/server/log'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
-import t from 'tap'
 import { toReplicaEntry } from '#server/log/log-entry.js'
 import {
   decodeForward,
@@ -23,6 +22,7 @@ import {
   MESSAGE_LIMITS,
   NewerEntryError,
 } from '#server/log/messages.js'
+import t from '#tap'
 import { assertProperty, assertRejected, commands, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 

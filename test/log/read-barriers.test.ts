@@ -2,8 +2,8 @@
 
 import { logIndex } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
-import t from 'tap'
 import { ReadBarriers } from '#server/log/read-barriers.js'
+import t from '#tap'
 
 function createFixture() {
   const state = { nowMs: 0, applied: 0, requested: [] as number[] }

@@ -1,6 +1,6 @@
 /** A member whose data directory has lost acknowledged writes learns this from its leader, and stops participating. */
 import { ERRORS, OK } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 

@@ -15,9 +15,9 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
-import t from 'tap'
 import { AuthContext } from '#server/intake/auth-context.js'
 import { authorizeCommand } from '#server/intake/permissions.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { FakeDisk } from './disk.js'
 import { acquire, register, request, stored } from './driver.js'

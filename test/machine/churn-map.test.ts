@@ -1,7 +1,7 @@
 /** ChurnMap behaves like a Map despite its periodic copies. */
 import assert from 'node:assert/strict'
-import t from 'tap'
 import { ChurnMap } from '#server/machine/collections/churn-map.js'
+import t from '#tap'
 
 /** Inserts and deletes `count` entries next to `staying` permanent ones. Returns how often the map was copied. */
 function churn(staying: number, count: number): number {

@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { GROWTH, type Growth, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
 import { Driver } from './driver.js'
 

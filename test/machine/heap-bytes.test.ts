@@ -1,6 +1,6 @@
 /** The estimate of the state's size follows every change, and old tombstones can be dropped. */
 import { INTERNAL_OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { GROWTH, TOMBSTONES } from '../replica/support/fill-state.js'
 import { Driver, reloaded } from './driver.js'
 

@@ -1,5 +1,5 @@
 import { OFFERED, OK, QUEUED } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import {
   acquire,
   cancelWait,

@@ -1,6 +1,6 @@
 /** The table of the key sets that members fetch from JWT issuers. */
 import { INTERNAL_OP, LIMITS, type Op, parseCommand } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { Driver } from './driver.js'
 
 t.test('the table is bounded, writes are conditional, and no client can send one', async (t) => {

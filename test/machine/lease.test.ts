@@ -1,5 +1,5 @@
 import { OK } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import {
   acquire,
   codeOf,

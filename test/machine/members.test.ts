@@ -11,7 +11,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { FakeDisk } from './disk.js'
 import { acquire, codeOf, Driver, register, release, reloaded, request, stored, timeEntry } from './driver.js'
 

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { checkHistories } from './model/trial.js'
 
 t.setTimeout(900_000)

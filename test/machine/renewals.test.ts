@@ -1,6 +1,6 @@
 import { OK } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { FakeDisk } from './disk.js'
 import { acquire, codeOf, Driver, release, reloaded, renew, request, revoke } from './driver.js'
 

@@ -11,7 +11,7 @@ import {
   type Revoke,
 } from '@leasehold/protocol'
 import { type ApplyResult, MACHINE_LIMITS, Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import {
   acquire,
   cancelWait,

@@ -1,6 +1,6 @@
 import { historySeq, INTERNAL_OP, QUEUED } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { FakeDisk } from './disk.js'
 import { acquire, Driver, release, request, stored, timeEntry } from './driver.js'
 

@@ -1,6 +1,6 @@
 import { clusterMs, fencingToken, INTERNAL_OP, logIndex, OK, term } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { acquire, codeOf, Driver, renew, timeEntry } from './driver.js'
 
 t.test('the first entry of a term holds the watermark for a second, so that holders can reconnect', async (t) => {

@@ -1,5 +1,5 @@
 import { INTERNAL_OP, OFFERED, OK, PRESENCE_FORMAT, QUEUED } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import {
   acquire,
   cancelWait,

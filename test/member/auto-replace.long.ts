@@ -1,5 +1,5 @@
 /** The safety conditions of `--auto-replace`, in simulated time. */
-import t from 'tap'
+import t from '#tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
 t.setTimeout(300_000)

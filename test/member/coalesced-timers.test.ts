@@ -1,5 +1,5 @@
-import t from 'tap'
 import { CoalescedTimers } from '#server/member/coalesced-timers.js'
+import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 function setUp() {

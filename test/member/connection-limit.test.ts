@@ -1,8 +1,8 @@
 /** A flood of connections cannot use up the file descriptors that storage needs. */
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
-import t from 'tap'
 import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
+import t from '#tap'
 import { ServerProcess } from '../support/server-process.js'
 
 t.test('the connection limit reserves descriptors for storage', async (t) => {

@@ -1,5 +1,5 @@
-import t from 'tap'
 import { type DelayHistogram, EventLoopStallMonitor } from '#server/member/event-loop-stall.js'
+import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const NS_PER_MS = 1e6

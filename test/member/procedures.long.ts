@@ -1,5 +1,5 @@
 /** Every documented procedure on 1, 3 and 5 members, with each step also forgotten and repeated. */
-import t from 'tap'
+import t from '#tap'
 import { sweep } from './procedures.js'
 
 t.setTimeout(900_000)

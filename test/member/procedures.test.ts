@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { sweep } from './procedures.js'
 
 sweep(t, { sizes: [1, 3], mistakes: false })

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
 t.test("repeating the request resumes a replacement after a second wipe or the leader's death", async (t) => {

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
 const NEVER = { mayBootstrap: false } as const

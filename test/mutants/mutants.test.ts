@@ -1,7 +1,7 @@
 /** Tests the mutant runner on a fake workspace, and checks that every mutant still applies to the source. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { mutants } from './index.js'
 import { compiled, type Mutant, sample } from './mutant.js'
 import { Places, placesIn } from './place.js'

@@ -6,7 +6,7 @@ import {
   TcpTransport,
   VERSIONS,
 } from '@leasehold/server/peers'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { Recorder } from './compliance.js'

@@ -1,6 +1,6 @@
 import { FORMATS } from '@leasehold/protocol'
 import { BootstrapProtocol, type ClusterFacts, type Poll } from '@leasehold/server/peers'
-import t from 'tap'
+import t from '#tap'
 import { assertProperty } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 import { BootstrapSimulation } from './bootstrap-simulation.js'

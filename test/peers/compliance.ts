@@ -4,7 +4,7 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import { CHANNEL, type Channel, type Transport, type TransportListener } from '@leasehold/server/ports'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 
 export type PeerEvent =
   | { readonly kind: 'message'; readonly peer: PeerId; readonly channel: Channel; readonly bytes: Uint8Array }

@@ -1,7 +1,7 @@
 /** A slow DNS lookup does not make a dial time out. */
 import { Socket } from 'node:net'
 import { dial, plainSockets } from '@leasehold/server/peers'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const QUERY = { kind: 'ask', ask: {} } as const

@@ -10,7 +10,7 @@ import {
   type Versions,
 } from '@leasehold/server/peers'
 import { CHANNEL, type Clock } from '@leasehold/server/ports'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { RecordingTelemetry, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { introduce, type Member, numbered, Recorder } from './compliance.js'

@@ -1,7 +1,7 @@
 import { SeededRandom } from '@leasehold/client/testing'
 import type { PeerId } from '@leasehold/protocol'
 import { CHANNEL } from '@leasehold/server/ports'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { memberIdOf, type NetworkSettings, VirtualNetwork, type VirtualTransport } from '../support/virtual-network.js'

@@ -18,7 +18,7 @@ import {
   VERBS,
   withoutSecrets,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const KEY = `lh_${'k'.repeat(43)}`

@@ -14,7 +14,7 @@ import {
   parseUnwatch,
   parseWatch,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { assertRejected, NOT_WHOLE } from './support.js'
 
 const sender = { principal: 'billing', scope: 's:00112233445566778899aabbccddeeff' }

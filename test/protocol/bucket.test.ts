@@ -11,7 +11,7 @@ import {
   tokensIn,
   waitMs,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const bandwidth = fc.record({

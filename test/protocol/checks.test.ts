@@ -13,7 +13,7 @@ import {
   LIMITS,
   ProtocolError,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { assertRejected, NOT_WHOLE } from './support.js'
 
 const MAX = Number.MAX_SAFE_INTEGER

@@ -1,7 +1,7 @@
 /** Shuffle sharding: properties over generated fleets, and statistics checked against their formulas. */
 import assert from 'node:assert/strict'
 import { type Card, Deck, WORKER } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import fc from '../support/fast-check.js'
 
 const card = (id: string, zone = 'a', weight = 1, state: Card['state'] = WORKER.up): Card => ({

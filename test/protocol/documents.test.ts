@@ -1,8 +1,8 @@
 /** Validation of untrusted input before it is decoded. */
 import { decodeCommands, decodeMap, encodeMap, scanJson, unpack, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
-import t from 'tap'
 import { OBJECTS_MAX } from '#protocol/codec/scan.js'
+import t from '#tap'
 import { poolMap } from '../support/pool-maps.js'
 import { assertRejected } from './support.js'
 

@@ -1,5 +1,5 @@
 import { durationMs } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected } from './support.js'
 

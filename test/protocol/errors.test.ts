@@ -1,5 +1,5 @@
 import { ERRORS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 t.test('the statuses are those of the HTTP contract', async (t) => {
   const contract: [number, (keyof typeof ERRORS)[]][] = [

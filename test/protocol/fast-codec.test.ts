@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util'
 import { eventBytes, eventFields, exactDecoder, pack, sharedEventBytes, unpack } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
 import { PlainReader } from '#protocol/codec/fast-reader.js'
 import { PlainWriter } from '#protocol/codec/fast-writer.js'
 import { scanArray } from '#protocol/codec/scan.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, events } from './support.js'
 

@@ -19,7 +19,7 @@ import {
   type WireReply,
 } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, names, naturals, same, texts } from './support.js'
 

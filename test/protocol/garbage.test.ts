@@ -26,7 +26,7 @@ import {
   RequestFrameWriter,
   RequestReader,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, commands } from './support.js'
 

@@ -1,5 +1,5 @@
 import { assertLimits, ERRORS, errorOfWire, LIMITS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 t.test('assertLimits rejects inconsistent limits', async (t) => {
   const broken: [{ [K in keyof typeof LIMITS]?: number }, RegExp][] = [

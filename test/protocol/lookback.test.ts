@@ -10,7 +10,7 @@ import {
   type PoolWorker,
   WORKER,
 } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import fc from '../support/fast-check.js'
 
 const LOOKBACK_MS = 60_000

@@ -1,5 +1,5 @@
 import { checkName, checkPrefix, checkServerName, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, names } from './support.js'
 

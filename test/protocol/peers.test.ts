@@ -10,7 +10,7 @@ import {
   peerIdOf,
   peersOf,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, configurations, memberIds, NOT_WHOLE, same } from './support.js'
 

@@ -35,7 +35,7 @@ import {
   statesBytesOf,
   WORKER,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { poolMap, workers } from '../support/pool-maps.js'
 import { assertProperty, assertRejected, NOT_WHOLE, same } from './support.js'

@@ -1,6 +1,6 @@
 /** Names from JWTs and certificates, as roles take and store them. */
 import { checkPrincipal, checkPrincipals, encodeName, LIMITS, splitPrincipals } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 /** Nearly fills the largest JWT. */

@@ -1,6 +1,6 @@
 /** The permissions that a quota change needs on other quotas. */
 import { checkQuotaSpec, missingQuotaRight, type QuotaSpec, Rights, type Verb } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 const spec = (more: object = {}): QuotaSpec => checkQuotaSpec({ bandwidths: [{ tokens: 1, perMs: 1_000 }], ...more })
 const CHILD = { parent: 'org' }

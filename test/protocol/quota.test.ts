@@ -37,7 +37,7 @@ import {
   tokensPerMsOf,
   type Want,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertRejected } from './support.js'
 

@@ -23,7 +23,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, commands, events, names, naturals, same } from './support.js'
 

@@ -1,6 +1,6 @@
 import { CLASS, CRITICALITY, encodeRefused, LIMITS, OP, RequestFrameWriter, RequestReader } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { assertProperty, assertRejected, naturals, same, texts } from './support.js'
 

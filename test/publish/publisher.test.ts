@@ -10,7 +10,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } from '@leasehold/server/publish'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { EmptyState } from '../support/empty-state.js'
 import { poolMap, worker, workers } from '../support/pool-maps.js'
 import { RecordingTelemetry } from '../support/real.js'

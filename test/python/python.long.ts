@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')

@@ -7,7 +7,7 @@ import { finished } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { createClient, type Pool, type PoolShard, type ShardOptions } from '@leasehold/client'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { ServerProcess } from '../support/server-process.js'
 import { pythonMissing, startPython } from './python.js'
 

@@ -1,7 +1,7 @@
 /** One member's quota service on a scripted replica: which requests wait, what they get, and what is reported. */
 import { type DrawnFields, ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, isDenied } from './keyed/fixture.js'
 
 const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }] }

@@ -1,7 +1,7 @@
 /** The top-keys sketch against exact counts: it never underestimates, and overestimates by at most its error. */
 import { mergeSummaries, SpaceSaving } from '@leasehold/server/quota'
-import t from 'tap'
 import { CounterHeap } from '#server/quota/top-keys/counter-heap.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const HALF_LIFE_MS = 1_000

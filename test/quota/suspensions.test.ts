@@ -18,7 +18,7 @@ import {
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member, seeded } from '../replica/support/cluster.js'
 
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }

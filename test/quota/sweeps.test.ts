@@ -1,5 +1,5 @@
 /** One or two rows of each sweep (sweeps.long.ts has the full tables), and edge cases of queues and stocks. */
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { Fleet, perSecond } from './fleet.js'
 import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
 

@@ -1,6 +1,6 @@
 /** Table-driven checks of `tryTake` and `take`, shared by the quick and long tests. Each also asserts the bound. */
 import type { LeaseholdError } from '@leasehold/client'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { Fleet, LATENCY_MS, perSecond } from './fleet.js'
 
 const TIMEOUT_MS = 600_000

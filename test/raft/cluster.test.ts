@@ -1,5 +1,5 @@
 /** Elections and replication on a reliable network. */
-import t from 'tap'
+import t from '#tap'
 import { IdealCluster } from './cluster.js'
 
 const withVoters = (...voters: string[]) => ({ voters, outgoing: [], learners: [] })

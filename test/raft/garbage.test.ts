@@ -2,7 +2,7 @@
 
 import { type LogIndex, logIndex, term } from '@leasehold/protocol'
 import { MESSAGE, type Message, type Raft } from '@leasehold/server/raft'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { bootstrapCore, type TestEntry, testEntry } from './cluster.js'
 

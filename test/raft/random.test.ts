@@ -2,7 +2,7 @@
  * Randomized simulation of Raft. Checks safety at every step, and that the cluster recovers once the faults stop. A
  * failure reports its seed.
  */
-import t from 'tap'
+import t from '#tap'
 import { type Member, Simulation } from './simulation.js'
 
 const STEPS = 2_000

@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { play } from './script.js'
 
 const folder = join(import.meta.dirname, '..', '..', '..', 'test', 'raft', 'scenarios')

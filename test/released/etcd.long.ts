@@ -1,6 +1,6 @@
 /** A cluster that 0.3.0 ran on etcd resumes from etcd's data, with or without its members' directories. */
 import { rmSync } from 'node:fs'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { Deployment, startEtcd, WITH_ETCD } from '../etcd/real/deployment.js'
 import {
   assertSameFormat4State,

@@ -1,9 +1,9 @@
 /** With `--hold-format`, this version writes only what the release of that format wrote, so a rollback stays open. */
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
 import { backupChunks } from '#server/storage/restore/backup.js'
 import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
+import t, { type Test } from '#tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { enableAccess, runPools, useKeys } from './format3-workload.js'

@@ -20,7 +20,7 @@ import {
 } from '@leasehold/client/fence'
 import { rateLimitHeaders, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import { createTestCluster } from '@leasehold/client/testing'
-import t from 'tap'
+import t from '#tap'
 import { scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)

@@ -1,5 +1,5 @@
 /** Three members whose data a release wrote restart as one cluster, at new addresses. */
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
 import {

@@ -10,7 +10,7 @@ import {
   type Reply,
 } from '@leasehold/protocol'
 import { chainHash } from '@leasehold/server/cli'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
 import { acquire, history, release, renew, request, tokenOf } from './support/commands.js'

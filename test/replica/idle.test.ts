@@ -1,9 +1,9 @@
 /** An idle member skips every second tick, without affecting anything that counts ticks. */
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
-import t from 'tap'
 import { SkippedTick } from '#server/log/skipped-tick.js'
 import { Ticks } from '#server/replica/ticks.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster } from './support/cluster.js'

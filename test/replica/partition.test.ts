@@ -1,6 +1,6 @@
 /** A member that cannot commit answers its writes within 2 s, and a retry on another member takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, release, request, tokenOf } from './support/commands.js'
 

@@ -1,5 +1,5 @@
 /** The quick part of the readiness table, and a member that is catching up. */
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire } from './support/commands.js'
 import { testReadiness } from './support/readiness.js'

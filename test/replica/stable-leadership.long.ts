@@ -2,7 +2,7 @@
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, renew, tokenOf } from './support/commands.js'
 

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 
 const lockfile = (version: string) =>
   JSON.stringify({ packages: { 'node_modules/ws': { version }, 'node_modules/typescript': { version, dev: true } } })

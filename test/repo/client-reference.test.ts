@@ -5,7 +5,7 @@ import * as fence from '@leasehold/client/fence'
 import * as lease from '@leasehold/client/lease'
 import * as ratelimit from '@leasehold/client/ratelimit'
 import * as testing from '@leasehold/client/testing'
-import t from 'tap'
+import t from '#tap'
 
 const PAGE = readFileSync(new URL('../../../docs/reference/client.md', import.meta.url), 'utf8')
 

@@ -1,7 +1,7 @@
 /** Checks compose.yaml: each member's settings are valid and consistent, and no port is published beyond loopback. */
 import { readFileSync } from 'node:fs'
 import { commands, resolveSettings } from '@leasehold/server/cli'
-import t from 'tap'
+import t from '#tap'
 import { inProcess, scratch } from '../cli/support/process.js'
 
 const text = readFileSync(new URL('../../../compose.yaml', import.meta.url), 'utf8')

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { sourcesOf, uncovered } from './coverage.js'
 
 const row = (covered: number, total: number) => ({ branches: { covered, total, pct: (100 * covered) / total } })

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { seedOfCommit } from '../support/seed.js'
 import { compiled, plan, RULES, schedule, select, testFiles } from './plan.js'
 

@@ -10,8 +10,8 @@ import {
   openFrame,
   RequestFrameWriter,
 } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
+import t, { type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'

@@ -2,7 +2,7 @@
 import { ERRORS } from '@leasehold/protocol'
 import { createIntake } from '@leasehold/server/intake'
 import { createSessions } from '@leasehold/server/session'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
 import { RecordingTelemetry, realRandom } from '../support/real.js'

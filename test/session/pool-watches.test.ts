@@ -2,7 +2,7 @@ import { ERRORS, FRAME_KIND, OK, OP, openFrame, ProtocolError } from '@leasehold
 import { createIntake } from '@leasehold/server/intake'
 import { createPublisher } from '@leasehold/server/publish'
 import { createSessions } from '@leasehold/server/session'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { Peer } from '../support/pair.js'
 import { poolMap } from '../support/pool-maps.js'

@@ -1,7 +1,7 @@
 import { ERRORS, fencingToken, OFFERED, OK, OP, ProtocolError, QUEUED, waiterId } from '@leasehold/protocol'
 import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
 import { RecordingTelemetry } from '../support/real.js'

@@ -1,7 +1,7 @@
 import { chainedFromFields, ERRORS, OK, OP, ProtocolError } from '@leasehold/protocol'
 import { AuthContext, createIntake } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
 import { event } from '../support/event.js'
 import fc from '../support/fast-check.js'

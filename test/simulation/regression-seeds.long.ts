@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { LONG } from './budget.js'
 import { regressionSeeds, report, SIZES } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'

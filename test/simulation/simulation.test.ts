@@ -1,5 +1,5 @@
 /** Tests of the simulator's own checkers and summary. The long tests run the simulations. */
-import t from 'tap'
+import t from '#tap'
 import { ExpiryChecker } from './checkers/expiry.js'
 import { checkHistory } from './checkers/history.js'
 import { MutualExclusionChecker } from './checkers/mutual-exclusion.js'

@@ -1,5 +1,5 @@
 /** Runs simulations as a test. */
-import t from 'tap'
+import t from '#tap'
 import { LONG } from './budget.js'
 import type { EngineName } from './engines/engine.js'
 import { report, SIZES, Summary } from './seeds.js'

@@ -1,9 +1,9 @@
 /** The history archive keeps events across snapshots, crashes and damage, and accepts only pages that fit its chain. */
 import { type ChainedEvent, historySeq, logIndex } from '@leasehold/protocol'
 import { countEvents, type EventPage, intersectRanges, MemoryDisk, subtractRanges } from '@leasehold/server/storage'
-import t from 'tap'
 import { ARCHIVE_PREFIX } from '#server/storage/format/key-layout.js'
 import { encodePage, PAGE_BYTES_MAX } from '#server/storage/history/archive-rows.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { installSnapshot, Peer, readChunks } from './support/copies.js'
 import { allEvents, entryOf, eventOf } from './support/fixtures.js'

@@ -11,7 +11,7 @@ import {
   readPendingIdentity,
   writePendingIdentity,
 } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { allEntries, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 
 const PENDING = { memberId: 'n1', directoryId: 'd-7' }

@@ -1,6 +1,6 @@
 /** Crashes at every disk write, and corruption of every row, on an in-memory disk. */
 import { bootstrapDirectory, type DiskStep, directoryState, MemoryDisk, StorageError } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { seeded } from './support/damage.js'
 import { bootstrapped, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 import { checkRecovery, type Durable, Member } from './support/member.js'

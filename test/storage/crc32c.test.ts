@@ -1,5 +1,5 @@
 import { crc32c } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 /** Bit-by-bit reference implementation. */

@@ -3,7 +3,7 @@
  * and the batch in flight must be atomic.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { seeded } from './support/damage.js'
 import { bootstrapped } from './support/fixtures.js'
 import { checkRecovery, Member } from './support/member.js'

@@ -1,6 +1,6 @@
 /** The low-disk watermark. */
 import { HEADROOM, Headroom } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 
 t.test('the disk becomes low below lowBytes and stays low until enoughBytes', async (t) => {
   let free = 1_000

@@ -1,7 +1,7 @@
 /** Reading a long history: index blocks, bounded pages, trimming and localized corruption. */
 import { historySeq, type ProtocolError } from '@leasehold/protocol'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { allEvents, bootstrapped, eventOf, openOn } from './support/fixtures.js'
 
 const EVENTS = 20_000

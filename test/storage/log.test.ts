@@ -7,7 +7,7 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Entry } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 

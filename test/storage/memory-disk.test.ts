@@ -1,7 +1,7 @@
 /** MemoryDisk has exactly the faults that its caller injects. */
 import { logIndex, term } from '@leasehold/protocol'
 import { type DiskStep, diskError, MemoryDisk, openStore } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { seeded } from './support/damage.js'
 import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 

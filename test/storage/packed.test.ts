@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk, Volume } from '@leasehold/server/ports'
 import { MemoryDisk, StorageError } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 
 const bytes = (text: string) => new Uint8Array(Buffer.from(text))
 const RANGE = { from: bytes('a'), to: bytes('b') }

@@ -1,6 +1,6 @@
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
 import { readPlainRow } from '#server/storage/state/tables.js'
+import t from '#tap'
 import fc from '../support/fast-check.js'
 
 const HEAD = Buffer.from([1, 2, 3, 4])

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 t.test('reports the free space of its disk', async (t) => {

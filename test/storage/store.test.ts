@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { clusterMs, eventBytes, logIndex, term } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './support/fixtures.js'
 
 t.test('a new directory opens empty', async (t) => {

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { crc32c, MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { installSnapshot, Peer, readChunks, sourcePeer } from './support/copies.js'
 import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './support/fixtures.js'
 

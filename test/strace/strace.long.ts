@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url'
-import t from 'tap'
+import t from '#tap'
 import { MAIN } from '../support/server-process.js'
 import { CONNECTIONS, skip, TURNS, traceServer } from './trace-server.js'
 

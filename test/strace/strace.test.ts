@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { MAIN } from '../support/server-process.js'
 import { CONNECTIONS, skip, TURNS, traceServer } from './trace-server.js'
 

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { checkTrace } from './trace.js'
 
 const OPTIONS = { syncedUnder: '/data/', handshakes: 0 }

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { VirtualClock } from './virtual-clock.js'
 
 t.test('timers fire in order, with soon tasks between them', async (t) => {

@@ -1,5 +1,5 @@
 /** Runs the lint rules on the whole repository. Each rule is also run on invalid samples, to show that it can fail. */
-import t from 'tap'
+import t from '#tap'
 import { INVALID_SAMPLES, runBiome, VALID_SAMPLES } from './biome.js'
 import { headerRule, leftoverRule } from './comments.js'
 import { importRule } from './imports.js'

@@ -1,5 +1,5 @@
 /** Runs the certificate file sweeps for everything that dials a server. */
-import t from 'tap'
+import t from '#tap'
 import { sweepFiles } from './file-sweeps.js'
 
 t.setTimeout(180_000)

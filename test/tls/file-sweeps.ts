@@ -7,9 +7,9 @@ import { type ConnectionOptions, connect, createServer, type SecureContext, type
 import { TlsContext } from '@leasehold/client/internals'
 import { pemText } from '@leasehold/protocol'
 import { Credentials } from '@leasehold/server/tls'
-import t from 'tap'
 import { tlsReader } from '#server/cli/api/tls.js'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import t from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
 

@@ -2,8 +2,8 @@
 import { EventEmitter } from 'node:events'
 import type { Socket } from 'node:net'
 import { LINE_PROTOCOL } from '@leasehold/protocol'
-import t from 'tap'
 import { HANDSHAKE_QUEUE, HandshakeQueue } from '#server/tls/handshake-queue.js'
+import t from '#tap'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 const { batchSize, yieldMsMax, waitMsMax, firstBytesMax } = HANDSHAKE_QUEUE

@@ -2,8 +2,8 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
 import { certificateReader, dnsNamesOf, TlsFileError } from '@leasehold/server/tls'
-import t from 'tap'
 import { CertificateAuthority, type IssuedCertificate } from '#server/tls/certificate-authority.js'
+import t from '#tap'
 
 const HOUR_MS = 3_600_000
 const authority = new CertificateAuthority('authority')

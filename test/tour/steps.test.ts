@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { manualPages, stepsOfPage } from './pages.js'
 import { stepsOf } from './steps.js'
 

@@ -1,6 +1,6 @@
 /** The shell that runs documentation examples: output, exit codes, and blocks that never finish. */
 import { tmpdir } from 'node:os'
-import t from 'tap'
+import t from '#tap'
 import { Terminal } from './terminal.js'
 
 const terminal = () => new Terminal(tmpdir(), process.env)

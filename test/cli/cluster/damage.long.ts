@@ -1,6 +1,6 @@
 /** Flips bytes throughout a data directory, before and after compaction, and starts a real server on it. */
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { copyDirectory, type Damage, flips } from '../../storage/support/damage.js'
 import { compact } from '../../storage/support/pristine.js'
 import { SEED } from '../../support/seed.js'

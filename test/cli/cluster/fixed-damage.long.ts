@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { type Damage, filesOf } from '../../storage/support/damage.js'
 import { assertSurvivesDamages, populate, root } from '../support/damaged.js'
 

@@ -1,6 +1,6 @@
 /** Real members with a hung disk must respond within two seconds, and clients must fail over. */
 import { createClient } from '@leasehold/client'
-import t from 'tap'
+import t from '#tap'
 import { injectSyncFault, straceMissing } from '../../chaos/strace.js'
 import { TestCluster } from '../support/cluster.js'
 

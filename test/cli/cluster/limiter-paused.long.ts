@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { rateLimitMiddleware } from '@leasehold/client/ratelimit'
-import t from 'tap'
+import t from '#tap'
 import { scratch, serving } from '../support/process.js'
 
 t.setTimeout(120_000)

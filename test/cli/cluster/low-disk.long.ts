@@ -5,7 +5,7 @@
 import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import t from 'tap'
+import t from '#tap'
 import { smallDiskMissing } from '../../chaos/small-disk.js'
 import { TestCluster } from '../support/cluster.js'
 import { mount } from '../support/process.js'

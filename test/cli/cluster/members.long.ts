@@ -1,5 +1,5 @@
 /** Black-box tests of a cluster of real server processes. */
-import t from 'tap'
+import t from '#tap'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess, leasehold } from '../support/process.js'
 

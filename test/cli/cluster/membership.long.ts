@@ -1,6 +1,6 @@
 /** Membership changes through the CLI, on a running cluster of real servers. */
 import { rmSync } from 'node:fs'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess as leasehold } from '../support/process.js'
 

@@ -1,6 +1,6 @@
 /** Real members that restart on their existing directories at new addresses: all of them, or just one. */
 import { createClient } from '@leasehold/client'
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../support/cluster.js'
 
 t.setTimeout(300_000)

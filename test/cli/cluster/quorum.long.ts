@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../support/cluster.js'
 import { inProcess, scratch, serving } from '../support/process.js'
 

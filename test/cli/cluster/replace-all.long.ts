@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
-import t from 'tap'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import t from '#tap'
 import { TestCluster } from '../support/cluster.js'
 import { inProcess } from '../support/process.js'
 

@@ -3,9 +3,9 @@
  * cluster.
  */
 import { rmSync, writeFileSync } from 'node:fs'
-import t from 'tap'
 import { newKey } from '#server/access/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import t from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess as leasehold } from '../support/process.js'

@@ -1,6 +1,6 @@
 /** `cluster resize` on real members: interrupted, repeated, overtaken by another resize, and with members lost midway. */
 import { rmSync } from 'node:fs'
-import t from 'tap'
+import t from '#tap'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess as leasehold, startLeasehold } from '../support/process.js'
 

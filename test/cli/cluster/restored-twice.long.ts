@@ -3,7 +3,7 @@
  * report that.
  */
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { TestCluster } from '../support/cluster.js'
 import { leasehold } from '../support/process.js'
 

@@ -3,7 +3,7 @@
  * restart.
  */
 import { renameSync, rmSync } from 'node:fs'
-import t from 'tap'
+import t from '#tap'
 import { copyDirectory } from '../../storage/support/damage.js'
 import { TestCluster } from '../support/cluster.js'
 

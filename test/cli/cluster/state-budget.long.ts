@@ -2,9 +2,9 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK } from '@leasehold/protocol'
-import t from 'tap'
 import { fill } from '#bench/load/fill.js'
 import { RawSession } from '#bench/raw/session.js'
+import t from '#tap'
 import { TestCluster } from '../support/cluster.js'
 import { inProcess, startLeasehold } from '../support/process.js'
 

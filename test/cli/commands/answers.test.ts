@@ -2,7 +2,7 @@
 import { EventEmitter, once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { inProcess, startLeasehold } from '../support/process.js'
 
 async function mockServer(t: Test, listener: RequestListener): Promise<string> {

@@ -1,9 +1,9 @@
 /** `leasehold apply` grants before it revokes, however it is interrupted, and never overwrites a changed role. */
 import { hasRole, LIMITS, Rights, type Rule, type Verb } from '@leasehold/protocol'
 import { dispatch } from '@leasehold/server/cli'
-import t, { type Test } from 'tap'
 import { ROLES, type RoleSpec } from '#server/cli/commands/apply/role-kind.js'
 import { roleSteps } from '#server/cli/commands/apply/role-steps.js'
+import t, { type Test } from '#tap'
 import fc from '../../support/fast-check.js'
 import type { ReplicaSetup } from '../../support/member.js'
 import { applyCluster } from '../support/apply-cluster.js'

@@ -1,5 +1,5 @@
 /** `leasehold apply` and `export` against an in-memory member. See also apply.long.ts. */
-import t from 'tap'
+import t from '#tap'
 import { applyCluster } from '../support/apply-cluster.js'
 
 t.setTimeout(120_000)

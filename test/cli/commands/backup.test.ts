@@ -2,8 +2,8 @@ import { spawnSync } from 'node:child_process'
 import { createReadStream, existsSync, readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { FORMATS } from '@leasehold/protocol'
-import t from 'tap'
 import { backupChunks } from '#server/storage/restore/backup.js'
+import t from '#tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../support/process.js'
 
 t.setTimeout(600_000)

@@ -1,6 +1,6 @@
 /** Completion in a real zsh, driven through a pseudo-terminal. */
 import { spawnSync } from 'node:child_process'
-import t from 'tap'
+import t from '#tap'
 import { programsMissing } from '../../deploy/programs.js'
 import { MAIN } from '../support/process.js'
 

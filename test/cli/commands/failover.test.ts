@@ -2,7 +2,6 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { LIMITS } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
 import { type FailoverClock, failover, OPEN_MAX, TRIES_MAX, type Verdict } from '#server/cli/api/failover.js'
 import {
   type ApiRequest,
@@ -11,6 +10,7 @@ import {
   idempotent,
   isInDoubt,
 } from '#server/cli/api/http-client.js'
+import t, { type Test } from '#tap'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 /** The outcome of an attempt: a response, silence, or a failure after some time. */

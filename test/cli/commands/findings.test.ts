@@ -4,7 +4,7 @@ import { ServerTelemetry } from '@leasehold/server/http'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { startServer } from '@leasehold/server/member'
 import { pino } from 'pino'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { scratch } from '../support/process.js'
 
 /** Key prefixes of log entries and of history segments in a new directory. */

@@ -5,7 +5,7 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FORMATS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import {
   inProcess,
   leasehold,

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { dispatch } from '@leasehold/server/cli'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { memoryReplica, serve } from '../../support/member.js'
 import { inProcess, MAIN, scratch } from '../support/process.js'
 

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { inProcess, scratch, serving } from '../support/process.js'
 
 const IDLE_MS = 800

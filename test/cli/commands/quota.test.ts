@@ -13,7 +13,7 @@ import {
   term,
   wallMs,
 } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../../http/support/fake-quota-service.js'
 import { FakeReplica } from '../../http/support/fake-replica.js'
 import { serve } from '../../support/member.js'

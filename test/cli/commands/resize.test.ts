@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dispatch } from '@leasehold/server/cli'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 
 t.setTimeout(60_000)
 

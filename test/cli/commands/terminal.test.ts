@@ -1,8 +1,8 @@
 /** User-supplied text cannot inject control characters or lines into the output, and no flag is dropped silently. */
 import { withoutSecrets } from '@leasehold/protocol'
-import t from 'tap'
 import { printableOutput } from '#server/cli/io/output.js'
 import { prettyLogLine } from '#server/cli/process/pretty-log.js'
+import t from '#tap'
 import { AccessFixture, QUOTA } from '../../access/fixture.js'
 import { inProcess } from '../support/process.js'
 

@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
-import t from 'tap'
 import { parseTime } from '#server/cli/framework/value-parsers.js'
+import t from '#tap'
 import { inProcess, leasehold } from '../support/process.js'
 
 const sample = command({

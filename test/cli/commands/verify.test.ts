@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { ChainVerifier, chainedEvent, type EventBody, eventBytes } from '@leasehold/protocol'
 import { chainHash } from '@leasehold/server/cli'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 
 function chain(count: number): EventBody[] {

@@ -1,8 +1,8 @@
 /** `leasehold run` with real processes. Expiry and job control are tested in run.long.ts. */
 import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
 import { newKey } from '#server/access/index.js'
+import t from '#tap'
 import { inProcess, type Server, scratch, serving, startLeasehold } from '../support/process.js'
 import { alivePids, Runs, until } from '../support/runs.js'
 

@@ -1,7 +1,8 @@
 /** Which processes `leasehold run` signals, tested on fake process tables. */
-import t from 'tap'
+
 import { ProcessTree } from '#server/cli/run/process-tree.js'
 import { type Process, parsePsOutput } from '#server/cli/run/processes.js'
+import t from '#tap'
 
 const ROOT = { pid: 10, started: 5, mark: 'nowhere to be found', group: 1, session: 1 }
 

@@ -1,7 +1,7 @@
 /** When the supervisor renews the lease, sends SIGTERM, and sends SIGKILL. */
 
-import t from 'tap'
 import { nextAction, nextCheckMs, Supervisor, TTL_FRACTIONS } from '#server/cli/run/supervise.js'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 
 t.test('SIGTERM with a quarter of the TTL left, SIGKILL with a tenth, and each only once', async (t) => {

@@ -2,7 +2,7 @@
 import { execFile, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
-import t from 'tap'
+import t from '#tap'
 
 const PROGRAM = `
 import { readdirSync } from 'node:fs'

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
-import t from 'tap'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
+import t from '#tap'
 import { leasehold, scratch, startLeasehold } from '../support/process.js'
 
 t.setTimeout(600_000)

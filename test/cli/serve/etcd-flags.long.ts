@@ -4,11 +4,11 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { commands, resolveSettings, UsageError } from '@leasehold/server/cli'
-import t from 'tap'
 import { toEtcdSettings } from '#server/cli/flags/etcd.js'
 import { checkEtcdCredentials } from '#server/member/etcd-credentials.js'
 import { parsePeering } from '#server/member/peering.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import t from '#tap'
 import { inProcess, leasehold, scratch, startLeasehold } from '../support/process.js'
 
 t.setTimeout(120_000)

@@ -1,6 +1,7 @@
 /** How much the heap may grow between major collections. */
-import t from 'tap'
+
 import { growthPercent } from '#server/cli/process/heap-growth.js'
+import t from '#tap'
 
 t.test('a small heap may grow by 96 MiB, to three times its size at most, and a large one by 60%', async (t) => {
   t.same(

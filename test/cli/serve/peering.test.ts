@@ -1,5 +1,5 @@
 import { commands, resolveSettings, UsageError } from '@leasehold/server/cli'
-import t from 'tap'
+import t from '#tap'
 
 const serve = commands.find(({ name }) => name === 'serve')!
 const dev = commands.find(({ name }) => name === 'dev')!

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { smallDiskMissing } from '../../chaos/small-disk.js'
 import { mount, scratch, serving } from '../support/process.js'
 import { assertRefusesToStart } from '../support/refused.js'

@@ -1,9 +1,9 @@
 /** Responses of a member that is not ready to serve yet. */
 import { request } from 'node:http'
 import { connect } from 'node:net'
-import t, { type Test } from 'tap'
 import { StartupResponder } from '#server/member/startup-responder.js'
 import { listenOptions } from '#server/peers/index.js'
+import t, { type Test } from '#tap'
 
 async function open(t: Test): Promise<StartupResponder> {
   const responder = new StartupResponder({ host: '127.0.0.1', port: 0 })

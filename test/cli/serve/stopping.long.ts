@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { stopUnderLoad } from '../support/stopping.js'
 
 t.setTimeout(300_000)

@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { copyDirectory, type Damage, damagedCopy, describeDamage } from '../../storage/support/damage.js'
 import { type Outcome, type Server, startLeasehold } from './process.js'
 

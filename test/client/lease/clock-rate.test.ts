@@ -2,7 +2,7 @@
  * Clock rate monitoring: however the client's clocks are corrected, it never uses a grant after the cluster expired it.
  */
 import { ClockRateMonitor, type Clocks, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 
 const DRIFT = 0.015

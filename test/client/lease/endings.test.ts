@@ -1,7 +1,7 @@
 /** How work under a lease ends on failure: losses are reported, and a frozen cluster causes only a bounded delay. */
 import { type Client, LeaseLostError, type Work } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 

@@ -1,7 +1,7 @@
 /** Edge cases of lead and withLease: work that throws, returns no verdict, outlasts the lease or is aborted. */
 import { type Client, type LeadOptions, LeaseLostError, type Work } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { error, FakeWorld } from '../support/fake.js'
 

@@ -1,6 +1,6 @@
 /** Once a request has been queued, no later rejection may make the client report it as not executed. */
 import { OP, QUEUED } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
 

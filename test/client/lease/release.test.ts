@@ -1,7 +1,7 @@
 /** Releasing a lease: the release reaches the cluster even if responses are lost. */
 import type { Lease, NotTransferredError, WaitOptions } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 

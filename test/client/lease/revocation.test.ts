@@ -2,7 +2,7 @@
  * Revocation tracking: a lost signal fires within seconds even if the lease ended while the client was disconnected.
  */
 import { ERRORS, OK, OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { FakeWorld } from '../support/fake.js'
 
 /** Creates an idle client that holds a one-hour lease. `ended` returns whether the cluster has revoked it. */

@@ -1,7 +1,7 @@
 /** Grant validity: despite drift, sleep and clock changes, a grant is never usable after the cluster expired it. */
 import { type Clocks, checkDrift, DIVERGENCE_MS, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
 import { ProtocolError } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 
 /** Simulates real time and the clocks of one machine. */

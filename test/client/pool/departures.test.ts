@@ -14,7 +14,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import { createPublisher } from '@leasehold/server/publish'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { cordon, leave, POOL, PoolFixture } from '../../machine/pools/fixture.js'
 import { EmptyState } from '../../support/empty-state.js'
 import { RecordingTelemetry } from '../../support/real.js'

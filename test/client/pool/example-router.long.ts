@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import t from 'tap'
+import t from '#tap'
 import { ServerProcess } from '../../support/server-process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 

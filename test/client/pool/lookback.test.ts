@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { ShardCache, ShardTable } from '@leasehold/client/internals'
 import { appendHistory, decodeMap, encodeMap, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { cordon, join, PoolFixture, setPool, setSize } from '../../machine/pools/fixture.js'
 import fc from '../../support/fast-check.js'
 

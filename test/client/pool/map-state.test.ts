@@ -10,7 +10,7 @@ import {
   WORKER,
   type WorkerState,
 } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { poolMap, worker, workers } from '../../support/pool-maps.js'
 

@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { STALE_MS } from '@leasehold/client/internals'
 import { appendHistory, ERRORS, encodeMap, encodeStates, NO_HISTORY, OK, OP, type PoolMap } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { poolMap, workers } from '../../support/pool-maps.js'
 import { error, type Received } from '../support/fake.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'

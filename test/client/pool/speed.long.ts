@@ -2,7 +2,7 @@
  * Measures shardOf, which runs on every tenant request. Uses the best of several rounds because the machine is shared.
  */
 import { createTestCluster } from '@leasehold/client/testing'
-import t from 'tap'
+import t from '#tap'
 
 const ROUNDS = 15
 

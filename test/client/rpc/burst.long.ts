@@ -1,5 +1,5 @@
 /** Runs the sweep from burst.test.ts over the full range of burst sizes and pauses. */
-import t from 'tap'
+import t from '#tap'
 import { sweep } from './burst-sweep.js'
 
 t.setTimeout(600_000)

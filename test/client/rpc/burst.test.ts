@@ -1,7 +1,7 @@
 /** The client queues and paces a burst, waits out a pause, and leaves a member that stays overloaded. */
 import { createTestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster } from '../support/fake-cluster.js'
 import { admitUpTo, failuresOf, sweep } from './burst-sweep.js'
 

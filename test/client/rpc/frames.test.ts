@@ -1,5 +1,5 @@
 /** Request batching: which requests share a frame, and when the frame is sent. */
-import t from 'tap'
+import t from '#tap'
 import { FakeWorld } from '../support/fake.js'
 
 t.test('requests from one event-loop iteration share a frame, and the client connects lazily', async (t) => {

@@ -1,6 +1,6 @@
 /** Lease renewals recover promptly after a cluster outage. */
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { type Answer, error, FakeWorld } from '../support/fake.js'
 
 const LEASES = 20

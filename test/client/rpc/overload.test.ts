@@ -1,7 +1,7 @@
 /** Client behavior under overload: retries are bounded, jittered, and not sent if the response would be too late. */
 import type { Client } from '@leasehold/client'
 import { CRITICALITY, OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from '../support/assertions.js'
 import { error, FakeWorld, type Received } from '../support/fake.js'
 

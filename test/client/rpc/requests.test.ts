@@ -1,7 +1,7 @@
 /** The RPC layer: attempts are numbered, responses are matched to them, and `executed` claims only what is known. */
 import { type AcquireOptions, LeaseholdError } from '@leasehold/client'
 import { OK, OP, QUEUED } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { failure } from '../support/assertions.js'
 import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
 

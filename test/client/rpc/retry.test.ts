@@ -11,7 +11,7 @@ import {
 } from '@leasehold/client/internals'
 import { TestMachine, TestTime } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { type Answer, error, FakeWorld } from '../support/fake.js'
 

@@ -1,7 +1,7 @@
 /** A stall of the caller's own event loop is never blamed on the cluster, whatever its length and position. */
 import type { Client } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 

@@ -1,5 +1,5 @@
 /** The SQL fence on PostgreSQL and MariaDB, and as programs that set no dialect use it. */
-import t from 'tap'
+import t from '#tap'
 import { createSqlite, serverMissing, startMariaDb, startPostgres } from './databases.js'
 import { checkSqlFence } from './suite.js'
 

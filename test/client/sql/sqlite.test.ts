@@ -1,6 +1,6 @@
 /** The SQL fence on SQLite, and the arguments that it rejects. */
 import { type SqlFenceOptions, sqlFence } from '@leasehold/client/fence'
-import t from 'tap'
+import t from '#tap'
 import { createSqlite, nodeSqliteMissing } from './databases.js'
 import { checkSqlFence } from './suite.js'
 

@@ -1,7 +1,7 @@
 /** Helpers for client tests: expected rejections, and tests that run against an in-memory cluster. */
 import type { LeaseholdError } from '@leasehold/client'
 import { createTestCluster, type TestCluster } from '@leasehold/client/testing'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 
 /** Resolves with the promise's rejection reason. Rejects if the promise resolves. */
 export const failure = (promise: Promise<unknown>): Promise<LeaseholdError> =>

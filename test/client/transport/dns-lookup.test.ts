@@ -1,6 +1,6 @@
 /** DNS lookups that take longer than the connection timeout. */
 import { coalescingLookup } from '@leasehold/client/internals'
-import t from 'tap'
+import t from '#tap'
 
 t.test('a slow lookup is shared by concurrent callers and cached for the next attempt', async (t) => {
   let nowMs = 0

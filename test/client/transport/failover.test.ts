@@ -1,6 +1,6 @@
 /** Failover: when a member fails, its requests are retried on another one and callers notice only a delay. */
 import { OP } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { failure } from '../support/assertions.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 

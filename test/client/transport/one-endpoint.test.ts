@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
 import { webSocketDialer } from '@leasehold/client/internals'
 import { OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster } from '../support/fake-cluster.js'
 
 const endpoints = [FakeCluster.BALANCER]

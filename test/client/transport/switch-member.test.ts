@@ -2,7 +2,7 @@
  * Session state (queue positions, watches, pending requests) moves to the next member, but never to another cluster.
  */
 import { LIMITS, OP } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { failure } from '../support/assertions.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 

@@ -5,7 +5,7 @@
 import { createClient } from '@leasehold/client'
 import { TestMachine, TestTime } from '@leasehold/client/testing'
 import { LINE_WORD_MS } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 
 /** Creates a client whose members accept connections but never complete the handshake. */
 function setUpSilentMembers(count: number) {

@@ -1,9 +1,9 @@
 /** Plays the life of one shape of the chart, named in the first argument. `pods.long.ts` starts it in isolation. */
 import { readdirSync, rmSync } from 'node:fs'
-import t, { type Test } from 'tap'
 import { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { HttpClient } from '#server/cli/api/http-client.js'
 import type { ClusterBody } from '#server/cli/commands/cluster.js'
+import t, { type Test } from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { Cluster } from './cluster.js'
 import { NODE_ADDRESS } from './network.js'

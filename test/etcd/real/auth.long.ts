@@ -3,10 +3,10 @@ import { generateKeyPairSync } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import t from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { Keys } from '#server/etcd/keys.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
+import t from '#tap'
 import { scratch } from '../../cli/support/process.js'
 import {
   connect,

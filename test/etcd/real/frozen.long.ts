@@ -1,7 +1,7 @@
 /** One URL that leads to several etcd nodes, of which one freezes. A frozen node keeps its sockets open. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, connect as dial } from 'node:net'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { connect, put, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)

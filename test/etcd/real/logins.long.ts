@@ -3,10 +3,10 @@ import { once } from 'node:events'
 import { rmSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer, connect as dial } from 'node:net'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
 import { ForeignEtcdError, type SurveyAnswer } from '#server/ports/index.js'
+import t, { type Test } from '#tap'
 import { connect, enableAuth, eventually, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)

@@ -1,5 +1,5 @@
 /** Members on a real etcd of three nodes, which freeze, die and lose their quorum. */
-import t from 'tap'
+import t from '#tap'
 import { Deployment, eventually, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)

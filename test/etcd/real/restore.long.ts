@@ -1,8 +1,8 @@
 /** A real etcd loses committed entries, because it is restored from a snapshot. */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import t, { type Test } from '#tap'
 import { inProcess } from '../../cli/support/process.js'
 import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
 

@@ -1,6 +1,7 @@
 /** Members share a real etcd with another program, and with another Leasehold cluster. */
-import t from 'tap'
+
 import { Keys } from '#server/etcd/keys.js'
+import t from '#tap'
 import { connect, Deployment, etcdctl, put, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)

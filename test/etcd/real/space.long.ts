@@ -1,7 +1,7 @@
 /** A real etcd runs out of space, or rejects large requests. Another program fills it, which is faster than load. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import t, { type Test } from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import t, { type Test } from '#tap'
 import {
   connect,
   Deployment,

@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import { rmSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
-import t, { type Test } from 'tap'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
 import { ForeignEtcdError } from '#server/ports/index.js'
+import t, { type Test } from '#tap'
 import { inProcess } from '../../cli/support/process.js'
 import {
   connect,

@@ -1,9 +1,9 @@
 /** TLS between members and a real etcd: what is accepted, what the errors say, and recovery without a restart. */
 import { writeFileSync } from 'node:fs'
-import t, { type Test } from 'tap'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import type { GrpcEtcdOptions } from '#server/etcd-client/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import t, { type Test } from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { connect, Deployment, enableAuth, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { createConfig, lintFromString } from '@redocly/openapi-core'
-import t from 'tap'
+import t from '#tap'
 import { ServerProcess } from '../../support/server-process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 

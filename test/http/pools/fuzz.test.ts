@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { exchange, request } from '../../support/raw-http.js'
 import { poolFixture } from '../support/pool-fixture.js'

@@ -1,5 +1,5 @@
 /** Invalid pools, workers and tenants are rejected with an error that names the field, and nothing is executed. */
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { serve } from '../../support/member.js'
 import { exchange, type RawResponse, request } from '../../support/raw-http.js'
 import { FakeReplica } from '../support/fake-replica.js'

@@ -2,7 +2,7 @@ import { Deck, OP, type PoolView, type PoolWorker, WORKER as STATE, type WorkerS
 import { createHttp } from '@leasehold/server/http'
 import type { Clock } from '@leasehold/server/ports'
 import { decode, encode } from '@msgpack/msgpack'
-import t from 'tap'
+import t from '#tap'
 import { serve } from '../../support/member.js'
 import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
 import { FakeReplica } from '../support/fake-replica.js'

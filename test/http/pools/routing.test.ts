@@ -1,7 +1,7 @@
 /** HTTP and the library give a tenant the same workers, in the same order, with any lookback, size and layer. */
 import { ShardTable } from '@leasehold/client/internals'
 import { type PoolMap, type PoolView, WORKER, type WorkerState } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { serve } from '../../support/member.js'
 import { poolMap, worker, workers } from '../../support/pool-maps.js'
 import { FakeReplica } from '../support/fake-replica.js'

@@ -1,4 +1,4 @@
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { exchange, type RawResponse, request } from '../../support/raw-http.js'
 import { BODY, quotaFixture, QUOTA_URL as URL } from '../support/quota-fixture.js'
 

@@ -1,6 +1,6 @@
 /** The HTTP routes for one key of a per-key quota. */
 import { ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { exchange, request } from '../../support/raw-http.js'
 import { QUOTA_URL, quotaFixture } from '../support/quota-fixture.js'
 

@@ -1,5 +1,5 @@
 /** The properties of orderly exits, with more cases than exits.test.ts. */
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { containment, isolatedRollout, scaleDown } from './exit-properties.js'
 

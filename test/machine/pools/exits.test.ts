@@ -1,7 +1,7 @@
 /** Scale-downs by disposal, replacements in full pools, and rollouts of isolated pools. */
 import { createHash } from 'node:crypto'
 import { hasEarlyPoolExtension, OK } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { stored } from '../driver.js'
 import { containment, isolatedRollout, poisonAmongDisposals, scaleDown } from './exit-properties.js'

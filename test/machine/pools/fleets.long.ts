@@ -1,6 +1,6 @@
 /** Tenants keep a working worker through an hour with a poisonous tenant, a rolling update, and the loss of a zone. */
 import { deckOf, type PoolMap, WORKER } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { PoolFixture } from './fixture.js'
 
 const HOUR_MS = 3_600_000

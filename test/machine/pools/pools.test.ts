@@ -1,6 +1,6 @@
 /** Pool commands: worker leases, settle windows, freezing after a mass loss, and isolated shards. */
 import { LIMITS, OK, OP, type PoolCommand } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { cancelWait, codeOf, request } from '../driver.js'
 import { assign, checkIn, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 

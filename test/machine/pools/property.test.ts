@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { type Command, encodeMap, LIMITS, OK, WORKER } from '@leasehold/protocol'
 import type { ApplyResult } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { register, reloaded, stored, timeEntry } from '../driver.js'
 import {

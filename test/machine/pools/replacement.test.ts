@@ -1,6 +1,6 @@
 /** Which lost workers a pool replaces, and which tombstones it keeps. sweeps.long.ts covers more pool sizes. */
 import { lookbackOf, OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import { assign, checkIn, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 import { ENDS, Fleet, MINUTE_MS, poison, type Shape, shapes, sweepContainment, sweepReplacement } from './scenarios.js'

@@ -1,7 +1,7 @@
 /** Worker meta, takeover, leaving with keepPlace, cordons and stored shard sizes in the state machine. */
 import assert from 'node:assert/strict'
 import { lookbackOf, OK, OP, type PoolCommand, type PoolSpec, type Reply, WORKER } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { codeOf, request, stored } from '../driver.js'
 import {

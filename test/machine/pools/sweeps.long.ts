@@ -2,7 +2,7 @@
  * Containment and fleet replacement across pool sizes, shard sizes and both classes. replacement.test.ts runs a few of
  * these.
  */
-import t from 'tap'
+import t from '#tap'
 import { MINUTE_MS, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
 t.setTimeout(600_000)

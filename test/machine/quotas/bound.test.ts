@@ -11,8 +11,8 @@ import {
   type QuotaSpec,
   type UsageReport,
 } from '@leasehold/protocol'
-import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { FakeDisk } from '../disk.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'

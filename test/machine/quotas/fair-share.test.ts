@@ -1,7 +1,7 @@
 /** How scarce quota tokens are divided: fair shares, minimum grants, reservations and credit for queued takes. */
 
 import { type Demand, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { per, QuotaFixture, set, specOf } from './fixture.js'
 
 t.test('scarce tokens are divided by demand and weight, with guaranteed shares first', async (t) => {

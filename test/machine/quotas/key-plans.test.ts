@@ -1,6 +1,6 @@
 /** Plan overrides, blocks and pauses are replicated, limited in number, and deleted with their quota. */
 import { type KeyBlock, type KeyPlanSet, LIMITS, OK, OP, type QuotaPause, type RequestToken } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { FakeDisk } from '../disk.js'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'

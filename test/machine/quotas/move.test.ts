@@ -1,6 +1,6 @@
 /** A quota changes its parent while tokens are outstanding. bound.test.ts checks random sequences of such moves. */
 import { OK, QUOTA_MOVE_FORMAT } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { codeOf, reloaded, stored } from '../driver.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
 

@@ -1,7 +1,7 @@
 /** Quotas in the state machine: specs, bucket levels, draws and allotments. */
 import { type ERRORS, INTERNAL_OP, OK, OP, type QuotaSpec } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
-import t from 'tap'
+import t from '#tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
 

@@ -1,7 +1,7 @@
 /** Settle and reset work from any member and execute once, despite lost messages and leader changes. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { type Call, FakeCluster, PER_KEY } from './fixture.js'
 
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))

@@ -1,7 +1,7 @@
 /** Per-key quotas under overload and when idle. */
 import { ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, PER_KEY } from './fixture.js'
 
 t.test('takes beyond the waiting limit get OVERLOADED, and all others are served', async (t) => {

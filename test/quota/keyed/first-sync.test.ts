@@ -1,6 +1,6 @@
 /** A member is ready only once it has the per-key buckets, and never waits for them forever. */
 import type { createQuotas } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, MemoryFiles } from './fixture.js'
 
 const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }

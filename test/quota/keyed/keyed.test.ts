@@ -1,7 +1,7 @@
 /** Per-key quotas on three members: each key has one bucket, whichever member is asked and whichever is the leader. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { FakeCluster, MemoryFiles, PER_KEY } from './fixture.js'
 

@@ -1,7 +1,7 @@
 /** A key's usage carries over to the next leader, whichever member that is. */
 import { OK } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, type Outcome, PER_KEY } from './fixture.js'
 
 t.test('the next leader continues from the replicated buckets', async (t) => {

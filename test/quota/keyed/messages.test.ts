@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { ProtocolError, pack, unpack } from '@leasehold/protocol'
 import { decodeKeyMessage, encodeKeyMessage, KEY_MESSAGE, type KeyMessage, QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 
 const natural = fc.maxSafeNat()

@@ -1,7 +1,7 @@
 /** Plans: each take may choose a limit, but a key has one bucket for all of them. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
-import t from 'tap'
+import t from '#tap'
 import { FakeCluster, type Options, PER_KEY } from './fixture.js'
 
 const HOUR_MS = 3_600_000

@@ -1,6 +1,6 @@
 import { clusterMs, commandBytesMax, ERRORS, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
-import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
+import t from '#tap'
 import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY

@@ -1,7 +1,7 @@
 /** A member whose disk hangs answers every request within two seconds, so that clients can move to another member. */
 import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protocol'
 import type { MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { ReplicaFixture } from '../../support/replica-fixture.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, request } from '../support/commands.js'

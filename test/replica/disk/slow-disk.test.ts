@@ -1,7 +1,7 @@
 /** A leader with a slow disk transfers leadership, but only if that makes the cluster faster. */
 import { OK } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 

@@ -1,7 +1,7 @@
 /** Prefetch demands are trimmed to the tokens that remain after all waiting requests. */
 import { checkQuotaSpec, type Demand, type Draw, IN_ADVANCE, incarnation, type QuotaView } from '@leasehold/protocol'
-import t from 'tap'
 import { PrefetchLimiter } from '#server/replica/draws/prefetch-limiter.js'
+import t from '#tap'
 
 function createFixture(available: Readonly<Record<string, number>>) {
   const view = (name: string): QuotaView | null => {

@@ -1,8 +1,8 @@
 /** The leader reserves for each absent member its share of the refill since its last draw, up to what it requested. */
 import { checkQuotaSpec, type Draw, incarnation, LIMITS, type QuotaView } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
 import { AbsentMemberReserve } from '#server/replica/draws/absent-member-reserve.js'
+import t from '#tap'
 
 const PER_S = 1_000
 

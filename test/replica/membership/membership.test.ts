@@ -1,7 +1,7 @@
 import { type Configuration, checkConfiguration, type PeerId, ProtocolError, peersOf } from '@leasehold/protocol'
 import type { MembershipChange } from '@leasehold/server/replica'
-import t, { type Test } from 'tap'
 import { leaveJoint, type PeerProgress, planChange, updateAddresses } from '#server/replica/membership/plan-change.js'
+import t, { type Test } from '#tap'
 import fc from '../../support/fast-check.js'
 
 const configurationOf = (voters: PeerId[], learners: PeerId[] = [], outgoing: PeerId[] = []): Configuration => {

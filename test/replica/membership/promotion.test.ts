@@ -1,7 +1,7 @@
 /** A learner is promoted only once it has the data, whatever the log's size, its entries' size and the link's speed. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
-import t from 'tap'
+import t from '#tap'
 import { Cluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 

@@ -9,8 +9,8 @@ import {
 } from '@leasehold/protocol'
 import type { LogStatus } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
 import { Reconfigurer } from '#server/replica/membership/reconfigurer.js'
+import t from '#tap'
 
 const configurationOf = (voters: PeerId[], learners: PeerId[] = [], outgoing: PeerId[] = []): Configuration => {
   const addresses = Object.fromEntries([...voters, ...learners, ...outgoing].map((peer) => [peer, `${peer}:7421`]))

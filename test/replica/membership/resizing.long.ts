@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { joinLate, killMidway, resize } from '../support/resize-scenarios.js'
 
 t.setTimeout(600_000)

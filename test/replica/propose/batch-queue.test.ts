@@ -1,9 +1,9 @@
 /** Tests which batch a command joins. */
 import { type ClientCommand, checkQuotaSpec, clusterMs, encodeCommands, LIMITS, OP } from '@leasehold/protocol'
-import t from 'tap'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
 import { REPLICA_LIMITS } from '#server/replica/limits.js'
 import { BatchQueue } from '#server/replica/propose/batch-queue.js'
+import t from '#tap'
 import { Inbox } from '../../support/replica-fixture.js'
 import { acquire, renew } from '../support/commands.js'
 

@@ -1,6 +1,6 @@
 /** The cluster-wide limit on idempotency records, which each member enforces on submission. */
 import { type ClientCommand, ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
-import t from 'tap'
+import t from '#tap'
 import { Inbox, ReplicaFixture } from '../../support/replica-fixture.js'
 import { acquire, release, renew, tokenOf } from '../support/commands.js'
 

@@ -2,10 +2,10 @@
 import { type ClientCommand, encodeCommands, fencingToken, incarnation, OP, term } from '@leasehold/protocol'
 import { FORWARD, type ForwardedBatch, type ForwardRejection, REJECTION } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
 import { ForwardedQueue } from '#server/replica/propose/forwarded-queue.js'
 import { PendingBatches } from '#server/replica/propose/pending-batches.js'
+import t from '#tap'
 import { Recorder, renewal } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY

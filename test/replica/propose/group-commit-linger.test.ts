@@ -1,6 +1,6 @@
 import { OK } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Recorder, renewal, startFakeReplica } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY

@@ -1,6 +1,6 @@
 import { type Acquire, type ClientCommand, OK, OP, QUEUED, SLOTS_FORMAT, waiterId } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY

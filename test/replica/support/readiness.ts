@@ -1,7 +1,7 @@
 /** Readiness of each role in each state, compared with whether the member can in fact renew a lease. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import type { Replica } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { Cluster, type Member } from './cluster.js'
 import { acquire, renew, tokenOf } from './commands.js'
 

@@ -4,7 +4,7 @@
  * and the cluster must keep serving at every step.
  */
 import { ERRORS, memberOf } from '@leasehold/protocol'
-import t, { type Test } from 'tap'
+import t, { type Test } from '#tap'
 import { checkChaos } from '../../chaos/checker.js'
 import { Cluster, type Member } from './cluster.js'
 import { acquire, assertSameHistory } from './commands.js'

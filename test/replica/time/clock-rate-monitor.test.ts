@@ -1,7 +1,7 @@
 import { LIMITS } from '@leasehold/protocol'
 import { silent, type Telemetry } from '@leasehold/server/ports'
-import t from 'tap'
 import { ClockRateMonitor } from '#server/replica/time/clock-rate-monitor.js'
+import t from '#tap'
 
 /** Samples cluster time once a second. It advances at `rate`, and each sample is up to 280 ms stale. */
 class Watcher {

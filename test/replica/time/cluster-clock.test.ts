@@ -1,6 +1,6 @@
 import { clusterMs } from '@leasehold/protocol'
-import t from 'tap'
 import { ClusterClock } from '#server/replica/time/cluster-clock.js'
+import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 

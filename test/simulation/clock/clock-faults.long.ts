@@ -3,7 +3,7 @@
 import { type ClusterMs, type GrantedFields, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
-import t from 'tap'
+import t from '#tap'
 import { budgetedSeeds, LONG } from '../budget.js'
 import { type ClockMutant, runScenario } from './clock-faults.js'
 import { checkClockFaults } from './run-clock-faults.js'

@@ -1,4 +1,4 @@
-import t from 'tap'
+import t from '#tap'
 import { LONG } from '../budget.js'
 import { runScenario } from './clock-faults.js'
 import { checkClockFaults } from './run-clock-faults.js'

@@ -15,7 +15,7 @@ import {
   restoreBackup,
   type Store,
 } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { allEvents } from '../support/fixtures.js'
 
 const OLD = { clusterId: 'old', memberId: 'n1', directoryId: 'd1' }

@@ -1,7 +1,7 @@
 /** Snapshot installation interrupted by a crash, a close or a disk failure, and reads during the switch. */
 import { historySeq } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 
 t.test('a crash at any step leaves either the complete old state or the complete new one', async (t) => {

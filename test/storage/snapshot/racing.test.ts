@@ -5,7 +5,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { seeded } from '../support/damage.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'

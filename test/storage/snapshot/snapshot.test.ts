@@ -5,7 +5,7 @@ import { logIndex, term } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk } from '@leasehold/server/ports'
 import { CHUNK_BYTES_MAX, MemoryDisk } from '@leasehold/server/storage'
-import t from 'tap'
+import t from '#tap'
 import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { allEvents, PlainTable } from '../support/fixtures.js'
 

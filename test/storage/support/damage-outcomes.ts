@@ -2,7 +2,7 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import t from 'tap'
+import t from '#tap'
 import { copyDirectory, cuts, type Damage, damagedCopy, describeDamage, everyByte, filesOf, flips } from './damage.js'
 import { checkDirectory, compact, type Written, writePristine } from './pristine.js'
 
