@@ -161,7 +161,7 @@ export const LIMITS = {
 
 /** Throws RangeError if an invariant between limits is violated. Takes the limits so that tests can violate one. */
 export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number }): void {
-  const invariants: [boolean, string][] = [
+  assertRules('protocol', [
     [l.ttlMsMin <= l.ttlMsDefault && l.ttlMsDefault <= l.ttlMsMax, 'the default ttl lies within its bounds'],
     [l.claimWithinMs < l.lostWaiterKeptMs, 'an offer expires before a lost waiter is dropped'],
     [l.waitMsMax + l.lostWaiterKeptMs <= l.tombstoneKeptMs + l.retentionMs, 'a wait ends within the retention period'],
@@ -197,9 +197,12 @@ export function assertLimits(l: { readonly [K in keyof typeof LIMITS]: number })
       'the largest map fits a frame',
     ],
     [l.pageDefault <= l.pageMax, 'the default page lies within its bound'],
-  ]
-  for (const [holds, invariant] of invariants)
-    if (!holds) throw new RangeError(`inconsistent limits: expected that ${invariant}`)
+  ])
+}
+
+/** Throws RangeError for the first of a module's rules about its limits that does not hold. */
+export function assertRules(module: string, rules: readonly [holds: boolean, rule: string][]): void {
+  for (const [holds, rule] of rules) if (!holds) throw new RangeError(`inconsistent ${module} limits: ${rule}`)
 }
 
 assertLimits(LIMITS)

@@ -3,7 +3,7 @@
  * the database checks and writes atomically. Values are parameterized; identifiers are validated and quoted.
  */
 
-import { LeaseholdError } from '../errors.js'
+import { invalidArgument } from '../errors.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { checkedGrant, type TokenLike } from './token.js'
 
@@ -205,8 +205,4 @@ function quotedWith(quote: string, name: string): string {
   if (!IDENTIFIER.test(name))
     throw invalidArgument(`${JSON.stringify(name)} is not a valid identifier: use letters, digits and underscores`)
   return quote + name + quote
-}
-
-function invalidArgument(detail: string): LeaseholdError {
-  return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
 }

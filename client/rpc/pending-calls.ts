@@ -23,7 +23,6 @@ import type { StatsRecorder } from '../stats/recorder.js'
 import { BACKOFF_BASE_MS } from '../util/backoff.js'
 import { AdaptiveThrottle, effectiveCriticality } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
-import { LocalRejections } from './local-rejections.js'
 import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
 import { executionStatus, noReplyError } from './reply-errors.js'
@@ -59,7 +58,7 @@ export class PendingCalls implements CallTable {
   /** Ids of open subscriptions. Pushes refer to them after the request was answered. */
   readonly #reserved = new Set<number>()
   readonly #keepAlive: ProcessKeepAlive
-  readonly #localRejections: LocalRejections
+  readonly #unsent: { readonly call: Call; readonly error: LeaseholdError }[] = []
   readonly #throttle: AdaptiveThrottle
   /** Calls that are ready to be retried but lack retry budget. */
   readonly #awaitingBudget = new Set<Call>()
@@ -71,7 +70,6 @@ export class PendingCalls implements CallTable {
   constructor(deps: PendingCallsDeps) {
     this.#deps = deps
     this.#throttle = new AdaptiveThrottle(deps.session.seed)
-    this.#localRejections = new LocalRejections(deps.clocks)
     this.#keepAlive = new ProcessKeepAlive((on) => {
       deps.connections.setKeepAlive(on)
       deps.wheel.setKeepAlive(on)
@@ -100,7 +98,7 @@ export class PendingCalls implements CallTable {
     const rejection = this.#checkLocally(call)
     if (rejection !== null) {
       stats.abandoned(call, rejection.code)
-      this.#localRejections.add(call, rejection)
+      this.#rejectLocally(call, rejection)
       return
     }
     call.id = this.#newId()
@@ -432,6 +430,20 @@ export class PendingCalls implements CallTable {
     this.#deps.wheel.clear(call)
     if (call.keepAlive) this.#keepAlive.leave()
     if (this.#byId.size === 0) this.onIdle?.()
+  }
+
+  /**
+   * Fails unsent calls together in the next event-loop iteration. Failing them in a microtask would let callers that
+   * retry at once starve the sockets, and with them the replies that end the overload.
+   */
+  #rejectLocally(call: Call, error: LeaseholdError): void {
+    // A closed client has no sockets to starve, and a test's clocks may have stopped.
+    if (error.code === 'CLOSED') queueMicrotask(() => call.failed(error))
+    else if (this.#unsent.push({ call, error }) === 1) this.#deps.clocks.soon(this.#failUnsent)
+  }
+
+  readonly #failUnsent = (): void => {
+    for (const { call, error } of this.#unsent.splice(0)) call.failed(error)
   }
 
   #newId(): number {

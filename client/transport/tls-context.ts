@@ -16,6 +16,7 @@ import {
   secretlessPath,
   TlsFileError,
   trustStoreOf,
+  UNKNOWN_CA_CODES,
 } from '@leasehold/protocol/core'
 import { invalidArgument } from '../errors.js'
 import type { TlsOptions } from '../types.js'
@@ -153,15 +154,6 @@ function read(options: TlsOptions, name: FileOption): PemFile | undefined {
     throw new TlsFileError(`${path}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
   }
 }
-
-const UNKNOWN_CA_CODES: ReadonlySet<unknown> = new Set([
-  'DEPTH_ZERO_SELF_SIGNED_CERT',
-  'SELF_SIGNED_CERT_IN_CHAIN',
-  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
-  'UNABLE_TO_GET_ISSUER_CERT',
-  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
-  'CERT_SIGNATURE_FAILURE',
-])
 
 /** Rewords the TLS errors whose own message does not say what to do. Returns null for any other error. */
 export function explainTlsError(error: Error): string | null {

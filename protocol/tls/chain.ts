@@ -92,3 +92,13 @@ export function chainsTo(
 export function titleOf({ subject, subjectAltName }: Certificate): string {
   return subject?.replaceAll('\n', ', ') || subjectAltName || 'a certificate without a name'
 }
+
+/** Node's error codes for a certificate that no trusted CA has issued. */
+export const UNKNOWN_CA_CODES: ReadonlySet<unknown> = new Set([
+  'DEPTH_ZERO_SELF_SIGNED_CERT',
+  'SELF_SIGNED_CERT_IN_CHAIN',
+  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  'UNABLE_TO_GET_ISSUER_CERT',
+  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+  'CERT_SIGNATURE_FAILURE',
+])

@@ -2,7 +2,7 @@
 export { LevelDisk } from '../leveldb/index.js'
 export { startServer } from '../member/index.js'
 export { chainHash } from './api/chain-hash.js'
-export { type DemoOptions, runDemo } from './commands/dev/demo/demo.js'
+export { runDemo } from './commands/dev/demo/demo.js'
 export { commands } from './commands/index.js'
 export { command, placeholder, UsageError } from './framework/command.js'
 export { dispatch } from './framework/dispatch.js'

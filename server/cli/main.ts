@@ -1,11 +1,23 @@
 #!/usr/bin/env node
 /** Entry point of the `leasehold` process: connects a command to the standard streams, signals and the exit code. */
 import { writeSync } from 'node:fs'
+import { createInterface } from 'node:readline'
 import { isatty } from 'node:tty'
 import { EXIT } from './framework/command.js'
 import { dispatch } from './framework/dispatch.js'
 import { findCommand } from './framework/find-command.js'
-import { readConsent } from './io/prompt.js'
+
+/** Reads one line of standard input. Anything but y or yes means no, as do the end of input and an interrupt. */
+async function readConsent(signal: AbortSignal): Promise<boolean> {
+  if (signal.aborted) return false
+  const lines = createInterface({ input: process.stdin, terminal: false, signal })
+  try {
+    for await (const line of lines) return /^y(es)?$/i.test(line.trim())
+    return false
+  } finally {
+    lines.close()
+  }
+}
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()

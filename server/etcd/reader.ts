@@ -5,14 +5,12 @@
  */
 import { peerIdOf } from '@leasehold/protocol'
 import type { KeyValue, Operation, ResponseHeader } from '../ports/index.js'
-import type { Store } from '../storage/index.js'
 import { REBUILD_HELP } from './advice.js'
 import { ClusterSearch } from './cluster-search.js'
 import { type Control, type EndValue, EtcdClusterError, otherClusterError, parseEnd, type Stored } from './control.js'
 import { confirmation } from './guarded-etcd.js'
-import type { HaltCause, HaltProgress } from './halt.js'
+import type { HaltCause, HaltOptions, HaltProgress } from './halt.js'
 import type { LocalCopy } from './local-copy.js'
-import { nextPage } from './paging.js'
 import { countParts, decodeRecord, type LogRecord } from './records.js'
 import type { EtcdSession } from './session.js'
 import { downloadSnapshot } from './snapshots.js'
@@ -23,10 +21,7 @@ export type ClusterControl = Control & {
   readonly end: Stored<EndValue>
 }
 
-export interface ReaderOptions {
-  readonly session: EtcdSession
-  readonly store: Store
-  readonly copy: LocalCopy
+export interface ReaderOptions extends HaltOptions {
   readonly nowMs: () => number
   /** While this member appends, it needs no records and no watch. */
   readonly appending: () => boolean
@@ -36,7 +31,6 @@ export interface ReaderOptions {
   readonly onProgress: () => void
   /** etcd may have lost committed entries. */
   readonly onLostHistory: (cause: HaltCause, progress: HaltProgress) => void
-  readonly fatal: (error: Error) => void
 }
 
 export class LogReader {
@@ -306,4 +300,24 @@ export class LogReader {
     if (this.#watch !== null) this.#watch.deliveredMs = this.#heardMs
     this.#options.onProgress()
   }
+}
+
+/**
+ * Reads the next page of records after `index`. etcd limits a read only by count, and a record may have 1 MiB.
+ * `control` is the last poll, and `recordBytes` the largest record that it found.
+ */
+function nextPage(
+  { keys, limits }: Pick<EtcdSession, 'keys' | 'limits'>,
+  index: number,
+  control: Pick<Control, 'end' | 'snapshot'> | null,
+  recordBytes: number,
+): Operation {
+  const key = keys.record(index + 1)
+  const limit = Math.max(1, Math.min(limits.pageRecords, Math.floor(limits.pageBytes / recordBytes)))
+  const { end = null, snapshot = null } = control ?? {}
+  // The log from the snapshot to that poll's end has a known size. In small pages, a slow etcd would take minutes.
+  const isKnown = end !== null && index >= (snapshot?.index ?? 0) && end.index - index > limits.pageRecords
+  if (!isKnown || end.logBytes - (snapshot?.logBytes ?? 0) > limits.backlogBytesMax)
+    return { kind: 'get', key, end: keys.log.end, limit }
+  return { kind: 'get', key, end: keys.record(end.index + 1), limit: limits.knownPageFactor * limits.pageRecords }
 }

@@ -2,7 +2,15 @@
  * Parses the URL of a check into a rule: the quota, cost, plan and source of the key. An unknown or repeated parameter
  * is an error, so that a typo cannot disable a limit. Pure.
  */
-import { checkInteger, describe, LIMITS, ProtocolError, takeItem, type WhenUnavailable } from '@leasehold/protocol'
+import {
+  checkInteger,
+  describe,
+  invalidArgument,
+  LIMITS,
+  ProtocolError,
+  takeItem,
+  type WhenUnavailable,
+} from '@leasehold/protocol'
 import { GATEWAY_LIMITS as L } from './limits.js'
 import { SECRET_HEADER } from './secrets.js'
 
@@ -28,8 +36,6 @@ const PATH = '/v1/check/'
 const SOURCES = ['header', 'trustedHeader', 'by'] as const
 const PARAMETERS: readonly string[] = [...SOURCES, 'v6', 'cost', 'plan', 'timeoutMs', 'whenUnavailable', 'preflights']
 
-const invalid = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
-
 /** Throws ProtocolError ROUTE_NOT_FOUND, TOO_LARGE or INVALID_ARGUMENT. */
 export function parseRule(url: string): Rule {
   if (!url.startsWith(PATH)) throw new ProtocolError('ROUTE_NOT_FOUND', `this port serves only GET ${PATH}{quota}`)
@@ -38,37 +44,38 @@ export function parseRule(url: string): Rule {
   const query = new URLSearchParams(url.slice(queryAt))
   for (const name of query.keys()) {
     if (!PARAMETERS.includes(name))
-      throw invalid(`unknown parameter ${JSON.stringify(name)}: use ${PARAMETERS.join(', ')}`)
-    if (query.getAll(name).length > 1) throw invalid(`${name} is repeated: do not forward the user's query string`)
+      throw invalidArgument(`unknown parameter ${JSON.stringify(name)}: use ${PARAMETERS.join(', ')}`)
+    if (query.getAll(name).length > 1)
+      throw invalidArgument(`${name} is repeated: do not forward the user's query string`)
   }
   const tokens = integer(query, 'cost', 1, LIMITS.quotaTokensMax)
   const { quota, cost, plan } = takeItem(decode(url.slice(PATH.length, queryAt)), tokens, null, query.get('plan'))
   const whenUnavailable = query.get('whenUnavailable')
   if (whenUnavailable !== null && whenUnavailable !== 'allow' && whenUnavailable !== 'deny')
-    throw invalid(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
+    throw invalidArgument(`whenUnavailable must be allow or deny, not ${describe(whenUnavailable)}`)
   const defaultMs = whenUnavailable === 'deny' ? L.timeoutMsFailingClosed : L.timeoutMs
   const timeoutMs = integer(query, 'timeoutMs', defaultMs, L.timeoutMsMax)
   const source = parseSource(query)
   const preflights = query.get('preflights')
   if (preflights !== null && preflights !== 'separate')
-    throw invalid(`preflights must be separate, not ${describe(preflights)}`)
-  if (preflights !== null && source === null) throw invalid(`preflights needs one of ${SOURCES.join(', ')}`)
+    throw invalidArgument(`preflights must be separate, not ${describe(preflights)}`)
+  if (preflights !== null && source === null) throw invalidArgument(`preflights needs one of ${SOURCES.join(', ')}`)
   return { quota, cost, plan, source, timeoutMs, whenUnavailable, separatesPreflights: preflights !== null }
 }
 
 function parseSource(query: URLSearchParams): KeySource | null {
   const [kind, other] = SOURCES.filter((name) => query.has(name))
-  if (other !== undefined) throw invalid(`${kind} and ${other} both choose the key: remove one`)
-  if (query.has('v6') && kind !== 'by') throw invalid('v6 needs by=address')
+  if (other !== undefined) throw invalidArgument(`${kind} and ${other} both choose the key: remove one`)
+  if (query.has('v6') && kind !== 'by') throw invalidArgument('v6 needs by=address')
   if (kind === undefined) return null
   const value = query.get(kind)!
   if (kind === 'by') {
-    if (value !== 'address') throw invalid(`by must be address, not ${describe(value)}`)
+    if (value !== 'address') throw invalidArgument(`by must be address, not ${describe(value)}`)
     return { kind: 'address', v6: integer(query, 'v6', 64, 128) }
   }
   const name = value.toLowerCase()
   if (!/^[\w-]+$/.test(name) || name === SECRET_HEADER)
-    throw invalid(`${kind} must name the header that holds the key, not ${describe(value)}`)
+    throw invalidArgument(`${kind} must name the header that holds the key, not ${describe(value)}`)
   return { kind, name }
 }
 
@@ -81,6 +88,6 @@ function decode(name: string): string {
   try {
     return decodeURIComponent(name)
   } catch {
-    throw invalid(`the quota's name ${describe(name)} has an invalid percent escape`)
+    throw invalidArgument(`the quota's name ${describe(name)} has an invalid percent escape`)
   }
 }

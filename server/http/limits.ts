@@ -1,5 +1,5 @@
 /** Size limits and timeouts of the HTTP server. */
-import { LIMITS, LINE_WORD_MS } from '@leasehold/protocol'
+import { assertRules, LIMITS, LINE_WORD_MS } from '@leasehold/protocol'
 
 export const HTTP_LIMITS = {
   connectionsMax: 25_000,
@@ -61,18 +61,14 @@ export const HTTP_LIMITS = {
 
 export type HttpLimits = { readonly [K in keyof typeof HTTP_LIMITS]: number }
 
-function assertHttpLimits(l: HttpLimits): void {
-  const relations: [boolean, string][] = [
-    [l.urlBytesMax < l.headerBytesMax, 'a URL must fit in the header'],
-    [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name must fit in a URL'],
-    [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'notices must repeat before a queued client times out'],
-    [l.headersMs <= l.requestMs, 'the request timeout must include the header timeout'],
-    [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
-    [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reattach its waiter before a stale attempt disconnects it'],
-    [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
-    [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
-  ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent HTTP limits: ${claim}`)
-}
-
-assertHttpLimits(HTTP_LIMITS)
+const l = HTTP_LIMITS
+assertRules('HTTP', [
+  [l.urlBytesMax < l.headerBytesMax, 'a URL must fit in the header'],
+  [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name must fit in a URL'],
+  [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'notices must repeat before a queued client times out'],
+  [l.headersMs <= l.requestMs, 'the request timeout must include the header timeout'],
+  [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
+  [2 * l.pollCheckMs < l.pollGapMs, 'a poll must reattach its waiter before a stale attempt disconnects it'],
+  [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
+  [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
+])

@@ -1,5 +1,5 @@
 /** Limits of admission control. Counts are requests; bytes are request bodies as received. */
-import { LIMITS } from '@leasehold/protocol'
+import { assertRules, LIMITS } from '@leasehold/protocol'
 
 export const INTAKE_LIMITS = {
   // Admitted and not yet answered. Waiting acquires are counted separately.
@@ -113,21 +113,16 @@ export const LIMITER = {
 /** Upper bound on the entries of one dispatcher. A request's ticket is `generation * ENTRIES_MAX + index`. */
 export const ENTRIES_MAX = 32_768
 
-/** Checks that these limits are consistent with each other and with the wire limits. Throws RangeError. */
-function assertIntakeLimits(l: typeof INTAKE_LIMITS): void {
-  const relations: [boolean, string][] = [
-    [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'an idle session must admit a full frame'],
-    [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'an idle session must admit the largest frame'],
-    [l.inFlightPerSessionMax <= l.inFlightMax, "a session's in-flight limit must not exceed the member's"],
-    [l.inFlightPerSessionMax + l.waitingPerSessionMax < ENTRIES_MAX, 'every entry index must fit in a ticket'],
-    [l.pagesPerSessionMax <= l.historyReadsMax, "a session's page limit must not exceed the member's"],
-    [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'one kind of log event must leave room for the others'],
-    [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'reported clients must be tracked'],
-    [l.retryAfterMsMin < l.retryAfterMsMax, 'retryAfterMs needs a range for jitter'],
-    [l.retryAfterMsMax * (1 + LIMITER.rejectionRatioMax) <= 10_000, 'retryAfterMs must not exceed a typical lease TTL'],
-    [LIMITER.inFlightMin * LIMITER.classFloorShare > 1, 'the class floor must be at least one request'],
-  ]
-  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent intake limits: ${rule}`)
-}
-
-assertIntakeLimits(INTAKE_LIMITS)
+const l = INTAKE_LIMITS
+assertRules('intake', [
+  [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'an idle session must admit a full frame'],
+  [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'an idle session must admit the largest frame'],
+  [l.inFlightPerSessionMax <= l.inFlightMax, "a session's in-flight limit must not exceed the member's"],
+  [l.inFlightPerSessionMax + l.waitingPerSessionMax < ENTRIES_MAX, 'every entry index must fit in a ticket'],
+  [l.pagesPerSessionMax <= l.historyReadsMax, "a session's page limit must not exceed the member's"],
+  [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'one kind of log event must leave room for the others'],
+  [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'reported clients must be tracked'],
+  [l.retryAfterMsMin < l.retryAfterMsMax, 'retryAfterMs needs a range for jitter'],
+  [l.retryAfterMsMax * (1 + LIMITER.rejectionRatioMax) <= 10_000, 'retryAfterMs must not exceed a typical lease TTL'],
+  [LIMITER.inFlightMin * LIMITER.classFloorShare > 1, 'the class floor must be at least one request'],
+])

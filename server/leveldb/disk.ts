@@ -4,14 +4,12 @@
  * rejected before it reaches LevelDB.
  */
 import { close, constants, fdatasync, open as openFd, read, writeSync } from 'node:fs'
-import { open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { mkdir, open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, SectorFile, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
 import { translateError, unlessMissing, withStorageErrors } from './errors.js'
-import { isLocked } from './lock.js'
-import { makeDirectory } from './make-directory.js'
 import { verifyTables } from './verify-tables.js'
 import { LevelVolume } from './volume.js'
 
@@ -101,12 +99,7 @@ export class LevelDisk implements Disk {
         await file.close()
       }
       await rename(`${path}${TEMPORARY}`, path)
-      const directory = await open(this.path, 'r')
-      try {
-        await directory.sync()
-      } finally {
-        await directory.close()
-      }
+      await syncDirectory(this.path)
     })
   }
 
@@ -170,4 +163,52 @@ async function openSectors(path: string, directory: string): Promise<SectorFile>
 
 async function exists(path: string): Promise<boolean> {
   return (await unlessMissing(stat(path))) !== null
+}
+
+/**
+ * Detects from /proc/locks whether a process holds LevelDB's lock. LevelDB reports that only on open, after the tables
+ * have been verified, so a directory in use could be reported as corrupt while its owner rewrites them. The check is
+ * advisory: if it finds nothing (not Linux, or the device is listed under another number), LevelDB's lock decides.
+ */
+async function isLocked(path: string): Promise<boolean> {
+  try {
+    const { dev, ino } = await stat(join(path, 'LOCK'), { bigint: true })
+    return hasWriteLock(await readFile('/proc/locks', 'utf8'), dev, ino)
+  } catch {
+    return false
+  }
+}
+
+/** Parses proc(5) lines such as `1: POSIX  ADVISORY  WRITE 17394 fe:00:2213034 0 EOF`. Waiters are marked `->`. */
+function hasWriteLock(locks: string, dev: bigint, ino: bigint): boolean {
+  const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn)
+  const minor = (dev & 0xffn) | ((dev >> 12n) & ~0xffn)
+  const file = ` ${twoDigits(major)}:${twoDigits(minor)}:${ino} `
+  return locks.split('\n').some((line) => line.includes(file) && line.includes(' WRITE ') && !line.includes('->'))
+}
+
+const twoDigits = (number: bigint) => number.toString(16).padStart(2, '0')
+
+/**
+ * Creates a directory and its parents. Node's recursive `mkdir` spins forever if the parent exists but nothing can be
+ * created in it: a deleted working directory, an automount point, or /proc.
+ */
+async function makeDirectory(path: string): Promise<void> {
+  if (await isDirectory(path)) return
+  if (dirname(path) !== path) await makeDirectory(dirname(path))
+  await mkdir(path).catch(async (error) => {
+    // Another process may have created it in the meantime.
+    if (!(await isDirectory(path))) throw error
+  })
+}
+
+const isDirectory = (path: string): Promise<boolean> =>
+  stat(path).then(
+    (found) => found.isDirectory(),
+    () => false,
+  )
+
+export async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path, 'r')
+  await directory.sync().finally(() => directory.close())
 }

@@ -1,6 +1,6 @@
 /**
  * The messages on `CHANNEL.forward`: batches and draws forwarded to the leader, health reports and quota messages. A
- * batch is identified by its origin's incarnation (`run`) and a sequence number. A leader accepts only batches
+ * batch is identified by its origin's incarnation and a sequence number. A leader accepts only batches
  * addressed to its own term. Otherwise a delayed message could be appended in a term that its sender never saw.
  */
 import type { Draw, Incarnation, LogIndex, Term } from '@leasehold/protocol'
@@ -13,7 +13,7 @@ export interface ForwardedBatch {
   readonly term: Term
   /** The id of the member that sealed the batch. */
   readonly member: string
-  /** The origin's incarnation. `run` and `batch` are both 0 in a request to register an incarnation. */
+  /** The origin's incarnation. It and `batch` are both 0 in a request to register an incarnation. */
   readonly incarnation: Incarnation
   readonly batch: number
   /** The output of `encodeCommands`. */

@@ -1,4 +1,5 @@
 /** The timeouts and size limits of the Raft driver. Their consistency is checked on import. */
+import { assertRules } from '@leasehold/protocol'
 import { RAFT_LIMITS } from '../raft/index.js'
 
 const TICK_MS = 30
@@ -49,17 +50,12 @@ export const LOG_LIMITS = {
   rollbackExitDelayMs: 1_000,
 } as const
 
-/** Throws RangeError if the limits are inconsistent. */
-function assertLogLimits(l: { readonly [K in keyof typeof LOG_LIMITS]: number }): void {
-  const relations: [boolean, string][] = [
-    [l.tickElapsedMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
-    [l.catchUpPauseMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],
-    [l.electionMsMax < l.readMsMax, 'a read must outlast an election'],
-    [l.readMsMax + 2 * l.tickMs < 2_000, 'a read must time out within 2 s'],
-    [l.snapshotPauseMsMax < l.snapshotStallMsMax / 100, 'a pause between chunks must not look like a stall'],
-    [l.snapshotStallMsMax <= l.snapshotInstallMsMax, 'an installation must get at least as long as a chunk'],
-  ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent log limits: ${claim}`)
-}
-
-assertLogLimits(LOG_LIMITS)
+const l = LOG_LIMITS
+assertRules('log', [
+  [l.tickElapsedMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
+  [l.catchUpPauseMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],
+  [l.electionMsMax < l.readMsMax, 'a read must outlast an election'],
+  [l.readMsMax + 2 * l.tickMs < 2_000, 'a read must time out within 2 s'],
+  [l.snapshotPauseMsMax < l.snapshotStallMsMax / 100, 'a pause between chunks must not look like a stall'],
+  [l.snapshotStallMsMax <= l.snapshotInstallMsMax, 'an installation must get at least as long as a chunk'],
+])

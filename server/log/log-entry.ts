@@ -7,24 +7,15 @@ import {
   type Command,
   encodeCommands,
   INTERNAL_OP,
-  type Incarnation,
   type LogIndex,
   logIndex,
   type Term,
-  type WallMs,
 } from '@leasehold/protocol'
 import type { Entry } from '../machine/index.js'
 import type { LogEntry } from '../raft/index.js'
 
 /** An entry before the log has assigned its term and index. */
-export interface Draft {
-  readonly timeMs: ClusterMs
-  readonly wallMs: WallMs
-  /** The member that the batch came from. Its `incarnation` and `batch` number are 0 for internal entries. */
-  readonly member: string
-  readonly incarnation: Incarnation
-  readonly batch: number
-  readonly commands: readonly Command[]
+export interface Draft extends Omit<Entry, 'term' | 'index' | 'body'> {
   /** The output of `encodeCommands`, if it is already available. */
   readonly body?: Uint8Array | undefined
 }

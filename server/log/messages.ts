@@ -36,6 +36,7 @@ import {
   drawFields,
   drawOfFields,
   incarnation,
+  invalidArgument,
   LIMITS,
   logIndex,
   ProtocolError,
@@ -60,8 +61,6 @@ const ENTRY_FIELDS = 8
 const BOUNDS = { depthMax: 3, itemsMax: (ENTRY_FIELDS + 1) * MESSAGE_LIMITS.entriesMax + 8 }
 
 type Fields = readonly unknown[]
-const malformed = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
-
 /** An entry is in a later format, so this version is too old for the cluster. */
 export class NewerEntryError extends ProtocolError {}
 
@@ -144,7 +143,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
       checkAtLeast(f, 3, 'a peer message')
       return { kind: FORWARD.peerMessage, term: termAt(f, 1), body: bodyAt(f, 2) }
     default:
-      throw malformed('unknown kind of forwarded message')
+      throw invalidArgument('unknown kind of forwarded message')
   }
 }
 
@@ -222,7 +221,7 @@ const FIELD_COUNTS: ReadonlyMap<unknown, number> = new Map([
 function decodeFields(f: Fields): Message<ReplicaEntry> {
   const kind = f[0] as Message<ReplicaEntry>['kind']
   const count = FIELD_COUNTS.get(kind)
-  if (count === undefined) throw malformed('unknown kind of consensus message')
+  if (count === undefined) throw invalidArgument('unknown kind of consensus message')
   checkAtLeast(f, count, `consensus message ${kind}`)
   const term = termAt(f, 1)
   switch (kind) {
@@ -236,9 +235,10 @@ function decodeFields(f: Fields): Message<ReplicaEntry> {
     }
     case MESSAGE.append: {
       const entries = checkArray(f[5], 'entries')
-      if (entries.length > MESSAGE_LIMITS.entriesMax) throw malformed(`${entries.length} entries in one message`)
+      if (entries.length > MESSAGE_LIMITS.entriesMax) throw invalidArgument(`${entries.length} entries in one message`)
       const bodyBytes = entries.reduce((sum: number, entry) => sum + bodyBytesOf(entry), 0)
-      if (bodyBytes > MESSAGE_LIMITS.bodyBytesMax) throw malformed(`${bodyBytes} bytes of commands in one message`)
+      if (bodyBytes > MESSAGE_LIMITS.bodyBytesMax)
+        throw invalidArgument(`${bodyBytes} bytes of commands in one message`)
       const previous = { previousIndex: indexAt(f, 2), previousTerm: termAt(f, 3) }
       return { kind, term, ...previous, commit: indexAt(f, 4), entries: entries.map(decodeEntry) }
     }
@@ -316,14 +316,14 @@ function incarnationAt(f: Fields, at: number) {
 
 function bodyAt(f: Fields, at: number): Uint8Array {
   const body = f[at]
-  if (!(body instanceof Uint8Array)) throw malformed('a body must be bytes')
-  if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw malformed(`a body of ${body.length} bytes in one message`)
+  if (!(body instanceof Uint8Array)) throw invalidArgument('a body must be bytes')
+  if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw invalidArgument(`a body of ${body.length} bytes in one message`)
   return body
 }
 
 function reasonAt(f: Fields, at: number): RejectionReason {
   const reason = checkInteger(f[at], 'reason', 0, Number.MAX_SAFE_INTEGER)
   const known = Object.values(REJECTION).find((one) => one === reason)
-  if (known === undefined) throw malformed(`unknown rejection reason ${reason}`)
+  if (known === undefined) throw invalidArgument(`unknown rejection reason ${reason}`)
   return known
 }

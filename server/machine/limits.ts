@@ -2,7 +2,7 @@
  * The state machine's limits, as one object so that tests can shrink them. They affect the result of `apply`, so every
  * member must use the same values.
  */
-import { LIMITS } from '@leasehold/protocol'
+import { assertRules, LIMITS } from '@leasehold/protocol'
 
 export const MACHINE_LIMITS = {
   waitersPerNameMax: LIMITS.waitersPerNameMax,
@@ -41,13 +41,12 @@ export type MachineLimits = { readonly [Name in keyof typeof MACHINE_LIMITS]: nu
 
 /** Throws RangeError if the limits are inconsistent. */
 export function assertMachineLimits(l: MachineLimits): void {
-  const relations: [boolean, string][] = [
+  assertRules('machine', [
     [l.tombstonesMax % l.tombstonesPerRow === 0, 'tombstonesPerRow must divide tombstonesMax'],
     [l.tombstonesMax >= 2 * l.tombstonesPerRow, 'tombstonesMax must allow at least two rows'],
     [l.renewalsPerRow >= 1, 'renewalsPerRow must be at least 1'],
     [l.sweepPerEntryMax >= 1, 'sweepPerEntryMax must be at least 1'],
     [l.backlogPerEntryMax >= 1, 'backlogPerEntryMax must be at least 1'],
     [l.holdMs < l.holdEveryMs, 'holdMs must be less than holdEveryMs'],
-  ]
-  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent machine limits: ${rule}`)
+  ])
 }

@@ -3,10 +3,10 @@
  * subfolder of the data directory, so nothing outside it is renamed. The final switch is crash-safe: until it is
  * complete the server rejects the directory, and rerunning the command completes it.
  */
-import { cp, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises'
+import { cp, mkdir, readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Level } from 'level'
-import { LevelDisk } from '../leveldb/disk.js'
+import { LevelDisk, syncDirectory } from '../leveldb/disk.js'
 import {
   acceptLoss,
   IDENTITY_FILE,
@@ -123,13 +123,4 @@ async function finishSwitch(path: string, damagedName: string): Promise<string> 
 
 function ignoreMissing(error: NodeJS.ErrnoException): void {
   if (error.code !== 'ENOENT') throw error
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, 'r')
-  try {
-    await directory.sync()
-  } finally {
-    await directory.close()
-  }
 }

@@ -5,6 +5,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { AddressInfo } from 'node:net'
+import { Readable } from 'node:stream'
 import { GROUP_FORMAT } from '@leasehold/protocol'
 import { installBootstrapKey, KeySetSync } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
@@ -24,11 +25,10 @@ import type { Random } from '../ports/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
 import { defaultBudgetBytes, ReplicaLifecycle } from '../replica/index.js'
-import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
+import { backupBytes, HEADROOM, Headroom, type OutgoingSnapshot, openStore, type Store } from '../storage/index.js'
 import { CertificateNotices, TlsClientPort } from '../tls/index.js'
 import { activityAsker, answerActivityQueries } from './activity-query.js'
 import { type AuthOptions, awaitedInitializer, loadAuthConfig } from './auth-config.js'
-import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
 import { identifiesMembers, loadCredentials, type OnClose, type PeerTls } from './certificates.js'
 import { realClock } from './clock.js'
@@ -99,7 +99,10 @@ export class ListenError extends Error {
   override readonly name = 'ListenError'
 }
 
-/** Resolves once the server is serving. Throws StorageError, ListenError, PeeringError, TlsFileError or EtcdClusterError. */
+/**
+ * Resolves once the server is serving. Throws StorageError, ListenError, PeeringError, TlsFileError or
+ * EtcdClusterError.
+ */
 export async function startServer(config: ServerConfig): Promise<RunningServer> {
   const open: (() => Promise<void>)[] = []
   const closeAll = async () => {
@@ -323,4 +326,10 @@ const cannotListen = (address: Address, flag: string) => (error: NodeJS.ErrnoExc
     ENOTFOUND: `cannot resolve ${address.host}: choose another address (${flag})`,
   }
   throw new ListenError(what[error.code ?? ''] ?? `cannot listen on ${at}: ${error.message}`, { cause: error })
+}
+
+/** Closes the snapshot with the stream, even if nothing was read: an open snapshot blocks log trimming. */
+export function backupStream(snapshot: OutgoingSnapshot, takenAtMs: number): Readable {
+  const stream = Readable.from(backupBytes(snapshot, takenAtMs), { objectMode: false })
+  return stream.once('close', () => snapshot.close().catch(() => {}))
 }

@@ -4,7 +4,6 @@ export * from './backoff.js'
 export * from './bootstrap/bootstrap-cluster.js'
 export {
   type BootstrapAnswer,
-  type BootstrapQuery,
   type ClusterFacts,
   parseAnswer,
   parseQuery,
@@ -12,7 +11,7 @@ export {
 } from './bootstrap/messages.js'
 export * from './bootstrap/protocol.js'
 export * from './bootstrap/query-peer.js'
-export { type DialOptions, type DialResult, dial } from './dial.js'
+export { type DialResult, dial } from './dial.js'
 export * from './frames.js'
 export * from './handshake.js'
 export * from './limits.js'

@@ -1,4 +1,5 @@
 /** Limits and timeouts of peer connections. The relations between them are asserted at import. */
+import { assertRules } from '@leasehold/protocol'
 
 const KIB = 1_024
 const MIB = 1_048_576
@@ -66,7 +67,7 @@ export type PeerLimits = { readonly [K in keyof typeof PEER_LIMITS]: number }
 /** Throws RangeError if the limits are inconsistent. */
 export function assertPeerLimits(l: PeerLimits): void {
   const channelBytesMin = Math.min(l.raftBytesMax, l.forwardBytesMax, l.bulkBytesMax)
-  const relations: [boolean, string][] = [
+  assertRules('peer', [
     [channelBytesMin >= 2 * l.frameBytesMax, 'a channel must hold two frames of maximum size'],
     [l.flushBytesMax <= channelBytesMin, 'one flush must not exceed a channel buffer'],
     [l.copyBytesMax < l.flushBytesMax, 'copied messages must be smaller than a flush'],
@@ -82,8 +83,7 @@ export function assertPeerLimits(l: PeerLimits): void {
       'a member must listen for longer than a peer takes to dial both of its addresses',
     ],
     [l.listedListenMs > l.retryMsMax, 'a founder must listen for longer than the redial backoff'],
-  ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent peer limits: ${claim}`)
+  ])
 }
 
 assertPeerLimits(PEER_LIMITS)

@@ -1,3 +1,3 @@
 /** Publishes pool maps to watching clients. */
 export { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
-export { createPublisher, type PoolReader, type PoolWatch, Publisher, type PublisherOptions } from './publisher.js'
+export { createPublisher, type PoolReader, Publisher } from './publisher.js'

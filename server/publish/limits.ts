@@ -1,5 +1,13 @@
 /** Limits and intervals of pool publication. The relations between them are asserted at import. */
-import { cordonBytesOf, historyBytesOf, LIMITS, mapBytesOf, POOL_DEFAULTS, statesBytesOf } from '@leasehold/protocol'
+import {
+  assertRules,
+  cordonBytesOf,
+  historyBytesOf,
+  LIMITS,
+  mapBytesOf,
+  POOL_DEFAULTS,
+  statesBytesOf,
+} from '@leasehold/protocol'
 
 export const PUBLISH_LIMITS = {
   /** Minimum interval between maps. Large maps are sent less often, to stay within `bytesPerSecondMax`. */
@@ -23,24 +31,20 @@ export const PUBLISH_LIMITS = {
 
 export type PublishLimits = { readonly [K in keyof typeof PUBLISH_LIMITS]: number }
 
-export function assertPublishLimits(l: PublishLimits): void {
-  // A byte of an ID costs more than a byte of meta, because departures repeat IDs.
-  const { poolWorkersMax: workersMax, nameBytesMax: workerBytesMax, sizedTenantsMax } = LIMITS
-  const metaBytesMax = Math.ceil(LIMITS.poolTextBytesMax / workersMax) - workerBytesMax
-  const largest = { ...POOL_DEFAULTS, workersMax, workerBytesMax, metaBytesMax, sizedTenantsMax }
-  const relations: [boolean, string][] = [
-    [l.statesEveryMs % l.ticks === 0, 'a tick is a whole number of milliseconds'],
-    [l.mapEveryMsMin % l.statesEveryMs === 0, 'the map interval is a multiple of the states interval'],
-    [
-      2 * (statesBytesOf(largest) + cordonBytesOf(largest)) <= l.bytesPerSecondMax,
-      'states use at most half of the bandwidth',
-    ],
-    [
-      mapBytesOf(largest) + historyBytesOf({ ...largest, lookbackMs: 1 }) <= LIMITS.frameBytesMax,
-      'the largest map fits a frame',
-    ],
-  ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits of publish/ disagree: ${claim}`)
-}
-
-assertPublishLimits(PUBLISH_LIMITS)
+const l = PUBLISH_LIMITS
+// A byte of an ID costs more than a byte of meta, because departures repeat IDs.
+const { poolWorkersMax: workersMax, nameBytesMax: workerBytesMax, sizedTenantsMax } = LIMITS
+const metaBytesMax = Math.ceil(LIMITS.poolTextBytesMax / workersMax) - workerBytesMax
+const largest = { ...POOL_DEFAULTS, workersMax, workerBytesMax, metaBytesMax, sizedTenantsMax }
+assertRules('publish', [
+  [l.statesEveryMs % l.ticks === 0, 'a tick is a whole number of milliseconds'],
+  [l.mapEveryMsMin % l.statesEveryMs === 0, 'the map interval is a multiple of the states interval'],
+  [
+    2 * (statesBytesOf(largest) + cordonBytesOf(largest)) <= l.bytesPerSecondMax,
+    'states use at most half of the bandwidth',
+  ],
+  [
+    mapBytesOf(largest) + historyBytesOf({ ...largest, lookbackMs: 1 }) <= LIMITS.frameBytesMax,
+    'the largest map fits a frame',
+  ],
+])

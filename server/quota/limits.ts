@@ -1,5 +1,5 @@
 /** Limits and intervals of a member's quota service. The relations between them are asserted at import. */
-import { LIMITS } from '@leasehold/protocol'
+import { assertRules, LIMITS } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../replica/index.js'
 
 export const QUOTA_LIMITS = {
@@ -107,31 +107,26 @@ export const QUOTA_LIMITS = {
   topKeysSentMax: 1_024,
 } as const
 
-/** Throws a RangeError if the limits are inconsistent. */
-export function assertQuotaLimits(l: { readonly [K in keyof typeof QUOTA_LIMITS]: number }): void {
-  const relations: [boolean, string][] = [
-    [
-      2 * LIMITS.drawQuotasMax + l.demandsPerDrawMax + LIMITS.drawQuotasMax <= LIMITS.drawRowsMax,
-      'a full draw is within the row limit',
-    ],
-    [l.cycleMsMin <= l.cycleMsMax, 'the minimum cycle does not exceed the maximum'],
-    [l.tickMs <= l.cycleMsMin, 'there is a tick in every cycle'],
-    [l.cycleMsMax < l.prefetchMs, 'a prefetch lasts until the next draw'],
-    [l.prefetchMs < l.idleMs, 'a prefetch is used before it counts as idle'],
-    [l.grantMsMin < LIMITS.quotaGrantMs, 'a new allotment can be granted to clients'],
-    [l.idleMs + l.unavailableMs < LIMITS.quotaGrantMs, 'idle tokens are returned before they expire'],
-    [l.announceMs < REPLICA_LIMITS.drawRecentMs, 'the leader does not forget a waiter'],
-    [l.allotmentsPerSessionMax <= l.allotmentsMax, 'the session limit is within the member limit'],
-    [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
-    [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],
-    [l.keyBytesMax + 32 * l.keyBatchMax < REPLICA_LIMITS.peerMessageBytesMax, 'a full request fits a message'],
-    [l.unavailableMs < l.keyDedupMs, 'a resent adjustment is deduplicated'],
-    [l.keyBackoffMs <= l.keyRejectionTtlMs, 'a cached rejection outlasts the backoff'],
-    [l.syncMs < l.summaryTtlMs, 'a summary is valid until the next one arrives'],
-    [2 * l.syncMs < l.keyPeerTimeoutMs, 'one late tick does not time a member out'],
-    [l.keyResendMs < l.unavailableMs, 'a request is resent before it times out'],
-  ]
-  for (const [holds, demand] of relations) if (!holds) throw new RangeError(`quota limits disagree: ${demand}`)
-}
-
-assertQuotaLimits(QUOTA_LIMITS)
+const l = QUOTA_LIMITS
+assertRules('quota', [
+  [
+    2 * LIMITS.drawQuotasMax + l.demandsPerDrawMax + LIMITS.drawQuotasMax <= LIMITS.drawRowsMax,
+    'a full draw is within the row limit',
+  ],
+  [l.cycleMsMin <= l.cycleMsMax, 'the minimum cycle does not exceed the maximum'],
+  [l.tickMs <= l.cycleMsMin, 'there is a tick in every cycle'],
+  [l.cycleMsMax < l.prefetchMs, 'a prefetch lasts until the next draw'],
+  [l.prefetchMs < l.idleMs, 'a prefetch is used before it counts as idle'],
+  [l.grantMsMin < LIMITS.quotaGrantMs, 'a new allotment can be granted to clients'],
+  [l.idleMs + l.unavailableMs < LIMITS.quotaGrantMs, 'idle tokens are returned before they expire'],
+  [l.announceMs < REPLICA_LIMITS.drawRecentMs, 'the leader does not forget a waiter'],
+  [l.allotmentsPerSessionMax <= l.allotmentsMax, 'the session limit is within the member limit'],
+  [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
+  [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],
+  [l.keyBytesMax + 32 * l.keyBatchMax < REPLICA_LIMITS.peerMessageBytesMax, 'a full request fits a message'],
+  [l.unavailableMs < l.keyDedupMs, 'a resent adjustment is deduplicated'],
+  [l.keyBackoffMs <= l.keyRejectionTtlMs, 'a cached rejection outlasts the backoff'],
+  [l.syncMs < l.summaryTtlMs, 'a summary is valid until the next one arrives'],
+  [2 * l.syncMs < l.keyPeerTimeoutMs, 'one late tick does not time a member out'],
+  [l.keyResendMs < l.unavailableMs, 'a request is resent before it times out'],
+])

@@ -2,6 +2,7 @@
  * The timeouts and size limits of the Raft core, in one object so that tests can shrink them. Members may use different
  * values: no replicated state depends on them.
  */
+import { assertRules } from '@leasehold/protocol'
 export interface RaftLimits {
   /** The heartbeat interval. */
   readonly heartbeatTicks: number
@@ -49,7 +50,7 @@ export const RAFT_LIMITS: RaftLimits = {
 
 /** Throws RangeError if the limits are inconsistent. */
 export function assertRaftLimits(l: RaftLimits): void {
-  const relations: [boolean, string][] = [
+  assertRules('Raft', [
     [l.heartbeatTicks >= 1, 'the heartbeat interval must be at least one tick'],
     [2 * l.heartbeatTicks < l.electionTicksMin, 'one lost heartbeat must not start an election'],
     [l.electionTicksMin < l.electionTicksMax, 'election timeouts must vary'],
@@ -61,6 +62,5 @@ export function assertRaftLimits(l: RaftLimits): void {
     [l.appendEntriesMax <= l.tailEntriesMax, 'a full append must fit in memory'],
     [l.readsMax >= 1, 'at least one read must be allowed'],
     [l.numberMax < Number.MAX_SAFE_INTEGER, 'terms and indexes must be safe integers'],
-  ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent Raft limits: ${claim}`)
+  ])
 }

@@ -1,6 +1,5 @@
 /** The public interface of the replica module. */
 export type { DrawOutcome, DrawResult, Revocation } from '../machine/index.js'
-export type { RetentionOptions } from './apply/history-retention.js'
 export { DISK_LOW, ETCD_LOW } from './disk/space-guard.js'
 export { ETCD_UNUSABLE } from './etcd-rejection.js'
 export { holdsFormat, upgradePendingDetail } from './format-hold.js'

@@ -1,5 +1,5 @@
 /** The replica's limits and intervals. The relations between them are asserted at import. */
-import { LIMITS } from '@leasehold/protocol'
+import { assertRules, LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '../log/index.js'
 
 const MIB = 1_048_576
@@ -118,7 +118,7 @@ export const REPLICA_LIMITS = {
 /** Throws RangeError if the limits are inconsistent. */
 export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIMITS]: number }): void {
   const { tickMs, electionMsMin, electionMsMax, transferMsMax, readMsMax, smallWriteCommands } = LOG_LIMITS
-  const relations: [boolean, string][] = [
+  assertRules('replica', [
     [l.stallMsMax === electionMsMin, 'a stall too short to cause an election counts in full'],
     [l.idleFlushMs + tickMs <= l.checkpointMs, 'an idle member checkpoints as promptly as a busy one'],
     [tickMs < LIMITS.beatMs, 'ticks are more frequent than time entries'],
@@ -137,8 +137,7 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [l.drainMsMax < l.closeMsMax, 'draining leaves time for the final checkpoint'],
     [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'the bytes of a frame fit in a batch'],
     [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit in a batch'],
-  ]
-  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`replica limits violate the rule: ${rule}`)
+  ])
 }
 
 assertReplicaLimits(REPLICA_LIMITS)

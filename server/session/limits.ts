@@ -1,5 +1,5 @@
 /** Limits of sessions. Bytes are encoded frames in the socket's buffer. */
-import { LIMITS } from '@leasehold/protocol'
+import { assertRules, LIMITS } from '@leasehold/protocol'
 
 export const SESSION_LIMITS = {
   sessionsMax: 20_000,
@@ -33,16 +33,12 @@ export const SESSION_LIMITS = {
 
 export type SessionLimits = { readonly [K in keyof typeof SESSION_LIMITS]: number }
 
-function assertSessionLimits(l: SessionLimits): void {
-  const relations: [boolean, string][] = [
-    [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames must fit in the send buffer before reading pauses'],
-    [l.outBytesMax >= 8 * l.pauseBytes, 'reading must pause long before a session is dropped'],
-    [l.tickMs < l.handshakeTimeoutMs, 'handshakes must be checked more often than they time out'],
-    [l.pollMs <= l.awayAfterMs, 'a deposed leader must notice by the second poll'],
-    [l.repliesPerFrameMax <= 65_535, "a frame's reply count must fit in a u16"],
-    [l.watchPage <= LIMITS.pageMax, "a watch's page must not exceed the maximum page size"],
-  ]
-  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent session limits: ${rule}`)
-}
-
-assertSessionLimits(SESSION_LIMITS)
+const l = SESSION_LIMITS
+assertRules('session', [
+  [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames must fit in the send buffer before reading pauses'],
+  [l.outBytesMax >= 8 * l.pauseBytes, 'reading must pause long before a session is dropped'],
+  [l.tickMs < l.handshakeTimeoutMs, 'handshakes must be checked more often than they time out'],
+  [l.pollMs <= l.awayAfterMs, 'a deposed leader must notice by the second poll'],
+  [l.repliesPerFrameMax <= 65_535, "a frame's reply count must fit in a u16"],
+  [l.watchPage <= LIMITS.pageMax, "a watch's page must not exceed the maximum page size"],
+])

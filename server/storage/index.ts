@@ -7,7 +7,7 @@ export type { Identity } from './format/identity.js'
 export { packRows } from './format/packed-rows.js'
 export { HEADROOM, Headroom } from './headroom.js'
 export { countEvents, intersectRanges, joinRanges, type SeqRange, subtractRanges } from './history/ranges.js'
-export { type DiskHook, type DiskStep, diskError, MemoryDisk } from './memory/memory-disk.js'
+export { type DiskStep, diskError, MemoryDisk } from './memory/memory-disk.js'
 export {
   bootstrapDirectory,
   directoryState,
@@ -18,7 +18,7 @@ export {
 export { openStore } from './open/open-store.js'
 export { acceptLoss, type LossOptions, type LossReport } from './restore/accept-loss.js'
 export { type BackupSummary, BackupVerifier, backupBytes } from './restore/backup.js'
-export { RESTORED_NONCE, type RecoveryMachine } from './restore/finalize.js'
+export { RESTORED_NONCE } from './restore/finalize.js'
 export { recoverLostQuorum, restoreBackup } from './restore/restore.js'
 export { nextTokenFloor } from './restore/token-floor.js'
 export { verifyBackup } from './restore/verify-backup.js'

@@ -2,8 +2,7 @@
 
 import { encode } from '@msgpack/msgpack'
 import { HTTP_LIMITS } from '#server/http/limits.js'
-import { parseMsgpack } from '#server/http/request/content-negotiation.js'
-import { parseJson } from '#server/http/request/strict-json.js'
+import { parseJson, parseMsgpack } from '#server/http/request/content-negotiation.js'
 import { rejections, SPEC, type Targets } from './targets.js'
 
 const { bodyBytesMax: bytesMax, bodyDepthMax } = HTTP_LIMITS

@@ -2,7 +2,7 @@
  * The CLI's TLS files. They get the same validation as a server's, so a bad file is reported before anything is sent.
  */
 import { resolve } from 'node:path'
-import { trustStoreOf } from '@leasehold/protocol'
+import { trustStoreOf, UNKNOWN_CA_CODES } from '@leasehold/protocol'
 import type { Authorities, Identity } from '../../tls/index.js'
 import { CliError, EXIT } from '../framework/command.js'
 
@@ -62,7 +62,7 @@ export function checkKeyPair({ cert, key }: ClientTls): void {
     throw new CliError(EXIT.usage, '--cert and --cert-key must be given together')
 }
 
-/** Environment variables that pass the settings to a child process. Paths are absolute, in case it changes directory. */
+/** Environment variables that pass the settings to a child process. Paths are absolute: it may change directory. */
 export function tlsEnvironment({ ca, cert, key, servername }: ClientTls): Readonly<Record<string, string>> {
   return {
     ...(ca !== undefined && { LEASEHOLD_CA: resolve(ca) }),
@@ -78,18 +78,9 @@ export function describeTlsFailure(url: string, { code, message }: NodeJS.ErrnoE
     return `${url} presented a certificate for other names: pass one of them with --tls-server-name (${message})`
   if (code === 'CERT_HAS_EXPIRED') return `the certificate of ${url} has expired`
   if (code === 'CERT_NOT_YET_VALID') return `the certificate of ${url} is not valid yet`
-  if (code !== undefined && UNKNOWN_CA_CODES.has(code))
+  if (UNKNOWN_CA_CODES.has(code))
     return `the certificate of ${url} was issued by an unknown CA: pass the CA certificate with --ca or LEASEHOLD_CA`
   if (message.includes('wrong version number') || message.includes('packet length too long'))
     return `${url} does not speak TLS: use http:// instead of https://`
   return null
 }
-
-const UNKNOWN_CA_CODES: ReadonlySet<string> = new Set([
-  'DEPTH_ZERO_SELF_SIGNED_CERT',
-  'SELF_SIGNED_CERT_IN_CHAIN',
-  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
-  'UNABLE_TO_GET_ISSUER_CERT',
-  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
-  'CERT_SIGNATURE_FAILURE',
-])

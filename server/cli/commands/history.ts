@@ -3,7 +3,6 @@
 import { ChainVerifier, type EventBody } from '@leasehold/protocol'
 import type { Body } from '../api/bodies.js'
 import { chainHash } from '../api/chain-hash.js'
-import { type Gap, HistoryPages } from '../api/history-pages.js'
 import type { HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
@@ -146,4 +145,44 @@ async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> 
     )
   }
   return verified ? EXIT.ok : EXIT.rejected
+}
+
+type Gap = NonNullable<Body<'Events'>['gaps']>[number]
+
+/** Query parameters of a history request. */
+type PageQuery = Readonly<Record<string, string | number | undefined>>
+
+/** Fetches pages of the history, and continues across the gaps that the member reports. */
+class HistoryPages {
+  readonly #http: HttpClient
+  readonly #onGap: (gap: Gap) => void
+  /** The first event of each gap that was reported. It stays the same while the gap is being filled. */
+  readonly #reported = new Set<number>()
+
+  constructor(http: HttpClient, onGap: (gap: Gap) => void = () => {}) {
+    this.#http = http
+    this.#onGap = onGap
+  }
+
+  async one(path: string, params: PageQuery) {
+    const query = new URLSearchParams()
+    for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
+    // Older members reject the parameter, and report no gaps.
+    if (this.#reported.size > 0) query.set('gaps', 'skip')
+    const response = await this.#http.request<Body<'Events'>>({ method: 'GET', path: `${path}?${query}` })
+    for (const gap of response.body.gaps ?? []) {
+      if (!this.#reported.has(gap.first)) this.#onGap(gap)
+      this.#reported.add(gap.first)
+    }
+    return response
+  }
+
+  async *all(path: string, first: PageQuery): AsyncGenerator<Body<'Events'>> {
+    for (let next = first; ; ) {
+      const { body } = await this.one(path, next)
+      yield body
+      if (body.next === null) return
+      next = { ...first, after: body.next }
+    }
+  }
 }

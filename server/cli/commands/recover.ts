@@ -3,7 +3,7 @@
  * new cluster from one surviving member after permanent loss of quorum.
  */
 
-import { newId, newIdentity } from '../../member/new-identity.js'
+import { randomBytes } from 'node:crypto'
 import type { Recovery } from '../../member/recover-directory.js'
 import { bootstrapAddress, bootstrapFlag, memberFlags, validateBootstrapAddress } from '../flags/member.js'
 import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
@@ -141,3 +141,9 @@ export function newClusterReport(
   const cluster = `${path} is the directory of ${memberId}, the only member of the new cluster ${clusterId}.`
   return `${cluster}\nFencing tokens resume at ${tokenFloor}. The server can be started.\n`
 }
+
+const ID_BYTES = 8
+
+const newId = (): string => randomBytes(ID_BYTES).toString('hex')
+
+const newIdentity = (memberId: string) => ({ clusterId: newId(), memberId, directoryId: newId() })

@@ -3,8 +3,9 @@
  * validated in full, including overridden values, and all problems are reported at once.
  */
 import { parseArgs } from 'node:util'
+import { scanJson } from '@leasehold/protocol'
+import { readTextFile } from '../io/text-file.js'
 import { type Command, type Flag, type Flags, placeholder, type Setting, UsageError } from './command.js'
-import { readConfigFile } from './config-file.js'
 import { type Env, unknownVariables } from './environment.js'
 import { FOREIGN_FLAGS } from './foreign-aliases.js'
 import { didYouMean, nearest } from './suggest.js'
@@ -245,4 +246,35 @@ export function checkValue(flag: Flag, given: unknown): string | null {
   if (flag.choices) return flag.choices.includes(value) ? null : `expects one of ${flag.choices.join(', ')}, ${got}`
   if (value === '') return 'must not be empty'
   return flag.format ? checkFormat(flag.format, value) : null
+}
+
+/** Nesting limit. Settings are flat, so any small value works. */
+const DEPTH_MAX = 4
+
+/** Reads the `--config` file. Throws an Error for anything but one JSON object that all parsers read alike. */
+function readConfigFile(path: string): Readonly<Record<string, unknown>> {
+  const text = readTextFile(path)
+  if (text.trim() === '') throw new Error('is empty: expects one JSON object')
+  let parsed: unknown
+  try {
+    parsed = JSON.parse(text)
+  } catch (error) {
+    throw new Error(
+      `${withLineAndColumn((error as Error).message, text)}. JSON allows no comments and no trailing commas`,
+    )
+  }
+  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) throw new Error('expects one JSON object')
+  // JSON.parse silently keeps the last of two duplicate keys.
+  scanJson(text, DEPTH_MAX)
+  return parsed as Record<string, unknown>
+}
+
+/** Adds the line and column to a JSON.parse error. Older versions of V8 report only the offset. */
+function withLineAndColumn(original: string, text: string): string {
+  // Some versions quote the source over several lines.
+  const message = original.replaceAll(/\s+/g, ' ')
+  const position = /at position (\d+)$/.exec(message)?.[1]
+  if (position === undefined) return message
+  const before = text.slice(0, Number(position)).split('\n')
+  return `${message} (line ${before.length} column ${before.at(-1)!.length + 1})`
 }

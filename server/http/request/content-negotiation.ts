@@ -2,11 +2,10 @@
  * Content negotiation between JSON and MessagePack, for request and response bodies. A request that accepts neither is
  * rejected before it is executed.
  */
-import { ProtocolError, unpackDocument } from '@leasehold/protocol'
+import { invalidArgument, ProtocolError, scanJson, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HTTP_LIMITS } from '../limits.js'
-import { parseJson } from './strict-json.js'
 
 export type Medium = 'json' | 'msgpack'
 
@@ -91,4 +90,26 @@ export function sendOk({ span }: FastifyRequest, reply: FastifyReply, body: obje
 /** A `preValidation` hook for routes whose body may be omitted. */
 export async function defaultToEmptyBody(request: { body: unknown }): Promise<void> {
   if (request.body === undefined) request.body = {}
+}
+
+const utf8 = new TextDecoder('utf-8', { fatal: true })
+
+/**
+ * Strict JSON parser: requires valid UTF-8 and bounded depth, and rejects duplicate keys and `__proto__`. It accepts
+ * only input that other parsers would read in the same way. Throws ProtocolError INVALID_ARGUMENT.
+ */
+export function parseJson(bytes: Uint8Array, depthMax: number): unknown {
+  if (bytes.byteLength === 0) throw invalidArgument('body: is empty')
+  let text: string
+  try {
+    text = utf8.decode(bytes)
+  } catch {
+    throw invalidArgument('body: is not UTF-8')
+  }
+  try {
+    scanJson(text, depthMax)
+    return JSON.parse(text)
+  } catch (error) {
+    throw invalidArgument(`body: ${error instanceof ProtocolError ? error.message : 'is not JSON'}`)
+  }
 }

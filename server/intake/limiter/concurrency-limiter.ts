@@ -15,7 +15,6 @@ import { LIMITER } from '../limits.js'
 import { HeavyClientCap } from './heavy-client-cap.js'
 import { IdleRatio } from './idle-ratio.js'
 import { type RequestCount, RequestRates } from './request-rates.js'
-import { type LimiterState, nextState } from './state.js'
 
 export type LimiterRejection =
   /** The in-flight limit is reached. */
@@ -349,4 +348,30 @@ function shareOfLimit(workClass: WorkClass, criticality: Criticality): number {
   if (criticality === CRITICALITY.sheddable) return LIMITER.sheddableShare
   if (criticality === CRITICALITY.critical) return LIMITER.criticalShare
   return workClass === CLASS.retried ? 1 : LIMITER.defaultShare
+}
+
+export type LimiterState =
+  /** No standing queue. The limit rises with each window. */
+  | 'open'
+  /** A standing queue after a calm period, perhaps from a brief slowdown. The limit leaves room for the backlog. */
+  | 'catchingUp'
+  /** A standing queue. The limit falls toward what completes within the target latency. */
+  | 'shrinking'
+  /** No standing queue, but only because of rejections. The limit backs off early, and rises only while it is used. */
+  | 'overloaded'
+
+/** What the limiter observed in the window that has just ended. */
+interface WindowSignals {
+  /** Even the fastest write exceeded the target latency. */
+  readonly standingQueue: boolean
+  /** The member has been rejecting many requests and has no spare CPU. */
+  readonly overloaded: boolean
+  /** Nothing was rejected recently, and the time for catching up is not over. */
+  readonly mayCatchUp: boolean
+}
+
+/** The transitions between the states. ../README.md has the diagram. */
+export function nextState(state: LimiterState, { standingQueue, overloaded, mayCatchUp }: WindowSignals): LimiterState {
+  if (!standingQueue) return overloaded ? 'overloaded' : 'open'
+  return mayCatchUp && state !== 'shrinking' ? 'catchingUp' : 'shrinking'
 }

@@ -17,9 +17,8 @@ import {
 } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { detectScaleDown } from '../pools/disposals.js'
 import { recordSpares } from '../pools/history.js'
-import type { Pool } from '../pools/pool.js'
+import { type Pool, reachOf } from '../pools/pool.js'
 import { markGone, reconcile, retire } from '../pools/reconcile.js'
 import { metaFits } from '../pools/spec-conflict.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
@@ -239,3 +238,28 @@ function granted(state: State, { id, token, ttlMs, endMs }: Worker, replayed: bo
   const fields: WorkerFields = [fencingToken(token), ttlMs, left, replayed, id, clusterMs(nowMs)]
   return { code: OK, fields }
 }
+
+/**
+ * Distinguishes a scale-down from a tenant that crashes its workers. Both end workers by disposal (`await using`),
+ * which cannot see whether its block threw.
+ *
+ * Invariant: while its tombstones last, one tenant ends at most k + r of the workers that were in the map at any one
+ * time (k in an isolated pool), because workers that enter later only push others out of its reach. More disposals of
+ * such workers are a scale-down or a rollout. The tombstones themselves are the count, so it forgets a worker that
+ * returns, and starts from zero once they are dropped. Call after a disposal. If one tenant cannot explain the
+ * disposals so far, they count as calls of leave().
+ */
+function detectScaleDown(state: State, pool: Pool): void {
+  if (!state.pools.tracksExits) return
+  const disposed = pool.workers.filter(mayBeOrderly)
+  const reach = pool.spec.class === 'isolated' ? pool.spec.shardSize : reachOf(pool)
+  if (!disposed.some(({ goneMs }) => countInMapBefore(disposed, goneMs) > reach)) return
+  for (const worker of disposed) {
+    worker.disposed = false
+    state.pools.workers.touch(worker)
+  }
+}
+
+/** How many of these former workers were in the map just before `timeMs`. */
+const countInMapBefore = (workers: readonly Worker[], timeMs: number): number =>
+  workers.filter(({ sinceMs, goneMs }) => sinceMs < timeMs && timeMs <= goneMs).length

@@ -13,7 +13,7 @@
  *
  * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its
  * workers is not given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at
- * once, unless that is part of a scale-down (disposals.ts).
+ * once, unless that is part of a scale-down (`detectScaleDown`).
  */
 
 import { WORKER, type WorkerState } from '@leasehold/protocol'

@@ -21,9 +21,9 @@ import {
   checkNatural,
   checkQuotaKey,
   checkText,
+  invalidArgument,
   type KeyChange,
   LIMITS,
-  ProtocolError,
   pack,
   parseKeyChange,
   unpack,
@@ -197,7 +197,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
     case KEY_MESSAGE.dedup:
       return { kind: KEY_MESSAGE.dedup, secret: checkSecret(f[1]), ids: decodeIds(f[2]) }
     default:
-      throw malformed('unknown message kind')
+      throw invalidArgument('unknown message kind')
   }
 }
 
@@ -274,36 +274,35 @@ function decodeSummary(f: readonly unknown[]): Summary {
 /** Decodes the count at `from`, and that many groups of `width` fields after it. */
 function decodeRows<T>(f: readonly unknown[], from: number, width: number, max: number, row: (at: number) => T): T[] {
   const count = checkInteger(f[from], 'count', 0, max)
-  if (from + 1 + count * width > f.length) throw malformed('the message is truncated')
+  if (from + 1 + count * width > f.length) throw invalidArgument('the message is truncated')
   return Array.from({ length: count }, (_, index) => row(from + 1 + index * width))
 }
 
 function rateAt(f: readonly unknown[], at: number): number {
   const rate = f[at]
   if (typeof rate === 'number' && rate >= 0 && rate < Number.POSITIVE_INFINITY) return rate
-  throw malformed('a rate must be a finite, non-negative number')
+  throw invalidArgument('a rate must be a finite, non-negative number')
 }
 
 function decodeBuckets(f: readonly unknown[]): BucketsMessage {
   const [, secret, quota, version, width, rows] = f
   const widths = checkInteger(width, 'width', 1, LIMITS.quotaBandwidthsMax)
   if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
-    throw malformed('the bucket rows are truncated')
+    throw invalidArgument('the bucket rows are truncated')
   const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
   return { kind: KEY_MESSAGE.buckets, secret: checkSecret(secret), ...named, width: widths, rows }
 }
 
 function checkSecret(secret: unknown): Uint8Array {
   if (secret instanceof Uint8Array && secret.length === SECRET_BYTES) return secret
-  throw malformed(`the secret must have ${SECRET_BYTES} bytes`)
+  throw invalidArgument(`the secret must have ${SECRET_BYTES} bytes`)
 }
 
 export const encodeIds = (ids: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(ids).buffer)
 
 export function decodeIds(bytes: unknown): readonly number[] {
-  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw malformed('the adjustment IDs are truncated')
+  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0)
+    throw invalidArgument('the adjustment IDs are truncated')
   // Copy first: a Buffer from a socket is an unaligned view of a larger one, and its slice() is a view too.
   return [...new Float64Array(new Uint8Array(bytes).buffer)]
 }
-
-const malformed = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)

@@ -1,5 +1,5 @@
 /**
- * Registers this process with the cluster and holds its incarnation, the number (`run` in the log) that identifies one
+ * Registers this process with the cluster and holds its incarnation, the number that identifies one
  * process lifetime of a member. The registration is repeated until it is seen applied. A nonce identifies the process,
  * so a repeat does not create a second incarnation. No client command may be proposed before registration.
  */

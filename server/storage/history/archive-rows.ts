@@ -11,6 +11,7 @@ import { Reader, Writer } from '../format/bytes.js'
 import { ARCHIVE_PREFIX, KIND, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow, wrapRow } from '../format/rows.js'
 import {
+  headOf,
   namesIn,
   readSegment,
   readSegmentHead,
@@ -48,16 +49,7 @@ export function encodePage(all: readonly ChainedEvent[], from: 'oldest' | 'newes
     size += 4 + encoded.at(-1)!.length
   }
   const events = from === 'oldest' ? all.slice(0, encoded.length) : all.slice(-encoded.length)
-  const [first, last] = [events[0]!, events.at(-1)!]
-  const head = {
-    count: events.length,
-    first: first.seq,
-    last: last.seq,
-    firstMs: first.clusterMs,
-    lastMs: last.clusterMs,
-    previous: first.previousHash,
-    hash: last.hash,
-  }
+  const head = headOf(events)
   const writer = new Writer(SEGMENT_HEAD_BYTES + size)
   writeSegment(writer, head, new Uint8Array(0))
   for (const canonical of from === 'oldest' ? encoded : encoded.reverse()) {

@@ -19,6 +19,7 @@ import { HashChain, hexOf } from './hash-chain.js'
 import {
   type Block,
   encodeBlock,
+  headOf,
   namesIn,
   OpenBlock,
   SEGMENT_BYTES_MAX,
@@ -176,29 +177,16 @@ export class HistoryTail {
   seal(batch: VolumeBatch, writer: Writer): void {
     const events = this.#unsealed
     if (events.length === 0) return
-    const [first, last] = [events[0]!, events[events.length - 1]!]
+    const head = headOf(events)
+    const { first, last, firstMs, lastMs } = head
     const from = writer.length
     writer.u32(0)
-    const head = {
-      count: events.length,
-      first: first.seq,
-      last: last.seq,
-      firstMs: first.clusterMs,
-      lastMs: last.clusterMs,
-      previous: first.previousHash,
-      hash: last.hash,
-    }
     writeSegment(writer, head, this.#body.view(0))
-    const key = seqKey(this.#live, KIND.segment, first.seq)
+    const key = seqKey(this.#live, KIND.segment, first)
     const value = writer.view(from)
     sealRow(key, value)
     batch.put(key, value)
-    const names = namesIn(events)
-    this.addOpenSegment(
-      { first: first.seq, last: last.seq, bytes: value.length, names },
-      first.clusterMs,
-      last.clusterMs,
-    )
+    this.addOpenSegment({ first, last, bytes: value.length, names: namesIn(events) }, firstMs, lastMs)
     this.#unsealed = []
     this.#body.clear()
     if (this.#open.full) this.#closeBlock(batch)

@@ -66,6 +66,13 @@ export interface SegmentHead {
   readonly hash: string
 }
 
+/** There must be at least one event. */
+export function headOf(events: readonly ChainedEvent[]): SegmentHead {
+  const { seq: first, clusterMs: firstMs, previousHash: previous } = events[0]!
+  const { seq: last, clusterMs: lastMs, hash } = events.at(-1)!
+  return { count: events.length, first, last, firstMs, lastMs, previous, hash }
+}
+
 export interface Segment {
   readonly head: SegmentHead
   readonly events: readonly ChainedEvent[]

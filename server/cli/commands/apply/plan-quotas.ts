@@ -1,14 +1,14 @@
 /** Plans the changes of quotas, by running the state machine's own checks on a copy of the quota tree. */
 
-import { FORMATS, LIMITS, missingQuotaRight, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
+import { FORMATS, LIMITS, missingQuotaRight, planOf, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
+import { quotaPath } from '../quota/format.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
 import { type Caller, readAll, type Stored } from './cluster-state.js'
 import type { Section } from './definitions.js'
-import { checkOrphans } from './orphans.js'
 import { QUOTAS } from './quota-kind.js'
 
 type QuotaChange = Change<QuotaSpec>
@@ -187,4 +187,36 @@ class QuotaModel implements Model<QuotaSpec> {
     for (const one of above === undefined ? [] : this.#tree.quotas.chain(above))
       this.#quotas.set(one.name, { ...one, outstanding: Math.max(0, one.outstanding + tokens) })
   }
+}
+
+/** Warns about each removed plan that has assigned keys, or with `strict` reports it as a problem. */
+async function checkOrphans(
+  http: HttpClient,
+  changes: readonly Change<QuotaSpec>[],
+  { strict, warn }: PlanContext,
+): Promise<void> {
+  for (const { name, before, after, report } of changes) {
+    const removed = Object.keys(before?.plans ?? {}).filter((plan) => after === null || !planOf(after, plan))
+    if (removed.length === 0) continue
+    const { body } = await http.request<Body<'Usage'> | null>({
+      method: 'GET',
+      path: `${quotaPath(name)}/usage`,
+      expect: [404],
+    })
+    for (const plan of removed) {
+      const count = body?.plans?.find((one) => one.plan === plan)?.assignedKeys
+      if (count === 0) continue
+      const effect = after?.perKey
+        ? `removing it leaves them at the quota's own rate. To avoid that, keep the plan until they are reassigned with "leasehold quota key ${name} KEY --plan PLAN"`
+        : `${after === null ? 'deleting the quota' : 'turning off per-key'} deletes these assignments`
+      const message = `plan ${plan} ${describeCount(count)}; ${effect}`
+      if (strict) report(message, 'plans')
+      else warn(`quota ${name}: ${message}`)
+    }
+  }
+}
+
+function describeCount(count: number | undefined): string {
+  if (count === undefined) return 'may have assigned keys, which a server before 0.4.0 cannot count'
+  return `has ${count} assigned ${count === 1 ? 'key' : 'keys'}`
 }

@@ -3,16 +3,26 @@
  * is synthetic, so that settings can be chosen before any server exists.
  */
 
-import { type Card, checkPoolSpec, LIMITS, POOL_DEFAULTS, type PoolSpec, WORKER } from '@leasehold/protocol'
-import type { Forecaster } from '../../../forecast/index.js'
+import { buffer } from 'node:stream/consumers'
+import {
+  type Card,
+  checkPoolSpec,
+  checkTenant,
+  LIMITS,
+  POOL_DEFAULTS,
+  type PoolSpec,
+  ProtocolError,
+  WORKER,
+} from '@leasehold/protocol'
+import type { Forecaster, IsolatedForecast, StatelessForecast } from '../../../forecast/index.js'
 import type { Body } from '../../api/bodies.js'
 import { type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { parseWorkers } from '../../framework/value-parsers.js'
-import { readTenants } from '../../io/tenant-file.js'
+import { barChart, formatIdList, formatInteger } from '../../io/chart.js'
+import { decodeText, readTextFile } from '../../io/text-file.js'
 import { poolPath } from './format.js'
-import { formatSimulation, type SimulationResult } from './simulation-report.js'
 
 /** Flags that describe a synthetic pool. They cannot be used with a pool from the server. */
 const syntheticFlags = {
@@ -178,3 +188,57 @@ function selectLostWorkers(cards: readonly Card[], { lose, 'lose-zone': zone }: 
     throw new CliError(EXIT.rejected, `--lose-zone: there are no workers in ${zone}`)
   return new Set([...ids, ...inZone])
 }
+
+/** Reads distinct tenant names, one per line. Throws CliError, with the line number if a name is invalid. */
+async function readTenants(path: string): Promise<readonly string[]> {
+  const file = path === '-' ? 'standard input' : path
+  let text: string
+  try {
+    text = path === '-' ? decodeText(await buffer(process.stdin)) : readTextFile(path)
+  } catch (error) {
+    throw new CliError(EXIT.rejected, `${file}: ${(error as Error).message}`)
+  }
+  const tenants = new Set<string>()
+  for (const [at, line] of text.split(/\r?\n/).entries()) {
+    if (line === '') continue
+    try {
+      tenants.add(checkTenant(line, 'a tenant'))
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error
+      throw new CliError(EXIT.rejected, `${file}, line ${at + 1}: ${error.message}`)
+    }
+  }
+  if (tenants.size === 0) throw new CliError(EXIT.rejected, `${file}: contains no tenants`)
+  return [...tenants]
+}
+
+/** `frozen` is true if the loss is large enough that the cluster would stop replacing workers. */
+type SimulationResult = (StatelessForecast | IsolatedForecast) & { readonly frozen: boolean }
+
+/** Formats the result of `pool simulate` as text. */
+function formatSimulation(result: SimulationResult, color: boolean): string {
+  const { workers, zones, shardSize, tenants, load, overlap, lost, loss, frozen } = result
+  const inZones = zones === 1 ? '' : ` in ${zones} zones`
+  const sections = [
+    `${pluralize(workers, 'worker')}${inZones}, ${shardSize} per tenant\n`,
+    'full' in result ? formatCapacity(result) : '',
+    `${pluralize(tenants, 'tenant')}: ${formatInteger(load.least)} to ${formatInteger(load.most)} per worker\n`,
+    '\nIf one tenant crashes its workers, each other tenant loses:\n',
+    barChart(overlap, color),
+  ]
+  if (lost.length > 0) sections.push(`\nWithout ${formatIdList(lost)}, a tenant loses:\n`, barChart(loss, color))
+  if (frozen)
+    sections.push('Too many workers are missing: none is replaced until others join or an operator removes them.\n')
+  if ('moved' in result && result.moved[0]!.sample < 1)
+    sections.push('\nWorkers reassigned per tenant:\n', barChart(result.moved, color))
+  return sections.join('')
+}
+
+function formatCapacity({ tenants, full, tenantsMax, overlapMax }: IsolatedForecast): string {
+  const overlapLimit = `with an overlap of at most ${overlapMax}`
+  return full
+    ? `${formatInteger(tenants)} tenants fit ${overlapLimit}; no assignment can fit more than ${formatInteger(tenantsMax)}\n`
+    : `All tenants fit ${overlapLimit}\n`
+}
+
+const pluralize = (count: number, noun: string): string => `${formatInteger(count)} ${noun}${count === 1 ? '' : 's'}`
