@@ -49,10 +49,10 @@ export const RULES = LONG.flatMap(([weight, ...prefixes]) =>
 
 /** Quick tests that the long suite runs again, with the commit's seed. */
 const SEEDED = /^test\/(?:(?:machine|protocol|linearizability|raft)\/.*|http\/(?:.*\/)?fuzz)\.test\.ts$/
-/** The quick tests of a folder share a process, because imports cost more than most tests. These alter their process. */
-const UNSHARED = /^test\/cli\/serve\//
+/** The quick tests of a folder share a process, because imports cost more than most tests. These need their own. */
+const UNSHARED = /^test\/(?:cli|tour)\//
 /** Quick tests that mostly wait for other processes. They start first, so that the run does not end on idle cores. */
-const WAITING = /^test\/(?:tour|cli|cluster|kill|simulation)$/
+const WAITING = /^test\/(?:tour|cli|cluster|kill|simulation)\b/
 
 export const isLong = (file: string): boolean => file.endsWith('.long.ts')
 export const compiled = (file: string): string => file.replace(/^test\/(.*)\.ts$/, 'test/dist/$1.js')
