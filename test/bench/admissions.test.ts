@@ -2,6 +2,7 @@
 
 import { Admissions } from '#bench/measure/admissions.js'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 
 const BANDWIDTH = { tokens: 3, perMs: 10, burst: 20 }
@@ -43,7 +44,7 @@ t.test('the reported overdraft equals the excess of the worst window', async (t)
     }),
     { numRuns: 500 },
   )
-  t.ok(over > 50, `${over} cases exceeded the bound`)
+  t.ok(over > scaled(50), `${over} cases exceeded the bound`)
 })
 
 t.test('reports the violated bandwidth and the lowest bucket level', async (t) => {

@@ -1,5 +1,6 @@
 import t from '#tap'
 import { seeded } from '../kill/workload.js'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { bruteForce } from './brute-force.js'
 import {
@@ -61,14 +62,14 @@ t.test('the search agrees with brute force on random register histories', async 
   const counts = compareWithBruteForce(register, (shape, seed) =>
     parseAll(register, randomHistory(randomRegisterRequest, randomRegisterResult, shape, seeded(seed))),
   )
-  t.ok(Math.min(...counts) > 100, `${counts}`)
+  t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('the search agrees with brute force on random lease histories', async (t) => {
   const counts = compareWithBruteForce(lease, (shape, seed) =>
     parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seeded(seed))),
   )
-  t.ok(Math.min(...counts) > 100, `${counts}`)
+  t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('the search agrees with brute force on correct lease histories with one altered result', async (t) => {
@@ -83,7 +84,7 @@ t.test('the search agrees with brute force on correct lease histories with one a
     )
     return parseAll(lease, other)
   })
-  t.ok(Math.min(...counts) > 100, `${counts}`)
+  t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('the search agrees with brute force on lease histories with a queue', async (t) => {
@@ -98,7 +99,7 @@ t.test('the search agrees with brute force on lease histories with a queue', asy
     )
     return parseAll(lease, other)
   })
-  t.ok(Math.min(...counts) > 100, `${counts}`)
+  t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('histories of a correct lease with a queue are linearizable', async () => {

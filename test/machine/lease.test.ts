@@ -1,5 +1,6 @@
 import { OK } from '@leasehold/protocol'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import {
   acquire,
   codeOf,
@@ -250,7 +251,7 @@ t.test('distant and near expiry times fire in order, also after a reload', async
 })
 
 t.test('releasing some leases early keeps the expiry order of the rest', async (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (let seed = 1; seed <= scaled(20); seed++) {
     const d = new Driver()
     const endOf = (i: number) => 10_950 + ((i * (2 * seed + 1)) % 50)
     const all = Array.from({ length: 60 }, (_, i) => i)

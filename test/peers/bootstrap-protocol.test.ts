@@ -2,6 +2,7 @@ import { FORMATS } from '@leasehold/protocol'
 import { BootstrapProtocol, type ClusterFacts, type Poll } from '@leasehold/server/peers'
 import t from '#tap'
 import { assertProperty } from '../protocol/support.js'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { BootstrapSimulation } from './bootstrap-simulation.js'
 
@@ -118,7 +119,7 @@ t.test('message loss, crashes, late starts and wipes never yield two clusters', 
     }),
     15_000,
   )
-  t.ok(formed > 300 && wiped > 300, `${formed} clusters bootstrapped, ${wiped} directories wiped`)
+  t.ok(Math.min(formed, wiped) > scaled(300), `${formed} clusters bootstrapped, ${wiped} directories wiped`)
 })
 
 t.test('once the faults stop, there is one cluster, and every peer in its configuration has joined', async (t) => {

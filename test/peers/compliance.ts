@@ -71,7 +71,7 @@ export function numbered(n: number, bytes: number): Uint8Array {
 /** Returns the message's number. Throws if the message is corrupt. */
 export function numberOf(message: Uint8Array): number {
   const n = new DataView(message.buffer, message.byteOffset, message.length).getUint32(0)
-  if (message.subarray(4).some((byte) => byte !== n % 251)) throw new Error(`message ${n} is not what was sent`)
+  if (Buffer.compare(message, numbered(n, message.length)) !== 0) throw new Error(`message ${n} is not what was sent`)
   return n
 }
 

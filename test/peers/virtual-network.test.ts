@@ -2,6 +2,7 @@ import { SeededRandom } from '@leasehold/client/testing'
 import type { PeerId } from '@leasehold/protocol'
 import { CHANNEL } from '@leasehold/server/ports'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { memberIdOf, type NetworkSettings, VirtualNetwork, type VirtualTransport } from '../support/virtual-network.js'
@@ -136,7 +137,7 @@ t.test('peers notice a killed process at once, and a dead machine after the sile
 })
 
 t.test('if a process dies as its link comes up, the other end sees both up and down, or neither', async (t) => {
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= scaled(40); seed++) {
     const silent = seed % 2 === 0
     const fixture = new VirtualFixture(seed)
     const a = await fixture.member('n1@d1')
@@ -276,7 +277,7 @@ t.test(
 )
 
 t.test('the same seed gives the same run', async (t) => {
-  const steps = fc.sample(runs, { numRuns: 3, seed: 5 })
+  const steps = fc.sample(runs, { numRuns: scaled(3), seed: 5 })
   for (const [seed, all] of steps) {
     const [once, twice] = [await runWithFaults(seed, all), await runWithFaults(seed, all)]
     t.same(

@@ -5,6 +5,7 @@ import { PlainReader } from '#protocol/codec/fast-reader.js'
 import { PlainWriter } from '#protocol/codec/fast-writer.js'
 import { scanArray } from '#protocol/codec/scan.js'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { assertProperty, events } from './support.js'
 
@@ -126,7 +127,7 @@ t.test('corrupted input that the fast reader accepts also passes the scan and de
     }),
     2_000,
   )
-  t.ok(seen.read > 100 && seen.left > 100, JSON.stringify(seen))
+  t.ok(Math.min(seen.read, seen.left) > scaled(100), JSON.stringify(seen))
 })
 
 t.test('a string of any length keeps its leading byte order mark', async (t) => {

@@ -45,7 +45,7 @@ export function assertRejected(
 /** Checks a property and records a passing assertion, so that a test with only properties is not empty. */
 export function assertProperty<Ts>(t: Test, property: fc.IProperty<Ts>, numRuns = 200): void {
   fc.assert(property, { numRuns })
-  t.pass(`holds for ${numRuns} generated values`)
+  t.pass('holds for the generated values')
 }
 
 /** Deep equality that ignores prototypes, which generated records lack. */

@@ -3,6 +3,7 @@
  * failure reports its seed.
  */
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { type Member, Simulation } from './simulation.js'
 
 const STEPS = 2_000
@@ -130,7 +131,7 @@ function simulate(seed: number, voters: number, spares: number): void {
 
 /** To run more seeds: `RAFT_SEEDS=5000 node test/dist/raft/random.test.js`. */
 const FROM = Number(process.env.RAFT_SEED ?? 1)
-const COUNT = Number(process.env.RAFT_SEEDS ?? 200)
+const COUNT = Number(process.env.RAFT_SEEDS ?? scaled(200))
 
 for (const [voters, spares] of [
   [3, 0],

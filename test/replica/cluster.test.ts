@@ -5,6 +5,7 @@ import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward } from '#server/log/messages.js'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request, tokenOf } from './support/commands.js'
 
@@ -39,7 +40,7 @@ t.test('an acquire through a follower takes two round trips and a sync, without 
 t.test(
   'when the leader is killed under load, every command is answered and each grant executes exactly once',
   async (t) => {
-    for (let seed = 1; seed <= 12; seed++) {
+    for (let seed = 1; seed <= scaled(12); seed++) {
       const cluster = await Cluster.of(3, seed)
       const survivors = cluster.followers
       const victim = cluster.leader
@@ -68,7 +69,7 @@ t.test(
 )
 
 t.test('failing links neither lose nor duplicate commands', async (t) => {
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= scaled(12); seed++) {
     const cluster = await Cluster.of(3, seed)
     let sent = 0
     cluster.network.before = ({ channel, bytes }) => {

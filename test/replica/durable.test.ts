@@ -88,7 +88,7 @@ t.test('a crash at any disk operation loses no acknowledged grant (generated)', 
     }),
     { numRuns: 60 },
   )
-  t.pass('over 60 generated crashes')
+  t.pass()
 })
 
 t.test('a reply waits for the commit of its own batch, which began after it was submitted', async (t) => {

@@ -4,11 +4,12 @@
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { seeded } from './support/damage.js'
 import { bootstrapped } from './support/fixtures.js'
 import { checkRecovery, Member } from './support/member.js'
 
-const SEEDS = 15
+const SEEDS = scaled(15)
 const ROUNDS = 12
 
 type Fault = 'crash' | 'EIO' | 'ENOSPC'

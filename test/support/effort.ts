@@ -2,7 +2,9 @@
 const effort = process.env.TEST_EFFORT ?? 'quick'
 if (effort !== 'quick' && effort !== 'full') throw new Error(`TEST_EFFORT must be quick or full, got "${effort}"`)
 
-/** Returns `full` at full effort. Otherwise returns `quick`, which defaults to a tenth, rounded up. */
-export function scaled(full: number, quick: number = Math.ceil(full / 10)): number {
+/** Returns `full` at full effort, and otherwise `quick`. For a count, `quick` defaults to a tenth, rounded up. */
+export function scaled(full: number): number
+export function scaled<T>(full: T, quick: T): T
+export function scaled(full: unknown, quick: unknown = Math.ceil(Number(full) / 10)): unknown {
   return effort === 'full' ? full : quick
 }

@@ -1,10 +1,18 @@
 /**
- * fast-check with a fixed seed, so that runs are reproducible. `npm test` uses 1, and `npm run test:long` derives the
- * seed from the commit. TEST_SEED=N overrides both, and also works for a single file.
+ * fast-check with a fixed seed, so that runs are reproducible, and with run counts that follow the effort. `npm test`
+ * uses seed 1, and `npm run test:long` derives the seed from the commit. TEST_SEED=N overrides both.
  */
 import fc from 'fast-check'
+import { scaled } from './effort.js'
 import { SEED } from './seed.js'
+
+const RUNS_DEFAULT = 100
 
 fc.configureGlobal({ seed: SEED })
 
-export { default } from 'fast-check'
+/** fast-check's `assert`, with `numRuns` as the count at full effort. */
+export const assert = (<Ts>(property: fc.IRawProperty<Ts>, parameters: fc.Parameters<Ts> = {}) =>
+  fc.assert(property, { ...parameters, numRuns: scaled(parameters.numRuns ?? RUNS_DEFAULT) })) as typeof fc.assert
+
+export * from 'fast-check'
+export * as default from './fast-check.js'

@@ -3,6 +3,7 @@
 import type { Admission, Client, Quota } from '@leasehold/client'
 import { rateLimitHeaders } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
+import { scaled } from '../../support/effort.js'
 import { claim, failure } from '../support/assertions.js'
 
 const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] }
@@ -71,7 +72,7 @@ claim(
 claim('under full demand, nearly all of burst + refill is admitted, and never more', async (t, cluster) => {
   const client = cluster.client()
   const quota = await createQuota(cluster, client)
-  const seconds = 20
+  const seconds = scaled(20, 5)
   let admitted = 0
   for (let ms = 0; ms < seconds * 1_000; ms += 5) {
     for (let i = 0; i < 20; i++) if (quota.tryTake().ok) admitted++

@@ -10,7 +10,7 @@ import {
   rateLimitMiddleware,
 } from '@leasehold/client/ratelimit'
 import fastify from 'fastify'
-import { claim } from '../support/assertions.js'
+import { captureWarnings, claim } from '../support/assertions.js'
 
 type Options = RateLimitOptions<unknown>
 type Limit = readonly [limiter: Limiter, name: string, options: Options]
@@ -86,17 +86,27 @@ const CALLBACKS: readonly [name: string, options: Options, status: number][] = [
   ['plan throws', { key, plan: throws }, 200],
 ]
 
+/** A process emits each warning once, so the adapters share these lists. */
+const callbackWarnings: string[] = []
+const quotaWarnings: string[] = []
+
 for (const [adapter, send] of Object.entries(ADAPTERS)) {
   claim(`${adapter}: a failing callback stops the request`, async (t, cluster) => {
+    captureWarnings(t, callbackWarnings)
     const client = cluster.client()
     await cluster.until(client.setQuota('api', perKey(100, 1_000)))
     for (const [name, options, status] of CALLBACKS) {
       const outcome = await cluster.until(send([client, 'api', { ...options, whenUnavailable: 'allow' }]))
       t.equal(outcome.status, status, name)
     }
+    t.strictSame(callbackWarnings, [
+      "a rate limit's key throws: Error: no such customer",
+      "a rate limit's plan throws: Error: no such customer",
+    ])
   })
 
   claim(`${adapter}: only whenMissing lets a request past a missing quota`, async (t, cluster) => {
+    captureWarnings(t, quotaWarnings)
     const client = cluster.client()
     const cases = [
       [undefined, 500],
@@ -112,6 +122,7 @@ for (const [adapter, send] of Object.entries(ADAPTERS)) {
         }
       }
     }
+    t.strictSame(quotaWarnings, ["a rate limit's quota does not exist: apii"])
     await t.rejects(send([client, 'api', { whenMissing: 'pass' as never }]), { message: /whenMissing .* not "pass"/ })
   })
 

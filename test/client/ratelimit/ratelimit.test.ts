@@ -15,7 +15,7 @@ import {
 import type { TestCluster } from '@leasehold/client/testing'
 import fastify, { type FastifyRequest } from 'fastify'
 import t, { containing, type Test } from '#tap'
-import { claim } from '../support/assertions.js'
+import { captureWarnings, claim } from '../support/assertions.js'
 
 const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
 
@@ -115,6 +115,7 @@ claim('each key has its own bucket, and the headers report its remaining tokens'
 })
 
 claim('withoutKey decides requests that have no key, and unusual keys get their own buckets', async (t, cluster) => {
+  const warnings = captureWarnings(t)
   const client = await clientWithQuota(cluster, { ...FIVE, perKey: true })
   const key = (request: FastifyRequest) => {
     const value = request.headers['x-customer']
@@ -137,6 +138,7 @@ claim('withoutKey decides requests that have no key, and unusual keys get their 
   const refusing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'refuse' }))
   t.same([await send(undefined, passing.get), await send(undefined, refusing.get)], [200, 400])
   t.equal((await refusing.get()).json().detail, 'missing rate-limit key for api')
+  t.strictSame(warnings, ["a rate limit's key throws: TypeError: no such user"])
 })
 
 /** Creates a stub limiter that records its calls, and returns or throws `outcome`. */
@@ -268,17 +270,23 @@ claim('count takes statuses, and rateLimitKey names the bucket of any key', asyn
 })
 
 claim("an unknown plan falls back to the quota's own limit", async (t, cluster) => {
+  const warnings = captureWarnings(t)
   const plans = { pro: { bandwidths: [{ tokens: 9, perMs: 60_000 }] } }
   const client = await clientWithQuota(cluster, { ...FIVE, perKey: true, plans })
   const plan = (request: FastifyRequest) => request.headers['x-plan'] as string
   const { get } = service(t, rateLimitHook(client, 'api', { key: () => 'acme', plan }))
   const send = async (named: string) => (await cluster.until(get({ 'x-plan': named }))).headers.ratelimit
   t.match(await send('pro'), /r=8;/)
-  for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries())
-    t.match(await send(odd), containing(`r=${3 - at};`))
+  const unknown = ['free', 'no name at all', 'x'.repeat(300)]
+  for (const [at, odd] of unknown.entries()) t.match(await send(odd), containing(`r=${3 - at};`))
+  t.strictSame(
+    warnings,
+    unknown.map((name) => `a rate limit's plan is not defined in quota api: "${name.slice(0, 40)}"`),
+  )
 })
 
 t.test('a 429 uses the body option, and falls back to the problem document', async (t) => {
+  const warnings = captureWarnings(t)
   const DENYING = limiter(DENIED)
   const key = () => 'k'
   const denyWith = async (body: RateLimitOptions<FastifyRequest>['body']) => {
@@ -299,6 +307,7 @@ t.test('a 429 uses the body option, and falls back to the problem document', asy
     t.match(await denyWith(none), [/problem\+json/, /"code":"QUOTA_EXCEEDED"/])
   const outage = service(t, rateLimitHook(limiter(unavailable), 'api', { key, body: 'slow down' }))
   t.match((await outage.get()).json(), { code: 'NO_QUORUM' }, 'the body option applies only to 429')
+  t.strictSame(warnings, ["a rate limit's body throws: TypeError: no words"])
 })
 
 t.test('addressKey normalizes address formats and groups IPv6 addresses by network', async (t) => {

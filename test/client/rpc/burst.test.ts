@@ -2,11 +2,12 @@
 import { createTestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { FakeCluster } from '../support/fake-cluster.js'
 import { admitUpTo, failuresOf, sweep } from './burst-sweep.js'
 
 t.test('concurrent calls survive any pause that ends a second before their timeout', async (t) => {
-  t.same(await sweep([1, 40], [0, 3_000, 9_000]), [])
+  t.same(await sweep(scaled([1, 40], [40]), scaled([0, 3_000, 9_000], [9_000])), [])
 })
 
 t.test('calls survive a pause of the real server, including requests it had already accepted', async (t) => {

@@ -2,6 +2,7 @@
 import type { Client } from '@leasehold/client'
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { failure } from '../support/assertions.js'
 import { error, FakeWorld, type Received } from '../support/fake.js'
 
@@ -37,7 +38,7 @@ async function sendSequentially(world: FakeWorld, client: Client, forMs: number)
 }
 
 t.test('during a minute of rejections, retries stay within the budget', async (t) => {
-  for (const hintMs of [0, 100]) {
+  for (const hintMs of scaled([0, 100], [100])) {
     const world = new FakeWorld()
     const client = world.client()
     await client.ready()
@@ -62,7 +63,7 @@ function peakFraction(atMs: readonly number[]): number {
 }
 
 t.test('1,000 clients rejected together with the same hint spread out their retries', async (t) => {
-  for (const hintMs of [20, 300, 2_000]) {
+  for (const hintMs of scaled([20, 300, 2_000], [300])) {
     const world = new FakeWorld()
     const clients = Array.from({ length: 1_000 }, () => world.client())
     await Promise.all(clients.map((client) => client.ready()))

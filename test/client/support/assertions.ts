@@ -24,3 +24,9 @@ export function claim(name: string, check: (t: Test, cluster: TestCluster) => Pr
     t.equal(cluster.network.connections, 0, 'nothing is left open')
   })
 }
+
+/** Collects process warnings until the test ends, instead of printing them. */
+export function captureWarnings(t: Test, warnings: string[] = []): string[] {
+  t.capture(process, 'emitWarning', (warning) => void warnings.push(String(warning)))
+  return warnings
+}

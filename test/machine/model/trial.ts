@@ -113,5 +113,5 @@ export function checkHistories(t: Test, count: number, shared = false): void {
     }),
     { numRuns: count },
   )
-  t.pass(`${count} histories`)
+  t.pass()
 }

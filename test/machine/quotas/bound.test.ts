@@ -13,6 +13,7 @@ import {
 } from '@leasehold/protocol'
 import { Admissions } from '#bench/measure/admissions.js'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import fc from '../../support/fast-check.js'
 import { FakeDisk } from '../disk.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
@@ -222,6 +223,6 @@ t.test('no interval admits more than burst + rate * time, across spec changes, e
     ),
     { numRuns: 375 },
   )
-  t.ok(admitted > 5_000, `${admitted} tokens were admitted`)
-  t.ok(moves > 10, `${moves} quotas moved with outstanding tokens`)
+  t.ok(admitted > scaled(5_000), `${admitted} tokens were admitted`)
+  t.ok(moves > scaled(10, 0), `${moves} quotas moved with outstanding tokens`)
 })

@@ -7,6 +7,7 @@ import { BucketStore, MARK, SipHash } from '@leasehold/server/quota'
 import { GcraTable } from '#server/quota/keyed/store/gcra-table.js'
 import { BucketPersistence } from '#server/quota/keyed/store/persistence.js'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import fc from '../../support/fast-check.js'
 import { MemoryFiles } from './fixture.js'
 
@@ -239,7 +240,7 @@ t.test('a segment finds every key until it is removed, whatever else was removed
   const present = new Map<string, number>()
   const random = new SeededRandom(7)
   let wrong = 0
-  for (let step = 0; step < 40_000; step++) {
+  for (let step = 0; step < scaled(40_000, 10_000); step++) {
     const key = `k${Math.floor(random.next() * 3_000)}`
     const low = hash.hash(key).low
     // All in one segment.

@@ -2,6 +2,7 @@
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */
@@ -56,7 +57,7 @@ function spread(key: string, perS: number): Stream[] {
 t.test('keys above the limit are held to it, and keys below it are never denied', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
-  const seconds = 40
+  const seconds = scaled(40, 4)
   const streams = [
     ...spread('hot-spread', 3_000),
     { key: 'hot-here', at: 0, perS: 500 },
@@ -83,7 +84,11 @@ t.test('a fast-refilling limit is exceeded by at most one burst per leader chang
   const cluster = new FakeCluster()
   cluster.set('q')
   const seconds = 30
-  const streams = [...spread('hot', 1_000), { key: 'below', at: 1, perS: 48 }, { key: 'below-led', at: 0, perS: 48 }]
+  const streams = [
+    ...spread('hot', scaled(1_000, 200)),
+    { key: 'below', at: 1, perS: 48 },
+    { key: 'below-led', at: 0, perS: 48 },
+  ]
   const changes = [5_000, 12_000, 20_000]
   const tallies = play(cluster, streams, seconds * 1_000, (ms) => {
     if (changes.includes(ms)) cluster.elect(null)

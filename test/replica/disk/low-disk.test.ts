@@ -9,6 +9,7 @@ import { MESSAGE } from '@leasehold/server/raft'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import t, { type Test } from '#tap'
+import { scaled } from '../../support/effort.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
 import type { Sent } from '../support/network.js'
@@ -154,7 +155,7 @@ t.test('the leader rejects only the space-consuming commands of a forwarded batc
 t.test(
   'batches resent between leaders with and without free space execute once, as their replies report',
   async (t) => {
-    for (let seed = 1; seed <= 12; seed++) {
+    for (let seed = 1; seed <= scaled(12); seed++) {
       const cluster = await Cluster.of(3, seed)
       const tokens = await Promise.all(
         [0, 1, 2].map(async (n) => tokenOf(await cluster.until(cluster.leader.submit(acquire(`kept/${n}`)).last))),

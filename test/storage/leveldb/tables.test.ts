@@ -6,6 +6,7 @@ import { StorageError } from '@leasehold/server/storage'
 import { Level } from 'level'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
 import t, { containing } from '#tap'
+import { scaled } from '../../support/effort.js'
 import { copyDirectory, filesOf, seeded } from '../support/damage.js'
 import { checkDirectory, compact, writePristine } from '../support/pristine.js'
 
@@ -13,8 +14,8 @@ const SEED = 20_261_122
 /** Covers the filter, metaindex, index and footer of a small table. */
 const END_BYTES = 1_024
 /** The strides are prime, so that they hit every offset within a row. */
-const STEP_BYTES = 499
-const END_STEP_BYTES = 5
+const STEP_BYTES = scaled(499, 4_999)
+const END_STEP_BYTES = scaled(5, 23)
 
 t.setTimeout(600_000)
 
@@ -115,7 +116,7 @@ async function writeMany(path: string): Promise<void> {
   await level.open()
   const random = seeded(SEED)
   const prefix = Buffer.alloc(4_000, 'long')
-  for (let round = 0; round < 60; round += 1) {
+  for (let round = 0; round < scaled(60, 14); round += 1) {
     const batch = level.batch()
     for (let row = 0; row < 30; row += 1) {
       const key = Buffer.concat([prefix, Buffer.from([round, row])])
@@ -144,7 +145,7 @@ t.test('verifies every table of a large manifest, including compressed indexes',
     return bytes[bytes.length - 48 - 5] === 1
   })
   t.not(packed.length, 0)
-  for (const table of tables) {
+  for (const table of tables.slice(-scaled(tables.length))) {
     const at = readFileSync(table).length >> 1
     t.equal(await withFlippedByte(table, at, 4, () => tryOpen(path)), 'DAMAGED')
   }

@@ -12,6 +12,7 @@ import { backupChunks, compressBackup } from '#server/storage/restore/backup.js'
 import { maskHashes } from '#server/storage/restore/mask-hashes.js'
 import t from '#tap'
 import { ReleasedData } from '../../released/released-data.js'
+import { scaled } from '../../support/effort.js'
 import { Peer, sourcePeer } from '../support/copies.js'
 import { entryOf, eventOf } from '../support/fixtures.js'
 
@@ -80,7 +81,7 @@ t.test('a damaged compressed backup is rejected, unless it still has the same co
       (error) => error.code,
     )
   const [cut, flipped] = [new Set<string>(), new Set<string>(['same'])]
-  for (let at = 0; at < whole.length; at += 7) {
+  for (let at = 0; at < whole.length; at += scaled(7, 71)) {
     cut.add(await outcomeOf(whole.subarray(0, at)))
     flipped.add(await outcomeOf(Buffer.from(whole.with(at, whole[at]! ^ 4))))
   }

@@ -6,11 +6,12 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { seeded } from '../support/damage.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'
 
-const SEEDS = 40
+const SEEDS = scaled(40, 12)
 
 async function createSnapshot() {
   const from = await sourcePeer(new MemoryDisk())
@@ -99,5 +100,5 @@ t.test('votes acknowledged while a snapshot is received survive a crash at any p
     await again.store.close()
   }
   t.comment(JSON.stringify(counts))
-  t.ok(counts.old >= 3 && counts.fresh >= 3 && counts.installed >= 3, JSON.stringify(counts))
+  t.ok(Math.min(...Object.values(counts)) >= scaled(3), JSON.stringify(counts))
 })
