@@ -65,7 +65,7 @@ async function runAll(chosen: readonly Mutant[], jobs: number): Promise<MutantRe
 function print({ mutant, verdict, detail }: MutantResult, tookMs: number): void {
   const word = verdict === 'caught' ? 'caught  ' : verdict.toUpperCase().padEnd(8)
   console.log(`${word} ${mutant.name.padEnd(52)} ${(tookMs / 1_000).toFixed(1).padStart(5)} s  ${detail}`)
-  if (verdict !== 'caught') console.log(`         violates: ${mutant.claim}`)
+  if (verdict !== 'caught') console.log(`         violates: ${mutant.violates}`)
 }
 
 // Exiting runs the handler that removes the scratch copies.

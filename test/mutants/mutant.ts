@@ -7,7 +7,7 @@ export interface Mutant {
   /** Short and unique: `module: what goes wrong`. */
   readonly name: string
   /** The property that the mutant violates. */
-  readonly claim: string
+  readonly violates: string
   /** The source text to replace. It must occur exactly once in the repository; layout is ignored. */
   readonly find: string
   /** If `find` occurs in several files: text that only the intended file also contains. */

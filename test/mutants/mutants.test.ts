@@ -10,7 +10,7 @@ import { checkBaseline, runMutant, type Workspace } from './runner.js'
 const root = join(import.meta.dirname, '..', '..', '..')
 const mutant: Mutant = {
   name: 'x: one',
-  claim: 'one is one',
+  violates: 'one is one',
   find: 'one',
   replace: 'two',
   tests: ['test/x/a.test.ts', 'test/x/b.test.ts'],
