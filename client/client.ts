@@ -1,6 +1,6 @@
 /** The full client. Each method delegates to the module that implements it. */
 
-import { checkName, checkToken, OP, type RevokedFields } from '@leasehold/protocol'
+import { checkName, checkToken, LEASE_OPS } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
 import { type Environment, systemEnvironment } from './core/environment.js'
 import { checked } from './errors.js'
@@ -29,7 +29,7 @@ import type {
 } from './quota/types.js'
 import { parseCallOptions, WAIT_OPTIONS } from './rpc/call-options.js'
 import { needingUpgrade } from './rpc/older-member.js'
-import { okOrNull, sendMutation } from './rpc/request.js'
+import { nullIf, sendRequest } from './rpc/request.js'
 import type { ClientStats } from './stats/types.js'
 import type {
   ClientOptions,
@@ -90,9 +90,12 @@ export class Client extends LeaseClient {
   async revoke(name: string, options: RevokeOptions = {}): Promise<number | null> {
     const callOptions = parseCallOptions(this.#core, 'revoke', options, REVOKE_OPTIONS)
     const { token } = options
-    const args = checked(() => [checkName(name, 'name'), ...(token === undefined ? [] : [checkToken(token)])])
-    const read = okOrNull('LEASE_NOT_FOUND', ([token]: RevokedFields) => token as number)
-    const sent = sendMutation(this.#core, { op: OP.revoke, args, read }, callOptions)
+    const sent = sendRequest(this.#core, callOptions, {
+      operation: LEASE_OPS.revoke,
+      args: checked(() => ({ name: checkName(name, 'name'), token: token === undefined ? null : checkToken(token) })),
+      ok: (revoked): number => revoked.token,
+      error: nullIf('LEASE_NOT_FOUND'),
+    })
     return token === undefined ? sent : needingUpgrade(this.#core, 'revoke by token', sent)
   }
 
@@ -357,7 +360,7 @@ function assembleWithStreams(setup: Setup): ClientCore {
   const poolFrames = new PoolFrameRouter(setup.warn)
   const quotas: ClientCore['quotas'] = { api: null }
   const core = assemble(setup, {
-    push: (push) => (push[0] === 'paused' ? quotas.api?.paused(push[1], push[2]) : watches.push(push)),
+    pushes: { ...watches.pushes, paused: (quota, pausedMs) => quotas.api?.paused(quota, pausedMs) },
     poolFrame: (frame) => poolFrames.route(frame),
     lost() {
       watches.lost()

@@ -5,7 +5,7 @@
  */
 import { get } from 'node:http'
 import { get as getOverTls } from 'node:https'
-import { ERRORS, OK } from '@leasehold/protocol'
+import { ERRORS, FAILURE, GRANTED, OK } from '@leasehold/protocol'
 import { Latency, type Percentiles } from '../measure/latency.js'
 import { wallMs } from '../measure/wall-clock.js'
 import { ReconnectingSession, rotateUrls } from '../raw/reconnecting-session.js'
@@ -73,13 +73,13 @@ function backoffMs(code: number, fields: readonly unknown[]): number {
   if (code === LATE) stats.late++
   if (code !== ERRORS.OVERLOADED.wire) return RETRY_MS
   stats.rejections++
-  return fields[1] as number
+  return FAILURE.decode(fields).retryAfterMs
 }
 
 async function acquire(connection: ReconnectingSession, name: string, ttlMs: number): Promise<number> {
   for (;;) {
     const [code, fields] = await call((reply) => connection.session.acquire(name, 'holder', ttlMs, reply))
-    if (code === OK) return fields[0] as number
+    if (code === OK) return GRANTED.decode(fields).token
     await sleep(backoffMs(code, fields))
   }
 }
@@ -151,7 +151,7 @@ async function probe(connection: ReconnectingSession, name: string): Promise<voi
   const [atMs, startMs] = [wallMs(), performance.now()]
   const [code, fields] = await call((reply) => connection.session.acquire(name, 'probe', TIMEOUT_MS, reply))
   if (code === OK) {
-    const [released] = await call((reply) => connection.session.release(name, fields[0] as number, reply))
+    const [released] = await call((reply) => connection.session.release(name, GRANTED.decode(fields).token, reply))
     if (released === OK) {
       stats.probes.push([atMs, performance.now() - startMs])
       return

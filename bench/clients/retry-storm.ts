@@ -2,7 +2,7 @@
  * Naive clients that cause a retry storm: a request that is rejected, or gets no reply within a second, is retried up
  * to four times with no backoff. Each client has its own connection.
  */
-import { ERRORS, OK } from '@leasehold/protocol'
+import { ERRORS, GRANTED, OK } from '@leasehold/protocol'
 import type { Callers } from '../load/disturbed-load.js'
 import type { Done, Unit } from '../load/driver.js'
 import { OUTCOMES, outcomeOf } from '../raw/flood.js'
@@ -46,7 +46,7 @@ export class RetryStorm implements Callers {
     }
     this.#sendWithRetries(connection, acquire, (code, fields) => {
       if (code !== OK) return done(false, outcomeOf(code))
-      const token = fields[0] as number
+      const token = GRANTED.decode(fields).token
       this.#sendWithRetries(
         connection,
         (session, _attempt, onReply) => session.release(name, token, onReply),

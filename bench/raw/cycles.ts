@@ -1,5 +1,5 @@
 /** Acquire/release cycles over raw sessions. Each unit acquires a lease under a new name and releases it. */
-import { OK } from '@leasehold/protocol'
+import { GRANTED, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import type { RawSession } from './session.js'
 
@@ -12,7 +12,7 @@ export function rawCycles(sessions: readonly RawSession[], prefix: string): Unit
     const name = `${prefix}/${next++}`
     session.acquire(name, 'holder', TTL_MS, (code, fields) => {
       if (code !== OK) return done(false)
-      session.release(name, fields[0] as number, (ended) => done(ended === OK))
+      session.release(name, GRANTED.decode(fields).token, (ended) => done(ended === OK))
     })
   }
 }

@@ -2,7 +2,7 @@
  * Floods a cluster with acquire/release cycles over raw sessions that ignore retry-after hints. Each request has a 1 s
  * deadline. Cycles that start in one event-loop iteration share frames, so that one driver can outpace the server.
  */
-import { ERRORS, OK } from '@leasehold/protocol'
+import { ERRORS, GRANTED, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import { RoundRobin } from '../load/round-robin.js'
 import { ReconnectingSession, rotateUrls } from './reconnecting-session.js'
@@ -63,7 +63,7 @@ export class RawFlood {
     const name = this.#prefix + this.#next++
     session.acquire(name, 'holder', TTL_MS, (code, fields) => {
       if (code !== OK) return done(false, outcomeOf(code))
-      session.release(name, fields[0] as number, (ended) => done(ended === OK, outcomeOf(ended)))
+      session.release(name, GRANTED.decode(fields).token, (ended) => done(ended === OK, outcomeOf(ended)))
     })
   }
 

@@ -1,5 +1,5 @@
 /** Many leases held over raw sessions. Their fencing tokens are in one typed array, so a million are cheap. */
-import { OK } from '@leasehold/protocol'
+import { GRANTED, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
 import type { RawSession } from './session.js'
@@ -30,7 +30,7 @@ export class RawLeases {
   acquireAll(inFlight: number, ttlMs: (at: number) => number): Promise<void> {
     return fill(this.tokens.length, inFlight, (at, done) => {
       this.#session(at).acquire(this.name(at), `holder-${at}`, ttlMs(at), (code, fields) => {
-        this.tokens[at] = code === OK ? (fields[0] as number) : 0
+        this.tokens[at] = code === OK ? GRANTED.decode(fields).token : 0
         done(code === OK)
       })
     })

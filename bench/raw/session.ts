@@ -10,6 +10,7 @@ import {
   decodeWelcome,
   encodeHello,
   FRAME_KIND,
+  LEASE_OPS,
   OK,
   OP,
   openFrame,
@@ -152,7 +153,7 @@ export class RawSession {
     this.#add(OP.time, [], 0, (code, fields) => {
       this.#refreshingTime = false
       if (code !== OK) return
-      this.#knownMs = fields[0] as number
+      this.#knownMs = LEASE_OPS.time.reply.decode(fields).clusterMs
       this.#knownAtMs = performance.now()
     })
   }

@@ -3,7 +3,7 @@
  * most log to replay. Then all members are killed during a load, and all their disks are deleted.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ERRORS, OK } from '@leasehold/protocol'
+import { ERRORS, GRANTED, OK } from '@leasehold/protocol'
 import { HELD_TTL_MS, HOLD_IN_FLIGHT } from '../competitors/competitor.js'
 import { BENCH } from '../limits.js'
 import { fill, type Item } from '../load/fill.js'
@@ -104,7 +104,7 @@ async function hold(sessions: readonly RawSession[], prefix: string, count: numb
     const name = prefix + String(next++).padStart(NAME_BYTES - prefix.length, '0')
     sessions[n % sessions.length]!.acquire(name, `holder-${n}`, HELD_TTL_MS, (code, fields) => {
       gone ||= code === GONE
-      if (code === OK) grants.push([name, fields[0] as number])
+      if (code === OK) grants.push([name, GRANTED.decode(fields).token])
       if (code === OK || performance.now() > untilMs) done(code === OK)
       else setTimeout(acquire, RETRY_MS, n, done)
     })

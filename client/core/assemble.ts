@@ -3,7 +3,7 @@
  * timer. Only the two client classes see the result as a whole. Every other part declares the dependencies it needs.
  */
 
-import type { Hello, LossReason, Push } from '@leasehold/protocol/core'
+import { deliverPush, type Hello, type LossReason, type PushHandlers } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
 import { AcquireCancellations } from '../lease/acquire-cancellation.js'
@@ -31,7 +31,7 @@ import type { Environment } from './environment.js'
 
 /** Receives what members send for watches, quotas and pools. */
 export interface Streams {
-  push(push: Push): void
+  readonly pushes: PushHandlers
   poolFrame(frame: Uint8Array): void
   /** The connection was lost, and every subscription with it. */
   lost(): void
@@ -91,11 +91,12 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     },
     replies: (replies) => calls.replies(replies),
     pushes(pushes) {
-      for (const push of pushes) {
-        if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
-        else if (push[0] === 'away') connections.failOver(push[3], push[2])
-        else streams?.push(push)
+      const handlers: PushHandlers = {
+        ...streams?.pushes,
+        ended: (name, token, reason) => grants.ended(name, token, reason as LossReason),
+        away: (_code, leaderUrl, detail) => connections.failOver(detail, leaderUrl),
       }
+      for (const push of pushes) deliverPush(push, handlers)
     },
     poolFrame: (frame) => streams?.poolFrame(frame),
     lost() {

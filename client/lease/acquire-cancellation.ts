@@ -3,7 +3,7 @@
  * with it. The acquire's sequence number stays unanswered until the cancel gets a reply, across reconnects.
  */
 
-import { LIMITS, OP } from '@leasehold/protocol/core'
+import { encodeRequest, LEASE_OPS, LIMITS, OP } from '@leasehold/protocol/core'
 import { CallbackCall } from '../rpc/call.js'
 import type { RequestDeps } from '../rpc/request.js'
 import type { Timeline } from '../time/clocks.js'
@@ -57,7 +57,8 @@ export class AcquireCancellations {
       pending.inFlight = false
     }
     const answered = () => this.#forget(pending)
-    const call = new CallbackCall({ op: OP.cancelWait, keepAlive, fields: () => [pending.seq], answered, failed })
+    const fields = () => encodeRequest(LEASE_OPS.cancelWait, { key: pending.seq })
+    const call = new CallbackCall({ op: OP.cancelWait, keepAlive, fields, answered, failed })
     calls.submit(call, clocks.monotonicMs() + CANCEL_MS)
   }
 

@@ -16,11 +16,13 @@ import {
   checkWaitMs,
   durationMs,
   ERRORS,
-  type GrantedFields,
-  type HeldFields,
+  encodeRequest,
+  GRANTED,
+  HELD,
+  LEASE_OPS,
   LIMITS,
+  OFFER,
   OFFERED,
-  type OfferedFields,
   OK,
   OP,
 } from '@leasehold/protocol/core'
@@ -28,7 +30,7 @@ import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors
 import { Call } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
-import { grantError, type RequestOptions } from '../rpc/request.js'
+import { grantError, PendingToken, type RequestOptions } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { AcquireOptions } from '../types.js'
@@ -107,7 +109,7 @@ class AcquireCall extends Call {
   readonly #waitEndMs: number
   readonly #resolve: (reply: Reply) => void
   readonly #reject: (error: LeaseholdError) => void
-  #knownMs = -1
+  readonly #token: PendingToken
 
   constructor(
     deps: AcquireDeps,
@@ -118,7 +120,8 @@ class AcquireCall extends Call {
   ) {
     super()
     this.criticality = args.callOptions.criticality ?? null
-    this.seq = deps.session.nextSeq()
+    this.#token = new PendingToken(deps.session)
+    this.seq = this.#token.seq
     this.#deps = deps
     this.#args = args
     this.#waitEndMs = waitEndMs
@@ -131,14 +134,8 @@ class AcquireCall extends Call {
   }
 
   override fields(): readonly unknown[] {
-    const { session } = this.#deps
-    // Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests.
-    if (this.#knownMs < 0) this.#knownMs = session.knownMs() ?? 0
-    const { name, holder, ttlMs, priority, lockDelayMs, meta, slots } = this.#args
-    const waitMs = this.#args.waitMs === 0 ? 0 : Math.ceil(this.queuedForMs())
-    const fields = [this.seq, session.lowest, this.#knownMs, name, holder, ttlMs, waitMs, priority, lockDelayMs, meta]
-    // Members up to 0.2.0 reject the extra field.
-    return slots === 1 ? fields : [...fields, slots]
+    const args = this.#args.waitMs === 0 ? this.#args : { ...this.#args, waitMs: Math.ceil(this.queuedForMs()) }
+    return encodeRequest(LEASE_OPS.acquire, args, this.#token.forAttempt())
   }
 
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
@@ -167,16 +164,19 @@ export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lea
       deps.session.answered(call.seq)
       throw acquireError(args, reply)
     }
-    const grant = grantOf(deps, args, reply)
-    if (reply.code === OK) {
-      grant.renewed(reply.mark, reply.fields as GrantedFields)
+    const result = reply.code === OK ? GRANTED.decode(reply.fields) : OFFER.decode(reply.fields)
+    const { token, ttlMs } = result
+    const holder = 'holder' in result ? result.holder : args.holder
+    const grant = new Grant(deps, { name: args.name, token, holder, meta: args.meta, ttlMs }, reply.mark)
+    if ('holder' in result) {
+      grant.renewed(reply.mark, result)
       if (grant.usable) {
         deps.session.answered(call.seq)
         return new Lease(deps, grant)
       }
     }
     // An offer needs a claim. So does a grant whose reply took so long that no validity is left.
-    const withinMs = reply.code === OK ? grant.info.ttlMs : (reply.fields as OfferedFields)[1]
+    const withinMs = 'claimWithinMs' in result ? result.claimWithinMs : ttlMs
     try {
       await claim(deps, grant, withinMs, args.callOptions.signal)
       deps.session.answered(call.seq)
@@ -220,17 +220,8 @@ function sendAcquire(
   })
 }
 
-function grantOf(deps: GrantDeps, args: AcquireArgs, reply: Reply): Grant {
-  const { name, meta } = args
-  const [token, second] = reply.fields as GrantedFields
-  const offered = reply.code === OFFERED
-  const ttlMs = offered ? (reply.fields as OfferedFields)[2] : second
-  const holder = offered ? args.holder : (reply.fields as GrantedFields)[4]
-  return new Grant(deps, { name, token, holder, meta, ttlMs }, reply.mark)
-}
-
 function acquireError({ name, slots }: AcquireArgs, { code, fields }: Reply): LeaseholdError {
   if (code !== ERRORS.LEASE_HELD.wire) return grantError(name, code, fields)
-  const [holder, remainingMs, meta] = fields as HeldFields
+  const { holder, remainingMs, meta } = HELD.decode(fields)
   return new LeaseHeldError(name, holder, remainingMs, meta, slots)
 }

@@ -3,7 +3,7 @@
  * sends nothing. Invariant: an ended grant never becomes valid again, whatever reply arrives late.
  */
 
-import type { GrantedFields, LossReason } from '@leasehold/protocol/core'
+import type { Granted, LossReason } from '@leasehold/protocol/core'
 import { LeaseLostError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
@@ -48,9 +48,8 @@ export interface GrantInfo {
   readonly worker?: { readonly pool: string; readonly id: string }
 }
 
-/** The fields that identify a grant in a request. */
-export const grantKey = ({ name, token, worker }: GrantInfo): readonly unknown[] =>
-  worker === undefined ? [name, token] : [worker.pool, worker.id, token]
+/** The fields that identify a worker's grant in a request. */
+export const workerArgs = ({ token, worker }: GrantInfo) => ({ name: worker!.pool, worker: worker!.id, token })
 
 /** Once its loss signal has been requested, a grant is in the timer wheel, due at its local expiry. */
 export class Grant extends WheelEntry implements TimeJumpListener {
@@ -116,14 +115,14 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   }
 
   /** Applies a successful reply. Validity counts from `sent`, taken before that attempt. Ignored after the end. */
-  renewed(sent: Mark, [, ttlMs, remainingMs, , holder, clusterMs, slot = 0, slots]: GrantedFields): void {
+  renewed(sent: Mark, { ttlMs, remainingMs, holder, clusterMs, slot, slots }: Granted): void {
     const { clockRate, timeline } = this.#deps
     const mark = clockRate.answered(sent, clusterMs)
     if (this.#ended !== null) return
     this.failures = 0
     this.connection = this.#deps.connections.generation
     if (this.info.ttlMs !== ttlMs) this.info = { ...this.info, ttlMs, holder }
-    if (slots !== undefined && this.info.shared === undefined) this.info = { ...this.info, shared: { slot, slots } }
+    if (slots > 1 && this.info.shared === undefined) this.info = { ...this.info, shared: { slot, slots } }
     const forMs = validityMs(remainingMs, clockRate.drift)
     // Replies can arrive out of order. Each is a guarantee by itself, so the latest expiry wins.
     if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return

@@ -9,17 +9,15 @@ import {
   checkPrefix,
   checkToken,
   durationMs,
-  type GetFields,
+  LEASE_OPS,
   LIMITS,
-  type ListFields,
   leaseInfoOf,
-  OP,
 } from '@leasehold/protocol/core'
 import { abortedError, checked, LeaseholdError } from '../errors.js'
 import { PAGE_OPTIONS, parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
-import { expectOk, okOrNull, type RequestOptions, sendRequest } from '../rpc/request.js'
+import { nullIf, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
@@ -74,7 +72,7 @@ export class LeaseReader {
     }))
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     if (token !== null)
-      return this.#toInfo(await needingUpgrade(this.#deps, 'get by token', this.#read([name, token], callOptions)))
+      return this.#toInfo(await needingUpgrade(this.#deps, 'get by token', this.#read(name, token, callOptions)))
     const useCache = this.#deps.cache && maxAgeMs + maxStaleMs > 0
     const cached = useCache ? this.#cache.get(name) : undefined
     const ageMs = cached === undefined ? Number.POSITIVE_INFINITY : this.#ageMs(cached)
@@ -96,24 +94,31 @@ export class LeaseReader {
 
   list(options: ListOptions): Promise<LeasePage> {
     const callOptions = parseCallOptions(this.#deps, 'list', options, PAGE_OPTIONS)
-    const query = checked(() => {
-      const after = options.after === undefined ? null : checkName(options.after, 'after')
-      return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]
+    return sendRequest(this.#deps, callOptions, {
+      operation: LEASE_OPS.list,
+      args: checked(() => ({
+        after: options.after === undefined ? null : checkName(options.after, 'after'),
+        prefix: checkPrefix(options.prefix ?? '', 'prefix'),
+        limit: checkLimit(options.limit ?? LIMITS.pageDefault),
+      })),
+      ok: ({ leases, next }) => ({ leases: leases.map(leaseInfoOf), next }),
     })
-    const read = expectOk(([leases, next]: ListFields) => ({ leases: leases.map(leaseInfoOf), next }))
-    return sendRequest(this.#deps, { op: OP.list, body: () => query, read }, callOptions)
   }
 
   async #load(name: string, options: RequestOptions): Promise<Entry> {
-    const entry = await this.#read([name], options)
+    const entry = await this.#read(name, null, options)
     if (this.#deps.cache) this.#cache.set(name, entry)
     return entry
   }
 
-  async #read(fields: readonly unknown[], options: RequestOptions): Promise<Entry> {
+  async #read(name: string, token: number | null, options: RequestOptions): Promise<Entry> {
     const mark = this.#deps.timeline.mark()
-    const read = okOrNull('LEASE_NOT_FOUND', ([view]: GetFields) => leaseInfoOf(view))
-    const lease = await sendRequest(this.#deps, { op: OP.get, body: () => fields, read }, options)
+    const lease = await sendRequest(this.#deps, options, {
+      operation: LEASE_OPS.get,
+      args: { name, token },
+      ok: (reply) => leaseInfoOf(reply.lease),
+      error: nullIf('LEASE_NOT_FOUND'),
+    })
     return { lease, mark }
   }
 

@@ -3,7 +3,15 @@
  * request that ends it is sent.
  */
 
-import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
+import {
+  checkName,
+  type Duration,
+  durationMs,
+  ERRORS,
+  LEASE_OPS,
+  LIMITS,
+  type LossReason,
+} from '@leasehold/protocol/core'
 import { abortedError, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
@@ -302,15 +310,21 @@ export class Lease implements AsyncDisposable {
     this.#givenUp = true
     grant.lose('transferred')
     const { name, token } = this
-    const read = (code: number, fields: readonly unknown[]) => {
-      this.#beforeTransfer = null
-      if (code === ERRORS.NO_SUCH_WAITER.wire)
-        throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#deps, kept))
-      if (code !== OK && code !== ERRORS.LEASE_LOST.wire) throw outcomeError(code, fields)
-      grant.endedOnCluster = true
-      if (code !== OK) throw grantError(name, code, fields)
-    }
-    await sendRequest<void>(this.#deps, { op: OP.transfer, body: () => [name, token, recipient], read }, callOptions)
+    await sendRequest(this.#deps, callOptions, {
+      operation: LEASE_OPS.transfer,
+      args: { name, token, to: recipient },
+      ok: () => {
+        this.#beforeTransfer = null
+        grant.endedOnCluster = true
+      },
+      error: (code, fields) => {
+        this.#beforeTransfer = null
+        if (code === ERRORS.NO_SUCH_WAITER.wire)
+          throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#deps, kept))
+        if (code === ERRORS.LEASE_LOST.wire) grant.endedOnCluster = true
+        throw grantError(name, code, fields)
+      },
+    })
   }
 
   /**

@@ -4,13 +4,24 @@
  * a caller waits.
  */
 
-import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
+import {
+  ERRORS,
+  encodeRequest,
+  LEASE_OPS,
+  LOST,
+  type LossReason,
+  OK,
+  OP,
+  type Op,
+  WORKER_OPS,
+  type WorkerExit,
+} from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { grantError, type RequestDeps, type RequestOptions } from '../rpc/request.js'
 import { withTimeout } from '../time/sleep.js'
 import type { TimerWheel } from '../time/timer-wheel.js'
-import { type Grant, grantKey, type PendingRelease } from './grant.js'
+import { type Grant, type PendingRelease, workerArgs } from './grant.js'
 
 export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
   readonly wheel: TimerWheel
@@ -28,11 +39,11 @@ class ReleaseCall extends Call implements PendingRelease {
   #resolve!: (result: ReleaseResult) => void
   #reject!: (error: LeaseholdError) => void
   #callers = 0
-  readonly #extra: readonly boolean[]
+  readonly #exit: WorkerExit
 
-  constructor(deps: ReleaseDeps, grant: Grant, extra: readonly boolean[]) {
+  constructor(deps: ReleaseDeps, grant: Grant, exit: WorkerExit) {
     super()
-    this.#extra = extra
+    this.#exit = exit
     this.#deps = deps
     this.#grant = grant
     this.op = grant.info.worker === undefined ? OP.release : OP.workerLeave
@@ -46,13 +57,14 @@ class ReleaseCall extends Call implements PendingRelease {
   }
 
   override fields(): readonly unknown[] {
-    const key = grantKey(this.#grant.info)
-    return this.#extra.length > 0 ? [...key, ...this.#extra] : key
+    const { info } = this.#grant
+    if (info.worker === undefined) return encodeRequest(LEASE_OPS.release, info)
+    return encodeRequest(WORKER_OPS.workerLeave, { ...workerArgs(info), ...this.#exit })
   }
 
   override answered(code: number, fields: readonly unknown[]): void {
     if (code === OK) this.#resolve(null)
-    else if (code === ERRORS.LEASE_LOST.wire) this.#resolve(fields[1] as LossReason)
+    else if (code === ERRORS.LEASE_LOST.wire) this.#resolve(LOST.decode(fields).reason)
     else if (code === ERRORS.POOL_NOT_FOUND.wire) this.#resolve('deleted')
     else this.failed(grantError(this.#grant.info.name, code, fields))
   }
@@ -76,18 +88,15 @@ class ReleaseCall extends Call implements PendingRelease {
   }
 }
 
-/**
- * Starts a release, or joins the existing one. The grant must already have ended locally. `extra` has the optional
- * fields of a worker's leave.
- */
+/** Starts a release, or joins the existing one. The grant must already have ended locally. */
 export function releaseGrant(
   deps: ReleaseDeps,
   grant: Grant,
   options: RequestOptions,
-  extra: readonly boolean[] = [],
+  exit: WorkerExit = {},
 ): Promise<ReleaseResult> {
   if (grant.release === null) {
-    const call = new ReleaseCall(deps, grant, extra)
+    const call = new ReleaseCall(deps, grant, exit)
     grant.release = call
     call.criticality = options.criticality ?? null
     deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))

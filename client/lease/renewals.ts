@@ -3,7 +3,7 @@
  * from one event-loop iteration share a frame, and their retries have their own budget.
  */
 
-import { type GrantedFields, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
+import { encodeRequest, GRANTED, LEASE_OPS, LOST, OK, OP, type Op, WORKER_OPS } from '@leasehold/protocol/core'
 import { abortedError, type LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import type { RpcDeps } from '../rpc/call-options.js'
@@ -12,7 +12,7 @@ import { RENEWAL_BACKOFF_MS_MAX } from '../rpc/retry-budget.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
-import { type Grant, grantKey, type PendingRenewal } from './grant.js'
+import { type Grant, type PendingRenewal, workerArgs } from './grant.js'
 
 export type RenewalDeps = Pick<RpcDeps, 'calls' | 'clocks' | 'session' | 'timeoutMs'>
 
@@ -48,20 +48,22 @@ class RenewalCall extends Call implements PendingRenewal {
   }
 
   override fields(): readonly unknown[] {
-    return grantKey(this.#grant.info)
+    const { info } = this.#grant
+    if (info.worker === undefined) return encodeRequest(LEASE_OPS.renew, info)
+    return encodeRequest(WORKER_OPS.workerCheckIn, workerArgs(info))
   }
 
-  /** `fields` are GrantedFields or LostFields. The new validity counts from `mark`, taken before this attempt. */
+  /** The new validity counts from `mark`, taken before this attempt. */
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
     const grant = this.#grant
     grant.renewal = null
     if (code === OK) {
-      grant.renewed(mark, fields as GrantedFields)
+      grant.renewed(mark, GRANTED.decode(fields))
       grant.lost === null ? this.#resolve?.() : this.#reject?.(grant.lost)
       return
     }
     const error = grantError(grant.info.name, code, fields)
-    if (error.code === 'LEASE_LOST') grant.markEndedOnCluster(fields[1] as LossReason)
+    if (error.code === 'LEASE_LOST') grant.markEndedOnCluster(LOST.decode(fields).reason)
     this.#reject?.(grant.lost ?? error)
   }
 

@@ -4,10 +4,10 @@
  * extends no grant and does not keep the process alive.
  */
 
-import { ERRORS, type GetFields, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
+import { ERRORS, encodeRequest, LEASE_OPS, LIMITS, LOST, OK, OP, WORKER_OPS } from '@leasehold/protocol/core'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
-import { type Grant, grantKey } from './grant.js'
+import { type Grant, workerArgs } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
 export interface RevocationTrackerDeps extends RenewalDeps {
@@ -16,8 +16,8 @@ export interface RevocationTrackerDeps extends RenewalDeps {
 
 /** A read without a token describes the oldest holder, which suffices for an exclusive grant on any version. */
 function checkFields({ info }: Grant): readonly unknown[] {
-  if (info.worker !== undefined) return [...grantKey(info), true]
-  return info.shared === undefined ? [info.name] : grantKey(info)
+  if (info.worker !== undefined) return encodeRequest(WORKER_OPS.workerCheckIn, { ...workerArgs(info), probe: true })
+  return encodeRequest(LEASE_OPS.get, { name: info.name, token: info.shared === undefined ? null : info.token })
 }
 
 export class RevocationTracker {
@@ -67,11 +67,11 @@ export class RevocationTracker {
       answered: (code, fields) => {
         done()
         if (isWorker) {
-          if (code === ERRORS.LEASE_LOST.wire) grant.markEndedOnCluster(fields[1] as LossReason)
+          if (code === ERRORS.LEASE_LOST.wire) grant.markEndedOnCluster(LOST.decode(fields).reason)
           return
         }
-        const lease = code === OK ? (fields as GetFields)[0] : null
-        const held = lease?.[2] === grant.info.token && lease[5] === 'held'
+        const lease = code === OK ? LEASE_OPS.get.reply.decode(fields).lease : null
+        const held = lease?.token === grant.info.token && lease.state === 'held'
         // The grant has certainly ended, so this renewal cannot extend it. Its reply carries the reason.
         if (!held && grant.lossReason === null) startRenewal(deps, grant, deps.timeoutMs)
       },

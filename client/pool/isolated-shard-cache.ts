@@ -4,10 +4,10 @@
  * tenant once at a time. Correctness does not depend on it.
  */
 
-import { checkTenant, type FreedFields, OP, type ShardFields } from '@leasehold/protocol'
+import { checkTenant, POOL_OPS, type ShardView } from '@leasehold/protocol'
 import { abortedError, checked, LeaseholdError } from '../errors.js'
 import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
-import { expectOk, okOrNull, type RequestDeps, type RequestOptions, sendMutation, sendRequest } from '../rpc/request.js'
+import { nullIf, type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { CurrentMap } from './map-state.js'
 import type { ShardTable } from './shard-table.js'
@@ -83,17 +83,16 @@ export class IsolatedShardCache {
 
   /** Resolves with the tenant's existing shard, or a new one. Throws POOL_FULL. */
   async assign(tenant: string, options: RequestOptions): Promise<IsolatedShard> {
-    const args = checked(() => [this.#pool, checkTenant(tenant)])
-    const shard = await sendMutation(this.#deps(), { op: OP.shardAssign, args, read: expectOk(shardOfFields) }, options)
+    const args = { name: this.#pool, tenant: checked(() => checkTenant(tenant)) }
+    const shard = await sendRequest(this.#deps(), options, { operation: POOL_OPS.shardAssign, args, ok: shardOf })
     this.#store(tenant, shard, this.#deps().clocks.monotonicMs())
     return shard
   }
 
   /** Resolves with false if the tenant had no shard. */
   async free(tenant: string, options: RequestOptions): Promise<boolean> {
-    const args = checked(() => [this.#pool, checkTenant(tenant)])
-    const read = expectOk(([freed]: FreedFields) => freed)
-    const freed = await sendMutation(this.#deps(), { op: OP.shardFree, args, read }, options)
+    const args = { name: this.#pool, tenant: checked(() => checkTenant(tenant)) }
+    const freed = await sendRequest(this.#deps(), options, { operation: POOL_OPS.shardFree, args, ok: (r) => r.freed })
     this.#store(tenant, null, this.#deps().clocks.monotonicMs())
     return freed
   }
@@ -104,9 +103,13 @@ export class IsolatedShardCache {
   }
 
   async #load(tenant: string, options: RequestOptions): Promise<Entry> {
-    const read = okOrNull('SHARD_NOT_FOUND', shardOfFields)
     const requestedMs = this.#deps().clocks.monotonicMs()
-    const shard = await sendRequest(this.#deps(), { op: OP.shardGet, body: () => [this.#pool, tenant], read }, options)
+    const shard = await sendRequest(this.#deps(), options, {
+      operation: POOL_OPS.shardGet,
+      args: { name: this.#pool, tenant },
+      ok: shardOf,
+      error: nullIf('SHARD_NOT_FOUND'),
+    })
     return this.#store(tenant, shard, requestedMs)
   }
 
@@ -129,4 +132,4 @@ function isOutdated({ ids, version }: IsolatedShard, table: ShardTable): boolean
   return ids.some((id) => (id === '' ? version < table.map.version : !table.has(id)))
 }
 
-const shardOfFields = ([ids, version]: ShardFields): IsolatedShard => ({ ids, version })
+const shardOf = ({ workers, version }: ShardView): IsolatedShard => ({ ids: workers, version })

@@ -4,18 +4,15 @@ import {
   checkName,
   checkNatural,
   checkPoolSpec,
-  OP,
-  type PoolChangedFields,
-  type PoolListFields,
+  POOL_OPS,
   type PoolRow,
-  poolFields,
   poolOfFields,
   routingFields,
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade } from '../rpc/older-member.js'
-import { expectOk, okOrNull, sendMutation, sendRequest } from '../rpc/request.js'
+import { nullIf, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import { PoolMapFile } from './map-file.js'
@@ -106,32 +103,35 @@ export class PoolApi {
   async set(name: string, spec: PoolInput, options: PoolChangeOptions): Promise<number> {
     const callOptions = parseCallOptions(this.#deps, 'setPool', options, CHANGE_OPTIONS)
     const full = checked(() => checkPoolSpec(spec))
-    const routing = routingFields(full)
-    const args = checked(() => [checkName(name, 'name'), ...poolFields(full), conditionOf(options), ...routing])
-    const request = sendMutation(this.#deps, { op: OP.poolSet, args, read: readVersion }, callOptions)
-    return (await (routing.length > 0
+    const args = checked(() => ({ name: checkName(name, 'name'), spec: full, ifVersion: conditionOf(options) }))
+    const request = sendRequest(this.#deps, callOptions, { operation: POOL_OPS.poolSet, args, ...VERSION_OR_NULL })
+    return (await (routingFields(full).length > 0
       ? needingUpgrade(this.#deps, 'metaBytesMax or sizedTenantsMax', request)
       : request))!
   }
 
   async delete(name: string, options: PoolChangeOptions): Promise<boolean> {
     const callOptions = parseCallOptions(this.#deps, 'deletePool', options, CHANGE_OPTIONS)
-    const args = checked(() => [checkName(name, 'name'), conditionOf(options)])
-    return (await sendMutation(this.#deps, { op: OP.poolDelete, args, read: readVersion }, callOptions)) !== null
+    const args = checked(() => ({ name: checkName(name, 'name'), ifVersion: conditionOf(options) }))
+    const request = { operation: POOL_OPS.poolDelete, args, ...VERSION_OR_NULL }
+    return (await sendRequest(this.#deps, callOptions, request)) !== null
   }
 
   async get(name: string, options: WaitOptions): Promise<PoolInfo | null> {
-    const callOptions = parseCallOptions(this.#deps, 'getPool', options)
-    const checkedName = checked(() => checkName(name, 'name'))
-    const read = okOrNull('POOL_NOT_FOUND', ([row]: readonly [PoolRow]) => infoOf(row))
-    return sendRequest(this.#deps, { op: OP.poolGet, body: () => [checkedName], read }, callOptions)
+    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'getPool', options), {
+      operation: POOL_OPS.poolGet,
+      args: { name: checked(() => checkName(name, 'name')) },
+      ok: ({ pool }) => infoOf(pool),
+      error: nullIf('POOL_NOT_FOUND'),
+    })
   }
 
   async list(options: PoolListOptions): Promise<PoolPage> {
-    const callOptions = parseCallOptions(this.#deps, 'listPools', options, PAGE_OPTIONS)
-    const query = pageQuery(options)
-    const read = expectOk(([pools, next]: PoolListFields) => ({ pools: pools.map(infoOf), next }))
-    return sendRequest(this.#deps, { op: OP.poolList, body: () => query, read }, callOptions)
+    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'listPools', options, PAGE_OPTIONS), {
+      operation: POOL_OPS.poolList,
+      args: pageQuery(options),
+      ok: ({ pools, next }) => ({ pools: pools.map(infoOf), next }),
+    })
   }
 }
 
@@ -141,27 +141,11 @@ async function shutDown({ calls, closing, connections }: PoolApiDeps): Promise<v
   await connections.close()
 }
 
-const readVersion = okOrNull('POOL_NOT_FOUND', ([version]: PoolChangedFields) => version)
+const VERSION_OR_NULL = { ok: ({ version }: { version: number }) => version, error: nullIf('POOL_NOT_FOUND') }
 
 const conditionOf = ({ ifVersion }: PoolChangeOptions): number | null =>
   ifVersion === undefined ? null : checkNatural(ifVersion, 'ifVersion')
 
-function infoOf(row: PoolRow): PoolInfo {
-  const [
-    name,
-    epoch,
-    version,
-    up,
-    down,
-    waiting,
-    forgotten,
-    frozen,
-    tenants,
-    spec,
-    routing,
-    cordoned = 0,
-    sizedTenants = 0,
-  ] = row
-  const counts = { up, down, waiting, forgotten, frozen, tenants, cordoned, sizedTenants }
-  return { name, epoch, version, ...counts, ...poolOfFields(spec, 0, routing) }
+function infoOf({ spec, routing, cordoned = 0, sizedTenants = 0, ...row }: PoolRow): PoolInfo {
+  return { ...row, cordoned, sizedTenants, ...poolOfFields(spec, 0, routing) }
 }

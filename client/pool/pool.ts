@@ -1,12 +1,21 @@
 /** The public handle for a pool: `route` and shard lookups for routers, `serve` and `join` for workers. */
 
-import { checkStoredSize, checkTenant, checkWorkerId, LIMITS, OP, type Op, type PoolSpec } from '@leasehold/protocol'
+import {
+  type ArgsOf,
+  type CommandOperation,
+  checkStoredSize,
+  checkTenant,
+  checkWorkerId,
+  LIMITS,
+  POOL_OPS,
+  type PoolSpec,
+} from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { checked, LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
 import { parseCallOptions } from '../rpc/call-options.js'
 import { needingUpgrade } from '../rpc/older-member.js'
-import { expectOk, type RequestOptions, sendMutation } from '../rpc/request.js'
+import { ignore, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import { type IsolatedShard, IsolatedShardCache, type IsolatedShardCacheDeps } from './isolated-shard-cache.js'
@@ -165,7 +174,8 @@ export class Pool {
    * ```
    */
   async cordon(id: string, options: WaitOptions = {}): Promise<void> {
-    await this.#change('cordon', OP.workerCordon, () => [checkWorkerId(id, 'id'), true], options)
+    const args = () => ({ name: this.name, worker: checkWorkerId(id, 'id'), cordoned: true })
+    await this.#change('cordon', POOL_OPS.workerCordon, args, options)
   }
 
   /**
@@ -174,7 +184,8 @@ export class Pool {
    * @throws {@link LeaseholdError} `WORKER_NOT_FOUND` or `POOL_NOT_FOUND`.
    */
   async uncordon(id: string, options: WaitOptions = {}): Promise<void> {
-    await this.#change('uncordon', OP.workerCordon, () => [checkWorkerId(id, 'id'), false], options)
+    const args = () => ({ name: this.name, worker: checkWorkerId(id, 'id'), cordoned: false })
+    await this.#change('uncordon', POOL_OPS.workerCordon, args, options)
   }
 
   /**
@@ -190,7 +201,8 @@ export class Pool {
    * ```
    */
   async setShardSize(tenant: string, size: number | null, options: WaitOptions = {}): Promise<void> {
-    await this.#change('setShardSize', OP.shardSizeSet, () => [checkTenant(tenant), checkStoredSize(size)], options)
+    const args = () => ({ name: this.name, tenant: checkTenant(tenant), size: checkStoredSize(size) })
+    await this.#change('setShardSize', POOL_OPS.shardSizeSet, args, options)
   }
 
   /**
@@ -265,10 +277,9 @@ export class Pool {
     return shard === null ? null : this.#resolve(shard)
   }
 
-  #change(method: string, op: Op, fields: () => readonly unknown[], options: WaitOptions): Promise<void> {
+  #change<D extends CommandOperation>(method: string, operation: D, args: () => ArgsOf<D>, options: WaitOptions) {
     const callOptions = parseCallOptions(this.#deps(), method, options)
-    const args = [this.name, ...checked(fields)]
-    const request = sendMutation(this.#deps(), { op, args, read: expectOk(() => {}) }, callOptions)
+    const request = sendRequest(this.#deps(), callOptions, { operation, args: checked(args), ok: ignore })
     return needingUpgrade(this.#deps(), `${method}()`, request)
   }
 

@@ -5,16 +5,24 @@
  * process. A failure of the work is never reported to the cluster as a clean leave.
  */
 
-import { checkBoolean, type Duration, durationMs, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol'
+import {
+  checkBoolean,
+  type Duration,
+  durationMs,
+  LIMITS,
+  type LossReason,
+  WORKER_OPS,
+  type WorkerExit,
+} from '@leasehold/protocol'
 import { checked, closedError, invalidArgument, LeaseHeldError, LeaseholdError, LeaseLostError } from '../errors.js'
 import { DISPOSE_MS } from '../lease/lease.js'
-import { grantError, sendRequest } from '../rpc/request.js'
+import { grantError, ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions } from './types.js'
-import { CRASHED, DISPOSED, isUnsupported, JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
+import { isUnsupported, JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
 
 /** Members push worker states every second. */
 const GRACE_MS_DEFAULT = 3_000
@@ -212,11 +220,13 @@ export class WorkerLoop {
   /** A worker that is down or cut off gets no push about a takeover or its removal, so this asks the cluster. */
   async #checkMayRejoin({ pool, id, token }: PoolWorker): Promise<void> {
     const deps = this.#target.deps()
-    const read = (code: number, fields: readonly unknown[]) =>
-      code === OK ? null : grantError(`worker ${id} of ${pool}`, code, fields)
-    const probe = { op: OP.workerCheckIn, body: () => [pool, id, token, true], read }
     const wait = { timeoutMs: deps.timeoutMs, signal: this.#ended.signal }
-    const loss = await sendRequest(deps, probe, wait).catch((error: unknown) => {
+    const loss = await sendRequest(deps, wait, {
+      operation: WORKER_OPS.workerCheckIn,
+      args: { name: pool, worker: id, token, probe: true },
+      ok: () => null,
+      error: (code, fields) => grantError(`worker ${id} of ${pool}`, code, fields),
+    }).catch((error: unknown) => {
       // Members of 0.2.0 reject a probe.
       if (isUnsupported(error)) return null
       throw error
@@ -275,12 +285,13 @@ export class WorkerLoop {
     const { pool, id, token } = this.#worker
     deps.grants.ended(pool, token, 'released')
     const untilMs = deps.clocks.monotonicMs() + DISPOSE_MS
-    const send = (flags: readonly boolean[]) => {
-      const leave = { op: OP.workerLeave, body: () => [pool, id, token, ...flags], read: () => {} }
-      return sendRequest(deps, leave, { timeoutMs: Math.max(0, untilMs - deps.clocks.monotonicMs()) })
+    const send = (exit: WorkerExit) => {
+      const wait = { timeoutMs: Math.max(0, untilMs - deps.clocks.monotonicMs()) }
+      const args = { name: pool, worker: id, token, ...exit }
+      return sendRequest(deps, wait, { operation: WORKER_OPS.workerLeave, args, ok: ignore })
     }
-    await send(CRASHED)
-      .catch((error: unknown) => (isUnsupported(error) ? send(DISPOSED) : undefined))
+    await send({ disposed: true, crashed: true })
+      .catch((error: unknown) => (isUnsupported(error) ? send({ disposed: true }) : undefined))
       .catch(() => {})
   }
 

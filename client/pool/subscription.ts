@@ -3,7 +3,7 @@
  * sends one to every subscriber.
  */
 
-import { errorOfWire, LIMITS, OK, OP } from '@leasehold/protocol'
+import { encodeRequest, errorOfWire, LIMITS, OK, OP, WATCH_OPS } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
@@ -45,7 +45,7 @@ export class PoolSubscription implements Subscriber {
     const id = this.#openId
     this.#detach()
     this.#withdraw()
-    unsubscribe(this.#deps, OP.poolUnwatch, id)
+    unsubscribe(this.#deps, WATCH_OPS.poolUnwatch, id)
   }
 
   // Subscriber
@@ -93,7 +93,7 @@ export class PoolSubscription implements Subscriber {
       fields: () => {
         this.#deps.watches.add(call.id, this)
         this.#openId = call.id
-        return [this.name]
+        return encodeRequest(WATCH_OPS.poolWatch, { name: this.name })
       },
       answered: (code, fields) => this.#answered(call, code === OK ? null : outcomeError(code, fields)),
       failed: (error) => this.#answered(call, error),

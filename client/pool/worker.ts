@@ -11,13 +11,10 @@ import {
   checkZone,
   durationMs,
   ERRORS,
-  type GrantedFields,
-  type HeldFields,
-  joinExtensions,
+  HELD,
   LIMITS,
   type LossReason,
-  OK,
-  OP,
+  WORKER_OPS,
 } from '@leasehold/protocol'
 import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Grant, type GrantDeps } from '../lease/grant.js'
@@ -27,9 +24,8 @@ import { type ReleaseDeps, releaseGrant } from '../lease/release.js'
 import { claim, startRenewal } from '../lease/renewals.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
-import { grantError, sendMutation } from '../rpc/request.js'
+import { grantError, sendRequest } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
-import type { Mark } from '../time/validity.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions, LeaveOptions } from './types.js'
 
@@ -44,10 +40,6 @@ export const JOIN_OPTIONS: KnownOptions<JoinOptions> = {
   takeover: true,
 }
 const LEAVE_OPTIONS: KnownOptions<LeaveOptions> = { ...WAIT_OPTIONS, keepPlace: true }
-/** The optional fields of a leave: `disposed`, `keepPlace` and `crashed`. */
-export const DISPOSED = [true]
-export const CRASHED = [true, false, true]
-const KEEP_PLACE = [false, true]
 /** The minimum time between attempts to join under an id that is taken. */
 const RETRY_MS_MIN = 100
 
@@ -144,7 +136,7 @@ export class PoolWorker implements AsyncDisposable {
     this.#keepPlace ??= checked(() => checkBoolean(options.keepPlace ?? false, 'keepPlace'))
     if (grant.endedOnCluster && grant.release === null) return false
     this.#deps.grants.markReleased(grant)
-    const request = releaseGrant(this.#deps, grant, callOptions, this.#keepPlace ? KEEP_PLACE : [])
+    const request = releaseGrant(this.#deps, grant, callOptions, { keepPlace: this.#keepPlace })
     return (await (this.#keepPlace ? needingUpgrade(this.#deps, 'keepPlace', request) : request)) === null
   }
 
@@ -164,7 +156,7 @@ export class PoolWorker implements AsyncDisposable {
     const untilMs = this.#deps.clocks.monotonicMs() + DISPOSE_MS
     this.#deps.grants.markReleased(this.#grant)
     try {
-      await releaseGrant(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, DISPOSED)
+      await releaseGrant(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, { disposed: true })
     } catch (error) {
       if (!isUnsupported(error)) throw error
       await releaseGrant(this.#deps, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
@@ -232,7 +224,7 @@ function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: Join
     weight: checkWorkerWeight(options.weight ?? 1),
     ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
-    meta: checkWorkerMeta(options.meta ?? null) ?? undefined,
+    meta: (options.meta ?? null) === null ? undefined : checkWorkerMeta(options.meta),
     takeover: checkBoolean(options.takeover ?? false, 'takeover'),
     callOptions: parseCallOptions(deps, 'join', options, JOIN_OPTIONS),
   }
@@ -246,23 +238,21 @@ async function join(
   supersedes: number | undefined,
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
-  const request = {
-    op: OP.workerJoin,
-    args: [pool, id, zone, weight, ttlMs, ...joinExtensions({ supersedes, meta, takeover })],
-    read: (code: number, fields: readonly unknown[], mark: Mark) => {
-      if (code === ERRORS.LEASE_HELD.wire) throw heldError(name, fields as HeldFields)
-      if (code !== OK) throw grantError(name, code, fields)
-      // WorkerFields has the same layout as GrantedFields.
-      const [token] = fields as GrantedFields
+  const sent = sendRequest(deps, callOptions, {
+    operation: WORKER_OPS.workerJoin,
+    args: { name: pool, worker: id, zone, weight, ttlMs, supersedes, meta, takeover },
+    ok: (granted, mark) => {
+      const { token } = granted
       const grant = new Grant(deps, { name, token, holder: deps.name, meta: null, ttlMs, worker: { pool, id } }, mark)
-      grant.renewed(mark, fields as GrantedFields)
+      grant.renewed(mark, granted)
       return grant
     },
-  }
-  const sent = sendMutation(deps, request, callOptions)
+    error: (code, fields) => {
+      if (code !== ERRORS.LEASE_HELD.wire) throw grantError(name, code, fields)
+      const held = HELD.decode(fields)
+      throw new LeaseHeldError(name, held.holder, held.remainingMs, held.meta)
+    },
+  })
   const grant = await (meta !== undefined || takeover ? needingUpgrade(deps, 'meta or takeover', sent) : sent)
   return grant.usable ? grant : claim(deps, grant, ttlMs, callOptions.signal)
 }
-
-const heldError = (name: string, [holder, remainingMs, meta]: HeldFields) =>
-  new LeaseHeldError(name, holder, remainingMs, meta)

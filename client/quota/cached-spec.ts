@@ -3,7 +3,7 @@
  * the burst is rejected only on data that is recent, or newer than the take.
  */
 
-import type { DrawnFields, WhenUnavailable } from '@leasehold/protocol'
+import type { Drawn, WhenUnavailable } from '@leasehold/protocol'
 
 /** How long a reported limit counts as current. */
 const LIMIT_TTL_MS = 250
@@ -21,13 +21,13 @@ export class CachedQuotaSpec {
   #rejected = false
 
   /** Applies the reply to a draw that was sent at `requestedMs`. */
-  update([, , , , limit, shadow, whenUnavailable, prefetchMax]: DrawnFields, requestedMs: number): void {
+  update({ limit, shadow, whenUnavailable, ahead }: Drawn, requestedMs: number): void {
     if (limit !== this.limit) this.#rejected = false
     this.limit = limit
     this.#limitMs = requestedMs
     this.shadow = shadow
     this.whenUnavailable = whenUnavailable
-    this.prefetchMax = prefetchMax ?? Math.max(1, Math.floor(limit / 2))
+    this.prefetchMax = ahead ?? Math.max(1, Math.floor(limit / 2))
   }
 
   /** Discards the limits, after an error that shows that they may be wrong. */

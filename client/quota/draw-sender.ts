@@ -3,7 +3,7 @@
  * Backs off after a failure, and records what the last reply showed about the member.
  */
 
-import { CONTROLS_REVISION, type DrawnFields, LIMITS, OP } from '@leasehold/protocol'
+import { CONTROLS_REVISION, DRAWN, type Drawn, encodeRequest, LIMITS, OP, QUOTA_OPS } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
@@ -41,7 +41,7 @@ export interface SentDraw extends DrawSpec {
 }
 
 export interface DrawListener {
-  answered(fields: DrawnFields, mark: Mark, draw: SentDraw, nowMs: number): void
+  answered(drawn: Drawn, mark: Mark, draw: SentDraw, nowMs: number): void
   failed(error: LeaseholdError, nowMs: number): void
 }
 
@@ -136,14 +136,15 @@ export class DrawSender {
       // the whole burst.
       if (spec.kind === 'queue') state.allotment?.returnUnused()
       const { tokens, least, waitMs } = spec
-      const amount = Math.max(least, Math.min(tokens, state.spec.limit || LIMITS.quotaTokensMax))
-      return [state.name, amount, least, ...state.reporter.report(allotment), ...(waitMs === undefined ? [] : [waitMs])]
+      const wanted = Math.max(least, Math.min(tokens, state.spec.limit || LIMITS.quotaTokensMax))
+      const usage = state.reporter.report(allotment)
+      return encodeRequest(QUOTA_OPS.draw, { quota: state.name, wanted, least, waitMs, ...usage })
     }
     const answered = (code: number, fields: readonly unknown[], mark: Mark) => {
       this.#drawEnded()
       this.queuedAtMember = code === 0 && spec.kind === 'queue' ? first : null
       if (code === 0)
-        this.#answered(fields as DrawnFields, mark, { ...spec, connection, pauseVersion, requestedMs: nowMs })
+        this.#answered(DRAWN.decode(fields), mark, { ...spec, connection, pauseVersion, requestedMs: nowMs })
       else this.#failed(outcomeError(code, fields))
     }
     const failed = (error: LeaseholdError) => {
@@ -198,16 +199,16 @@ export class DrawSender {
     this.#state.deps.wheel.clear(this.#reconnectAlarm)
   }
 
-  #answered(fields: DrawnFields, mark: Mark, draw: SentDraw): void {
+  #answered(drawn: Drawn, mark: Mark, draw: SentDraw): void {
     const nowMs = this.#state.deps.clocks.monotonicMs()
-    const [, , , , , , , , pollMs] = fields
+    const { pollMs } = drawn
     this.#drawnOn = draw.connection
     this.capable = pollMs === undefined ? -1 : draw.connection
     this.pollMs = nowMs + (pollMs ?? 0)
     this.repliedMs = nowMs
     this.lastError = null
     this.backoffUntilMs = 0
-    this.#listener.answered(fields, mark, draw, nowMs)
+    this.#listener.answered(drawn, mark, draw, nowMs)
   }
 
   #failed(error: LeaseholdError): void {

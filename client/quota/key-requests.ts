@@ -7,18 +7,15 @@ import {
   checkName,
   checkQuotaKey,
   ERRORS,
-  type ExceededFields,
-  type KeyChangedFields,
-  OK,
-  OP,
+  EXCEEDED,
+  QUOTA_OPS,
   type TakeMode,
-  type TakenFields,
-  takeFields,
+  type Taken,
   takeItem,
 } from '@leasehold/protocol'
 import { checked } from '../errors.js'
 import type { RpcDeps } from '../rpc/call-options.js'
-import { expectOk, outcomeError, type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
+import { outcomeError, type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { Admission, KeyInfo, QuotaItem } from './types.js'
 
@@ -31,27 +28,28 @@ export function sendTake(
   items: readonly QuotaItem[],
   options: RequestOptions,
 ): Promise<Admission> {
-  const body = checked(() => {
-    const checkedItems = items.map((item) => {
+  const checkedItems = checked(() =>
+    items.map((item) => {
       checkOptionNames(deps, 'a take', item, ITEM_OPTIONS)
       const { quota, cost = 1, key = null, plan = null } = item
       return takeItem(quota, cost, key, plan)
-    })
-    return takeFields({ mode, items: checkedItems })
-  })
-  const read = (code: number, fields: readonly unknown[]): Admission => {
-    if (code === OK) {
-      const [taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow] = fields as TakenFields
-      const optional = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
-      return { admitted: true, taken, remaining, limit, resetMs, how, ...optional, ...(shadow && { shadow }) }
-    }
-    if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
-    const [, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0] = fields as ExceededFields
-    const optional = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }
-    const suspension = reason !== undefined && { reason, blockedMs }
-    return { admitted: false, retryAfterMs, remaining, limit, resetMs, ...optional, ...suspension }
-  }
-  return sendRequest(deps, { op: OP.take, body: () => body, read }, options)
+    }),
+  )
+  const args = { take: { mode, items: checkedItems } }
+  return sendRequest(deps, options, { operation: QUOTA_OPS.take, args, ok: admissionOf, error: denialOf })
+}
+
+function admissionOf({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow }: Taken): Admission {
+  const optional = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
+  return { admitted: true, taken, remaining, limit, resetMs, how, ...optional, ...(shadow && { shadow }) }
+}
+
+function denialOf(code: number, fields: readonly unknown[]): Admission {
+  if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
+  const { retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0 } = EXCEEDED.decode(fields)
+  const optional = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }
+  const suspension = reason !== undefined && { reason, blockedMs }
+  return { admitted: false, retryAfterMs, remaining, limit, resetMs, ...optional, ...suspension }
 }
 
 /** The tokens that an admission cost: none if it was admitted by `shadow` or `whenUnavailable: 'allow'`. */
@@ -76,7 +74,9 @@ export function adjustKey(
   adjustmentId: string,
   options: RequestOptions,
 ): Promise<KeyInfo> {
-  const body = checked(() => [checkName(name, 'name'), checkQuotaKey(key), tokens, adjustmentId])
-  const read = expectOk(([remaining, limit, resetMs]: KeyChangedFields) => ({ remaining, limit, resetMs }))
-  return sendRequest(deps, { op: OP.keyChange, body: () => body, read }, options)
+  return sendRequest(deps, options, {
+    operation: QUOTA_OPS.keyChange,
+    args: checked(() => ({ quota: checkName(name, 'name'), key: checkQuotaKey(key), tokens, request: adjustmentId })),
+    ok: ({ remaining, limit, resetMs }) => ({ remaining, limit, resetMs }),
+  })
 }

@@ -17,7 +17,7 @@
  * `empty` and `cold` too. A quota that fails open admits on `unavailable`, unless it is closed.
  */
 
-import { checkCost, type DrawnFields } from '@leasehold/protocol'
+import { checkCost, type Drawn } from '@leasehold/protocol'
 import { checked, closedError, type LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
@@ -39,7 +39,7 @@ export class LocalQuota {
   constructor(state: QuotaState) {
     this.#state = state
     this.#draws = new DrawSender(state, {
-      answered: (fields, mark, draw, nowMs) => this.#answered(fields, mark, draw, nowMs),
+      answered: (drawn, mark, draw, nowMs) => this.#answered(drawn, mark, draw, nowMs),
       failed: (error, nowMs) => this.#failed(error, nowMs),
     })
     this.#restocker = new Restocker(state, this.#draws)
@@ -193,12 +193,12 @@ export class LocalQuota {
 
   // Replies to draws
 
-  #answered(fields: DrawnFields, mark: Mark, draw: SentDraw, nowMs: number): void {
+  #answered(drawn: Drawn, mark: Mark, draw: SentDraw, nowMs: number): void {
     const state = this.#state
     const { kind, least, connection, requestedMs } = draw
-    const [number, granted, validForMs, retryAfterMs, , , , , pollMs, allowed = 0, pausedMs = 0] = fields
+    const { allotmentId, granted, validMs, retryAfterMs, pollMs, stock = 0, pausedMs = 0 } = drawn
     // A reply during a pause hides shadow mode.
-    if (pausedMs === 0 || state.spec.limit === 0) state.spec.update(fields, requestedMs)
+    if (pausedMs === 0 || state.spec.limit === 0) state.spec.update(drawn, requestedMs)
     const isNews = draw.pauseVersion === state.pause.version
     if (pausedMs > 0) {
       state.returnTokens(nowMs)
@@ -209,12 +209,12 @@ export class LocalQuota {
     if (isNews && state.pause.leftMs(nowMs) > 0) this.#setPause(0, nowMs)
     let added = 0
     let borrowed = false
-    if (number !== 0) {
-      if (state.allotment?.number !== number || state.allotment.connection !== connection) {
+    if (allotmentId !== 0) {
+      if (state.allotment?.number !== allotmentId || state.allotment.connection !== connection) {
         state.previousAllotment = state.allotment
-        state.allotment = new Allotment(number, connection, mark)
+        state.allotment = new Allotment(allotmentId, connection, mark)
       }
-      added = state.allotment.granted(granted, validForMs, state.deps.clockRate.drift, mark)
+      added = state.allotment.granted(granted, validMs, state.deps.clockRate.drift, mark)
       borrowed = kind === 'queue' && (retryAfterMs > 0 || state.waiting.size === 0)
       state.reporter.track(state.allotment, borrowed, nowMs)
     }
@@ -224,11 +224,11 @@ export class LocalQuota {
       const final = kind === 'queue' || pollMs === undefined
       state.exhaustion.update(added > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
     }
-    if (kind === 'stock') this.#restocker.setAllowed(allowed)
+    if (kind === 'stock') this.#restocker.setAllowed(stock)
     // A caller that keeps running low spends its tokens within moments.
     const busy = state.waiting.size > 0 || nowMs - this.#draws.lowMs < BURST_MS
-    const surplus = kind === 'stock' && !busy && state.peek() > allowed
-    if (surplus) state.allotment!.returnUnused(allowed)
+    const surplus = kind === 'stock' && !busy && state.peek() > stock
+    if (surplus) state.allotment!.returnUnused(stock)
     this.#enforcePause(nowMs)
     this.#waiters.serve(nowMs, state.exhaustion.isCurrent(nowMs))
     // A small bucket does not refill until it learns that its tokens were spent.

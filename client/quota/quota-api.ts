@@ -5,13 +5,8 @@ import {
   checkName,
   checkQuotaKey,
   checkQuotaSpec,
-  OP,
-  type QuotaChangedFields,
-  type QuotaGetFields,
-  type QuotaListFields,
+  QUOTA_OPS,
   type QuotaRow,
-  type QuotaTopFields,
-  quotaFields,
   quotaOfFields,
   TAKE,
 } from '@leasehold/protocol'
@@ -20,7 +15,7 @@ import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { atMost } from '../rpc/loading-cache.js'
 import { needingUpgrade } from '../rpc/older-member.js'
-import { expectOk, okOrNull, sendMutation, sendRequest } from '../rpc/request.js'
+import { ignore, nullIf, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS } from './internals.js'
@@ -109,41 +104,45 @@ export class QuotaApi {
   }
 
   async set(name: string, spec: QuotaInput, options: WaitOptions): Promise<number> {
-    const callOptions = parseCallOptions(this.#deps, 'setQuota', options)
-    const args = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(spec))])
-    return sendMutation(this.#deps, { op: OP.quotaSet, args, read: expectOk(versionOf) }, callOptions)
+    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'setQuota', options), {
+      operation: QUOTA_OPS.quotaSet,
+      args: checked(() => ({ name: checkName(name, 'name'), spec: checkQuotaSpec(spec) })),
+      ok: ({ version }) => version,
+    })
   }
 
   async delete(name: string, options: WaitOptions): Promise<boolean> {
-    const callOptions = parseCallOptions(this.#deps, 'deleteQuota', options)
-    const args = checked(() => [checkName(name, 'name')])
-    const read = okOrNull('QUOTA_NOT_FOUND', versionOf)
-    return ((await sendMutation(this.#deps, { op: OP.quotaDelete, args, read }, callOptions)) ?? 0) !== 0
+    const deleted = await sendRequest(this.#deps, parseCallOptions(this.#deps, 'deleteQuota', options), {
+      operation: QUOTA_OPS.quotaDelete,
+      args: { name: checked(() => checkName(name, 'name')) },
+      ok: ({ version }) => version !== 0,
+      error: nullIf('QUOTA_NOT_FOUND'),
+    })
+    return deleted === true
   }
 
   get(name: string, options: WaitOptions): Promise<QuotaInfo | null> {
-    const callOptions = parseCallOptions(this.#deps, 'getQuota', options)
-    const checkedName = checked(() => checkName(name, 'name'))
-    const read = okOrNull('QUOTA_NOT_FOUND', ([row]: QuotaGetFields) => infoOf(row))
-    return sendRequest(this.#deps, { op: OP.quotaGet, body: () => [checkedName], read }, callOptions)
+    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'getQuota', options), {
+      operation: QUOTA_OPS.quotaGet,
+      args: { name: checked(() => checkName(name, 'name')) },
+      ok: ({ quota }) => infoOf(quota),
+      error: nullIf('QUOTA_NOT_FOUND'),
+    })
   }
 
   list(options: QuotaListOptions): Promise<QuotaPage> {
-    const callOptions = parseCallOptions(this.#deps, 'listQuotas', options, PAGE_OPTIONS)
-    const query = pageQuery(options)
-    const read = expectOk(([quotas, next]: QuotaListFields) => ({ quotas: quotas.map(infoOf), next }))
-    return sendRequest(this.#deps, { op: OP.quotaList, body: () => query, read }, callOptions)
+    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'listQuotas', options, PAGE_OPTIONS), {
+      operation: QUOTA_OPS.quotaList,
+      args: pageQuery(options),
+      ok: ({ quotas, next }) => ({ quotas: quotas.map(infoOf), next }),
+    })
   }
 
   top(name: string, options: TopKeysOptions): Promise<TopKeys> {
     const callOptions = parseCallOptions(this.#deps, 'topKeys', options, TOP_OPTIONS)
     const { limit = 20 } = options
-    const query = checked(() => [checkName(name, 'name'), checkLimit(limit)])
-    const read = expectOk(([keys, totalPerS]: QuotaTopFields) => ({
-      keys: keys.map(([key, ratePerS, errorPerS]) => ({ key, ratePerS, errorPerS })),
-      totalPerS,
-    }))
-    return sendRequest(this.#deps, { op: OP.quotaTop, body: () => query, read }, callOptions)
+    const args = checked(() => ({ name: checkName(name, 'name'), limit: checkLimit(limit) }))
+    return sendRequest(this.#deps, callOptions, { operation: QUOTA_OPS.quotaTop, args, ok: (top) => top })
   }
 
   async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyState> {
@@ -161,17 +160,15 @@ export class QuotaApi {
 
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
     const callOptions = parseCallOptions(this.#deps, 'setKeyPlan', options)
-    const args = checked(() => [
-      checkName(name, 'name'),
-      checkQuotaKey(key),
-      plan === null ? null : checkName(plan, 'plan'),
-    ])
-    await sendMutation(this.#deps, { op: OP.keyPlanSet, args, read: expectOk(versionOf) }, callOptions)
+    const args = checked(() => ({
+      name: checkName(name, 'name'),
+      key: checkQuotaKey(key),
+      plan: plan === null ? null : checkName(plan, 'plan'),
+    }))
+    await sendRequest(this.#deps, callOptions, { operation: QUOTA_OPS.keyPlanSet, args, ok: ignore })
   }
 }
 
-const versionOf = ([version]: QuotaChangedFields): number => version
-
-function infoOf([name, version, available, outstanding, fields, pausedMs = 0]: QuotaRow): QuotaInfo {
-  return { name, version, available, outstanding, pausedMs, ...quotaOfFields(fields, 0).spec }
+function infoOf({ spec, pausedMs = 0, ...row }: QuotaRow): QuotaInfo {
+  return { ...row, pausedMs, ...quotaOfFields(spec, 0).spec }
 }

@@ -1,9 +1,9 @@
 /** The requests that pause a quota or block a key, and end either. */
 
-import { checkInteger, durationMs, LIMITS, OP, type SuspendedFields } from '@leasehold/protocol'
+import { checkInteger, durationMs, LIMITS, QUOTA_OPS } from '@leasehold/protocol'
 import { checked } from '../errors.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
-import { expectOk, type RequestDeps, type RequestOptions, sendMutation } from '../rpc/request.js'
+import { type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
 
 /** Parses the length of a pause or block. Throws INVALID_ARGUMENT. */
 export function parseSuspensionMs(duration: unknown): number {
@@ -18,8 +18,11 @@ export function suspend(
   ms: number,
   options: RequestOptions,
 ): Promise<number> {
-  const read = expectOk(([remainingMs]: SuspendedFields) => remainingMs)
-  const request =
-    key === null ? { op: OP.quotaPause, args: [quota, ms], read } : { op: OP.keyBlock, args: [quota, key, ms], read }
-  return needingUpgrade(deps, key === null ? 'pauses' : 'blocks', sendMutation(deps, request, options))
+  const args = { name: quota, durationMs: ms }
+  const ok = ({ remainingMs }: { remainingMs: number }) => remainingMs
+  const sent =
+    key === null
+      ? sendRequest(deps, options, { operation: QUOTA_OPS.quotaPause, args, ok })
+      : sendRequest(deps, options, { operation: QUOTA_OPS.keyBlock, args: { ...args, key }, ok })
+  return needingUpgrade(deps, key === null ? 'pauses' : 'blocks', sent)
 }

@@ -4,7 +4,7 @@
  * would otherwise be lost. Reports are batched, and none is sent while the client holds no tokens.
  */
 
-import { OP } from '@leasehold/protocol'
+import { encodeRequest, OP, QUOTA_OPS } from '@leasehold/protocol'
 import { CallbackCall } from '../rpc/call.js'
 import type { RequestDeps } from '../rpc/request.js'
 import type { Timeline } from '../time/clocks.js'
@@ -68,10 +68,10 @@ export class UsageReporter {
   }
 
   /** Returns the usage fields for a request that is about to be sent, and marks them as reported. */
-  report(allotment: Allotment | null): readonly [allotment: number, spent: number, returned: number] {
+  report(allotment: Allotment | null): { allotmentId: number; spent: number; returned: number } {
     this.reported = allotment?.spent ?? 0
     this.upToDate = true
-    return [allotment?.number ?? 0, this.reported, allotment?.returned ?? 0]
+    return { allotmentId: allotment?.number ?? 0, spent: this.reported, returned: allotment?.returned ?? 0 }
   }
 
   /** Returns all unused tokens. Calls `done` once the member has replied, or cannot be reached. */
@@ -110,7 +110,8 @@ export class UsageReporter {
       return false
     if (returnUnused) allotment.returnUnused()
     if (!connections.open) return false
-    const fields = () => [this.#quota, 0, 0, ...this.report(allotment)]
+    const fields = () =>
+      encodeRequest(QUOTA_OPS.draw, { quota: this.#quota, wanted: 0, least: 0, ...this.report(allotment) })
     const call = new CallbackCall({ op: OP.draw, keepAlive, fields, answered: done, failed: done })
     calls.submit(call, clocks.monotonicMs() + REPLY_MS_MAX)
     return true

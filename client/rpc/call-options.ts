@@ -57,10 +57,10 @@ type PageOptions = WaitOptions &
 export const PAGE_OPTIONS: KnownOptions<PageOptions> = { ...WAIT_OPTIONS, prefix: true, after: true, limit: true }
 
 /** Validates the options of a listing, and returns the request's fields. */
-export function pageQuery({ prefix = '', after, limit = LIMITS.pageDefault }: PageOptions): readonly unknown[] {
-  return checked(() => [
-    checkPrefix(prefix, 'prefix'),
-    after === undefined || after === null ? null : checkName(after, 'after'),
-    checkLimit(limit),
-  ])
+export function pageQuery({ prefix = '', after, limit = LIMITS.pageDefault }: PageOptions) {
+  return checked(() => ({
+    prefix: checkPrefix(prefix, 'prefix'),
+    after: after === undefined || after === null ? null : checkName(after, 'after'),
+    limit: checkLimit(limit),
+  }))
 }

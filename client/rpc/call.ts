@@ -3,7 +3,7 @@
  * Invariant: a reply is dated no later than the sending of its own attempt, so a grant's validity is never overstated.
  */
 
-import type { Criticality, ErrorCode, Op } from '@leasehold/protocol/core'
+import type { Criticality, ErrorCode, FAILURE, Op, ReplyOf } from '@leasehold/protocol/core'
 import type { Executed, LeaseholdError } from '../errors.js'
 import { Deadline } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
@@ -34,12 +34,8 @@ export interface CallTable {
 }
 
 /** An error reply that is not the request's result: the attempt was rejected, or its outcome is unknown. */
-export interface Rejection {
+export interface Rejection extends ReplyOf<typeof FAILURE> {
   readonly code: ErrorCode
-  readonly detail: string
-  readonly retryAfterMs: number
-  /** Further fields that depend on the code. */
-  readonly extra: readonly unknown[]
 }
 
 export abstract class Call extends Deadline {

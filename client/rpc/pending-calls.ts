@@ -12,6 +12,7 @@ import {
   ERRORS,
   type ErrorCode,
   errorOfWire,
+  FAILURE,
   OFFERED,
   OK,
   OP,
@@ -313,10 +314,11 @@ export class PendingCalls implements CallTable {
   }
 
   #rejected(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
-    const detail = typeof fields[0] === 'string' ? fields[0] : ''
-    const retryAfterMs = typeof fields[1] === 'number' && fields[1] > 0 ? fields[1] : 0
+    const failure = FAILURE.decode(fields)
+    const detail = typeof failure.detail === 'string' ? failure.detail : ''
+    const retryAfterMs = typeof failure.retryAfterMs === 'number' && failure.retryAfterMs > 0 ? failure.retryAfterMs : 0
     const nowMs = this.#deps.clocks.monotonicMs()
-    call.rejection = { code, detail, retryAfterMs, extra: fields.slice(2) }
+    call.rejection = { ...failure, code, detail, retryAfterMs }
     this.#deps.stats.rejected(code)
     if (executionStatus(code) === 'no') call.unresolved--
     if (code === 'OVERLOADED') this.#deps.connections.overloaded()

@@ -6,14 +6,13 @@ import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Call, Rejection } from './call.js'
 
 function rejectionError(rejection: Rejection, executed: Executed): LeaseholdError {
-  const { code, detail: original, retryAfterMs, extra } = rejection
+  const { code, detail: original, retryAfterMs, cost, most } = rejection
   // The member's message describes only one attempt.
   const detail =
     executed === 'unknown' ? original.replace(/nothing was \w+$/, 'another attempt may have been executed') : original
   if (code === 'OVERLOADED') return overloadedError(detail, { executed, retryAfterMs })
-  const [cost, limit] = extra
-  if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof limit === 'number') {
-    return new NeverAdmittedError(detail, cost, limit)
+  if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof most === 'number') {
+    return new NeverAdmittedError(detail, cost, most)
   }
   return new LeaseholdError(code, detail, { executed, retryAfterMs })
 }

@@ -1,17 +1,22 @@
 /**
- * Unary requests as promises, and helpers to read their replies. Acquires, renewals and releases have their own Calls.
+ * Unary requests as promises, and the errors of their replies. Acquires, renewals and releases have their own Calls.
  */
 
 import {
+  type ArgsOf,
+  type CommandOperation,
   type Criticality,
   ERRORS,
   type ErrorCode,
+  encodeRequest,
   errorOfWire,
-  type LossReason,
+  FAILURE,
+  LEASE_OPS,
+  LOST,
   OK,
-  OP,
   type Op,
-  type TimeFields,
+  type QueryOperation,
+  type ReplyOf,
 } from '@leasehold/protocol/core'
 import { abortedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
@@ -35,37 +40,58 @@ export interface RequestOptions {
   readonly criticality?: Criticality | undefined
 }
 
-class UnaryCall<T> extends Call {
+type Requested = CommandOperation | QueryOperation
+
+export interface RequestSpec<D extends Requested, T, E = never> {
+  readonly operation: D
+  readonly args: ArgsOf<D>
+  /** Returns the result of a successful reply. `mark` precedes the answered attempt. */
+  ok(reply: ReplyOf<D['reply']>, mark: Mark): T
+  /** Returns the result of a definitive error, or throws. By default it throws `outcomeError`. */
+  readonly error?: (code: number, fields: readonly unknown[]) => E
+  /** Whether the process stays alive for the reply. True by default; false for the library's background requests. */
+  readonly keepAlive?: boolean
+}
+
+class UnaryCall<D extends Requested, T, E> extends Call {
   override readonly op: Op
   override readonly needsClusterTime: boolean
   override readonly paced: boolean
-  readonly #body: () => readonly unknown[]
-  readonly #read: ReplyReader<T>
-  readonly #resolve: (value: T) => void
+  readonly #request: RequestSpec<D, T, E>
+  readonly #token: PendingToken | null
+  readonly #resolve: (value: T | E) => void
   readonly #reject: (error: unknown) => void
   stopListening = () => {}
 
-  constructor(request: RequestSpec<T>, resolve: (value: T) => void, reject: (error: unknown) => void) {
+  constructor(
+    request: RequestSpec<D, T, E>,
+    token: PendingToken | null,
+    resolve: (value: T | E) => void,
+    reject: (error: unknown) => void,
+  ) {
     super()
-    this.op = request.op
-    this.needsClusterTime = request.needsClusterTime ?? false
+    this.op = request.operation.number as Op
+    this.needsClusterTime = token !== null
     this.keepAlive = request.keepAlive ?? true
     this.paced = this.keepAlive
-    this.#body = request.body
-    this.#read = request.read
+    this.#request = request
+    this.#token = token
     this.#resolve = resolve
     this.#reject = reject
   }
 
   override fields(): readonly unknown[] {
-    return this.#body()
+    return encodeRequest(this.#request.operation, this.#request.args, this.#token?.forAttempt())
   }
   override answered(code: number, fields: readonly unknown[], mark: Mark): void {
     this.stopListening()
+    const { operation, ok, error } = this.#request
     try {
-      this.#resolve(this.#read(code, fields, mark))
-    } catch (error) {
-      this.#reject(error)
+      if (code === OK) this.#resolve(ok(operation.reply.decode(fields) as ReplyOf<D['reply']>, mark))
+      else if (error !== undefined) this.#resolve(error(code, fields))
+      else this.#reject(outcomeError(code, fields))
+    } catch (thrown) {
+      this.#reject(thrown)
     }
   }
   override failed(error: LeaseholdError): void {
@@ -74,26 +100,36 @@ class UnaryCall<T> extends Call {
   }
 }
 
-/** Returns a reply's result, or throws. `code` is OK or an error's wire code. `mark` precedes the answered attempt. */
-export type ReplyReader<T> = (code: number, fields: readonly unknown[], mark: Mark) => T
+/** The request token of a write, with which the cluster executes it once however many attempts arrive. */
+export class PendingToken {
+  readonly seq: number
+  readonly #session: Session
+  #knownMs = -1
 
-export interface RequestSpec<T> {
-  readonly op: Op
-  /** Called once per attempt. */
-  readonly body: () => readonly unknown[]
-  readonly read: ReplyReader<T>
-  /** Whether the body carries a request token. */
-  readonly needsClusterTime?: boolean
-  /** Whether the process stays alive for the reply. True by default; false for the library's background requests. */
-  readonly keepAlive?: boolean
+  constructor(session: Session) {
+    this.seq = session.nextSeq()
+    this.#session = session
+  }
+
+  /** Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests. */
+  forAttempt(): { seq: number; lowest: number; knownMs: number } {
+    if (this.#knownMs < 0) this.#knownMs = this.#session.knownMs() ?? 0
+    return { seq: this.seq, lowest: this.#session.lowest, knownMs: this.#knownMs }
+  }
 }
 
-/** Sends a request. Rejects with what `read` throws, ABORTED, or the error that prevented a result. */
-export function sendRequest<T>(deps: RequestDeps, request: RequestSpec<T>, options: RequestOptions): Promise<T> {
+/** Sends a request. Rejects with what its callbacks throw, ABORTED, or the error that prevented a result. */
+export function sendRequest<D extends Requested, T, E = never>(
+  deps: RequestDeps,
+  options: RequestOptions,
+  request: RequestSpec<D, T, E>,
+): Promise<T | E> {
   const { signal } = options
   if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
-  return new Promise((resolve, reject) => {
-    const call = new UnaryCall<T>(request, resolve, reject)
+  const operation: Requested = request.operation
+  const token = operation.kind === 'command' && operation.requestToken !== null ? new PendingToken(deps.session) : null
+  const result = new Promise<T | E>((resolve, reject) => {
+    const call = new UnaryCall(request, token, resolve, reject)
     call.criticality = options.criticality ?? null
     if (signal !== undefined) {
       call.stopListening = onAbort(signal, () => {
@@ -103,57 +139,38 @@ export function sendRequest<T>(deps: RequestDeps, request: RequestSpec<T>, optio
     }
     deps.calls.submit(call, deps.clocks.monotonicMs() + options.timeoutMs)
   })
-}
-
-/**
- * Sends a write with a request token, so that the cluster executes it once however many attempts arrive, and gives each
- * the same reply. `args` are the fields that follow the request token.
- */
-export function sendMutation<T>(
-  deps: RequestDeps,
-  { op, args, read }: { readonly op: Op; readonly args: readonly unknown[]; readonly read: ReplyReader<T> },
-  options: RequestOptions,
-): Promise<T> {
-  const { session } = deps
-  const seq = session.nextSeq()
-  let knownMs: number | null = null
-  const body = () => {
-    // Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests.
-    knownMs ??= session.knownMs() ?? 0
-    return [seq, session.lowest, knownMs, ...args]
-  }
-  return sendRequest(deps, { op, needsClusterTime: true, body, read }, options).finally(() => session.answered(seq))
+  return token === null ? result : result.finally(() => deps.session.answered(token.seq))
 }
 
 /** Requests the cluster time and records it in the session. */
 export function fetchClusterTime(deps: RequestDeps, options: RequestOptions, keepAlive: boolean): Promise<void> {
-  const read = (_: number, fields: readonly unknown[]) => deps.session.observeTime((fields as TimeFields)[0])
-  return sendRequest(deps, { op: OP.time, body: () => [], read, keepAlive }, options)
+  return sendRequest(deps, options, {
+    operation: LEASE_OPS.time,
+    args: {},
+    ok: ({ clusterMs }) => deps.session.observeTime(clusterMs),
+    keepAlive,
+  })
 }
 
-/** A reader that parses an OK reply and throws on any other. */
-export function expectOk<Fields, T>(parse: (fields: Fields) => T): ReplyReader<T> {
-  return (code, fields) => {
-    if (code !== OK) throw outcomeError(code, fields)
-    return parse(fields as Fields)
-  }
-}
+/** For a request whose reply has nothing of interest. */
+export const ignore = (): void => {}
 
-/** Like `expectOk`, but the result is null if the reply is the error `notFound`. */
-export function okOrNull<Fields, T>(notFound: ErrorCode, parse: (fields: Fields) => T): ReplyReader<T | null> {
-  const read = expectOk(parse)
-  return (code, fields, mark) => (code === ERRORS[notFound].wire ? null : read(code, fields, mark))
+/** An `error` callback whose result is null for the error `notFound`. */
+export const nullIf = (notFound: ErrorCode) => (code: number, fields: readonly unknown[]) => {
+  if (code === ERRORS[notFound].wire) return null
+  throw outcomeError(code, fields)
 }
 
 /** The error for a reply that reports a definitive failure. */
 export function outcomeError(code: number, fields: readonly unknown[]): LeaseholdError {
   const error = errorOfWire(code)
-  const detail = typeof fields[0] === 'string' ? fields[0] : ERRORS[error].title
-  return new LeaseholdError(error, detail, { executed: 'yes' })
+  const { detail } = FAILURE.decode(fields)
+  return new LeaseholdError(error, typeof detail === 'string' ? detail : ERRORS[error].title, { executed: 'yes' })
 }
 
 /** Like `outcomeError`, for a request about a grant: LEASE_LOST becomes a LeaseLostError with its reason. */
 export function grantError(leaseName: string, code: number, fields: readonly unknown[]): LeaseholdError {
   if (code !== ERRORS.LEASE_LOST.wire) return outcomeError(code, fields)
-  return new LeaseLostError(leaseName, Number(fields[0]), fields[1] as LossReason)
+  const { token, reason } = LOST.decode(fields)
+  return new LeaseLostError(leaseName, Number(token), reason)
 }

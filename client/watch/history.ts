@@ -1,20 +1,11 @@
 /** Reads the history of changes page by page. */
 
-import {
-  chainedFromFields,
-  checkLimit,
-  checkName,
-  checkPrefix,
-  type HistoryFields,
-  LIMITS,
-  OP,
-} from '@leasehold/protocol'
+import { chainedFromFields, checkLimit, checkName, checkPrefix, LIMITS, WATCH_OPS } from '@leasehold/protocol'
 import { checked } from '../errors.js'
 import { PAGE_OPTIONS, parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
-import { expectOk, sendRequest } from '../rpc/request.js'
+import { sendRequest } from '../rpc/request.js'
 import type { HistoryOptions, HistoryPage } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
-import { poolsField } from './watch.js'
 
 const OPTIONS: KnownOptions<HistoryOptions> = { ...PAGE_OPTIONS, name: true, pools: true }
 
@@ -27,11 +18,13 @@ export async function* history(deps: RpcDeps, options: HistoryOptions): AsyncGen
     prefix: options.prefix === undefined ? null : checkPrefix(options.prefix, 'prefix'),
     limit: checkLimit(options.limit ?? LIMITS.pageDefault),
   }))
-  const pools = poolsField(options.pools)
-  const read = expectOk(([events, next]: HistoryFields) => ({ events: events.map(chainedFromFields), next }))
+  const pools = Boolean(options.pools)
   for (;;) {
-    const query = [name, prefix, after, limit, ...pools]
-    const page = await sendRequest(deps, { op: OP.history, body: () => query, read }, callOptions)
+    const page = await sendRequest(deps, callOptions, {
+      operation: WATCH_OPS.history,
+      args: { name, prefix, cursor: after, limit, pools },
+      ok: ({ events, next }) => ({ events: events.map(chainedFromFields), next }),
+    })
     yield page
     if (page.next === null || page.next === after) return
     after = page.next

@@ -1,7 +1,7 @@
 /** Routes pushes to the subscriptions on the current connection, by the id of the request that opened each. */
 
-import type { Op, Push } from '@leasehold/protocol'
-import { type RequestDeps, sendRequest } from '../rpc/request.js'
+import type { PushHandlers, WATCH_OPS } from '@leasehold/protocol'
+import { ignore, type RequestDeps, sendRequest } from '../rpc/request.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 
 /** What a watch of leases or of a pool needs. */
@@ -11,11 +11,13 @@ export interface SubscriptionDeps extends RequestDeps {
   readonly watches: WatchRegistry
 }
 
+type Unwatch = (typeof WATCH_OPS)['unwatch' | 'poolUnwatch']
+
 /** Ends the subscription that request `id` opened (0: none) on the member. Best effort. */
-export function unsubscribe(deps: SubscriptionDeps, op: Op, id: number): void {
+export function unsubscribe(deps: SubscriptionDeps, operation: Unwatch, id: number): void {
   if (id === 0 || !deps.connections.open) return
-  const request = { op, body: () => [id], read: () => undefined, keepAlive: false }
-  sendRequest(deps, request, { timeoutMs: deps.timeoutMs }).catch(() => {})
+  const request = { operation, args: { watchId: id }, ok: ignore, keepAlive: false }
+  sendRequest(deps, { timeoutMs: deps.timeoutMs }, request).catch(() => {})
 }
 
 export interface Subscriber {
@@ -36,9 +38,9 @@ export class WatchRegistry {
     this.#byId.delete(id)
   }
 
-  push(push: Push): void {
-    if (push[0] === 'event') this.#byId.get(push[1])?.event(push[2], push[3])
-    else if (push[0] === 'watchEnd') this.#byId.get(push[1])?.ended(push[2], push[3])
+  readonly pushes: PushHandlers = {
+    event: (id, cursor, event) => this.#byId.get(id)?.event(cursor, event),
+    watchEnd: (id, code, detail) => this.#byId.get(id)?.ended(code, detail),
   }
 
   lost(): void {

@@ -8,11 +8,12 @@ import {
   chainedFromFields,
   checkPrefix,
   checkVisible,
+  encodeRequest,
   errorOfWire,
   LIMITS,
   OK,
   OP,
-  type WatchFields,
+  WATCH_OPS,
 } from '@leasehold/protocol'
 import { abortedError, checked, closedError, LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
@@ -28,9 +29,6 @@ const OPTIONS: KnownOptions<WatchOptions> = { prefix: true, after: true, pools: 
 /** The most events buffered for a slow reader. At this size the watch unsubscribes until they have been read. */
 const BUFFER_MAX = 4_096
 
-/** The optional last field of watch and history requests. It is omitted if false, so that older members accept them. */
-export const poolsField = (pools = false): readonly true[] => (pools ? [true] : [])
-
 interface Reader {
   resolve(result: IteratorResult<LeaseEvent, undefined>): void
   reject(error: unknown): void
@@ -40,7 +38,7 @@ interface Reader {
 export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
   readonly #deps: SubscriptionDeps
   readonly #prefix: string
-  readonly #pools: readonly true[]
+  readonly #pools: boolean
   readonly #stopListening: () => void
   #cursor: string | null
   readonly #events: LeaseEvent[] = []
@@ -57,7 +55,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     checkOptionNames(deps, 'watch', options, OPTIONS)
     const { prefix = '', after, pools } = options
     this.#prefix = checked(() => checkPrefix(prefix, 'prefix'))
-    this.#pools = poolsField(pools)
+    this.#pools = Boolean(pools)
     this.#cursor = after === undefined ? null : checked(() => checkVisible(after, 'after', LIMITS.cursorBytesMax))
     this.#deps = deps
     this.#stopListening = onAbort(options.signal, () => this.#finish(abortedError(options.signal!, 'no')))
@@ -140,7 +138,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
       return
     }
     this.#deps.calls.reserve(call.id)
-    if (this.#cursor === null && this.#events.length === 0) this.#cursor = (fields as WatchFields)[0]
+    if (this.#cursor === null && this.#events.length === 0) this.#cursor = WATCH_OPS.watch.reply.decode(fields).cursor
   }
 
   #failed(call: Call, error: LeaseholdError): void {
@@ -170,7 +168,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
   #open(): void {
     if (this.#call !== null || this.#openId !== 0 || this.#end !== null) return
     const { calls, clocks, timeoutMs } = this.#deps
-    const body = [this.#prefix, this.#cursor, ...this.#pools]
+    const body = encodeRequest(WATCH_OPS.watch, { prefix: this.#prefix, cursor: this.#cursor, pools: this.#pools })
     const call: Call = new CallbackCall({
       op: OP.watch,
       fields: () => {
@@ -194,7 +192,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
     this.#detach()
     if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
     this.#call = null
-    unsubscribe(this.#deps, OP.unwatch, id)
+    unsubscribe(this.#deps, WATCH_OPS.unwatch, id)
   }
 
   #detach(): void {

@@ -1,19 +1,26 @@
 /**
- * Commands that change API keys and roles, and their log encoding. All are idempotent, so none has a request token.
+ * Changes of API keys and roles, and their log encoding:
  *
- *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, ttlMs?, ...roles]
- *   [34, principal, 'keyRevoke', id]                 [34, principal, 'roleDelete', name]
- *   [34, principal, 'roleSet', name, space-separated principals or null, ...(prefix, verb bits) or null]
+ *   ['init' or 'rescue', hash]        ['keyCreate', hash, owner, ttlMs?, ...roles]
+ *   ['keyRevoke', id]                 ['roleDelete', name]
+ *   ['roleSet', name, space-separated principals or null, ...(prefix, verb bits) or null]
  *
- * A conditional change of a role has ['ifVersion', version] before its kind.
+ * A conditional change of a role starts with ['ifVersion', version].
  */
-
+import type { ArrayReader } from '../codec/array-reader.js'
+import {
+  ACCESS_FORMAT,
+  KEY_EXPIRY_FORMAT,
+  LONG_GROUP_FORMAT,
+  QUOTA_CONTROL_FORMAT,
+  ROLE_CONDITION_FORMAT,
+} from '../formats.js'
 import { LIMITS } from '../limits.js'
-import { OP } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
-import { checkCount, checkInteger, checkText } from '../validate/checks.js'
+import { checkInteger, checkText } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
 import { checkKeyTtlMs, type Rule, VERBS } from './access.js'
+import { isLongGroup } from './groups.js'
 
 export type AccessChange =
   /** Gives `admin` this key and all permissions: `init` only while authentication is disabled, `rescue` at any time. */
@@ -40,14 +47,17 @@ export type AccessChange =
     }
   | { readonly kind: 'roleDelete'; readonly name: string; readonly ifVersion?: number }
 
-export interface AccessCommand {
-  readonly op: typeof OP.accessChange
-  readonly principal: string
-  readonly change: AccessChange
+/** The first format that can log the change. */
+export function formatOfAccessChange(change: AccessChange): number {
+  if ('ifVersion' in change) return ROLE_CONDITION_FORMAT
+  if (change.kind === 'keyCreate' && change.ttlMs !== undefined) return KEY_EXPIRY_FORMAT
+  if (change.kind !== 'roleSet') return ACCESS_FORMAT
+  if (change.principals?.some(isLongGroup)) return LONG_GROUP_FORMAT
+  return change.rules?.some(({ verbs }) => verbs.includes('quota:control')) ? QUOTA_CONTROL_FORMAT : ACCESS_FORMAT
 }
 
-export function accessFields({ op, principal, change }: AccessCommand): readonly unknown[] {
-  const head = [op, principal, ...('ifVersion' in change ? ['ifVersion', change.ifVersion] : []), change.kind]
+export function accessChangeFields(change: AccessChange): readonly unknown[] {
+  const head = [...('ifVersion' in change ? ['ifVersion', change.ifVersion] : []), change.kind]
   switch (change.kind) {
     case 'init':
     case 'rescue':
@@ -74,33 +84,33 @@ export function accessFields({ op, principal, change }: AccessCommand): readonly
   }
 }
 
-/** Decodes an access command. Throws ProtocolError if it is malformed or unknown to this version. */
-export function accessOfFields(f: readonly unknown[]): AccessCommand {
-  const change = f[2] === 'ifVersion' ? decodeConditionalChange(f) : decodeChange(f)
-  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change }
+/** Throws ProtocolError if the change is malformed or unknown to this version. */
+export function readAccessChange(reader: ArrayReader): AccessChange {
+  const kind = reader.next()
+  if (kind !== 'ifVersion') return readChange(kind, reader)
+  const ifVersion = checkInteger(reader.next(), 'ifVersion', 0, LIMITS.tokenMax)
+  const change = readChange(reader.next(), reader)
+  if (change.kind === 'roleSet' || change.kind === 'roleDelete') return { ...change, ifVersion }
+  throw invalidArgument(`${change.kind} cannot be conditional`)
 }
 
-function decodeConditionalChange([op, principal, , version, ...rest]: readonly unknown[]): AccessChange {
-  const change = decodeChange([op, principal, ...rest])
-  if (change.kind !== 'roleSet' && change.kind !== 'roleDelete')
-    throw invalidArgument(`${change.kind} cannot be conditional`)
-  return { ...change, ifVersion: checkInteger(version, 'ifVersion', 0, LIMITS.tokenMax) }
-}
-
-function decodeChange(f: readonly unknown[]): AccessChange {
-  const kind = f[2]
-  const target = checkText(f[3], 'key or role')
+function readChange(kind: unknown, reader: ArrayReader): AccessChange {
+  const target = reader.text('key or role')
   if (kind === 'keyCreate') {
-    const expires = typeof f[5] === 'number'
-    const roles = f.slice(expires ? 6 : 5).map((role) => checkText(role, 'role'))
-    const owner = checkText(f[4], 'owner')
-    return { kind, hash: target, owner, roles, ...(expires && { ttlMs: checkKeyTtlMs(f[5], 'ttlMs') }) }
+    const owner = reader.text('owner')
+    const expiry = typeof reader.fields[reader.at] === 'number' && { ttlMs: checkKeyTtlMs(reader.next(), 'ttlMs') }
+    return { kind, hash: target, owner, roles: reader.take().map((role) => checkText(role, 'role')), ...expiry }
   }
   if (kind === 'roleSet') {
-    const principals = f[4] === null ? null : principalsOf(checkText(f[4], 'principals'))
-    return { kind, name: target, principals, rules: f.length === 6 && f[5] === null ? null : rulesOfFields(f.slice(5)) }
+    const [listed, rules] = [reader.next(), reader.take()]
+    const principals = listed === null ? null : principalsOf(checkText(listed, 'principals'))
+    return {
+      kind,
+      name: target,
+      principals,
+      rules: rules.length === 1 && rules[0] === null ? null : rulesOfFields(rules),
+    }
   }
-  checkCount(f, 4, 'accessChange')
   if (kind === 'init' || kind === 'rescue') return { kind, hash: target }
   if (kind === 'keyRevoke') return { kind, id: target }
   if (kind === 'roleDelete') return { kind, name: target }

@@ -11,7 +11,6 @@ import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkInteger, checkString, checkText } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
-import { utf8Bytes } from '../validate/text.js'
 
 /**
  * How a pool chooses shards.
@@ -363,22 +362,9 @@ export function checkWorkerId(value: unknown, field = 'worker'): string {
   return checkName(value, field)
 }
 
-/** Validates a worker's meta, or null for none. The pool's own `metaBytesMax` is checked by the state machine. */
-export function checkWorkerMeta(value: unknown, field = 'meta'): string | null {
-  if (value === '') throw invalidArgument(`${field} must not be empty: omit it to publish none`)
-  return value === null ? null : checkString(value, field, LIMITS.workerMetaBytesMax)
-}
-
 /** Validates a tenant's stored shard size, or null for none. */
 export function checkStoredSize(value: unknown, field = 'size'): number | null {
   return value === null ? null : checkInteger(value, field, 1, LIMITS.shardSizeMax)
-}
-
-/** Validates a zone: a name of 1 to 32 bytes. */
-export function checkZone(value: unknown, field = 'zone'): string {
-  const zone = checkName(value, field)
-  if (utf8Bytes(zone) <= LIMITS.zoneBytesMax) return zone
-  throw invalidArgument(`${field} must be at most ${LIMITS.zoneBytesMax} bytes`)
 }
 
 /** Validates a weight. Within a zone, a worker with twice the weight gets about twice as many tenants. */

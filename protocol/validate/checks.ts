@@ -62,6 +62,11 @@ export function checkToken(value: unknown, field = 'token'): number {
 export function checkMeta(value: unknown, field = 'meta'): string | null {
   return value === null ? null : checkString(value, field, LIMITS.metaBytesMax)
 }
+/** Accepts what a worker publishes. Its pool may have a lower limit. */
+export function checkWorkerMeta(value: unknown, field = 'meta'): string {
+  if (value === '') throw invalidArgument(`${field} must not be empty: omit it to publish none`)
+  return checkString(value, field, LIMITS.workerMetaBytesMax)
+}
 /** Accepts a page size. */
 export function checkLimit(value: unknown, field = 'limit'): number {
   return checkInteger(value, field, 1, LIMITS.pageMax)

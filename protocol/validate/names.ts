@@ -60,3 +60,9 @@ export function checkServerName(value: unknown, field: string): string {
   if (name.length <= 253 && /^([\w-]{1,63}\.)*(?!\d+$)[\w-]{1,63}$/.test(name)) return name
   throw invalidValue(field, 'a DNS name such as leasehold.prod.svc, without a scheme, port or wildcard', value)
 }
+
+export function checkZone(value: unknown, field = 'zone'): string {
+  const zone = checkName(value, field)
+  if (zone.length <= LIMITS.zoneBytesMax) return zone
+  throw invalidArgument(`${field} must be at most ${LIMITS.zoneBytesMax} bytes`)
+}

@@ -57,7 +57,7 @@ export interface Welcome {
   readonly revision?: number
 }
 
-/** A reply on the wire. replies.ts defines `fields`. */
+/** A reply on the wire. operations/ declares `fields`. */
 export type WireReply = readonly [id: number, attempt: number, code: number, fields: readonly unknown[]]
 
 /**
@@ -80,6 +80,15 @@ export type Push =
   | readonly [kind: 'watchEnd', watchId: number, code: number, detail: string]
   | readonly [kind: 'away', code: number, leaderUrl: string | null, detail: string]
   | readonly [kind: 'paused', quota: string, pausedMs: number]
+
+type ArgumentsOf<P> = P extends readonly [string, ...infer Rest] ? Rest : never
+export type PushHandlers = { readonly [P in Push as P[0]]?: (...fields: ArgumentsOf<P>) => void }
+
+/** Calls the handler for this kind of push, if there is one. */
+export function deliverPush([kind, ...fields]: Push, handlers: PushHandlers): void {
+  const handler = handlers[kind] as ((...fields: unknown[]) => void) | undefined
+  handler?.(...fields)
+}
 
 const HEAD_BYTES = 4
 const U32_MAX = 0xffff_ffff

@@ -3,7 +3,7 @@
  * control and roles, and counts each request. Every check gets exactly one response, within its rule's timeout.
  */
 import type { ServerResponse } from 'node:http'
-import { CRITICALITY, ERRORS, TAKE } from '@leasehold/protocol'
+import { CRITICALITY, ERRORS, OP, TAKE } from '@leasehold/protocol'
 import { type AuthContext, type Intake, type ReplySink, RequestDispatcher } from '../intake/index.js'
 import type { Outcomes } from './outcomes.js'
 import type { Rule } from './rule.js'
@@ -45,7 +45,7 @@ export class GatewayConnection implements ReplySink {
     const item = plan === undefined ? { quota, cost, key } : { quota, cost, key, plan }
     const header = { id, attempt: 1, remainingMs: timeoutMs, bodyBytes: 0, criticality: CRITICALITY.default }
     this.#dispatcher.beginFrame()
-    this.#dispatcher.takeTokens({ mode: TAKE.all, items: [item] }, header)
+    this.#dispatcher.submit({ op: OP.take, take: { mode: TAKE.all, items: [item] } }, header)
     this.#dispatcher.endFrame()
     if (!this.#checks.has(id)) return
     const { clock } = this.#intake

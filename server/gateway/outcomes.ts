@@ -3,11 +3,13 @@ import type { ServerResponse } from 'node:http'
 import {
   ERRORS,
   type ErrorCode,
-  type ExceededFields,
+  EXCEEDED,
   errorOfWire,
+  FAILURE,
   OK,
   retryAfter,
-  type TakenFields,
+  TAKEN,
+  type Taken,
 } from '@leasehold/protocol'
 import type { Intake } from '../intake/index.js'
 import { sendAdmitted, sendDenied, sendProblem, sendRejection } from './responses.js'
@@ -16,7 +18,7 @@ import type { Rule } from './rule.js'
 export class Outcomes {
   readonly #intake: Intake
   /** Sent together after this iteration's I/O: a system call between two decisions would evict their code and data. */
-  readonly #admitted: [response: ServerResponse, quota: string, fields: TakenFields][] = []
+  readonly #admitted: [response: ServerResponse, quota: string, taken: Taken][] = []
   #admittedUnavailable = 0
 
   constructor(intake: Intake) {
@@ -26,14 +28,14 @@ export class Outcomes {
   /** Responds with the reply to a take. */
   reply(response: ServerResponse, rule: Rule, wire: number, fields: readonly unknown[]): void {
     if (wire === OK) {
-      const taken = fields as TakenFields
-      if (taken[4] === 'unavailable') this.undecided(response, rule)
+      const taken = TAKEN.decode(fields)
+      if (taken.how === 'unavailable') this.undecided(response, rule)
       else if (this.#admitted.push([response, rule.quota, taken]) === 1) this.#intake.clock.soon(this.#sendAdmitted)
       return
     }
     const code = errorOfWire(wire)
-    const [detail, , costAboveLimit] = fields as readonly [string, number, number?]
-    if (code === 'QUOTA_EXCEEDED') sendDenied(response, rule.quota, fields as ExceededFields)
+    const { detail, cost: costAboveLimit } = FAILURE.decode(fields)
+    if (code === 'QUOTA_EXCEEDED') sendDenied(response, rule.quota, EXCEEDED.decode(fields))
     else if (code === 'NO_QUORUM') this.undecided(response, rule)
     // The key's plan can never admit this cost, so there is no Retry-After.
     else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
@@ -42,7 +44,7 @@ export class Outcomes {
   }
 
   readonly #sendAdmitted = (): void => {
-    for (const [response, quota, fields] of this.#admitted.splice(0)) sendAdmitted(response, quota, fields)
+    for (const [response, quota, taken] of this.#admitted.splice(0)) sendAdmitted(response, quota, taken)
   }
 
   /** Responds when the cluster cannot decide. Only a quota that exists fails open, so a typo cannot disable a limit. */

@@ -6,20 +6,20 @@ import type { ServerResponse } from 'node:http'
 import {
   ERRORS,
   type ErrorCode,
-  type ExceededFields,
+  type Exceeded,
   rateLimit,
   rateLimitPolicy,
   retryAfter,
-  type TakenFields,
+  type Taken,
 } from '@leasehold/protocol'
 import { corsHeaders } from './cors.js'
 
 const policyOf = (quota: string, limit: number, windowMs: number | undefined): string =>
   rateLimitPolicy(quota, limit, windowMs === undefined ? null : limit / windowMs)
 
-export function sendAdmitted(response: ServerResponse, quota: string, fields: TakenFields): void {
-  const [, remaining, limit, resetMs, , nextMs, windowMs, isShadow] = fields
-  if (isShadow) {
+export function sendAdmitted(response: ServerResponse, quota: string, taken: Taken): void {
+  const { remaining, limit, resetMs, nextMs, windowMs, shadow } = taken
+  if (shadow) {
     response.writeHead(204).end()
     return
   }
@@ -27,8 +27,8 @@ export function sendAdmitted(response: ServerResponse, quota: string, fields: Ta
   response.writeHead(204, ['RateLimit', state, 'RateLimit-Policy', policyOf(quota, limit, windowMs)]).end()
 }
 
-export function sendDenied(response: ServerResponse, quota: string, fields: ExceededFields): void {
-  const [, retryAfterMs, remaining, limit, resetMs, , windowMs, reason] = fields
+export function sendDenied(response: ServerResponse, quota: string, exceeded: Exceeded): void {
+  const { retryAfterMs, remaining, limit, resetMs, windowMs, reason } = exceeded
   sendRejection(response, 'QUOTA_EXCEEDED', {
     'Retry-After': retryAfter(retryAfterMs),
     RateLimit: rateLimit(quota, { remaining, resetMs, nextMs: Math.max(1, retryAfterMs) }),

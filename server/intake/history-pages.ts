@@ -31,7 +31,7 @@ export function catchUpTo(replica: Replica, cursor: string | null): Promise<void
 
 /** Which kinds of events a reader understands, besides those of leases and quotas. */
 export interface EventSupport {
-  readonly pools: boolean
+  readonly pools?: boolean
   readonly access?: boolean
   /** The revision of the reader's session. HTTP readers get every event. */
   readonly revision?: number

@@ -1,3 +1,4 @@
+/** Admission control, authorization and routing of the requests of sessions and HTTP. */
 export { ACTIVITY, type ActivitySeries, toSeries } from './activity.js'
 export { AuthContext, type Authenticate, type Authentication, NO_CREDENTIAL } from './auth-context.js'
 export { catchUpTo, type EventSupport, isSupported, type PageQuery, readHistoryPage } from './history-pages.js'
@@ -5,7 +6,13 @@ export { createIntake, Intake, type IntakeLimits, type IntakeOptions } from './i
 export { listLeases, listPools, listQuotas } from './name-pages.js'
 export { authorizeOp, WATCH_VERBS } from './permissions.js'
 export { notHeldDetail, readLease } from './reads.js'
-export { REJECTION_CAUSES, REJECTION_DETAILS, type ReplySink, RequestDispatcher } from './request-dispatcher.js'
+export {
+  REJECTION_CAUSES,
+  REJECTION_DETAILS,
+  type ReplySink,
+  RequestDispatcher,
+  type Submitted,
+} from './request-dispatcher.js'
 export { opName, outcomeOf, reasonOf } from './request-log.js'
 export type { Header } from './request-table.js'
 export { TenantShards } from './tenant-shards.js'

@@ -11,7 +11,7 @@ const nameOf = ({ name }: { readonly name: string }): string => name
 
 export function listLeases(state: AppliedState, auth: AuthContext, query: ListQuery) {
   const read = (subquery: ListQuery) => state.list(subquery).leases
-  return listAllowed(auth, 'lease:read', query, read, (lease) => lease[0])
+  return listAllowed(auth, 'lease:read', query, read, (lease) => lease.name)
 }
 
 export function listQuotas(state: AppliedState, auth: AuthContext, query: ListQuery) {

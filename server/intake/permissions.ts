@@ -1,14 +1,15 @@
 /**
- * The permissions that each operation requires, for sessions and HTTP alike. An operation that is missing from the
- * table is a compile error. The `authorize` functions throw ProtocolError FORBIDDEN or UNAUTHENTICATED.
+ * Checks the permissions that operations declare, for sessions and HTTP alike. The `authorize` functions throw
+ * ProtocolError FORBIDDEN or UNAUTHENTICATED.
  */
 import {
   type ClientCommand,
-  type ExceededFields,
+  EXCEEDED,
   type KeyChange,
   missingQuotaRight,
   OP,
   type Op,
+  operationOf,
   ProtocolError,
   RIGHTS_FORMAT,
   TAKE,
@@ -20,61 +21,15 @@ import type { AuthContext } from './auth-context.js'
 
 export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
 
-/** The verb required on the request's name, and an alternative. Null if the operation touches no named object. */
-const REQUIRED_VERBS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
-  [OP.acquire]: ['lease:hold'],
-  [OP.renew]: ['lease:hold'],
-  [OP.release]: ['lease:hold'],
-  [OP.transfer]: ['lease:hold'],
-  [OP.revoke]: ['lease:operate'],
-  // A holder needs to check that it still holds the lease, and an acquire would reveal the holder anyway.
-  [OP.get]: ['lease:read', 'lease:hold'],
-  [OP.list]: ['lease:read'],
-  [OP.watch]: ['lease:read'],
-  [OP.history]: ['history:read'],
-  [OP.quotaSet]: ['quota:set'],
-  [OP.quotaDelete]: ['quota:set'],
-  [OP.keyPlanSet]: ['quota:set'],
-  // Not `quota:take`: with one request, any existing worker could stop every other for a month.
-  [OP.quotaPause]: ['quota:control', 'quota:set'],
-  [OP.keyBlock]: ['quota:control', 'quota:set'],
-  [OP.keyChange]: ['quota:take', 'quota:set'],
-  [OP.take]: ['quota:take', 'quota:read'],
-  [OP.draw]: ['quota:take'],
-  [OP.quotaGet]: ['quota:read'],
-  [OP.quotaList]: ['quota:read'],
-  [OP.quotaTop]: ['quota:read'],
-  [OP.poolSet]: ['pool:set'],
-  [OP.poolDelete]: ['pool:set'],
-  [OP.shardAssign]: ['pool:set'],
-  [OP.shardFree]: ['pool:set'],
-  [OP.shardSizeSet]: ['pool:set'],
-  [OP.workerCordon]: ['pool:set'],
-  [OP.workerJoin]: ['pool:join'],
-  [OP.workerCheckIn]: ['pool:join'],
-  [OP.workerLeave]: ['pool:join', 'pool:set'],
-  [OP.poolGet]: ['pool:read'],
-  [OP.poolList]: ['pool:read'],
-  [OP.poolWatch]: ['pool:read'],
-  [OP.shardGet]: ['pool:read'],
-  [OP.accessChange]: ['access:manage'],
-  [OP.backupRecord]: ['cluster:operate'],
-  // For the HTTP route, which names the lease. On a session a cancel has no name and needs no permission.
-  [OP.cancelWait]: ['lease:hold'],
-  [OP.unwatch]: null,
-  [OP.poolUnwatch]: null,
-  [OP.time]: null,
-}
-
 /** The check that needs no request body. Commands, takes and key changes have further checks below. */
 export function authorizeOp(auth: AuthContext, op: Op, name: string): void {
-  const verbs = REQUIRED_VERBS[op]
-  if (verbs !== null) auth.authorize(verbs[0], name, verbs[1])
+  const { permissions } = operationOf(op)
+  if (permissions !== null) auth.authorize(permissions[0], name, permissions[1])
 }
 
 export function authorizeCommand(auth: AuthContext, command: ClientCommand, state: Replica['state']): void {
   if (command.op === OP.cancelWait) return
-  authorizeOp(auth, command.op, command.op === OP.accessChange || command.op === OP.backupRecord ? '' : command.name)
+  authorizeOp(auth, command.op, 'name' in command ? command.name : '')
   if (command.op === OP.workerLeave && command.token === 0) auth.authorize('pool:set', command.name)
   if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return
   // During a rolling upgrade the state machine does not check this yet.
@@ -86,9 +41,8 @@ export function authorizeCommand(auth: AuthContext, command: ClientCommand, stat
 
 /** Adds the caller's groups to a command whose permissions the state machine evaluates. */
 export function withCallerGroups({ groups }: AuthContext, command: ClientCommand): ClientCommand {
-  if (groups === '') return command
-  const evaluated = command.op === OP.acquire || command.op === OP.quotaSet || command.op === OP.quotaDelete
-  return evaluated ? { ...command, groups } : command
+  const carriesGroups = groups !== '' && 'groups' in operationOf(command.op).fields
+  return carriesGroups ? ({ ...command, groups } as ClientCommand) : command
 }
 
 export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): void {
@@ -100,17 +54,18 @@ export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): 
 export function redactDenial(
   auth: AuthContext,
   { items }: TakeRequest,
-  fields: ExceededFields,
+  fields: readonly unknown[],
   state: Replica['state'],
-): ExceededFields {
-  const [detail, retryAfterMs, remaining, limit, resetMs, usedUp, windowMs] = fields
+): readonly unknown[] {
+  const { detail, retryAfterMs, remaining, limit, resetMs, quota: usedUp, windowMs } = EXCEEDED.decode(fields)
   if (usedUp === undefined || auth.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
     return fields
   const mapped = items.find(({ quota, key }) =>
     state.quota(quota)?.spec.keys.some((pair) => pair[0] === key && pair[1] === usedUp),
   )
   const { quota } = mapped ?? items[0]!
-  return [detail.replace(usedUp, quota), retryAfterMs, remaining, limit, resetMs, quota, windowMs!]
+  const shown = detail.replace(usedUp, quota)
+  return EXCEEDED.encode({ detail: shown, retryAfterMs, remaining, limit, resetMs, quota, windowMs })
 }
 
 /** A caller that may take tokens may also settle them. Resetting a key requires `quota:set`. */

@@ -6,29 +6,23 @@ import {
   chainedFields,
   ERRORS,
   type ErrorCode,
+  FAILURE,
   type HistoryQuery,
   type LeaseView,
-  type ListQuery,
+  type MessageWith,
   OK,
   OP,
-  type Op,
+  OPERATIONS,
   type PoolRow,
   type PoolView,
   ProtocolError,
-  parseGet,
-  parseHistory,
-  parseLeaseGet,
-  parseList,
-  parseShardGet,
-  parseTime,
-  parseTop,
   poolFields,
   type QuotaRow,
   type QuotaView,
+  queryOf,
   quotaFields,
   routingFields,
-  type ShardQuery,
-  type TopQuery,
+  SHARD,
 } from '@leasehold/protocol'
 import type { AppliedState, Recipient } from '../replica/index.js'
 import type { AuthContext } from './auth-context.js'
@@ -37,59 +31,27 @@ import type { Intake } from './intake.js'
 import { listLeases, listPools, listQuotas } from './name-pages.js'
 import { authorizeOp } from './permissions.js'
 
-export type Query =
-  | { readonly op: typeof OP.get; readonly name: string; readonly token?: number }
-  | { readonly op: typeof OP.quotaGet | typeof OP.poolGet; readonly name: string }
-  | { readonly op: typeof OP.list | typeof OP.quotaList | typeof OP.poolList; readonly query: ListQuery }
-  | { readonly op: typeof OP.history; readonly query: HistoryQuery }
-  | { readonly op: typeof OP.time }
-  | { readonly op: typeof OP.quotaTop; readonly query: TopQuery }
-  | { readonly op: typeof OP.shardGet; readonly query: ShardQuery }
+export type ReadQuery = MessageWith<{ readonly servedBy: 'barrier' | 'member' }>
 
 export interface Read {
   readonly ticket: number
   readonly attempt: number
-  readonly query: Query
+  readonly query: ReadQuery
   readonly auth: AuthContext
   /** The revision of the reader's session. */
   readonly revision: number
 }
 
-/** Throws ProtocolError INVALID_ARGUMENT for a malformed body or an unknown operation. */
-export function parseQuery(op: Op, fields: readonly unknown[]): Query {
-  switch (op) {
-    case OP.history:
-      return { op, query: parseHistory(fields) }
-    case OP.time:
-      parseTime(fields)
-      return { op }
-    case OP.get:
-      return { op, ...parseLeaseGet(fields) }
-    case OP.quotaGet:
-    case OP.poolGet:
-      return { op, name: parseGet(fields) }
-    case OP.list:
-    case OP.quotaList:
-    case OP.poolList:
-      return { op, query: parseList(fields) }
-    case OP.shardGet:
-      return { op, query: parseShardGet(fields) }
-    case OP.quotaTop:
-      return { op, query: parseTop(fields) }
-    default:
-      throw new ProtocolError('INVALID_ARGUMENT', `op: unknown operation ${op}`)
-  }
-}
+const isLinearizable = ({ query }: Read): boolean => queryOf(query.op)!.servedBy === 'barrier'
 
 export async function serveReads(intake: Intake, reads: readonly Read[], recipient: Recipient): Promise<void> {
   let barrierFailure: ReadFailure | null = null
-  if (reads.some((read) => LINEARIZABLE_OPS.has(read.query.op)))
-    barrierFailure = await catchFailure(intake, intake.replica.readBarrier())
+  if (reads.some(isLinearizable)) barrierFailure = await catchFailure(intake, intake.replica.readBarrier())
   const historyReads: Promise<void>[] = []
   for (const read of reads) {
     const { query, auth } = read
-    if (LINEARIZABLE_OPS.has(query.op) && barrierFailure !== null) reject(recipient, read, barrierFailure)
-    else if (query.op === OP.history) historyReads.push(serveHistory(intake, read, query.query, recipient))
+    if (isLinearizable(read) && barrierFailure !== null) reject(recipient, read, barrierFailure)
+    else if (query.op === OP.history) historyReads.push(serveHistory(intake, read, query, recipient))
     else respond(recipient, read, () => executeRead(intake, auth, query))
   }
   recipient.flush()
@@ -98,59 +60,48 @@ export async function serveReads(intake: Intake, reads: readonly Read[], recipie
   recipient.flush()
 }
 
-/** Reads of leases, quotas and pools see every write that any member acknowledged before them. */
-const LINEARIZABLE_OPS: ReadonlySet<Op> = new Set([
-  OP.get,
-  OP.list,
-  OP.quotaGet,
-  OP.quotaList,
-  OP.poolGet,
-  OP.poolList,
-  OP.shardGet,
-])
-
 /** Permissions are checked after the barrier, against the state that is read. Throws ProtocolError. */
 function executeRead(
   intake: Intake,
   auth: AuthContext,
-  query: Exclude<Query, { op: typeof OP.history }>,
+  query: Exclude<ReadQuery, { op: typeof OP.history }>,
 ): readonly unknown[] | ReadFailure {
   const { state } = intake.replica
   if ('name' in query) authorizeOp(auth, query.op, query.name)
-  else if ('query' in query && 'name' in query.query) authorizeOp(auth, query.op, query.query.name)
   switch (query.op) {
     case OP.time:
-      return [intake.replica.status.clusterMs]
+      return OPERATIONS.time.reply.encode(intake.replica.status)
     case OP.get: {
       const lease = readLease(state, query.name, query.token)
-      return lease === null ? notFound('LEASE_NOT_FOUND', notHeldDetail(query.name, query.token)) : [lease]
+      if (lease === null) return notFound('LEASE_NOT_FOUND', notHeldDetail(query.name, query.token))
+      return OPERATIONS.get.reply.encode({ lease })
     }
     case OP.list: {
-      const { rows, next } = listLeases(state, auth, query.query)
-      return [rows, next]
+      const { rows, next } = listLeases(state, auth, query)
+      return OPERATIONS.list.reply.encode({ leases: rows, next })
     }
     case OP.quotaGet: {
       const quota = state.quota(query.name)
-      return quota === null ? notFound('QUOTA_NOT_FOUND', `there is no quota ${query.name}`) : [quotaRow(quota)]
+      if (quota === null) return notFound('QUOTA_NOT_FOUND', `there is no quota ${query.name}`)
+      return OPERATIONS.quotaGet.reply.encode({ quota: quotaRow(quota) })
     }
     case OP.quotaList: {
-      const { rows, next } = listQuotas(state, auth, query.query)
-      return [rows.map(quotaRow), next]
+      const { rows, next } = listQuotas(state, auth, query)
+      return OPERATIONS.quotaList.reply.encode({ quotas: rows.map(quotaRow), next })
     }
-    case OP.quotaTop: {
-      const { keys, totalPerS } = intake.quotas.top(query.query)
-      return [keys.map(({ key, ratePerS, errorPerS }) => [key, ratePerS, errorPerS]), totalPerS]
-    }
+    case OP.quotaTop:
+      return OPERATIONS.quotaTop.reply.encode(intake.quotas.top(query))
     case OP.poolGet: {
       const pool = state.pool(query.name)
-      return pool === null ? notFound('POOL_NOT_FOUND', `there is no pool ${query.name}`) : [poolRow(pool)]
+      if (pool === null) return notFound('POOL_NOT_FOUND', `there is no pool ${query.name}`)
+      return OPERATIONS.poolGet.reply.encode({ pool: poolRow(pool) })
     }
     case OP.poolList: {
-      const { rows, next } = listPools(state, auth, query.query)
-      return [rows.map(poolRow), next]
+      const { rows, next } = listPools(state, auth, query)
+      return OPERATIONS.poolList.reply.encode({ pools: rows.map(poolRow), next })
     }
     case OP.shardGet:
-      return intake.shards.find(query.query)
+      return SHARD.encode(intake.shards.find(query))
   }
 }
 
@@ -177,23 +128,21 @@ function respond(recipient: Recipient, read: Read, fields: () => readonly unknow
   }
 }
 
-function poolRow(pool: PoolView): PoolRow {
-  const { name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants } = pool
-  const routing = [routingFields(spec), pool.cordoned, pool.sizedTenants] as const
-  return [name, epoch, version, up, down, waiting, forgotten, frozen, tenants, poolFields(spec), ...routing]
-}
+const poolRow = (pool: PoolView): PoolRow => ({
+  ...pool,
+  spec: poolFields(pool.spec),
+  routing: routingFields(pool.spec),
+})
 
-function quotaRow({ name, version, available, outstanding, spec, pausedMs }: QuotaView): QuotaRow {
-  const row = [name, version, available, outstanding, quotaFields(spec)] as const
-  return pausedMs === undefined ? row : [...row, pausedMs]
-}
+const quotaRow = (quota: QuotaView): QuotaRow => ({ ...quota, spec: quotaFields(quota.spec) })
 
 async function serveHistory(intake: Intake, read: Read, query: HistoryQuery, recipient: Recipient): Promise<void> {
   const page = readHistoryPage(intake, read.auth, { ...query, revision: read.revision })
   const failure = await catchFailure(intake, page)
   if (failure !== null) return reject(recipient, read, failure)
   const { events, next } = await page
-  recipient.reply(read.ticket, read.attempt, OK, [events.map(chainedFields), next])
+  const fields = OPERATIONS.history.reply.encode({ events: events.map(chainedFields), next })
+  recipient.reply(read.ticket, read.attempt, OK, fields)
 }
 
 interface ReadFailure {
@@ -218,5 +167,5 @@ async function catchFailure(intake: Intake, work: Promise<unknown>): Promise<Rea
 }
 
 function reject(recipient: Recipient, read: Read, failure: ReadFailure): void {
-  recipient.reply(read.ticket, read.attempt, ERRORS[failure.code].wire, [failure.detail, failure.retryAfterMs])
+  recipient.reply(read.ticket, read.attempt, ERRORS[failure.code].wire, FAILURE.encode(failure))
 }

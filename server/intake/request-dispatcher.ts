@@ -9,20 +9,19 @@ import {
   type DrawRequest,
   ERRORS,
   type ErrorCode,
-  type ExceededFields,
   errorOfWire,
+  FAILURE,
   isChange,
   type KeyChange,
+  type MessageWith,
   OK,
   OP,
   type Op,
   ProtocolError,
   type Push,
-  parseCommand,
-  parseDraw,
-  parseKeyChange,
-  parseTake,
+  parseRequest,
   QUEUED,
+  type Query,
   REVISION,
   type Sender,
   type TakeRequest,
@@ -42,7 +41,7 @@ import {
   redactDenial,
   withCallerGroups,
 } from './permissions.js'
-import { parseQuery, type Query, type Read, serveReads } from './reads.js'
+import { type Read, type ReadQuery, serveReads } from './reads.js'
 import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
 import { type Entry, type Header, isPaged, isVital, RequestTable, ticketOf } from './request-table.js'
 
@@ -59,6 +58,9 @@ export interface WireRequest extends Header {
   readonly op: number
   fields(): readonly unknown[]
 }
+
+/** A command, or a request for the quota service. */
+export type Submitted = ClientCommand | MessageWith<{ readonly servedBy: 'quotas' }>
 
 interface DispatcherOptions {
   readonly quiet?: boolean
@@ -115,41 +117,33 @@ export class RequestDispatcher implements Recipient, ClientSession {
     const op = request.op as Op
     if (!this.#acceptOrShed(op, request)) return
     try {
-      const fields = request.fields()
-      if (isChange(op)) this.#submit(parseCommand(op, fields, this.#sender), request)
-      else if (op === OP.take) this.#submitTake(parseTake(fields), request)
-      else if (op === OP.draw) this.#submitDraw(parseDraw(fields), request)
-      else if (op === OP.keyChange) this.#submitKeyChange(parseKeyChange(fields), request)
-      else this.#queueRead(op, parseQuery(op, fields), request)
+      this.#route(parseRequest(op, request.fields(), this.#sender), request)
     } catch (error) {
-      if (!(error instanceof ProtocolError)) throw error
-      this.#reject(op, request.id, request.attempt, error.code, error.message)
+      this.#rejectThrown(op, request, error)
     }
   }
 
-  /** Handles a validated command from HTTP. */
-  submitCommand(command: ClientCommand, header: Header): void {
-    this.#admitAndRun(command.op, header, () => this.#submit(command, header))
-  }
-
-  /** Handles a validated take from HTTP. */
-  takeTokens(request: TakeRequest, header: Header): void {
-    this.#admitAndRun(OP.take, header, () => this.#submitTake(request, header))
-  }
-
-  /** Handles a validated settle or reset of a per-key quota from HTTP. */
-  changeKey(change: KeyChange, header: Header): void {
-    this.#admitAndRun(OP.keyChange, header, () => this.#submitKeyChange(change, header))
-  }
-
-  #admitAndRun(op: Op, header: Header, forward: () => void): void {
-    if (!this.#acceptOrShed(op, header)) return
+  /** Like `dispatch`, for a request that HTTP or the gateway check has validated. */
+  submit(request: Submitted, header: Header): void {
+    if (!this.#acceptOrShed(request.op, header)) return
     try {
-      forward()
+      this.#route(request, header)
     } catch (error) {
-      if (!(error instanceof ProtocolError)) throw error
-      this.#reject(op, header.id, header.attempt, error.code, error.message)
+      this.#rejectThrown(request.op, header, error)
     }
+  }
+
+  #route(request: ClientCommand | Query, header: Header): void {
+    if (isChange(request.op)) this.#submit(request as ClientCommand, header)
+    else if (request.op === OP.take) this.#submitTake(request.take, header)
+    else if (request.op === OP.draw) this.#submitDraw(request, header)
+    else if (request.op === OP.keyChange) this.#submitKeyChange(request, header)
+    else this.#queueRead(request as ReadQuery, header)
+  }
+
+  #rejectThrown(op: Op, { id, attempt }: Header, error: unknown): void {
+    if (!(error instanceof ProtocolError)) throw error
+    this.#reject(op, id, attempt, error.code, error.message)
   }
 
   /** Call after the requests of a frame. Starts its reads behind one barrier, and flushes the replies so far. */
@@ -181,7 +175,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
     this.#table.release(entry)
     const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
-    const shown = denied ? redactDenial(this.#auth, take, fields as ExceededFields, this.#intake.replica.state) : fields
+    const shown = denied ? redactDenial(this.#auth, take, fields, this.#intake.replica.state) : fields
     this.#sink.answer(id, attempt, code, shown)
   }
 
@@ -260,7 +254,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
     this.#intake.quotas.take(request, this, ticketOf(entry), header.attempt, this.#nowMs + header.remainingMs)
   }
 
-  #submitKeyChange(change: KeyChange, header: Header): void {
+  #submitKeyChange({ quota, key, tokens, request }: KeyChange, header: Header): void {
+    const change = { quota, key, tokens, request }
     authorizeKeyChange(this.#auth, change)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#table.occupy(OP.keyChange, header, this.#nowMs))
@@ -276,8 +271,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
     throw new ProtocolError('LIMIT_REACHED', 'too many acquires are waiting; nothing was executed')
   }
 
-  #queueRead(op: Op, query: Query, header: WireRequest): void {
-    const entry = this.#table.occupy(op, header, this.#nowMs)
+  #queueRead(query: ReadQuery, header: Header): void {
+    const entry = this.#table.occupy(query.op, header, this.#nowMs)
     this.#reads.push({
       ticket: ticketOf(entry),
       attempt: header.attempt,
@@ -289,7 +284,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
 
   #reject(op: Op, id: number, attempt: number, code: ErrorCode, detail: string): void {
     const retryAfterMs = ERRORS[code].status === 503 ? this.#intake.retryAfterMs() : 0
-    const fields = [detail, retryAfterMs] as const
+    const fields = FAILURE.encode({ detail, retryAfterMs })
     const { wire } = ERRORS[code]
     this.#needsFlush = true
     this.#sink.answer(id, attempt, wire, fields)
@@ -312,7 +307,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** Why an admitted request was rejected later. */
-  #lateRejectionCause({ dueMs }: Entry, [detail]: readonly unknown[]): RejectionCause {
+  #lateRejectionCause({ dueMs }: Entry, fields: readonly unknown[]): RejectionCause {
+    const { detail } = FAILURE.decode(fields)
     if (detail === DISK_LOW || detail === ETCD_LOW) return 'disk'
     return this.#nowMs >= dueMs ? 'deadline' : 'busy'
   }

@@ -8,6 +8,7 @@ import {
   classOf,
   ERRORS,
   errorOfWire,
+  LOST,
   OFFERED,
   OK,
   OP,
@@ -40,7 +41,7 @@ export function outcomeOf(code: number): Outcome {
 export function reasonOf(code: number, fields: readonly unknown[]): string {
   if (code <= QUEUED) return ''
   const error = errorOfWire(code)
-  return error === 'LEASE_LOST' && typeof fields[1] === 'string' ? fields[1] : error
+  return error === 'LEASE_LOST' ? (LOST.decode(fields).reason ?? error) : error
 }
 
 /** The fields of the `request` log event. */

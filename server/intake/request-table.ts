@@ -8,8 +8,8 @@ import {
   type Criticality,
   classOf,
   isChange,
-  OP,
   type Op,
+  queryOf,
   type TakeRequest,
   type WorkClass,
 } from '@leasehold/protocol'
@@ -183,8 +183,7 @@ export class RequestTable {
 
 export const ticketOf = (entry: Entry): number => entry.generation * ENTRIES_MAX + entry.index
 
-const PAGED_OPS: ReadonlySet<Op | 0> = new Set([OP.list, OP.history, OP.quotaList, OP.quotaTop, OP.poolList])
-export const isPaged = (op: Op | 0): boolean => PAGED_OPS.has(op)
+export const isPaged = (op: Op | 0): boolean => queryOf(op)?.paged === true
 
 /** True for the classes that renew or release a lease. Only the fixed limits reject them. */
 export const isVital = (workClass: WorkClass | 0): boolean => workClass !== 0 && workClass <= CLASS.release

@@ -6,9 +6,9 @@ import {
   Deck,
   type PoolMap,
   ProtocolError,
-  type ShardFields,
   type ShardFlag,
   type ShardQuery,
+  type ShardView,
   shardSizeOf,
 } from '@leasehold/protocol'
 import type { AppliedState, Replica } from '../replica/index.js'
@@ -33,7 +33,7 @@ export class TenantShards {
   }
 
   /** Throws ProtocolError POOL_NOT_FOUND, or SHARD_NOT_FOUND if a tenant of an isolated pool has no shard. */
-  find({ name, tenant }: ShardQuery): ShardFields {
+  find({ name, tenant }: ShardQuery): ShardView {
     const { state } = this.#replica
     const pool = state.pool(name)
     if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
@@ -51,7 +51,7 @@ export class TenantShards {
     decks.set(size, deck)
     const { members, short, uneven } = deck.shardOf(tenant)
     const flags: ShardFlag[] = [...(short ? ['short' as const] : []), ...(uneven ? ['uneven' as const] : [])]
-    return [members.map((member) => map.workers[member]!.id), pool.version, flags]
+    return { workers: members.map((member) => map.workers[member]!.id), version: pool.version, flags }
   }
 
   #cacheDeck(state: AppliedState, name: string, forgotten: number): CachedDeck {

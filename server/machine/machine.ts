@@ -25,7 +25,7 @@ import {
   type PoolView,
   type QuotaView,
   type Reply,
-  type ShardFields,
+  type ShardView,
   type Term,
   type WorkerView,
 } from '@leasehold/protocol'
@@ -172,11 +172,11 @@ export class Machine {
     return this.#state.time.watermarkMs
   }
 
-  /** The active format. Nothing that needs a newer one may be written. */
   get offerExtensionMs(): number {
     return this.#state.meta.row.offerExtensionMs
   }
 
+  /** The active format. Nothing that needs a newer one may be written. */
   get format(): number {
     return this.#state.meta.row.format
   }
@@ -365,7 +365,7 @@ export class Machine {
   }
 
   /** The tenant's shard in an isolated pool, or null if it has none. */
-  shard(name: string, tenant: string): ShardFields | null {
+  shard(name: string, tenant: string): ShardView | null {
     const pool = this.#state.pools.get(name)
     const assignment = this.#state.pools.shards.get(name, tenant)
     return pool === null || assignment === null ? null : shardOf(pool, assignment)
@@ -473,6 +473,6 @@ function execute(state: State, command: Command): Reply {
     case INTERNAL_OP.allocate:
       return allocate(state, command)
     default:
-      throw new Error(`unknown command, possibly from a newer version: ${JSON.stringify(command)}`)
+      throw new Error(`unknown command, possibly from a newer version: ${JSON.stringify(command satisfies never)}`)
   }
 }

@@ -1,23 +1,24 @@
 /** Constructors for the machine's replies. Remaining times are relative to the current entry's timestamp. */
 import {
+  CHANGED,
   clusterMs,
   ERRORS,
   type ErrorCode,
-  type ErrorFields,
+  FAILURE,
   fencingToken,
-  type GrantedFields,
-  type HeldFields,
+  GRANTED,
+  HANDED_OVER,
+  HELD,
+  LEASE_OPS,
+  LOST,
   type LossReason,
-  type LostFields,
+  OFFER,
   OFFERED,
-  type OfferedFields,
   OK,
   QUEUED,
-  type QueuedFields,
-  type ReleasedFields,
   type Reply,
-  type RevokedFields,
-  type TransferredFields,
+  type ReplyCodec,
+  WAITING,
   waiterId,
 } from '@leasehold/protocol'
 import { type Lease, slotOf, slotsOf } from './leases/lease.js'
@@ -27,50 +28,54 @@ export const remainingMs = (endMs: number, nowMs: number) => Math.max(0, endMs -
 
 export const DONE: Reply = { code: OK, fields: [] }
 
+export const ok = <T>(codec: ReplyCodec<T>, reply: T): Reply => ({ code: OK, fields: codec.encode(reply) })
+
 export function granted(lease: Lease, nowMs: number, replayed: boolean): Reply {
-  const left = remainingMs(lease.endMs, nowMs)
-  const fields: GrantedFields = [fencingToken(lease.token), lease.ttlMs, left, replayed, lease.holder, clusterMs(nowMs)]
-  return { code: OK, fields: withSlot(fields, lease) }
+  return ok(GRANTED, {
+    token: fencingToken(lease.token),
+    ttlMs: lease.ttlMs,
+    remainingMs: remainingMs(lease.endMs, nowMs),
+    replayed,
+    holder: lease.holder,
+    clusterMs: clusterMs(nowMs),
+    slot: slotOf(lease),
+    slots: slotsOf(lease),
+  })
 }
 
 export function offered(lease: Lease, nowMs: number, replayed: boolean): Reply {
-  const fields: OfferedFields = [fencingToken(lease.token), remainingMs(lease.endMs, nowMs), lease.ttlMs, replayed]
-  return { code: OFFERED, fields: withSlot(fields, lease) }
+  const fields = OFFER.encode({
+    token: fencingToken(lease.token),
+    claimWithinMs: remainingMs(lease.endMs, nowMs),
+    ttlMs: lease.ttlMs,
+    replayed,
+    slot: slotOf(lease),
+    slots: slotsOf(lease),
+  })
+  return { code: OFFERED, fields }
 }
 
-function withSlot(fields: readonly unknown[], lease: Lease): readonly unknown[] {
-  return slotsOf(lease) === 1 ? fields : [...fields, slotOf(lease), slotsOf(lease)]
-}
-
-export function queued(id: number): Reply {
-  const fields: QueuedFields = [waiterId(id)]
-  return { code: QUEUED, fields }
-}
+export const queued = (id: number): Reply => ({ code: QUEUED, fields: WAITING.encode({ waiter: waiterId(id) }) })
 
 export function heldBy(holder: string, endMs: number, meta: string | null, nowMs: number, replayed: boolean): Reply {
-  const fields: HeldFields = [holder, remainingMs(endMs, nowMs), meta, replayed]
+  const fields = HELD.encode({ holder, remainingMs: remainingMs(endMs, nowMs), meta, replayed })
   return { code: ERRORS.LEASE_HELD.wire, fields }
 }
 
 export function lost(token: number, reason: LossReason): Reply {
-  const fields: LostFields = [fencingToken(token), reason]
-  return { code: ERRORS.LEASE_LOST.wire, fields }
+  return { code: ERRORS.LEASE_LOST.wire, fields: LOST.encode({ token: fencingToken(token), reason }) }
 }
 
 /** The reply to a release or a transfer. */
-export function handedOver(replayed: boolean): Reply {
-  const fields: ReleasedFields & TransferredFields = [replayed]
-  return { code: OK, fields }
-}
+export const handedOver = (replayed: boolean): Reply => ok(HANDED_OVER, { replayed })
 
-export function revoked(token: number, replayed: boolean): Reply {
-  const fields: RevokedFields = [fencingToken(token), replayed]
-  return { code: OK, fields }
-}
+export const revoked = (token: number, replayed: boolean): Reply =>
+  ok(LEASE_OPS.revoke.reply, { token: fencingToken(token), replayed })
+
+export const changed = (version: number, replayed: boolean): Reply => ok(CHANGED, { version, replayed })
 
 export function rejected(code: ErrorCode, detail: string): Reply {
-  const fields: ErrorFields = [detail, 0]
-  return { code: ERRORS[code].wire, fields }
+  return { code: ERRORS[code].wire, fields: FAILURE.encode({ detail, retryAfterMs: 0 }) }
 }
 
 export const atClusterLimit = (kind: string, max: number): Reply =>

@@ -1,5 +1,5 @@
 /** Read-only views and paginated listings of the state. They use the same expiry predicate as commands. */
-import { fencingToken, type HolderView, type LeaseView, type ShardFields, type WorkerView } from '@leasehold/protocol'
+import { fencingToken, type HolderView, type LeaseView, type ShardView, type WorkerView } from '@leasehold/protocol'
 import { shardOf } from './commands/shards.js'
 import { LEASE_STATE, type Lease, slotOf, slotsOf } from './leases/lease.js'
 import { isDelayed, isOver } from './leases/succession.js'
@@ -28,35 +28,55 @@ export function holderViews(state: State, name: string, max: number): { holders:
 /** Returns null if the holder is gone, even if its row has not been swept yet. */
 function holderView(state: State, lease: Lease): HolderView | null {
   let { endMs } = lease
-  let what: HolderView[6] = lease.state === LEASE_STATE.held ? 'held' : 'offered'
+  let what: HolderView['state'] = lease.state === LEASE_STATE.held ? 'held' : 'offered'
   if (isOver(state, lease)) {
     const lostMs = state.backlog.revokeOf(lease)?.atMs ?? endMs
     if (!isDelayed(state, lease, lostMs)) return null
     endMs = lostMs + lease.lockDelayMs
     what = 'delayed'
   } else if (lease.state === LEASE_STATE.delayed) what = 'delayed'
-  const left = remainingMs(endMs, state.time.nowMs)
-  return [lease.holder, fencingToken(lease.token), slotOf(lease), slotsOf(lease), lease.ttlMs, left, what, lease.meta]
+  return {
+    holder: lease.holder,
+    token: fencingToken(lease.token),
+    slot: slotOf(lease),
+    slots: slotsOf(lease),
+    ttlMs: lease.ttlMs,
+    remainingMs: remainingMs(endMs, state.time.nowMs),
+    state: what,
+    meta: lease.meta,
+  }
 }
 
 /** Includes at most `holdersMax` holders. Returns null if the lease is free. */
 export function leaseView(state: State, name: string, holdersMax: number): LeaseView | null {
   const { holders, count } = holderViews(state, name, holdersMax)
-  if (count === 0) return null
-  const [holder, token, slot, slots, ttlMs, left, what, meta] = holders[0]!
-  const view = [name, holder, token, ttlMs, left, what, state.waiters.countOf(name), meta] as const
-  if (holders.length > 1) return [...view, slot, slots, count, holders.slice(1)]
-  return Math.max(slots, count) === 1 ? view : [...view, slot, slots, count]
+  return count === 0 ? null : viewOf(state, name, holders[0]!, count, holders.slice(1))
 }
 
 /** A view that describes only the holder with this token. Returns null if the name has no such holder. */
 export function leaseViewByToken(state: State, name: string, token: number): LeaseView | null {
   const lease = state.leases.byToken(token)
   const seen = lease?.name === name ? holderView(state, lease) : null
-  if (seen === null) return null
-  const [holder, , slot, slots, ttlMs, left, what, meta] = seen
-  const { count } = holderViews(state, name, 1)
-  return [name, holder, fencingToken(token), ttlMs, left, what, state.waiters.countOf(name), meta, slot, slots, count]
+  return seen === null ? null : viewOf(state, name, seen, holderViews(state, name, 1).count, [])
+}
+
+function viewOf(state: State, name: string, first: HolderView, holderCount: number, others: HolderView[]): LeaseView {
+  const { holder, token, ttlMs, remainingMs, meta, slot, slots } = first
+  const waiters = state.waiters.countOf(name)
+  return {
+    name,
+    holder,
+    token,
+    ttlMs,
+    remainingMs,
+    state: first.state,
+    waiters,
+    meta,
+    slot,
+    slots,
+    holderCount,
+    others,
+  }
 }
 
 export interface WaiterView {
@@ -142,7 +162,7 @@ export function workerView({ time }: State, worker: Worker): WorkerView {
 
 export interface TenantShard {
   readonly tenant: string
-  readonly shard: ShardFields
+  readonly shard: ShardView
 }
 
 /** Lists at most `limit` shards whose tenants come after `after`. */

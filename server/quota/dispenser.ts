@@ -2,7 +2,7 @@
  * Serves requests from the tokens that this member holds, for both shared and per-key quotas. It must never hand out a
  * token twice, or one whose allotment has expired.
  */
-import { type DrawnFields, OK, type QuotaView, share } from '@leasehold/protocol'
+import { DRAWN, OK, type QuotaView, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from './limits.js'
 import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
 import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from './replies.js'
@@ -11,7 +11,7 @@ import { ClientAllotments } from './shared/client-allotments.js'
 import type { TokenBalance } from './shared/token-balance.js'
 import type { QuotaValidator } from './validation.js'
 
-/** When a queued client should retry and poll; see DrawnFields. */
+/** When a queued client should retry and poll; see DRAWN. */
 interface QueueAdvice {
   readonly retryAfterMs: number
   readonly pollMs: number
@@ -109,15 +109,20 @@ export class Dispenser {
     const emptyMs = hasMore ? 0 : account.exhaustedUntilMs
     const untilMs = tokens > 0 || request.needs[0]!.tokens === 0 ? emptyMs : this.#retryAtMs(request, nowMs)
     const retryAfterMs = queued?.retryAfterMs ?? Math.max(0, Math.ceil(untilMs - nowMs))
-    const max = this.#validator.maxCost(account.view)
-    const fields = [allotment?.id ?? 0, allotment?.granted ?? 0, allotment === null ? 0 : leftMs, retryAfterMs, max]
     const { stock } = request.needs[0]!
-    const advice = [
-      account.spare,
-      queued?.pollMs ?? 0,
-      stock === undefined ? 0 : this.allowedStock(account, session!, stock, nowMs),
-    ]
-    this.#replies.send(target, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
+    const fields = DRAWN.encode({
+      allotmentId: allotment?.id ?? 0,
+      granted: allotment?.granted ?? 0,
+      validMs: allotment === null ? 0 : leftMs,
+      retryAfterMs,
+      limit: this.#validator.maxCost(account.view),
+      shadow: spec.shadow,
+      whenUnavailable: spec.whenUnavailable,
+      ahead: account.spare,
+      pollMs: queued?.pollMs ?? 0,
+      stock: stock === undefined ? 0 : this.allowedStock(account, session!, stock, nowMs),
+    })
+    this.#replies.send(target, OK, fields)
   }
 
   /** Replies to a draw during a pause. Older clients see tokens that have expired, and a quota that is exhausted. */
@@ -125,9 +130,9 @@ export class Dispenser {
     const account = needs[0]!.account as Account
     const { view } = account
     const { id = 0, granted = 0 } = this.allotments.find(session!, account) ?? {}
-    const spec = [this.#validator.maxCost(view), false, view.spec.whenUnavailable] as const
-    const pollMs = Math.min(pausedMs, L.pauseNoticeMs)
-    this.#replies.send(target, OK, [id, granted, 0, pausedMs, ...spec, 0, pollMs, 0, pausedMs] satisfies DrawnFields)
+    const spec = { limit: this.#validator.maxCost(view), shadow: false, whenUnavailable: view.spec.whenUnavailable }
+    const pause = { validMs: 0, retryAfterMs: pausedMs, pollMs: Math.min(pausedMs, L.pauseNoticeMs), pausedMs }
+    this.#replies.send(target, OK, DRAWN.encode({ allotmentId: id, granted, ...spec, ahead: 0, stock: 0, ...pause }))
   }
 
   /** Tokens that a client holds and has not reported as spent or returned. */

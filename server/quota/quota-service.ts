@@ -11,14 +11,14 @@ export interface ClientSession {
 export interface QuotaService {
   /**
    * Admits or denies a take: immediately if this member has the tokens or knows that there are none, otherwise after a
-   * draw or a request to the leader. Replies OK with TakenFields, QUOTA_EXCEEDED with ExceededFields, or an error:
+   * draw or a request to the leader. Replies OK with TAKEN, QUOTA_EXCEEDED with EXCEEDED, or an error:
    * QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a missing or unexpected key), NO_QUORUM or
    * OVERLOADED. After `deadlineMs`, on the monotonic clock, nothing is taken and the reply is OVERLOADED. The caller
    * must flush a reply that is given during the call.
    */
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void
   /**
-   * Grants tokens to a client that spends them locally. Replies OK with DrawnFields, even if nothing could be granted,
+   * Grants tokens to a client that spends them locally. Replies OK with DRAWN, even if nothing could be granted,
    * or with an error as `take` does.
    */
   draw(
@@ -30,7 +30,7 @@ export interface QuotaService {
     deadlineMs: number,
   ): void
   /**
-   * Settles or resets a key, at most once per request token. Replies OK with KeyChangedFields, with an error as `take`
+   * Settles or resets a key, at most once per request token. Replies OK with the bucket, with an error as `take`
    * does, or with OUTCOME_UNKNOWN if the adjustment may have been executed.
    */
   change(change: KeyChange, to: Recipient, id: number, attempt: number): void

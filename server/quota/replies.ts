@@ -6,10 +6,12 @@ import {
   burstOf,
   ERRORS,
   type ErrorCode,
-  type ExceededFields,
-  type KeyChangedFields,
+  EXCEEDED,
+  FAILURE,
   OK,
+  QUOTA_OPS,
   type QuotaView,
+  TAKEN,
   type TakenHow,
   tokensPerMsOf,
 } from '@leasehold/protocol'
@@ -31,7 +33,7 @@ export interface Rejection {
   readonly code: ErrorCode
   readonly message: string
   /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
-  readonly tooLarge?: readonly [cost: number, max: number]
+  readonly tooLarge?: { readonly cost: number; readonly most: number }
 }
 
 const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, message: `${reason}; nothing was taken` })
@@ -88,8 +90,18 @@ export class QuotaReplies {
     const left = Math.min(limit, remaining)
     const fullMs = resetMs ?? fullInMs(view, left)
     const moreMs = nextMs ?? nextInMs(view, left, resetMs ?? Number.POSITIVE_INFINITY)
-    const fields = [taken, left, limit, fullMs, how, moreMs, windowMs(view)]
-    this.send(target, OK, view.spec.shadow ? [...fields, true] : fields)
+    const shadow = view.spec.shadow || undefined
+    const reply = {
+      taken,
+      remaining: left,
+      limit,
+      resetMs: fullMs,
+      how,
+      nextMs: moreMs,
+      windowMs: windowMs(view),
+      shadow,
+    }
+    this.send(target, OK, TAKEN.encode(reply))
   }
 
   /** Replies to a peek as to a take of no tokens. `afterMs` is the time until its cost is available, or 0. */
@@ -99,7 +111,7 @@ export class QuotaReplies {
   }
 
   adjusted(target: ReplyTarget, { remaining, limit, fullMs, replayed }: AdjustmentResult): void {
-    this.send(target, OK, [remaining, limit, fullMs, replayed] satisfies KeyChangedFields)
+    this.send(target, OK, QUOTA_OPS.keyChange.reply.encode({ remaining, limit, resetMs: fullMs, replayed }))
   }
 
   /** Replies QUOTA_EXCEEDED, with jitter added to the retry time. */
@@ -109,7 +121,15 @@ export class QuotaReplies {
     const detail = `${view.name} is used up; nothing was taken`
     // The bucket cannot be full before the requested tokens are available.
     const fullMs = Math.max(laterMs, resetMs ?? fullInMs(view, remaining))
-    const fields = [detail, Math.max(1, laterMs), remaining, burstOf(view.spec), fullMs, view.name, windowMs(view)]
+    const fields = EXCEEDED.encode({
+      detail,
+      retryAfterMs: Math.max(1, laterMs),
+      remaining,
+      limit: burstOf(view.spec),
+      resetMs: fullMs,
+      quota: view.name,
+      windowMs: windowMs(view),
+    })
     this.send(target, ERRORS.QUOTA_EXCEEDED.wire, fields)
   }
 
@@ -117,14 +137,14 @@ export class QuotaReplies {
   suspended(target: ReplyTarget, view: QuotaView, { item: { quota }, retryAfterMs, blockedMs }: Suspension): void {
     const reason = blockedMs > 0 ? 'blocked' : 'paused'
     const detail = `${blockedMs > 0 ? `the key is blocked in ${quota}` : `${quota} is paused`}; nothing was taken`
-    const bucket = [0, burstOf(view.spec), retryAfterMs, quota, windowMs(view)] as const
-    const fields: ExceededFields = [detail, retryAfterMs, ...bucket, reason, blockedMs]
+    const bucket = { remaining: 0, limit: burstOf(view.spec), resetMs: retryAfterMs, quota, windowMs: windowMs(view) }
+    const fields = EXCEEDED.encode({ detail, retryAfterMs, ...bucket, reason, blockedMs })
     this.send(target, ERRORS.QUOTA_EXCEEDED.wire, fields)
   }
 
   reject(target: ReplyTarget, { code, message, tooLarge }: Rejection): void {
     const retryAfterMs = ERRORS[code].retryable ? Math.ceil(L.cycleMsMax * (0.5 + this.#random.next())) : 0
-    this.send(target, ERRORS[code].wire, [message, retryAfterMs, ...(tooLarge ?? [])])
+    this.send(target, ERRORS[code].wire, FAILURE.encode({ detail: message, retryAfterMs, ...tooLarge }))
   }
 
   send({ to, id, attempt }: ReplyTarget, code: number, fields: readonly unknown[]): void {

@@ -48,7 +48,7 @@ export class QuotaValidator {
 
   /** Returns the request's items. The cost of an `upTo` take is lowered to the most that can be taken at once. */
   clampItems({ mode, items }: TakeRequest): readonly TakeItem[] {
-    const max = mode === TAKE.upTo ? this.validate(items)?.tooLarge?.[1] : undefined
+    const max = mode === TAKE.upTo ? this.validate(items)?.tooLarge?.most : undefined
     return max ? [{ ...items[0]!, cost: max }] : items
   }
 
@@ -125,5 +125,5 @@ export class QuotaValidator {
 
 function costTooLarge(name: string, cost: number, max: number): Rejection {
   const message = `a cost of ${cost} can never be admitted: ${name} admits ${max} at once`
-  return { code: 'INVALID_ARGUMENT', message, tooLarge: [cost, max] }
+  return { code: 'INVALID_ARGUMENT', message, tooLarge: { cost, most: max } }
 }

@@ -4,34 +4,17 @@
  */
 
 import {
-  ACCESS_FORMAT,
-  BACKUP_RECORD_FORMAT,
   type ClientCommand,
-  CONDITION_FORMAT,
-  FIRST_FORMAT,
-  GROUP_FORMAT,
-  hasEarlyPoolExtension,
+  type ErrorCode,
+  formatOf,
   INTERNAL_OP,
   type Incarnation,
   ISSUER_KEYS_FORMAT,
-  isLongGroup,
-  isPoolCommand,
-  KEY_EXPIRY_FORMAT,
-  KEY_FORMAT,
-  LONG_GROUP_FORMAT,
   memberOf,
-  needsRoutingFormat,
-  OP,
   type PeerId,
-  POOL_FORMAT,
-  POOL_ROUTING_FORMAT,
-  type PoolCommand,
   ProtocolError,
   peerIdOf,
-  QUOTA_CONTROL_FORMAT,
   QUOTA_FORMAT,
-  ROLE_CONDITION_FORMAT,
-  SLOTS_FORMAT,
   type StoreKeySet,
   type UsageReport,
   type Want,
@@ -204,11 +187,15 @@ export class ReplicaLifecycle implements Replica {
       this.#applier.reject(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
     } else if (this.#membership === 'removed') this.#applier.reject(to, id, attempt, 'NO_QUORUM', REMOVED)
     else if (this.#stuck) this.#applier.reject(to, id, attempt, 'NO_QUORUM', STUCK)
-    else if (this.#applier.format < formatOf(command))
-      this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING', upgradePendingDetail(this.state, formatOf(command)))
-    else if (hasEarlyPoolExtension(command, this.#applier.format))
-      this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
-    else this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
+    else if (formatOf(command) <= this.#applier.format) this.#stateLimits.submit(command, to, id, attempt, deadlineMs)
+    else this.#applier.reject(to, id, attempt, ...this.#tooEarly(command))
+  }
+
+  /** The rejection of a command that the active format cannot log. */
+  #tooEarly(command: ClientCommand): [code: ErrorCode, detail: string] {
+    const needed = formatOf(command, false)
+    if (needed <= this.#applier.format) return ['INVALID_ARGUMENT', EXTENSION_PENDING]
+    return ['UPGRADE_PENDING', upgradePendingDetail(this.state, needed)]
   }
 
   storeKeySet(command: StoreKeySet): void {
@@ -435,27 +422,6 @@ export class ReplicaLifecycle implements Replica {
 /** Sent with the code that an older member returns, so that clients fall back at once instead of retrying. */
 const EXTENSION_PENDING =
   'the last field of this worker request needs every member to be upgraded; send the request without it'
-
-/** The first format that has this command. */
-function formatOf(command: ClientCommand): number {
-  if ('groups' in command) return GROUP_FORMAT
-  if (command.op === OP.acquire) return (command.slots ?? 1) === 1 ? FIRST_FORMAT : SLOTS_FORMAT
-  if (command.op === OP.revoke) return command.token === undefined ? FIRST_FORMAT : SLOTS_FORMAT
-  if (isPoolCommand(command.op)) return needsRoutingFormat(command as PoolCommand) ? POOL_ROUTING_FORMAT : POOL_FORMAT
-  if (command.op === OP.quotaPause || command.op === OP.keyBlock) return QUOTA_CONTROL_FORMAT
-  if (command.op === OP.accessChange) {
-    if ('ifVersion' in command.change) return ROLE_CONDITION_FORMAT
-    if (command.change.kind === 'keyCreate' && command.change.ttlMs !== undefined) return KEY_EXPIRY_FORMAT
-    if (command.change.kind === 'roleSet' && command.change.principals?.some(isLongGroup)) return LONG_GROUP_FORMAT
-    const rules = command.change.kind === 'roleSet' ? command.change.rules : null
-    return rules?.some(({ verbs }) => verbs.includes('quota:control')) ? QUOTA_CONTROL_FORMAT : ACCESS_FORMAT
-  }
-  if (command.op === OP.backupRecord) return BACKUP_RECORD_FORMAT
-  if (command.op === OP.keyPlanSet) return KEY_FORMAT
-  if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return FIRST_FORMAT
-  if (command.op === OP.quotaSet && Object.keys(command.spec.plans).length > 0) return KEY_FORMAT
-  return command.ifVersion === undefined ? QUOTA_FORMAT : CONDITION_FORMAT
-}
 
 /** Creates and starts a replica. Rejects if the log cannot be replayed. */
 export async function createReplica(options: ReplicaOptions): Promise<Replica> {

@@ -9,15 +9,17 @@ import {
   ERRORS,
   type ErrorCode,
   encodeCursor,
+  FAILURE,
+  type MessageWith,
   OK,
   OP,
   type Op,
   ProtocolError,
   type Push,
-  parsePoolWatch,
-  parseUnwatch,
-  parseWatch,
+  parseRequest,
+  queryOf,
   type RequestReader,
+  WATCH_OPS,
   type WatchQuery,
 } from '@leasehold/protocol'
 import { type AuthContext, authorizeOp, catchUpTo, type Intake, type ReplySink } from '../intake/index.js'
@@ -58,8 +60,9 @@ interface OpenWatch {
   readonly pool?: string
 }
 
-const WATCH_OPS: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWatch, OP.poolUnwatch])
-export const isWatchOp = (op: number): boolean => WATCH_OPS.has(op)
+type WatchRequest = MessageWith<{ readonly servedBy: 'session' }>
+
+export const isWatchOp = (op: number): boolean => queryOf(op)?.servedBy === 'session'
 
 export class SessionWatches {
   readonly #context: WatchContext
@@ -78,10 +81,11 @@ export class SessionWatches {
     const { id, attempt } = request
     const op = request.op as Op
     try {
-      if (op === OP.watch) this.#watchHistory(id, attempt, parseWatch(request.fields()))
-      else if (op === OP.poolWatch) this.#watchPool(id, attempt, parsePoolWatch(request.fields()))
+      const query = parseRequest(op, request.fields()) as WatchRequest
+      if (query.op === OP.watch) this.#watchHistory(id, attempt, query)
+      else if (query.op === OP.poolWatch) this.#watchPool(id, attempt, query.name)
       else {
-        this.#unwatch(parseUnwatch(request.fields()))
+        this.#unwatch(query.watchId)
         this.#answer(op, id, attempt, OK, [])
       }
     } catch (error) {
@@ -114,7 +118,7 @@ export class SessionWatches {
     const open = () => {
       const watch = this.#context.feed.open({ ...query, revision: this.#session.revision }, this.#createSink(id))
       this.#open.set(id, watch)
-      return [watch.cursor]
+      return WATCH_OPS.watch.reply.encode(watch)
     }
     this.#begin(OP.watch, id, attempt, catchUpTo(this.#context.feed.replica, query.cursor), open)
   }
@@ -131,7 +135,7 @@ export class SessionWatches {
       const { phase, revision } = this.#session
       const watch = publisher.watch(name, phase, this.#createPoolReader(id), revision >= CONTROLS_REVISION)
       this.#open.set(id, { pool: name, close: () => watch.close() })
-      return [watch.epoch]
+      return WATCH_OPS.poolWatch.reply.encode(watch)
     }
     this.#begin(OP.poolWatch, id, attempt, replica.state.pool(name) === null ? replica.readBarrier() : null, open)
   }
@@ -173,7 +177,7 @@ export class SessionWatches {
   #reject(op: Op, id: number, attempt: number, error: unknown): void {
     if (!(error instanceof ProtocolError)) throw error
     const retryAfterMs = ERRORS[error.code].status === 503 ? this.#context.intake.retryAfterMs() : 0
-    this.#answer(op, id, attempt, ERRORS[error.code].wire, [error.message, retryAfterMs])
+    this.#answer(op, id, attempt, ERRORS[error.code].wire, FAILURE.encode({ detail: error.message, retryAfterMs }))
   }
 
   #answer(op: Op, id: number, attempt: number, code: number, fields: readonly unknown[]): void {

@@ -20,6 +20,7 @@ import { addAuthHooks } from '#server/http/request/authenticate.js'
 import t from '#tap'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
+import { detailOf } from '../support/replies.js'
 import { AccessFixture, QUOTA } from './fixture.js'
 
 const HEALTH = / \/(healthz|readyz)$/
@@ -178,7 +179,7 @@ t.test('each session operation requires its verb on its name, according to the c
       for (const [fields, ...enough] of CASES[name as keyof typeof OP]) {
         const reply = await session.send(op, fields).last
         const allowed = enough.length === 0 || enough.includes(verb)
-        if (allowed === (errorOfWire(reply.code) === 'FORBIDDEN')) wrong.push(`${name}: ${reply.fields[0]}`)
+        if (allowed === (errorOfWire(reply.code) === 'FORBIDDEN')) wrong.push(`${name}: ${detailOf(reply)}`)
       }
     t.same(wrong, [], verb)
   }

@@ -1,6 +1,6 @@
 /** Fetches the event history from each member. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type ChainedEvent, chainedFromFields, encodeCursor, type HistoryFields, OK, OP } from '@leasehold/protocol'
+import { type ChainedEvent, chainedFromFields, encodeCursor, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import type { ChaosMember } from './member.js'
 
@@ -17,7 +17,7 @@ export async function fetchHistory(url: string, after: number | null = null): Pr
     do {
       const { code, fields } = await session.send(OP.history, [null, null, cursor, PAGE_SIZE]).last
       if (code !== OK) throw new Error(`history: ${code} ${fields}`)
-      const [page, next] = fields as unknown as HistoryFields
+      const { events: page, next } = OPERATIONS.history.reply.decode(fields)
       for (const eventFields of page) events.push(chainedFromFields(eventFields))
       cursor = next
     } while (cursor !== null)

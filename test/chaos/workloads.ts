@@ -4,10 +4,10 @@
  * event history.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ERRORS, type LeaseView, OK, OP } from '@leasehold/protocol'
+import { ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import type { Recorder } from '../kill/recorder.js'
 import { LeaseWorker, StoppedError, type WorkerClient } from '../kill/workload.js'
-import { liveTokens } from '../support/grant-reply.js'
+import { liveTokens } from '../support/replies.js'
 import { type ChaosRead, CONTENDER_WAIT_MS } from './history.js'
 
 /** Mean delay between a worker's requests. It keeps histories small enough for the checkers. */
@@ -57,10 +57,10 @@ export class ChaosWorker extends LeaseWorker {
       const { code, fields } = await session.send(OP.get, [name]).last
       if (NOT_EXECUTED.has(code)) return await client.backOff()
       if (code !== OK && code !== ERRORS.LEASE_NOT_FOUND.wire) throw new Error(`get ${name}: ${code}`)
-      const view = code === OK ? (fields[0] as LeaseView) : null
+      const view = code === OK ? OPERATIONS.get.reply.decode(fields).lease : null
       const answeredMs = recorder.now()
       const [token = null, ...others] = liveTokens(view)
-      reads.push({ name, token, others, holder: view?.[1] ?? null, sentMs, answeredMs })
+      reads.push({ name, token, others, holder: view?.holder ?? null, sentMs, answeredMs })
     } catch (error) {
       if (error instanceof StoppedError || session.open) throw error
     }

@@ -1,7 +1,7 @@
 /** Client caches: single-flight loads, refresh-ahead, negative caching, and running with caches disabled. */
 import type { Client, Pool } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
-import { OP } from '@leasehold/protocol'
+import { decodeRequest, OP, OPERATIONS } from '@leasehold/protocol'
 import t from '#tap'
 import { claim, failure } from './support/assertions.js'
 import { type Answer, error, FakeWorld } from './support/fake.js'
@@ -45,7 +45,8 @@ t.test('a frequently read entry is refreshed before it expires, so reads never w
   let answers = true
   world.answer = (request) => {
     if (request.op !== OP.get) return world.obliging(request)
-    return answers ? leaseReply(request.fields[0]) : error('OVERLOADED', 'busy', 60_000)
+    const { name } = decodeRequest(OPERATIONS.get, request.fields)
+    return answers ? leaseReply(name) : error('OVERLOADED', 'busy', 60_000)
   }
   await client.get('n', { maxAge: '1s' })
   const read = async (forMs: number) => {

@@ -58,7 +58,7 @@ t.test('an idle process exits even though it holds a lease', async (t) => {
     served.url,
   )
   t.equal(out.trim(), '1')
-  t.match(served.replica.state.lease('held/until-exit')?.[5], 'held', 'exiting does not release the lease')
+  t.match(served.replica.state.lease('held/until-exit')?.state, 'held', 'exiting does not release the lease')
 })
 
 t.test('a pending acquire keeps the process alive until the lease is granted', async (t) => {

@@ -2,8 +2,9 @@
  * The lease contract: tests that every implementation must pass unchanged, from the bare state machine to real servers.
  * Each lease name is used once, so all tests can share one target. Tests rely only on lower bounds of elapsed time.
  */
-import { ERRORS, type ErrorCode, OFFERED, OK, type Reply } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, GRANTED, HELD, OFFERED, OK, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
+import { tokenOf } from '../support/replies.js'
 import { Client, type ContractTarget } from './target.js'
 
 const TTL_MS = 400
@@ -11,8 +12,6 @@ const LONG_MS = 60_000
 
 let names = 0
 const uniqueName = (noun: string): string => `contract/${noun}/${++names}`
-
-const tokenOf = (reply: Reply): number => reply.fields[0] as number
 
 function expectError(t: Test, reply: Reply, code: ErrorCode, label: string): void {
   t.equal(reply.code, ERRORS[code].wire, `${label}: ${code}, not ${JSON.stringify(reply)}`)
@@ -41,7 +40,7 @@ const GRANTS: Record<string, ContractCheck> = {
     t.same(reply.fields.slice(0, 5), [token, LONG_MS, LONG_MS, false, 'a'])
     const held = await b.acquire(name)
     expectError(t, held, 'LEASE_HELD', 'the second')
-    const [holder, remainingMs, meta, replayed] = held.fields as [string, number, string, boolean]
+    const { holder, remainingMs, meta, replayed } = HELD.decode(held.fields)
     t.same([holder, meta, replayed], ['a', 'at 10.0.0.1', false])
     t.ok(remainingMs > 0 && remainingMs <= LONG_MS)
     expectError(t, await b.acquire(name, { holder: 'a' }), 'LEASE_HELD', 'the same holder name from another process')
@@ -108,7 +107,7 @@ const GRANTS: Record<string, ContractCheck> = {
     await target.advance(TTL_MS + 50)
     const held = await b.acquire(name)
     expectError(t, held, 'LEASE_HELD', 'within the delay')
-    t.equal(held.fields[0], 'a', 'the last holder is named')
+    t.equal(HELD.decode(held.fields).holder, 'a', 'the last holder is named')
     const clean = uniqueName('delay')
     const token = expectGranted(t, await a.acquire(clean, { ttlMs: LONG_MS, lockDelayMs: LONG_MS }), 'acquire')
     t.equal((await a.release(clean, token)).code, OK)
@@ -180,7 +179,7 @@ const WAITING: Record<string, ContractCheck> = {
       const { last } = await client.queue(name, { priority, ttlMs: LONG_MS })
       waiters.push({ client, last: last.finally(() => order.push(clientName)) })
     }
-    t.equal((await target.lease(name))?.[6], 4, 'four waiters')
+    t.equal((await target.lease(name))?.waiters, 4, 'four waiters')
     let current = holder
     for (const clientName of ['high', 'first', 'second', 'low']) {
       t.equal((await current.release(name, token)).code, OK)
@@ -201,7 +200,7 @@ const WAITING: Record<string, ContractCheck> = {
     await target.advance(400)
     const reply = await waiting.last
     expectError(t, reply, 'LEASE_HELD', 'after the timeout')
-    t.equal(reply.fields[0], 'a')
+    t.equal(HELD.decode(reply.fields).holder, 'a')
     await a.release(name, token)
     expectGranted(t, await b.acquire(name), 'it left the queue: the name is free')
   },
@@ -285,7 +284,7 @@ const RETRIES: Record<string, ContractCheck> = {
     await target.advance(300)
     const again = await a.acquire(name, { ttlMs: LONG_MS, seq: a.seq, attempt: 2 })
     t.equal(expectGranted(t, again, 'the retry'), token)
-    const [, ttlMs, remainingMs, replayed] = again.fields as [number, number, number, boolean]
+    const { ttlMs, remainingMs, replayed } = GRANTED.decode(again.fields)
     t.same([ttlMs, replayed], [LONG_MS, true])
     t.ok(remainingMs <= LONG_MS - 300, `${remainingMs} ms remain`)
   },
@@ -324,7 +323,7 @@ const RETRIES: Record<string, ContractCheck> = {
     await a.release(name, token)
     const again = await b.acquire(name, { seq: b.seq, attempt: 2 })
     expectError(t, again, 'LEASE_HELD', 'the retry')
-    t.equal(again.fields[3], true, 'replayed')
+    t.equal(GRANTED.decode(again.fields).replayed, true, 'replayed')
   },
 }
 
@@ -335,17 +334,14 @@ const READS: Record<string, ContractCheck> = {
     const token = expectGranted(t, await a.acquire(`${prefix}x`, { ttlMs: LONG_MS, meta: 'm' }), 'acquire')
     expectGranted(t, await b.acquire(`${prefix}a`, { ttlMs: LONG_MS }), 'acquire')
     const view = (await target.lease(`${prefix}x`))!
-    t.same(
-      [view[0], view[1], view[2], view[3], view[5], view[6], view[7]],
-      [`${prefix}x`, 'a', token, LONG_MS, 'held', 0, 'm'],
-    )
-    t.ok(view[4] > 0 && view[4] <= LONG_MS)
-    const names = (await target.list(prefix)).map((lease) => lease[0])
+    t.hasStrict(view, { name: `${prefix}x`, holder: 'a', token, ttlMs: LONG_MS, state: 'held', waiters: 0, meta: 'm' })
+    t.ok(view.remainingMs > 0 && view.remainingMs <= LONG_MS)
+    const names = (await target.list(prefix)).map((lease) => lease.name)
     t.same(names, [`${prefix}a`, `${prefix}x`])
     t.equal(await target.lease(`${prefix}y`), null)
     await b.queue(`${prefix}x`)
     await a.release(`${prefix}x`, token)
-    t.equal((await target.lease(`${prefix}x`))?.[5], 'offered')
+    t.equal((await target.lease(`${prefix}x`))?.state, 'offered')
   },
 
   'the history records every change of a lease, in order, with the reason': async (t, target) => {

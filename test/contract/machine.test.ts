@@ -1,5 +1,6 @@
 /** Runs the lease contract against the bare state machine, with one log entry per request. */
 import {
+  type ClientCommand,
   type Command,
   clusterMs,
   type HistoryEvent,
@@ -7,10 +8,11 @@ import {
   incarnation,
   logIndex,
   OP,
-  parseCommand,
+  parseRequest,
   QUEUED,
   type Reply,
   term,
+  WAITING,
   type WaiterId,
   wallMs,
 } from '@leasehold/protocol'
@@ -54,12 +56,12 @@ class MachineTarget implements ContractTarget {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields): PendingReply => {
-        const reply = this.#apply(parseCommand(op, fields, sender))
+        const reply = this.#apply(parseRequest(op, fields, sender) as ClientCommand)
         if (op !== OP.acquire || reply.code !== QUEUED) {
           const answered = Promise.resolve(reply)
           return { first: answered, last: answered }
         }
-        const waiter = reply.fields[0] as WaiterId
+        const { waiter } = WAITING.decode(reply.fields)
         own.add(waiter)
         const last = new Promise<Reply>((resolve) => this.#waiting.set(waiter, resolve))
         return { first: Promise.resolve(reply), last }

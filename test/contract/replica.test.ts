@@ -1,5 +1,5 @@
 /** Runs the lease contract against a replica on an in-memory disk, including batching, flushes and time entries. */
-import { historySeq, parseCommand } from '@leasehold/protocol'
+import { type ClientCommand, historySeq, parseRequest } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from '#tap'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
@@ -18,7 +18,7 @@ class ReplicaTarget implements ContractTarget {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const pending = inbox.submit(this.#fixture.replica, parseCommand(op, fields, sender), attempt)
+        const pending = inbox.submit(this.#fixture.replica, parseRequest(op, fields, sender) as ClientCommand, attempt)
         // A batch that holds only queued acquires lingers before it is flushed.
         void this.#fixture.clock.run(REPLICA_LIMITS.waiterLingerMs)
         return pending

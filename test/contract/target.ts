@@ -2,7 +2,7 @@
  * The interface between the contract suite and the implementation under test (state machine, replica or server).
  * Requests use the wire format, so every adapter goes through the protocol's validation.
  */
-import { type LeaseView, LIMITS, OP, type Op, QUEUED, type Reply } from '@leasehold/protocol'
+import { type LeaseView, LIMITS, OP, type Op, QUEUED, type Reply, WAITING } from '@leasehold/protocol'
 
 /** The fields of a history event that the contract can check. */
 export interface HistoryEvent {
@@ -103,7 +103,7 @@ export class Client {
     const { first, last } = this.sendAcquire(name, { waitMs: 60_000, ...options })
     const reply = await first
     if (reply.code !== QUEUED) throw new Error(`not queued: ${JSON.stringify(reply)}`)
-    return { waiter: reply.fields[0] as number, last }
+    return { waiter: WAITING.decode(reply.fields).waiter, last }
   }
   renew(name: string, token: number): Promise<Reply> {
     return this.#connection.send(OP.renew, [name, token], 1).last

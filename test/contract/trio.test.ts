@@ -1,5 +1,5 @@
 /** Runs the lease contract against three in-memory members. Connections and reconnections go round-robin. */
-import { historySeq, type LeaseView, parseCommand } from '@leasehold/protocol'
+import { type ClientCommand, historySeq, type LeaseView, parseRequest } from '@leasehold/protocol'
 import t from '#tap'
 import { Inbox } from '../support/replica-fixture.js'
 import { Trio } from '../support/trio.js'
@@ -32,7 +32,7 @@ class TrioTarget implements ContractTarget {
     const sender = { principal: clientName, scope: `s:${sessionId}` }
     return {
       send: (op, fields, attempt) => {
-        const pending = inbox.submit(replica, parseCommand(op, fields, sender), attempt)
+        const pending = inbox.submit(replica, parseRequest(op, fields, sender) as ClientCommand, attempt)
         void this.#advance(STEP_MS)
         return pending
       },

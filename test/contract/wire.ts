@@ -1,16 +1,7 @@
 /** Contract target for real servers: raw WebSocket sessions, spread round-robin over the members. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  type ChainedEvent,
-  chainedFromFields,
-  ERRORS,
-  type HistoryFields,
-  type LeaseView,
-  type ListFields,
-  OK,
-  OP,
-  type Reply,
-} from '@leasehold/protocol'
+import type { ChainedEvent, LeaseView, Reply } from '@leasehold/protocol'
+import { chainedFromFields, ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import { RawSession, type SessionCredentials } from '../support/raw-session.js'
 import type { Connection, ContractTarget } from './target.js'
 
@@ -67,25 +58,24 @@ export class WireTarget implements ContractTarget {
     while ((await this.#clusterMs()) < endMs) await sleep(ADVANCE_STEP_MS)
   }
   async #clusterMs(): Promise<number> {
-    return (await this.#read(OP.time, [])).fields[0] as number
+    return OPERATIONS.time.reply.decode((await this.#read(OP.time, [])).fields).clusterMs
   }
 
   async lease(name: string): Promise<LeaseView | null> {
     const reply = await this.#reader.send(OP.get, [name]).last
     if (reply.code === ERRORS.LEASE_NOT_FOUND.wire) return null
     if (reply.code !== OK) throw new Error(`get: ${JSON.stringify(reply)}`)
-    return reply.fields[0] as LeaseView
+    return OPERATIONS.get.reply.decode(reply.fields).lease
   }
   async list(prefix: string): Promise<readonly LeaseView[]> {
-    const [leases] = (await this.#read(OP.list, [prefix, null, 100])).fields as unknown as ListFields
-    return leases
+    return OPERATIONS.list.reply.decode((await this.#read(OP.list, [prefix, null, 100])).fields).leases
   }
   async history(name: string): Promise<readonly ChainedEvent[]> {
     const events: ChainedEvent[] = []
     for (let cursor: string | null = null; ; ) {
-      const fields = (await this.#read(OP.history, [name, null, cursor, 100])).fields as unknown as HistoryFields
-      events.push(...fields[0].map(chainedFromFields))
-      cursor = fields[1]
+      const page = OPERATIONS.history.reply.decode((await this.#read(OP.history, [name, null, cursor, 100])).fields)
+      events.push(...page.events.map(chainedFromFields))
+      cursor = page.next
       if (cursor === null) return events
     }
   }

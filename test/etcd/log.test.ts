@@ -3,7 +3,8 @@ import { LIMITS, OK } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { ETCD_LOW } from '@leasehold/server/replica'
 import t from '#tap'
-import { acquire, release, tokenOf } from '../replica/support/commands.js'
+import { acquire, release } from '../replica/support/commands.js'
+import { detailOf, tokenOf } from '../support/replies.js'
 import { type Fate, NO_FAULTS } from './model/index.js'
 import { acquireMany, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
@@ -300,7 +301,7 @@ t.test('as etcd fills up, new leases are rejected, then all writes stop, and bot
   const token = await member.acquire('lease')
   cluster.etcd.put('/other/1', new Uint8Array(0.75 * quotaBytes))
   await cluster.advance(ETCD_LIMITS.spacePollMs + 100)
-  t.equal((await member.call(acquire('rejected'))).fields[0], ETCD_LOW)
+  t.equal(detailOf(await member.call(acquire('rejected'))), ETCD_LOW)
   t.match(member.log.status.etcd!.problem, /writes that need space are rejected/)
   t.equal((await member.call(release('lease', token))).code, OK)
   await cluster.leader.held([])
@@ -346,7 +347,7 @@ t.test('a member that has stopped writing still reports the space alarm', async 
 async function churn(member: Member, rounds: number): Promise<void> {
   for (let round = 0; round < rounds; round++) {
     const reply = await member.call(acquire('lease', 'h', { meta: 'm'.repeat(LIMITS.metaBytesMax) }))
-    if (reply.code !== OK) throw new Error(`round ${round}: ${reply.fields[0]}`)
+    if (reply.code !== OK) throw new Error(`round ${round}: ${detailOf(reply)}`)
     await member.call(release('lease', tokenOf(reply)))
   }
 }

@@ -1,13 +1,14 @@
 /**
  * While etcd answers 2 s late, in virtual time: failovers, knocks, starting members, name challenges, offers and load.
  */
-import { LIMITS, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
+import { LIMITS, OFFER, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { createIntake } from '@leasehold/server/intake'
 import { DEFAULT_LOAD_SHEDDING } from '#server/http/request/load-shedding-headers.js'
 import { RequestDispatcher } from '#server/intake/index.js'
 import t from '#tap'
-import { acquire, release, renew, request, tokenOf } from '../replica/support/commands.js'
+import { acquire, release, renew, request } from '../replica/support/commands.js'
+import { tokenOf } from '../support/replies.js'
 import type { Member } from './support/cluster.js'
 import { ModelCluster, onModel } from './support/model-cluster.js'
 import { Holder, inSpell, isReplaced, LATENCY_MS, slowDown, termOf, timeUntil } from './support/slow.js'
@@ -143,13 +144,13 @@ t.test('an offer can be claimed during a spell, and has its usual time afterward
   const [follower] = cluster.followers
   await inSpell(cluster)
   const during = await offerTo(follower)
-  t.strictSame([during.code, during.fields[1]], [OK, LIMITS.claimWithinMs + 3 * LATENCY_MS])
+  t.strictSame([during.code, OFFER.decode(during.fields).claimWithinMs], [OK, LIMITS.claimWithinMs + 3 * LATENCY_MS])
   await follower.stop()
   follower.launch()
   slowDown(cluster, 0)
   await cluster.advance(9_000)
   const after = await offerTo(follower)
-  t.strictSame([after.code, after.fields[1]], [OK, LIMITS.claimWithinMs])
+  t.strictSame([after.code, OFFER.decode(after.fields).claimWithinMs], [OK, LIMITS.claimWithinMs])
 })
 
 t.test('offers are not extended while format 4 is held', async (t) => {
@@ -157,7 +158,7 @@ t.test('offers are not extended while format 4 is held', async (t) => {
   t.teardown(() => cluster.close())
   await cluster.start(1)
   await inSpell(cluster)
-  t.equal((await offerTo(cluster.leader)).fields[1], LIMITS.claimWithinMs)
+  t.equal(OFFER.decode((await offerTo(cluster.leader)).fields).claimWithinMs, LIMITS.claimWithinMs)
 })
 
 t.test('a slow etcd is not mistaken for overload', async (t) => {
@@ -176,7 +177,7 @@ t.test('a slow etcd is not mistaken for overload', async (t) => {
     for (let step = 0; step < 10 * seconds; step++) {
       dispatcher.beginFrame()
       for (let count = 0; count < 10; count++)
-        dispatcher.submitCommand(acquire(`lease-${++id}`), {
+        dispatcher.submit(acquire(`lease-${++id}`), {
           ...DEFAULT_LOAD_SHEDDING,
           id,
           bodyBytes: 0,

@@ -15,8 +15,7 @@ const framed = (frame: Uint8Array, bytesMax: number, decode: Target['decode']): 
 const reader = new protocol.RequestReader()
 const readRequests = (frame: Uint8Array): void => {
   reader.open(frame)
-  while (reader.next())
-    protocol.parseCommand(reader.op as protocol.Op, reader.fields(), { principal: 'p', scope: 's:0' })
+  while (reader.next()) protocol.parseRequest(reader.op, reader.fields(), { principal: 'p', scope: 's:0' })
 }
 const writer = new protocol.RequestFrameWriter()
 const acquire = [1, 1, 0, 'jobs/a', 'host-1', 10_000, 0, 0, 0, 'é']

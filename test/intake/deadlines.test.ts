@@ -22,7 +22,7 @@ async function setup() {
     dispatcher.beginFrame()
     for (let i = 0; i < count; i++) {
       const command = { ...waitingFor(`n${last}`), waitMs: 0 } as ClientCommand
-      dispatcher.submitCommand(command, {
+      dispatcher.submit(command, {
         id: ++last,
         attempt: 1,
         remainingMs,

@@ -1,4 +1,4 @@
-import { deckOf, NO_PEAK, type PoolMap, type PoolView, type ShardFields, WORKER } from '@leasehold/protocol'
+import { deckOf, NO_PEAK, type PoolMap, type PoolView, type ShardView, WORKER } from '@leasehold/protocol'
 import { TenantShards } from '@leasehold/server/intake'
 import t from '#tap'
 import { EmptyState } from '../support/empty-state.js'
@@ -28,8 +28,8 @@ class State extends EmptyState {
       largestShardSize: 4,
     }
   }
-  override shard = (_: string, tenant: string): ShardFields | null =>
-    tenant === 'a' ? [['w1', ''], 9, ['vacant']] : null
+  override shard = (_: string, tenant: string): ShardView | null =>
+    tenant === 'a' ? { workers: ['w1', ''], version: 9, flags: ['vacant'] } : null
 }
 
 t.test('a member deals the same shards as a client, from the current pool', async (t) => {
@@ -42,7 +42,7 @@ t.test('a member deals the same shards as a client, from the current pool', asyn
   const checkAgainst = (map: PoolMap) => {
     state.maps.set('ingest', map)
     for (const tenant of ['x', 'y', 'z', 'ä b']) {
-      t.same(shards.find({ name: 'ingest', tenant }), [dealt(map, tenant), map.version, []])
+      t.same(shards.find({ name: 'ingest', tenant }), { workers: dealt(map, tenant), version: map.version, flags: [] })
     }
   }
   checkAgainst(poolMap())
@@ -54,9 +54,9 @@ t.test('a member deals the same shards as a client, from the current pool', asyn
   checkAgainst(poolMap({ version: 10, workers: workers(8) }))
   checkAgainst(poolMap({ epoch: 20, version: 20, workers: workers(7) }))
   state.maps.set('ingest', poolMap({ workers: [...workers(3, { zone: 'a' }), worker(3, { zone: 'b' })] }))
-  t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['uneven'])
+  t.same(shards.find({ name: 'ingest', tenant: 'x' }).flags, ['uneven'])
   state.maps.set('ingest', poolMap({ version: 30, workers: workers(2) }))
-  t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['short'])
+  t.same(shards.find({ name: 'ingest', tenant: 'x' }).flags, ['short'])
 })
 
 t.test('isolated shards are returned as stored, and a missing pool or shard is an error', async (t) => {
@@ -64,7 +64,7 @@ t.test('isolated shards are returned as stored, and a missing pool or shard is a
   const shards = new TenantShards({ state })
   t.throws(() => shards.find({ name: 'ingest', tenant: 'a' }), { code: 'POOL_NOT_FOUND' })
   state.maps.set('ingest', poolMap({ spec: { class: 'isolated' } }))
-  t.same(shards.find({ name: 'ingest', tenant: 'a' }), [['w1', ''], 9, ['vacant']])
+  t.same(shards.find({ name: 'ingest', tenant: 'a' }), { workers: ['w1', ''], version: 9, flags: ['vacant'] })
   t.throws(() => shards.find({ name: 'ingest', tenant: 'b' }), { code: 'SHARD_NOT_FOUND' })
 })
 
@@ -86,7 +86,7 @@ t.test('a member deals a tenant its stored size', async (t) => {
   state.maps.set('ingest', poolMap({ spec: { sizedTenantsMax: 1 }, sizes }))
   const shards = new TenantShards({ state })
   t.same(
-    ['x', 'y', 'x'].map((tenant) => shards.find({ name: 'ingest', tenant })[0].length),
+    ['x', 'y', 'x'].map((tenant) => shards.find({ name: 'ingest', tenant }).workers.length),
     [7, 4, 7],
   )
 })

@@ -2,8 +2,8 @@
  * Records the requests of a test's clients and their outcomes. A request is recorded when it is first sent, so the
  * history includes requests that never got a reply.
  */
-import { ERRORS, errorOfWire, OFFERED, OK, type Reply } from '@leasehold/protocol'
-import { grantOf } from '../support/grant-reply.js'
+import { ERRORS, errorOfWire, GRANTED, LOST, OFFER, OFFERED, OK, type Reply } from '@leasehold/protocol'
+import { grantOf } from '../support/replies.js'
 import type { KillHistory, KillOp, Outcome, RecordedRead, RecordedRequest } from './history.js'
 
 /** A recorded request that the recorder still updates on a retry or reply. */
@@ -80,16 +80,15 @@ export class Recorder {
 }
 
 function sharedSlot(code: number, fields: Reply['fields']): { slot?: number } {
-  const { slot, slots } = grantOf(code, fields)
+  const { slot, slots } = grantOf({ code, fields })
   return slots > 1 ? { slot } : {}
 }
 
 function outcomeOf(op: KillOp, { code, fields }: Reply): Outcome {
-  const first = fields[0] as number
-  if (code === OFFERED) return { kind: 'offered', token: first, ...sharedSlot(code, fields) }
+  const { token, remainingMs } = GRANTED.decode(fields)
+  if (code === OFFERED) return { kind: 'offered', token: OFFER.decode(fields).token, ...sharedSlot(code, fields) }
   if (code === OK && (op === 'release' || op === 'transfer')) return { kind: 'ended' }
-  if (code === OK)
-    return { kind: 'granted', token: first, remainingMs: fields[2] as number, ...sharedSlot(code, fields) }
-  if (code === ERRORS.LEASE_LOST.wire) return { kind: 'lost', token: first, reason: fields[1] as string }
+  if (code === OK) return { kind: 'granted', token, remainingMs, ...sharedSlot(code, fields) }
+  if (code === ERRORS.LEASE_LOST.wire) return { kind: 'lost', ...LOST.decode(fields) }
   return { kind: 'rejected', code: errorOfWire(code) }
 }

@@ -3,15 +3,7 @@
  * sends it SIGKILL at a random time.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  type ChainedEvent,
-  chainedFromFields,
-  ERRORS,
-  type HistoryFields,
-  type LeaseView,
-  OK,
-  OP,
-} from '@leasehold/protocol'
+import { type ChainedEvent, chainedFromFields, ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
 import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
@@ -137,8 +129,8 @@ async function readRecentLeases(url: string, recorder: Recorder): Promise<void> 
     names.map(async (name) => {
       const { code, fields } = await session.send(OP.get, [name]).last
       if (code !== OK && code !== ERRORS.LEASE_NOT_FOUND.wire) throw new Error(`get ${name}: ${code} ${fields}`)
-      const view = code === OK ? (fields[0] as LeaseView) : null
-      recorder.reads.push({ name, token: view?.[2] ?? null, sentMs, answeredMs: recorder.now() })
+      const view = code === OK ? OPERATIONS.get.reply.decode(fields).lease : null
+      recorder.reads.push({ name, token: view?.token ?? null, sentMs, answeredMs: recorder.now() })
     }),
   )
   session.terminate()
@@ -151,7 +143,7 @@ async function fetchHistory(url: string): Promise<ChainedEvent[]> {
   do {
     const { code, fields } = await session.send(OP.history, [null, null, cursor, 1_000]).last
     if (code !== OK) throw new Error(`history: ${code} ${fields}`)
-    const [page, next] = fields as unknown as HistoryFields
+    const { events: page, next } = OPERATIONS.history.reply.decode(fields)
     for (const eventFields of page) events.push(chainedFromFields(eventFields))
     cursor = next
   } while (cursor !== null)

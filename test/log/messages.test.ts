@@ -23,7 +23,8 @@ import {
   NewerEntryError,
 } from '#server/log/messages.js'
 import t from '#tap'
-import { assertProperty, assertRejected, commands, same } from '../protocol/support.js'
+import { commands } from '../protocol/commands.js'
+import { assertProperty, assertRejected, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 
 // These tests throw tens of thousands of errors, whose stack traces are not needed.

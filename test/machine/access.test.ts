@@ -19,6 +19,7 @@ import { AuthContext } from '#server/intake/auth-context.js'
 import { authorizeCommand } from '#server/intake/permissions.js'
 import t from '#tap'
 import fc from '../support/fast-check.js'
+import { detailOf } from '../support/replies.js'
 import { FakeDisk } from './disk.js'
 import { acquire, register, request, stored } from './driver.js'
 import { KeyModel } from './model/access-keys.js'
@@ -153,7 +154,7 @@ t.test('a key that expires does not count as the one that can manage access', as
   for (const setup of [INIT, role('r', MANAGE), expiring(create('b', 'one', 'r'), LIMITS.keyTtlMsMax)])
     f.do(accessCommand(setup))
   for (const change of [revoke('a'), drop('admin'), role('admin', HOLD)])
-    t.match(f.do(accessCommand(change)).fields[0], /no key could manage access: .* never expires/)
+    t.match(detailOf(f.do(accessCommand(change))), /no key could manage access: .* never expires/)
 })
 
 t.test("a principal's waiters are evicted when its last key expires, before they can get an offer", async (t) => {
@@ -187,7 +188,7 @@ t.test('a conflict names another quota only if the principal may read it', async
   f.do(set('above', specOf([per(1, 1_000, 1)])))
   f.do(set('below', specOf([per(1, 1_000, 1)], { parent: 'above' })))
   f.do(accessCommand(INIT))
-  const detailFor = (principal: string) => f.do({ ...remove('above'), principal }).fields[0]
+  const detailFor = (principal: string) => detailOf(f.do({ ...remove('above'), principal }))
   t.same([detailFor('admin'), detailFor('other')], ['below uses above', 'another quota uses above'])
 })
 
@@ -208,7 +209,7 @@ t.test('waiters that lose access are evicted from format 4 on, and no others', a
       for (const holder of ['admin', 'admin', 'one', 'two']) f.do(acquire('a/x', holder, { waitMs: 60_000 }))
       f.do(acquire('a/x', 'one', { waitMs: 60_000, request: request(1, f.nowMs) }))
       f.do(accessCommand(change))
-      t.equal(f.machine.lease('a/x')![6], format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
+      t.equal(f.machine.lease('a/x')!.waiters, format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
     }
 })
 
@@ -227,7 +228,7 @@ t.test('a waiter keeps its place while the groups of its latest attempt allow it
   t.same([stored(disk.load({})), disk.load({}).stateBytes], [stored(f.machine), f.machine.stateBytes])
   const remaining = [['group:b', 'group:c'], ['group:c'], []].map((groups) => {
     f.do(accessCommand(role('r', null, groups)))
-    return f.machine.lease('a/x')![6]
+    return f.machine.lease('a/x')!.waiters
   })
   t.same(remaining, [2, 1, 0])
 })
@@ -288,7 +289,7 @@ t.test('detaching a quota is rejected by intake before format 4, and by the mach
         t.equal(f.do(command).code, OK, 'an old log replays as it did')
       } else {
         t.doesNotThrow(admit)
-        t.match(f.do(command).fields[0], message)
+        t.match(detailOf(f.do(command)), message)
         t.equal(f.do({ ...change, principal: 'admin' }).code, OK)
       }
     }

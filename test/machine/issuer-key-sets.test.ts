@@ -1,5 +1,5 @@
 /** The table of the key sets that members fetch from JWT issuers. */
-import { INTERNAL_OP, LIMITS, type Op, parseCommand } from '@leasehold/protocol'
+import { INTERNAL_OP, LIMITS, parseRequest } from '@leasehold/protocol'
 import t from '#tap'
 import { Driver } from './driver.js'
 
@@ -28,7 +28,7 @@ t.test('the table is bounded, writes are conditional, and no client can send one
   )
   store(null, 0, null)
   t.strictSame(all(), [])
-  t.throws(() => parseCommand(INTERNAL_OP.storeKeySet as Op, ['z', 0, 'k'], { principal: 'admin' } as never))
+  t.throws(() => parseRequest(INTERNAL_OP.storeKeySet, ['z', 0, 'k']))
 })
 
 t.test('a set can be deleted, and sets of one entry are ordered by their source', async (t) => {

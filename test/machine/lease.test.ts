@@ -1,6 +1,7 @@
-import { OK } from '@leasehold/protocol'
+import { LEASE_VIEW, OK } from '@leasehold/protocol'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
+import { reasonOf, tokenOf } from '../support/replies.js'
 import {
   acquire,
   codeOf,
@@ -36,9 +37,9 @@ t.test('a renewal counts from its own timestamp, and fails if it is ordered afte
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
   t.same(d.execute(10_999, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_999] })
-  t.equal(d.machine.lease('a')![4], 1_000)
+  t.equal(d.machine.lease('a')!.remainingMs, 1_000)
   d.at(11_998, timeEntry)
-  t.equal(d.machine.lease('a')![4], 1)
+  t.equal(d.machine.lease('a')!.remainingMs, 1)
   t.same(d.execute(11_999, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.equal(d.machine.lease('a'), null)
 })
@@ -66,9 +67,9 @@ t.test('an expired lease that is not swept yet is hidden from reads and expired 
   t.equal(swept.events.length, 1)
   t.equal(d.machine.leaseCount, 2, 'two wait for the sweep')
   t.equal(d.machine.lease('b'), null)
-  t.same(d.machine.lease('c')!.slice(4, 6), [500, 'delayed'])
+  t.hasStrict(d.machine.lease('c'), { remainingMs: 500, state: 'delayed' })
   t.same(
-    d.machine.list({ prefix: '', after: null, limit: 10 }).leases.map(([name]) => name),
+    d.machine.list({ prefix: '', after: null, limit: 10 }).leases.map(({ name }) => name),
     ['c'],
   )
   const e = new Driver({ sweepPerEntryMax: 1 })
@@ -91,12 +92,12 @@ t.test('an old fencing token gets the reason why its grant ended', async (t) => 
   d.at(10_000, acquire('a', 'h1'), revoke('a'))
   d.at(10_000, acquire('a', 'h1'), acquire('a', 'h2', { waitMs: 100 }), transfer('a', 3, 'h2'))
   d.at(15_000, timeEntry)
-  const reasonOf = (token: number) => d.execute(15_000, renew('a', token)).fields
-  t.same(reasonOf(1), [1, 'released'])
-  t.same(reasonOf(2), [2, 'revoked'])
-  t.same(reasonOf(3), [3, 'transferred'])
-  t.same(reasonOf(4), [4, 'expired'], 'an unclaimed offer')
-  t.same(reasonOf(5), [5, 'unknown'], 'never issued')
+  const lossOf = (token: number) => d.execute(15_000, renew('a', token)).fields
+  t.same(lossOf(1), [1, 'released'])
+  t.same(lossOf(2), [2, 'revoked'])
+  t.same(lossOf(3), [3, 'transferred'])
+  t.same(lossOf(4), [4, 'expired'], 'an unclaimed offer')
+  t.same(lossOf(5), [5, 'unknown'], 'never issued')
 })
 
 t.test(
@@ -159,7 +160,7 @@ t.test('a lock-delay counts from the expiry time, not from the sweep', async (t)
   const { events } = d.at(13_000, timeEntry)
   t.match(events, [{ type: 'expired', vacant: true }])
   t.same(d.execute(13_500, acquire('a', 'h2')), { code: HELD, fields: ['h1', 2_500, 'm', false] })
-  t.same(d.machine.lease('a'), ['a', 'h1', 1, 1_000, 2_500, 'delayed', 0, 'm'])
+  t.same(LEASE_VIEW.encode(d.machine.lease('a')!), ['a', 'h1', 1, 1_000, 2_500, 'delayed', 0, 'm'])
   t.same([d.machine.leaseCount, d.machine.hasTimers], [0, true])
   t.equal(d.execute(13_600, revoke('a')).code, codeOf('LEASE_NOT_FOUND'), 'there is no grant to end')
   t.same(d.execute(13_700, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
@@ -180,13 +181,14 @@ t.test('a lock-delay follows a revoke, but not a release or an unclaimed offer',
   const d = new Driver()
   const delayed = { lockDelayMs: 5_000, waitMs: 60_000 }
   d.at(10_000, acquire('a', 'h1', delayed), revoke('a'))
-  t.same(d.machine.lease('a')!.slice(4, 6), [5_000, 'delayed'])
+  t.hasStrict(d.machine.lease('a'), { remainingMs: 5_000, state: 'delayed' })
   d.at(10_000, acquire('b', 'h1', delayed), release('b', 2))
   t.equal(d.machine.lease('b'), null)
   d.at(10_000, acquire('c', 'h1'), acquire('c', 'h2', delayed), acquire('c', 'h3', delayed), release('c', 3))
-  t.same(d.machine.lease('c')!.slice(1, 6), ['h2', 4, 1_000, 1_000, 'offered'])
+  const offer = { ttlMs: 1_000, remainingMs: 1_000, state: 'offered' }
+  t.hasStrict(d.machine.lease('c'), { holder: 'h2', token: 4, ...offer })
   d.at(11_000, timeEntry)
-  t.same(d.machine.lease('c')!.slice(1, 6), ['h3', 5, 1_000, 1_000, 'offered'], 'no delay after an expired offer')
+  t.hasStrict(d.machine.lease('c'), { holder: 'h3', token: 5, ...offer }, 'no delay after an expired offer')
   d.at(11_001, revoke('c'))
   t.equal(d.machine.lease('c'), null, 'no delay after a revoked offer')
 })
@@ -201,7 +203,7 @@ t.test('a listing is filtered by prefix, sorted and paginated', async (t) => {
     const seen: string[] = []
     for (let after: string | null = null; ; ) {
       const page = d.machine.list({ prefix, after, limit })
-      seen.push(...page.leases.map(([name]) => name))
+      seen.push(...page.leases.map(({ name }) => name))
       if (page.next === null) return seen
       t.ok(page.leases.length === limit && page.next === seen.at(-1))
       after = page.next
@@ -288,7 +290,7 @@ t.test('string interning never mixes up holders or metadata', async (t) => {
     d.at(10_000, acquire(`n${i}`, `h${i}`, { principal: `p${i % 3}`, meta: `m${i % 2}`, ttlMs: 60_000 }))
   for (const i of [0, 1, 2_047, 2_048, 2_049, 4_999]) {
     const view = d.machine.lease(`n${i}`)!
-    t.same([view[1], view[7]], [`h${i}`, `m${i % 2}`])
+    t.same([view.holder, view.meta], [`h${i}`, `m${i % 2}`])
   }
 })
 
@@ -298,7 +300,7 @@ t.test('a reloaded machine has the same state and continues from it', async (t) 
   const before = stored(d.machine)
   d.reload()
   t.same(stored(d.machine), before)
-  t.same(d.execute(10_500, acquire('c', 'h3')).fields[0], 3, 'fencing tokens continue')
+  t.same(tokenOf(d.execute(10_500, acquire('c', 'h3'))), 3, 'fencing tokens continue')
   t.same(d.execute(10_500, register('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
   t.same(d.execute(11_000, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.same(d.execute(11_001, renew('b', 2)).code, OK)
@@ -321,7 +323,7 @@ t.test('a live fencing token is found however unevenly the live tokens are sprea
     d.machine = reloaded(d.machine, limits) // Drops the ended tokens from the index.
     d.at(20_000, timeEntry, acquire('last', 'h', { ttlMs: 60_000 }))
     // For the lease `last`, an older token is superseded unless another lease still uses it.
-    const reasons = Array.from({ length: tokens }, (_, at) => d.execute(20_000, renew('last', at + 1)).fields[1])
+    const reasons = Array.from({ length: tokens }, (_, at) => reasonOf(d.execute(20_000, renew('last', at + 1))))
     const expected = reasons.map((_, at) => (live.has(at + 1) ? 'unknown' : 'superseded'))
     t.same(reasons, expected, `${live.size} of ${tokens} tokens`)
     for (const [token, name] of live) t.equal(d.execute(20_000, renew(name, token)).code, OK)
@@ -334,7 +336,7 @@ t.test('an expired grant cannot be renewed, released or transferred, even before
   d.at(10_000, ...names.map((name) => acquire(name, 'h1')))
   const { replies } = d.at(11_000, renew('b', 2), release('c', 3), transfer('d', 4, 'h2'))
   t.same(
-    replies.map(({ code, fields }) => [code, fields[1]]),
+    replies.map((reply) => [reply.code, reasonOf(reply)]),
     names.slice(1).map(() => [LOST, 'expired']),
   )
 })

@@ -1,6 +1,7 @@
 import {
   type Command,
   clusterMs,
+  FAILURE,
   FORMATS,
   INTERNAL_OP,
   incarnation,
@@ -43,7 +44,7 @@ t.test('a resent batch is executed once', async (t) => {
   t.match(d.at(10_001, LEASE), { executed: true, replies: [{ code: OK }] })
   const again = d.at(10_002, LEASE, release('a', 1))
   t.match(again, { executed: false, replies: [], events: [] })
-  t.equal(d.machine.lease('a')?.[2], 1, 'the lease is still there')
+  t.equal(d.machine.lease('a')?.token, 1, 'the lease is still there')
   t.equal(d.machine.timeMs, 10_002, 'time still advanced')
   d.batch = 2
   t.ok(d.at(10_003, release('a', 1)).executed)
@@ -164,7 +165,7 @@ t.test('an invalid configuration changes nothing', async (t) => {
   d.at(10_000, configure([peer('n1')]))
   const before = d.machine.configuration
   const { code, fields } = d.execute(10_001, configure([]))
-  t.same([code, fields[0]], [codeOf('INVALID_ARGUMENT'), 'voters must not be empty'])
+  t.same([code, FAILURE.decode(fields).detail], [codeOf('INVALID_ARGUMENT'), 'voters must not be empty'])
   t.same(d.machine.configuration, before)
 })
 

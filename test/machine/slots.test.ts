@@ -3,8 +3,9 @@ import {
   type Acquire,
   type Command,
   fencingToken,
-  holdersOf,
+  LEASE_VIEW,
   LIMITS,
+  leaseInfoOf,
   OFFERED,
   OK,
   QUEUED,
@@ -12,6 +13,7 @@ import {
 } from '@leasehold/protocol'
 import { type ApplyResult, MACHINE_LIMITS, Machine } from '@leasehold/server/machine'
 import t from '#tap'
+import { reasonOf } from '../support/replies.js'
 import {
   acquire,
   cancelWait,
@@ -38,7 +40,7 @@ const times = <V>(count: number, make: (n: number) => V): V[] => Array.from({ le
 const codes = ({ replies }: ApplyResult) => replies.map(({ code }) => code)
 const offers = ({ events }: ApplyResult) => events.filter(({ type }) => type === 'offered').map(({ holder }) => holder)
 /** Each holder's name and slot, oldest first. */
-const seats = (d: Driver) => d.machine.holders('s').map(([holder, , slot]) => `${holder}${slot}`)
+const seats = (d: Driver) => d.machine.holders('s').map(({ holder, slot }) => `${holder}${slot}`)
 
 /** Applies the commands, then empty entries for as long as the machine asks for them. */
 function untilDone(d: Driver, timeMs: number, ...commands: Command[]): ApplyResult[] {
@@ -58,7 +60,7 @@ t.test('a semaphore grants the lowest free slot, and a full one names the holder
   d.at(T + 400, ask('d', 3), ask('e', 3))
   t.same(seats(d), ['c2', 'd0', 'e1'])
   t.equal(d.machine.leaseCount, 3)
-  t.same(d.machine.list({ prefix: '', after: null, limit: 9 }).leases, [
+  t.same(d.machine.list({ prefix: '', after: null, limit: 9 }).leases.map(LEASE_VIEW.encode), [
     ['s', 'c', 3, 1_000, 600, 'held', 0, null, 2, 3, 3],
   ])
 })
@@ -158,10 +160,7 @@ t.test('a retry gets the same slot, and a mismatch if its slots differ', async (
 t.test('a token without a tombstone is superseded only if it is older than every holder', async (t) => {
   const d = new Driver({ tombstoneKeptMs: 10 })
   d.at(T, ...times(4, () => ask('a', 9)), release('s', 1), release('s', 3))
-  t.same(
-    d.at(T + 100, renew('s', 1), renew('s', 3)).replies.map(({ fields }) => fields[1]),
-    ['superseded', 'unknown'],
-  )
+  t.same(d.at(T + 100, renew('s', 1), renew('s', 3)).replies.map(reasonOf), ['superseded', 'unknown'])
 })
 
 t.test('a revoke with a token ends only that grant, and only under its own name', async (t) => {
@@ -189,7 +188,7 @@ t.test('a revoke of all holders takes effect at once, although later entries end
   t.same(d.execute(T, revoke('s')).fields, [1, false])
   d.reload()
   t.same(
-    d.machine.holders('s').map(([, token, , , , remainingMs, state]) => [token, remainingMs, state]),
+    d.machine.holders('s').map(({ token, remainingMs, state }) => [token, remainingMs, state]),
     [
       [9, 500, 'delayed'],
       [13, 1_000, 'offered'],
@@ -212,8 +211,8 @@ t.test('10,000 readers are admitted and revoked in bounded steps, and none is lo
   d.reload()
   admissions.push(...untilDone(d, T))
   t.equal(admissions.flatMap(offers).join(), times(MANY, (n) => `r${n}`).join(), 'in order of arrival')
-  t.ok(d.machine.holders('s').every(([, , slot], at) => slot === at))
-  const { holders, holderCount } = holdersOf(d.machine.lease('s')!)
+  t.ok(d.machine.holders('s').every(({ slot }, at) => slot === at))
+  const { holders, holderCount } = leaseInfoOf(d.machine.lease('s')!)
   t.same([holders.length, holderCount], [LIMITS.holdersPerReadMax, MANY])
   t.equal(d.execute(T, ask('late', MANY)).code, HELD)
   const revocations = untilDone(d, T, revoke('s'))

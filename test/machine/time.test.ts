@@ -1,6 +1,7 @@
 import { clusterMs, fencingToken, INTERNAL_OP, logIndex, OK, term } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
+import { tokenOf } from '../support/replies.js'
 import { acquire, codeOf, Driver, renew, timeEntry } from './driver.js'
 
 t.test('the first entry of a term holds the watermark for a second, so that holders can reconnect', async (t) => {
@@ -60,11 +61,11 @@ t.test('offers expire against the watermark, and waiters against cluster time', 
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'), acquire('a', 'h2', { waitMs: 60_000 }), acquire('a', 'h3', { waitMs: 1_500 }))
   d.at(21_000, timeEntry)
-  t.same(d.machine.lease('a')!.slice(1, 6), ['h2', 2, 1_000, 1_000, 'offered'])
+  t.hasStrict(d.machine.lease('a'), { holder: 'h2', token: 2, ttlMs: 1_000, remainingMs: 1_000, state: 'offered' })
   d.term = 2
   const { settled } = d.at(21_900, timeEntry)
   t.same(settled, [{ waiter: 2, reply: { code: codeOf('LEASE_HELD'), fields: ['h2', 100, null, false] } }])
-  t.same(d.machine.lease('a')!.slice(4, 6), [100, 'offered'])
+  t.hasStrict(d.machine.lease('a'), { remainingMs: 100, state: 'offered' })
   t.equal(d.execute(22_500, renew('a', 2)).code, OK, 'claimed after its window, but before the watermark passed it')
 })
 
@@ -89,11 +90,11 @@ t.test('the fencing token counter can be raised, but never lowered or overflowed
   const d = new Driver()
   const raise = (floor: number) => ({ op: INTERNAL_OP.raiseTokens, floor: fencingToken(floor) })
   d.at(20_000, raise(2 ** 40), raise(5))
-  t.equal(d.execute(20_000, acquire('a', 'h')).fields[0], 2 ** 40)
+  t.equal(tokenOf(d.execute(20_000, acquire('a', 'h'))), 2 ** 40)
   d.reload()
-  t.equal(d.execute(20_000, acquire('b', 'h')).fields[0], 2 ** 40 + 1)
+  t.equal(tokenOf(d.execute(20_000, acquire('b', 'h'))), 2 ** 40 + 1)
   d.at(20_000, raise(Number.MAX_SAFE_INTEGER))
-  t.equal(d.execute(20_000, acquire('c', 'h')).fields[0], Number.MAX_SAFE_INTEGER)
+  t.equal(tokenOf(d.execute(20_000, acquire('c', 'h'))), Number.MAX_SAFE_INTEGER)
   t.throws(() => d.at(20_000, acquire('d', 'h')), /used up/)
 })
 

@@ -29,9 +29,9 @@ function held(limits = {}): Driver {
 const holders = (d: Driver, timeMs: number, count: number) => {
   const seen: string[] = []
   for (let i = 0; i < count; i++) {
-    const { token } = { token: d.machine.lease('a')![2] }
+    const { token } = d.machine.lease('a')!
     d.at(timeMs, release('a', token))
-    seen.push(d.machine.lease('a')?.[1] ?? 'free')
+    seen.push(d.machine.lease('a')?.holder ?? 'free')
   }
   return seen
 }
@@ -40,7 +40,7 @@ t.test('waiters are served by priority, then by arrival, one per release', async
   const d = held()
   d.at(10_001, wait('low', 1, { priority: -1 }), wait('first', 2), wait('second', 3), wait('high', 4, { priority: 5 }))
   t.equal(d.machine.waiterCount, 4)
-  t.equal(d.machine.lease('a')![6], 4)
+  t.equal(d.machine.lease('a')!.waiters, 4)
   d.reload()
   t.same(holders(d, 10_002, 5), ['high', 'first', 'second', 'low', 'free'])
 })
@@ -54,7 +54,7 @@ t.test('a waiter claims its offer with a renewal, and the TTL counts from the cl
     { type: 'released', cause: 'release', vacant: false },
     { type: 'offered', holder: 'h2', token: 2, cause: 'queue', principal: 'p', reason: null, vacant: false },
   ])
-  t.same(d.machine.lease('a')!.slice(4, 6), [3_000, 'offered'])
+  t.hasStrict(d.machine.lease('a'), { remainingMs: 3_000, state: 'offered' })
   t.same(d.execute(11_000, acquire('a', 'h3')), { code: HELD, fields: ['h2', 2_002, null, false] })
   const claim = d.at(13_001, renew('a', 2))
   t.same(claim.replies[0], { code: OK, fields: [2, 10_000, 10_000, false, 'h2', 13_001] })
@@ -72,7 +72,8 @@ t.test('an offer lasts no longer than the TTL', async (t) => {
 t.test('when a lock-delay ends, a waiter gets the offer before any new request', async (t) => {
   const d = new Driver({ sweepPerEntryMax: 1 })
   d.at(10_000, acquire('a', 'h1', { ttlMs: 10_000, lockDelayMs: 2_000 }), wait('h2', 1), revoke('a'))
-  t.same(d.machine.lease('a')!.slice(1, 7), ['h1', 1, 10_000, 2_000, 'delayed', 1])
+  const view = d.machine.lease('a')
+  t.hasStrict(view, { holder: 'h1', token: 1, ttlMs: 10_000, remainingMs: 2_000, state: 'delayed', waiters: 1 })
   d.at(10_001, acquire('b', 'h', { ttlMs: 100 }))
   t.same(d.at(11_999, timeEntry).settled, [])
   d.at(11_999, acquire('b', 'h', { ttlMs: 1 }), acquire('c', 'h', { ttlMs: 1 }))
@@ -156,7 +157,7 @@ t.test('a disconnected waiter keeps its position if it retries within 5 s', asyn
   d.reload()
   t.same(d.execute(15_999, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'the same waiter')
   d.at(30_000, timeEntry)
-  t.equal(d.machine.lease('a')![1], 'h2', 'it kept its position')
+  t.equal(d.machine.lease('a')!.holder, 'h2', 'it kept its position')
 })
 
 t.test('a waiter that reconnected to another member is unaffected by the loss of its old connection', async (t) => {
@@ -268,7 +269,7 @@ t.test('a canceled waiter leaves the queue at once, and a late retry is never gr
   t.equal(d.machine.waiterCount, 1)
   d.reload()
   d.at(10_003, release('a', 1))
-  t.equal(d.machine.lease('a')![1], 'h3')
+  t.equal(d.machine.lease('a')!.holder, 'h3')
   d.at(10_003, release('a', 2))
   t.equal(d.execute(10_004, wait('h2', 1)).code, codeOf('STALE'))
   t.equal(d.machine.lease('a'), null)

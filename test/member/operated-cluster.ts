@@ -22,9 +22,10 @@ import type { LifecycleSettings } from '#server/member/engine.js'
 import { PeeringError, parsePeering } from '#server/member/peering.js'
 import { RaftEngine } from '#server/member/raft-engine.js'
 import { ProcessClock, seeded } from '../replica/support/cluster.js'
-import { acquire, tokenOf } from '../replica/support/commands.js'
+import { acquire } from '../replica/support/commands.js'
 import { RecordingTelemetry } from '../support/real.js'
 import { Inbox } from '../support/replica-fixture.js'
+import { tokenOf } from '../support/replies.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { MemoryNetwork } from './memory-network.js'
 
@@ -334,7 +335,7 @@ export class OperatedCluster {
     const leases = [...this.#granted]
     const replica = this.leader!.replica!
     await this.await(replica.readBarrier())
-    for (const [name, token] of leases) assert.equal(replica.state.lease(name)?.[2], token, `${name} is still held`)
+    for (const [name, token] of leases) assert.equal(replica.state.lease(name)?.token, token, `${name} is still held`)
   }
 
   #isRunning(peer: PeerId): boolean {

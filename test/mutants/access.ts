@@ -12,8 +12,8 @@ export const accessMutants: readonly Mutant[] = [
   {
     name: 'access: a session operation requires no permission',
     violates: 'every session operation requires its verb',
-    find: "[OP.draw]: ['quota:take']",
-    replace: '[OP.draw]: null',
+    find: "reply: DRAWN, permissions: ['quota:take']",
+    replace: 'reply: DRAWN, permissions: null',
     tests: ['test/access/every-operation.test.ts'],
   },
   {

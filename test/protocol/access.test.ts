@@ -1,18 +1,13 @@
 /** Access rules, principals and credentials: authorization, validation and encoding. */
 import {
-  type AccessChange,
-  accessOfFields,
   checkCredential,
   checkKeyId,
   checkOwner,
   checkPrincipal,
   checkRule,
   credentialIn,
-  decodeCommands,
-  encodeCommands,
   hasKeyExpired,
   hasRole,
-  OP,
   Rights,
   secretlessPath,
   VERBS,
@@ -58,27 +53,6 @@ t.test('valid rules and principals are normalized, and invalid ones are rejected
   for (const wrong of ['', 'a b', 'a*b', 'a'.repeat(256), KEY]) t.throws(() => checkPrincipal(wrong), /principal must/)
   for (const wrong of ['cert:a', 'jwt:a']) t.throws(() => checkOwner(wrong), /cannot have API keys/)
   t.throws(() => checkKeyId(KEY), /not the key itself$/)
-})
-
-t.test('access changes round-trip through the log, and unknown ones are rejected', async (t) => {
-  const changes: AccessChange[] = [
-    { kind: 'init', hash: 'h' },
-    { kind: 'rescue', hash: 'h' },
-    { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['r', 's'] },
-    { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['1000', 's'], ttlMs: 1_000 },
-    { kind: 'keyRevoke', id: 'i' },
-    { kind: 'roleSet', name: 'r', rules: [{ prefix: '', verbs: VERBS }], principals: ['a', 'b*'] },
-    { kind: 'roleSet', name: 'r', rules: null, principals: [] },
-    { kind: 'roleSet', name: 'r', rules: [], principals: null },
-    { kind: 'roleSet', name: 'r', rules: null, principals: ['a'], ifVersion: 0 },
-    { kind: 'roleDelete', name: 'r' },
-    { kind: 'roleDelete', name: 'r', ifVersion: 7 },
-  ]
-  const commands = changes.map((change) => ({ op: OP.accessChange, principal: 'p', change }))
-  t.strictSame(decodeCommands(encodeCommands(commands)), commands)
-  t.throws(() => accessOfFields([34, 'p', 'ifVersion', 1, 'keyRevoke', 'i']), /cannot be conditional/)
-  t.throws(() => accessOfFields([34, 'p', 'later', 'x']), /unknown kind/)
-  t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
 })
 
 t.test(

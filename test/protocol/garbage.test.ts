@@ -13,22 +13,16 @@ import {
   encodeReplies,
   encodeWelcome,
   OP,
-  type Op,
   openFrame,
   ProtocolError,
-  parseCommand,
-  parseGet,
-  parseHistory,
-  parseList,
-  parseTime,
-  parseUnwatch,
-  parseWatch,
+  parseRequest,
   RequestFrameWriter,
   RequestReader,
 } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../support/fast-check.js'
-import { assertProperty, commands } from './support.js'
+import { commands } from './commands.js'
+import { assertProperty } from './support.js'
 
 // Capturing stacks for tens of thousands of errors would dominate the run time.
 Error.stackTraceLimit = 0
@@ -51,10 +45,7 @@ function readRequests(frame: Uint8Array): void {
   reader.open(frame)
   while (reader.next()) {
     failsSafely(() => reader.fields())
-    for (const parse of [parseGet, parseList, parseHistory, parseWatch, parseUnwatch, parseTime]) {
-      failsSafely(() => parse(reader.fields()))
-    }
-    failsSafely(() => parseCommand(reader.op as Op, reader.fields(), sender))
+    for (const op of Object.values(OP)) failsSafely(() => parseRequest(op, reader.fields(), sender))
   }
 }
 
@@ -77,6 +68,8 @@ function requestFrame(): Uint8Array {
   writer.add(OP.list, 1, 3, 5_000, ['billing/', null, 100])
   return writer.take()
 }
+
+const shortCommands = commands.filter((command) => encodeCommands([command]).length < 100)
 
 const samples: [string, (bytes: Uint8Array) => unknown, Uint8Array][] = [
   ['requests', readRequests, requestFrame()],
@@ -107,7 +100,7 @@ const samples: [string, (bytes: Uint8Array) => unknown, Uint8Array][] = [
     ]),
   ],
   ['refused', decodeRefused, encodeRefused(28, 'shutting down')],
-  ['commands', decodeCommands, encodeCommands(fc.sample(commands, { numRuns: 12, seed: 7 }))],
+  ['commands', decodeCommands, encodeCommands(fc.sample(shortCommands, { numRuns: 12, seed: 7 }))],
 ]
 
 for (const [what, decode, sample] of samples) {

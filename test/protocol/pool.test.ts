@@ -2,34 +2,23 @@
 import {
   appendCordons,
   appendHistory,
-  type Command,
   checkPoolSpec,
   checkTenant,
   checkWorkerWeight,
   checkZone,
   cordonBytesOf,
-  decodeCommands,
   decodeMap,
   decodeStates,
   digestOfMap,
-  encodeCommands,
   encodeMap,
   encodeStates,
-  hasPoolExtension,
   historyBytesOf,
   LIMITS,
   mapBytesOf,
   NO_HISTORY,
-  needsRoutingFormat,
-  OP,
-  type Op,
   POOL_DEFAULTS,
-  type PoolCommand,
   type PoolMap,
   type PoolWorker,
-  parseCommand,
-  parsePoolWatch,
-  parseShardGet,
   poolFields,
   poolOfFields,
   statesBytesOf,
@@ -41,9 +30,6 @@ import { poolMap, workers } from '../support/pool-maps.js'
 import { assertProperty, assertRejected, NOT_WHOLE, same } from './support.js'
 
 const SPEC = checkPoolSpec({})
-const sender = { principal: 'p', scope: 's:1' }
-const request = { scope: 's:1', key: 7, lowest: 5, knownMs: 100 } as never
-const first = [7, 5, 100, 'ingest']
 
 t.test('a pool spec gets defaults for omitted fields, and round-trips', async (t) => {
   t.same(SPEC, POOL_DEFAULTS)
@@ -84,109 +70,6 @@ t.test('tenants are any string, zones are short names, and weights are integers'
   assertRejected(t, () => checkZone('z'.repeat(33)), 'INVALID_ARGUMENT', /^zone must be at most 32 bytes$/)
   for (const weight of [0, -1, 1_001, 0.5])
     assertRejected(t, () => checkWorkerWeight(weight), 'INVALID_ARGUMENT', /^weight must be/)
-})
-
-const target = { principal: 'p', name: 'ingest' }
-const COMMANDS: readonly [Op, readonly unknown[], PoolCommand][] = [
-  [OP.poolSet, [...first, ...poolFields(SPEC), null], { op: OP.poolSet, ...target, spec: SPEC, request }],
-  [OP.poolSet, [...first, ...poolFields(SPEC), 3], { op: OP.poolSet, ...target, spec: SPEC, ifVersion: 3, request }],
-  [OP.poolDelete, [...first, null], { op: OP.poolDelete, ...target, request }],
-  [OP.poolDelete, [...first, 9], { op: OP.poolDelete, ...target, ifVersion: 9, request }],
-  [
-    OP.workerJoin,
-    [...first, 'w1', 'a', 2, 5_000],
-    { op: OP.workerJoin, ...target, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, request },
-  ],
-  [OP.workerCheckIn, ['ingest', 'w1', 17], { op: OP.workerCheckIn, ...target, worker: 'w1', token: 17 }],
-  [OP.workerLeave, ['ingest', 'w1', 0], { op: OP.workerLeave, ...target, worker: 'w1', token: 0 }],
-  [
-    OP.workerJoin,
-    [...first, 'w1', 'a', 2, 5_000, 17],
-    { op: OP.workerJoin, ...target, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, supersedes: 17, request },
-  ],
-  [
-    OP.workerCheckIn,
-    ['ingest', 'w1', 17, true],
-    { op: OP.workerCheckIn, ...target, worker: 'w1', token: 17, probe: true },
-  ],
-  [
-    OP.workerLeave,
-    ['ingest', 'w1', 17, true],
-    { op: OP.workerLeave, ...target, worker: 'w1', token: 17, disposed: true },
-  ],
-  [OP.shardAssign, [...first, 'tenant 1'], { op: OP.shardAssign, ...target, tenant: 'tenant 1', request }],
-  [OP.shardFree, [...first, 'tenant 1'], { op: OP.shardFree, ...target, tenant: 'tenant 1', request }],
-]
-
-const JOIN = { op: OP.workerJoin, ...target, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, request } as const
-const ROUTING_COMMANDS: typeof COMMANDS = [
-  [
-    OP.poolSet,
-    [...first, ...poolFields(SPEC), 3, 64, 0],
-    { op: OP.poolSet, ...target, spec: { ...SPEC, metaBytesMax: 64 }, ifVersion: 3, request },
-  ],
-  [OP.workerJoin, [...first, 'w1', 'a', 2, 5_000, null, 'höst', false], { ...JOIN, meta: 'höst' }],
-  [OP.workerJoin, [...first, 'w1', 'a', 2, 5_000, 17, null, true], { ...JOIN, supersedes: 17, takeover: true }],
-  [
-    OP.workerLeave,
-    ['ingest', 'w1', 17, false, true],
-    { op: OP.workerLeave, ...target, worker: 'w1', token: 17, keepPlace: true },
-  ],
-  [
-    OP.workerCordon,
-    [...first, 'w1', false],
-    { op: OP.workerCordon, ...target, worker: 'w1', cordoned: false, request },
-  ],
-  [OP.shardSizeSet, [...first, 't', 64], { op: OP.shardSizeSet, ...target, tenant: 't', size: 64, request }],
-  [OP.shardSizeSet, [...first, 't', null], { op: OP.shardSizeSet, ...target, tenant: 't', size: null, request }],
-]
-
-t.test('invalid routing fields are rejected', async (t) => {
-  const wrong = (op: Op, fields: readonly unknown[], message: RegExp) =>
-    assertRejected(t, () => parseCommand(op, fields, sender), 'INVALID_ARGUMENT', message)
-  wrong(OP.workerJoin, [...first, 'w1', 'a', 2, 5_000, null, '', false], /^meta must not be empty/)
-  wrong(OP.workerJoin, [...first, 'w1', 'a', 2, 5_000, null, null, 1], /^takeover must be/)
-  wrong(OP.workerLeave, ['ingest', 'w1', 0, false, true], /^keepPlace needs the worker's token/)
-  wrong(OP.workerLeave, ['ingest', 'w1', 17, true, true], /^give disposed or keepPlace, not both/)
-  wrong(OP.workerLeave, ['ingest', 'w1', 17, false, false, true], /^crashed needs disposed/)
-  wrong(OP.shardSizeSet, [...first, 't', 0], /^size must be a whole number from 1 to 64/)
-})
-
-t.test('a leave that reports a crash is parsed from the wire and round-trips through the log', async (t) => {
-  const command = { op: OP.workerLeave, ...target, worker: 'w1', token: 17, disposed: true, crashed: true } as const
-  t.strictSame(parseCommand(OP.workerLeave, ['ingest', 'w1', 17, true, false, true], sender), command)
-  t.strictSame(decodeCommands(encodeCommands([command])), [command])
-})
-
-t.test('pool commands are parsed from the wire and round-trip through the log', async (t) => {
-  for (const [op, fields, command] of [...COMMANDS, ...ROUTING_COMMANDS]) {
-    const isRouting = ROUTING_COMMANDS.some((one) => one[2] === command)
-    t.equal(needsRoutingFormat(command), isRouting)
-    t.same(parseCommand(op, fields, sender), command)
-    t.same(decodeCommands(encodeCommands([command])), [command])
-    if (!isRouting)
-      t.equal(hasPoolExtension(command), op >= OP.workerJoin && op <= OP.workerLeave && [4, 9].includes(fields.length))
-    const extra = 'worker' in command ? [1, 1, 1, 1] : [1]
-    assertRejected(
-      t,
-      () => parseCommand(op, [...fields, ...extra], sender),
-      'INVALID_ARGUMENT',
-      /takes \d+ fields, not/,
-    )
-    if (!('request' in command)) continue
-    const plain = { ...command, request: null } as Command
-    t.same(decodeCommands(encodeCommands([plain])), [plain])
-    const keyed = { ...command, request: { ...(request as object), key: 'Key-1' } } as Command
-    t.same(decodeCommands(encodeCommands([keyed])), [keyed])
-  }
-  assertRejected(
-    t,
-    () => parseCommand(OP.workerCheckIn, ['ingest', 'w1', 0], sender),
-    'INVALID_ARGUMENT',
-    /^token must be/,
-  )
-  t.same(parseShardGet(['ingest', 'ß']), { name: 'ingest', tenant: 'ß' })
-  t.equal(parsePoolWatch(['ingest']), 'ingest')
 })
 
 const worker = fc.record({

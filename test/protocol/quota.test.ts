@@ -2,11 +2,8 @@
 import {
   type Allocate,
   burstOf,
-  type Command,
   checkQuotaKey,
   checkQuotaSpec,
-  classOf,
-  clusterMs,
   type Demand,
   type Draw,
   decodeCommands,
@@ -16,12 +13,6 @@ import {
   INTERNAL_OP,
   incarnation,
   LIMITS,
-  OP,
-  parseCommand,
-  parseDraw,
-  parseKeyChange,
-  parseTake,
-  parseTop,
   planOf,
   QUOTA_DEFAULTS,
   type QuotaSpec,
@@ -31,15 +22,13 @@ import {
   rateLimitPolicy,
   retryAfter,
   rowsOf,
-  TAKE,
-  takeFields,
-  takeItem,
   tokensPerMsOf,
   type Want,
 } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../support/fast-check.js'
-import { assertRejected } from './support.js'
+import { draws } from './commands.js'
+import { assertProperty, assertRejected, same } from './support.js'
 
 const BANDWIDTH = { tokens: 100, perMs: 1_000, burst: 200 }
 const KEYED = { ...QUOTA_DEFAULTS, bandwidths: [BANDWIDTH], perKey: true }
@@ -141,109 +130,17 @@ t.test('an invalid quota spec is rejected with an error that names the field', a
   )
 })
 
-t.test('take, draw, top and keyChange bodies are parsed and validated', async (t) => {
-  t.same(parseTake([TAKE.all, 'a', 1, null, 'b', 2, 'key']), {
-    mode: TAKE.all,
-    items: [
-      { quota: 'a', cost: 1, key: null },
-      { quota: 'b', cost: 2, key: 'key' },
-    ],
-  })
-  t.same(parseTake([TAKE.upTo, 'a', 1, null]).mode, TAKE.upTo)
-  const planned = { quota: 'a', cost: 1, key: 'k', plan: 'pro' }
-  for (const items of [[planned], [planned, { quota: 'b', cost: 2, key: null }], [{ quota: 'b', cost: 2, key: null }]])
-    t.same(parseTake(takeFields({ mode: TAKE.all, items })), { mode: TAKE.all, items })
-  t.equal(parseTake(takeFields({ mode: TAKE.peek, items: [planned] })).mode, TAKE.peek)
+t.test('an undefined setting has its default, and a plan is never an inherited property', async (t) => {
+  t.equal(checkQuotaSpec({ bandwidths: KEYED.bandwidths, parent: undefined, weight: undefined }).weight, 1)
   t.equal(planOf({ ...KEYED, plans: manyPlans(1) }, 'p0')?.bandwidths.length, 1)
   t.equal(planOf({ ...KEYED, plans: manyPlans(1) }, 'toString'), undefined)
-  t.same(takeItem('a', 3, 'k'), { quota: 'a', cost: 3, key: 'k' })
-  t.same(parseDraw(['a', 7, 5, 1, 2, 3]), { quota: 'a', wanted: 7, least: 5, allotmentId: 1, spent: 2, returned: 3 })
-  t.match(parseDraw(['a', 7, 5, 1, 2, 3, 900]), { least: 5, waitMs: 900 })
-  assertRejected(t, () => parseDraw(['a', 7, 5, 1, 2, 3, -2]), 'INVALID_ARGUMENT', /^waitMs must be/)
-  t.same(checkQuotaSpec({ bandwidths: KEYED.bandwidths, parent: undefined, weight: undefined }).weight, 1)
-  assertRejected(t, () => parseDraw(['a', 7, 8, 1, 2, 3]), 'INVALID_ARGUMENT', /^least must be/)
-  t.same(parseTop(['a', 20]), { name: 'a', limit: 20 })
-  t.same(parseKeyChange(['a', 'k', -3, 'r']), { quota: 'a', key: 'k', tokens: -3, request: 'r' })
-  t.equal(parseKeyChange(['a', 'k', null, 'r']).tokens, null)
-  assertRejected(t, () => parseKeyChange(['a', 'k', 0.5, 'r']), 'INVALID_ARGUMENT', /^tokens must be/)
-  for (const wrong of [
-    [TAKE.all],
-    [TAKE.all, 'a'],
-    [TAKE.peek, 'a', 1, null, 'b', 1, null],
-    [TAKE.all, ...Array(27).fill(1)],
-  ])
-    assertRejected(t, () => parseTake(wrong), 'INVALID_ARGUMENT', /^take must have 1 to 8 items/)
-  for (const cost of [0, -1, 1.5, LIMITS.quotaTokensMax + 1, '1'])
-    assertRejected(t, () => parseTake([TAKE.all, 'a', cost, null]), 'INVALID_ARGUMENT', /^cost must be/)
-  assertRejected(t, () => parseTake([-1, 'a', 1, null]), 'INVALID_ARGUMENT', /^mode must be/)
-  for (const op of [OP.quotaSet, OP.quotaDelete, OP.take, OP.draw, OP.quotaGet, OP.quotaList, OP.quotaTop])
-    t.ok(classOf(op, 1) >= classOf(op, 2))
 })
 
-t.test('quota commands round-trip through the log', async (t) => {
-  const request = { scope: 's:1', key: 7, lowest: 3, knownMs: clusterMs(5) }
-  const commands: Command[] = [
-    ...SPECS.map((one): Command => ({ op: OP.quotaSet, principal: 'p', name: 'q', spec: one, request })),
-    { op: OP.quotaSet, principal: 'p', name: 'q', spec: spec(), request: null },
-    { op: OP.keyPlanSet, principal: 'p', name: 'q', key: 'k', plan: 'pro', request },
-    { op: OP.keyPlanSet, principal: 'p', name: 'q', key: 'k', plan: null, request: null },
-    { op: OP.quotaPause, principal: 'p', name: 'q', durationMs: LIMITS.suspensionMsMax, request },
-    { op: OP.keyBlock, principal: 'p', name: 'q', key: 'k', durationMs: 0, request: null },
-    { op: OP.quotaDelete, principal: 'p', name: 'q', request },
-    { op: OP.quotaDelete, principal: 'p', name: 'q', request: null },
-  ]
-  t.same(decodeCommands(encodeCommands(commands)), commands)
-  const sender = { principal: 'p', scope: 's:1' }
-  t.same(parseCommand(OP.quotaSet, [7, 3, 5, 'q', ...quotaFields(spec())], sender), { ...commands[0], request })
-  t.same(parseCommand(OP.quotaDelete, [7, 3, 5, 'q'], sender), commands.at(-2))
-  for (const plan of ['pro', null])
-    t.match(parseCommand(OP.keyPlanSet, [7, 3, 5, 'q', 'k', plan], sender), { name: 'q', key: 'k', plan, request })
-  t.match(parseCommand(OP.quotaPause, [7, 3, 5, 'q', 0], sender), { name: 'q', durationMs: 0, request })
-  t.match(parseCommand(OP.keyBlock, [7, 3, 5, 'q', 'k', 9], sender), { name: 'q', key: 'k', durationMs: 9, request })
-  for (const ms of [-1, 0.5, LIMITS.suspensionMsMax + 1, null])
-    assertRejected(t, () => parseCommand(OP.quotaPause, [7, 3, 5, 'q', ms], sender), 'INVALID_ARGUMENT', /^durationMs/)
-  assertRejected(t, () => parseCommand(OP.keyBlock, [7, 3, 5, 'q', '', 9], sender), 'INVALID_ARGUMENT', /^key must/)
-  const long = [7, 3, 5, 'q', ...quotaFields(spec()), 1]
-  assertRejected(t, () => parseCommand(OP.quotaSet, long, sender), 'INVALID_ARGUMENT', /^quotaSet takes/)
-})
-
-t.test('draws round-trip in the log and between members', async (t) => {
-  const natural = fc.nat(1_000_000)
-  const draw: fc.Arbitrary<Draw> = fc.record({
-    member: fc.constantFrom('n1', 'n2'),
-    incarnation: natural.map(incarnation),
-    seq: natural,
-    reports: fc.array(
-      fc.record({ quota: fc.constantFrom('a', 'b'), allotmentId: natural, spent: natural, returned: natural }),
-      { maxLength: 4 },
-    ),
-    wants: fc.array(
-      fc.record({
-        quota: fc.constantFrom('a', 'b'),
-        demands: fc.array(fc.tuple(natural, fc.integer({ min: 1, max: 9 }), natural), { maxLength: 3 }),
-      }),
-      { maxLength: 4 },
-    ),
-  })
-  fc.assert(
-    fc.property(fc.array(draw, { maxLength: 4 }), (generated) => {
-      // Some generated records have no prototype.
-      const draws = structuredClone(generated)
-      const reserved = draws.map(({ seq }) => ({ quota: 'a', tokens: seq }))
-      const allocate: Allocate = { op: INTERNAL_OP.allocate, draws, reserved }
-      t.same(decodeCommands(encodeCommands([allocate])), [allocate])
-      for (const one of draws) t.same(drawOfFields(drawFields(one)), one)
-    }),
-    { numRuns: 50 },
+t.test('draws round-trip between members', async (t) => {
+  assertProperty(
+    t,
+    fc.property(draws, (draw) => same(drawOfFields(drawFields(draw as unknown as Draw)), draw)),
   )
-  const one = drawFields({
-    member: 'n1',
-    incarnation: incarnation(1),
-    seq: 1,
-    reports: [],
-    wants: [{ quota: 'a', demands: [[1, 1, 1]] }],
-  })
-  assertRejected(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /is truncated/)
 })
 
 t.test('waiting times are sent between members, and priorities are logged', async (t) => {

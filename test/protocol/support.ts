@@ -2,7 +2,6 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import {
-  type Command,
   type Configuration,
   clusterMs,
   type ErrorCode,
@@ -11,13 +10,9 @@ import {
   fencingToken,
   type HistoryEvent,
   historySeq,
-  INTERNAL_OP,
-  LIMITS,
   type LossReason,
-  OP,
   ProtocolError,
   term,
-  waiterId,
   wallMs,
 } from '@leasehold/protocol'
 import type { Test } from 'tap'
@@ -88,7 +83,6 @@ export const naturals = fc.oneof(
 export const tokens = naturals.map((n) => fencingToken(Math.max(1, n)))
 // A few characters of each UTF-8 length, because tables of all of Unicode take a second to build.
 export const texts = fc.string({ unit: fc.constantFrom(...'aZ~ "\n\0é߿ࠀ\ufeff\uffff😀'), maxLength: 80 })
-const keys = fc.oneof(naturals, fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength: 40 }))
 
 /** Visible ASCII without an '@'. */
 const visibleAscii = (maxLength: number) => fc.string({ unit: fc.constantFrom(...'aZ09-!~'), minLength: 1, maxLength })
@@ -112,49 +106,6 @@ export const configurations: fc.Arbitrary<Configuration> = fc
     const addresses = Object.fromEntries(peers.map(({ peer, address }) => [peer, address]))
     return { voters: having('v'), outgoing: having('o'), learners: having('l'), addresses }
   })
-
-const requestTokens = fc.record({ scope: texts, key: keys, lowest: naturals, knownMs: naturals.map(clusterMs) })
-const target = { principal: names, name: names }
-
-export const commands: fc.Arbitrary<Command> = fc.oneof(
-  fc.record({
-    op: fc.constant(OP.acquire),
-    ...target,
-    holder: names,
-    ttlMs: naturals,
-    waitMs: naturals,
-    priority: fc.integer({ min: -1_000, max: 1_000 }),
-    lockDelayMs: naturals,
-    meta: fc.option(texts),
-    request: fc.option(requestTokens),
-  }),
-  fc.record({ op: fc.constantFrom(OP.renew, OP.release), ...target, token: tokens }),
-  fc.record({ op: fc.constant(OP.transfer), ...target, token: tokens, to: names }),
-  fc.record({ op: fc.constant(OP.revoke), ...target, request: fc.option(requestTokens) }),
-  fc.record({ op: fc.constant(OP.cancelWait), principal: names, scope: texts, key: keys }),
-  fc.record({ op: fc.constant(OP.backupRecord), principal: names, takenAtMs: naturals }),
-  fc.record({ op: fc.constantFrom(INTERNAL_OP.noop, INTERNAL_OP.sweep) }),
-  fc.record({
-    op: fc.constant(INTERNAL_OP.register),
-    member: memberIds,
-    nonce: visibleAscii(LIMITS.nonceBytesMax),
-    url: texts,
-    peerUrl: texts,
-    formatMax: fc.nat(3).map((more) => 1 + more),
-  }),
-  fc.record({ op: fc.constant(INTERNAL_OP.configure), configuration: configurations }),
-  fc.record({ op: fc.constant(INTERNAL_OP.waiterLost), waiter: naturals.map(waiterId) }),
-  fc.record({ op: fc.constant(INTERNAL_OP.extendOffers), byMs: naturals }),
-  fc.record({ op: fc.constant(INTERNAL_OP.trimTombstones), keepRows: naturals }),
-  fc.record({
-    op: fc.constant(INTERNAL_OP.storeKeySet),
-    source: fc.option(texts),
-    ifVersion: naturals,
-    keys: fc.option(texts),
-  }),
-  fc.record({ op: fc.constant(INTERNAL_OP.trimHistory), through: naturals.map(historySeq) }),
-  fc.record({ op: fc.constant(INTERNAL_OP.raiseTokens), floor: tokens }),
-)
 
 const types: EventType[] = ['granted', 'offered', 'released', 'expired', 'revoked', 'transferred']
 const causes: EventCause[] = [

@@ -1,5 +1,5 @@
 /** One member's quota service on a scripted replica: which requests wait, what they get, and what is reported. */
-import { type DrawnFields, ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
+import { DRAWN, ERRORS, EXCEEDED, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { FakeCluster, isDenied } from './keyed/fixture.js'
@@ -56,7 +56,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
   replica.completeDraw({ q: 15 }, 700)
   const later = take(20)
   t.ok(isDenied(later.outcome!), 'at once')
-  const [, retryAfterMs] = later.outcome!.fields as [string, number]
+  const { retryAfterMs } = EXCEEDED.decode(later.outcome!.fields)
   t.ok(retryAfterMs > 600 && retryAfterMs <= 700 * (1 + QUOTA_LIMITS.jitterRatio), `${retryAfterMs}`)
   t.match(take(15).outcome, { code: OK, fields: { 0: 15 } }, 'the granted tokens are still free')
   t.equal(cluster.draws, 1)
@@ -75,7 +75,7 @@ t.test('a smaller take is not denied because a larger one was, and free tokens a
   replica.completeDraw({ q: 4 }, 200)
   const calls = [take(60), take(20)]
   t.ok(isDenied(calls[0]!.outcome!), 'fewer than 60 are available')
-  const [, retryAfterMs] = calls[0]!.outcome!.fields as [string, number]
+  const { retryAfterMs } = EXCEEDED.decode(calls[0]!.outcome!.fields)
   t.ok(
     retryAfterMs > 250 && retryAfterMs <= 262 * (1 + QUOTA_LIMITS.jitterRatio),
     `the time to refill 26 tokens: ${retryAfterMs}`,
@@ -217,7 +217,7 @@ t.test('a client that cannot ask to be queued is queued while others wait', asyn
     const to = {
       granted: 0,
       reply: (_id: number, _attempt: number, _code: number, fields: readonly unknown[]) => {
-        to.granted = (fields as DrawnFields)[1]
+        to.granted = DRAWN.decode(fields).granted
       },
       flush: () => {},
       paused: () => {},

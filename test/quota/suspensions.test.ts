@@ -1,9 +1,8 @@
 /** Pauses and blocks on three members in simulated time, as their quota services enforce them. */
 import {
   CONTROLS_REVISION,
-  type DrawnFields,
   ERRORS,
-  type ExceededFields,
+  EXCEEDED,
   FIRST_REVISION,
   OK,
   OP,
@@ -12,6 +11,7 @@ import {
   type QuotaSpec,
   type Reply,
   TAKE,
+  TAKEN,
   type TakeItem,
   type TakeMode,
 } from '@leasehold/protocol'
@@ -24,8 +24,10 @@ import { Cluster, type Member, seeded } from '../replica/support/cluster.js'
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }
 const SLOW = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 2 }] }
 const item = (quota: string, key: string | null = null): TakeItem => ({ quota, key, cost: 1 })
-const outcomeOf = ({ code, fields }: Reply): string =>
-  code === OK ? String(fields[4]) : code === ERRORS.QUOTA_EXCEEDED.wire ? String(fields[7] ?? 'empty') : 'error'
+function outcomeOf({ code, fields }: Reply): string {
+  if (code === OK) return TAKEN.decode(fields).how
+  return code === ERRORS.QUOTA_EXCEEDED.wire ? (EXCEEDED.decode(fields).reason ?? 'empty') : 'error'
+}
 
 async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
   const cluster = await Cluster.of(3)
@@ -64,10 +66,10 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
     },
     client(member: Member, quota: string) {
       const session = {
-        replies: [] as DrawnFields[],
+        replies: [] as Reply['fields'][],
         pushes: [] as number[],
-        reply: (_id: number, _attempt: number, _code: number, fields: unknown) =>
-          void session.replies.push(fields as DrawnFields),
+        reply: (_id: number, _attempt: number, _code: number, fields: Reply['fields']) =>
+          void session.replies.push(fields),
         flush() {},
         paused: (_quota: string, pausedMs: number) => void session.pushes.push(pausedMs),
         draw(wanted: number, waitMs = 0) {
@@ -96,7 +98,7 @@ t.test('a pause rejects every kind of take on every member, despite prefetched t
   t.equal(await everywhere([item('keyed', 'k')]), 'key')
   const follower = cluster.followers[0]!
   await cluster.run(130)
-  const [, retryAfterMs] = (await take(follower, [item('child')])).fields as ExceededFields
+  const { retryAfterMs } = EXCEEDED.decode((await take(follower, [item('child')])).fields)
   await cluster.run(retryAfterMs - 1)
   t.equal(outcomeOf(await take(follower, [item('child')], TAKE.check)), 'paused')
   await cluster.run(1)

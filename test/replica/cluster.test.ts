@@ -6,8 +6,9 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward } from '#server/log/messages.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
+import { tokenOf } from '../support/replies.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, assertSameHistory, release, renew, request, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release, renew, request } from './support/commands.js'
 
 t.test('a command sent to any member is executed and visible on all members', async (t) => {
   const cluster = await Cluster.of(3)

@@ -1,19 +1,12 @@
 /** A real replica on an in-memory disk: acknowledged writes survive a crash, and failed ones are never acknowledged. */
-import {
-  ChainVerifier,
-  type ClientCommand,
-  ERRORS,
-  fencingToken,
-  OFFERED,
-  OK,
-  QUEUED,
-  type Reply,
-} from '@leasehold/protocol'
+import type { ClientCommand, Reply } from '@leasehold/protocol'
+import { ChainVerifier, ERRORS, fencingToken, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import { chainHash } from '@leasehold/server/cli'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { Inbox, ReplicaFixture } from '../support/replica-fixture.js'
-import { acquire, history, release, renew, request, tokenOf } from './support/commands.js'
+import { grantOf, tokenOf } from '../support/replies.js'
+import { acquire, history, release, renew, request } from './support/commands.js'
 
 async function submit(fixture: ReplicaFixture, command: ClientCommand): Promise<Reply> {
   const { last } = new Inbox().submit(fixture.replica, command)
@@ -54,7 +47,7 @@ t.test('after a crash, acknowledged writes survive, fencing tokens increase and 
     t.equal(await verifyChain(fixture), null)
     t.ok(fixture.replica.status.clusterMs >= timeMs, 'cluster time does not go back')
     t.equal(fixture.replica.status.term, round + 2, 'each restart begins a new term')
-    for (const [name, token] of held) t.equal(fixture.replica.state.lease(name)?.[2], token)
+    for (const [name, token] of held) t.equal(fixture.replica.state.lease(name)?.token, token)
     t.equal(fixture.replica.status.leases, held.size)
   }
   await fixture.close()
@@ -81,7 +74,7 @@ t.test('a crash at any disk operation loses no acknowledged grant (generated)', 
       fixture.disk.before = () => {}
       await fixture.restart()
       const there = new Set(
-        fixture.replica.state.list({ prefix: 'n/', after: null, limit: 1_000 }).leases.map((l) => l[2]),
+        fixture.replica.state.list({ prefix: 'n/', after: null, limit: 1_000 }).leases.map(({ token }) => token),
       )
       for (const token of acknowledged) if (!there.has(fencingToken(token))) return false
       return (await verifyChain(fixture)) === null
@@ -149,7 +142,7 @@ t.test('a retry after a crash returns the original outcome', async (t) => {
   const first = await submit(fixture, acquire('a', 'h', { request: request(1) }))
   await fixture.restart()
   const again = await submit(fixture, acquire('a', 'h', { request: request(1) }))
-  t.same([again.code, tokenOf(again), again.fields[3]], [OK, tokenOf(first), true])
+  t.same([again.code, tokenOf(again), grantOf(again).replayed], [OK, tokenOf(first), true])
 })
 
 t.test('waiters survive a crash: one that retries keeps its place, and one that does not expires', async (t) => {
@@ -186,7 +179,7 @@ t.test('a lease is extended by the length of an outage, and then expires', async
   await fixture.crash()
   fixture.clock.stall(60_000)
   await fixture.start()
-  t.equal(fixture.replica.state.lease('a')?.[1], 'h', 'the outage itself expires nothing')
+  t.equal(fixture.replica.state.lease('a')?.holder, 'h', 'the outage itself expires nothing')
   await fixture.clock.run(4_000)
   t.equal(
     fixture.replica.state.lease('a'),

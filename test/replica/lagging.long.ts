@@ -5,9 +5,10 @@ import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
 import { CorruptionStepDown, type StepDownHooks } from '#server/log/corruption-step-down.js'
 import t, { type Test } from '#tap'
+import { tokenOf } from '../support/replies.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, assertSameHistory, release, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release } from './support/commands.js'
 
 /** The kind of the bulk message that rejects a snapshot. */
 const REFUSED = 3
@@ -83,7 +84,7 @@ t.test('a batch that executed while its member was partitioned gets OUTCOME_UNKN
   await cluster.run(0.6)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   await cluster.run(50)
-  t.equal(leader.replica.state.lease('mine')?.[1], 'h', 'the leader applied it')
+  t.equal(leader.replica.state.lease('mine')?.holder, 'h', 'the leader applied it')
   t.equal(behind.inbox.replies.length, 0, 'its origin did not')
   await t.rejects(trimPast(cluster, behind), /not within/)
   cluster.network.heal()

@@ -1,8 +1,9 @@
 /** A member that cannot commit answers its writes within 2 s, and a retry on another member takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
+import { tokenOf } from '../support/replies.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, assertSameHistory, release, request, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release, request } from './support/commands.js'
 
 const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire
 

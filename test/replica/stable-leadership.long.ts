@@ -3,8 +3,9 @@ import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from '#tap'
+import { tokenOf } from '../support/replies.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, renew, tokenOf } from './support/commands.js'
+import { acquire, renew } from './support/commands.js'
 
 type Fault = 'none' | 'damaged' | 'low' | `slow ${number}`
 

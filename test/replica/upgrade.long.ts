@@ -10,8 +10,9 @@ import { MESSAGE } from '@leasehold/server/raft'
 import { toReplicaEntry } from '#server/log/log-entry.js'
 import { encodeMessage } from '#server/log/messages.js'
 import t, { type Test } from '#tap'
+import { tokenOf } from '../support/replies.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, assertSameHistory, renew, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, renew } from './support/commands.js'
 import { nextVersion, TALLY, THIS, type Version } from './support/next-version.js'
 
 const NEXT = await nextVersion(t)
@@ -72,7 +73,7 @@ async function assertConsistent(t: Test, cluster: Cluster, acknowledged: Acknowl
   for (const state of rest) t.same(state, first, 'the same rows')
   for (const { machine, replica, id } of cluster.living) {
     t.same([machine.format, replica.status.format], [format, format], `the format that ${id} has in use`)
-    const lost = [...acknowledged].filter(([name, token]) => machine.lease(name)?.[2] !== token)
+    const lost = [...acknowledged].filter(([name, token]) => machine.lease(name)?.token !== token)
     t.same(lost, [], 'no acknowledged grant is lost')
   }
 }

@@ -28,6 +28,7 @@ import { LogRetention } from '#server/replica/apply/log-retention.js'
 import { assertReplicaLimits } from '#server/replica/limits.js'
 import t from '#tap'
 import { cordon, join, keepPlace, setPool, setSize } from '../machine/pools/fixture.js'
+import { detailOf } from '../support/replies.js'
 import { acquire } from './support/commands.js'
 import { Recorder, renewal, startFakeReplica, waitingFor } from './support/fakes.js'
 
@@ -363,7 +364,7 @@ t.test('close finishes accepted commands, rejects new ones, notifies waiters and
     ],
   )
   t.same(waiter.codes, [QUEUED, ERRORS.OUTCOME_UNKNOWN.wire])
-  t.notMatch(waiter.replies.at(-1)!.fields[0], /nothing was executed/i, 'it is still queued, and may be granted')
+  t.notMatch(detailOf(waiter.replies.at(-1)!), /nothing was executed/i, 'it is still queued, and may be granted')
   t.ok(waiter.flushes >= 2, 'and it was sent')
   t.equal(store.checkpoints.at(-1), machine.applied.at(-1)!.index, 'the last checkpoint has everything')
   t.equal(store.staged, false)

@@ -3,6 +3,7 @@ import {
   decodeRefused,
   ERRORS,
   FRAME_KIND,
+  GRANTED,
   LIMITS,
   OFFERED,
   OK,
@@ -15,6 +16,7 @@ import t, { type Test } from '#tap'
 import { type Served, serve } from '../support/member.js'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
+import { tokenOf } from '../support/replies.js'
 
 interface End {
   readonly code: number
@@ -115,7 +117,7 @@ t.test('a frame with the maximum number of requests is served', async (t) => {
   const replies = await Promise.all(requests.map(({ last }) => last))
   t.ok(replies.every(({ code }) => code === OK))
   t.same(
-    replies.map(({ fields }) => fields[0]),
+    replies.map(tokenOf),
     replies.map((_, i) => i + 1),
     'in order',
   )
@@ -136,7 +138,7 @@ t.test('a dead waiter is detected within seconds, and the lease goes to the next
   mute.send(writer.take())
   t.equal(await gone, 1006)
   const next = holder.send(OP.acquire, acquire(2, 60_000))
-  await holder.send(OP.release, ['n', fields[0]]).last
+  await holder.send(OP.release, ['n', GRANTED.decode(fields).token]).last
   t.match(await next.last, { code: OFFERED })
   await holder.close()
 })

@@ -1,4 +1,4 @@
-import { ERRORS, fencingToken, OFFERED, OK, OP, ProtocolError, QUEUED, waiterId } from '@leasehold/protocol'
+import { ERRORS, fencingToken, LEASE_VIEW, OFFERED, OK, OP, ProtocolError, QUEUED, waiterId } from '@leasehold/protocol'
 import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from '#tap'
@@ -235,7 +235,7 @@ t.test('a draining member rejects requests but admits cancellations', async (t) 
 
 t.test('the reads of a frame share one barrier and fail independently', async (t) => {
   const { sessions, replica, telemetry } = setup(t)
-  replica.state.leases.set('a', ['a', 'h', fencingToken(4), 10, 5, 'held', 0, null])
+  replica.state.leases.set('a', LEASE_VIEW.decode(['a', 'h', 4, 10, 5, 'held', 0, null]))
   const peer = new Peer(sessions)
   peer
     .addRequest(OP.get, 1, ['a'])
@@ -287,7 +287,7 @@ t.test('replies that exceed the frame size are split into several frames', async
   const { sessions, replica } = setup(t)
   for (let i = 0; i < 1_000; i++) {
     const name = `n${String(i).padStart(4, '0')}`
-    replica.state.leases.set(name, [name, 'h'.repeat(255), fencingToken(i + 1), 10, 5, 'held', 0, 'm'.repeat(400)])
+    replica.state.leases.set(name, LEASE_VIEW.decode([name, 'h'.repeat(255), i + 1, 10, 5, 'held', 0, 'm'.repeat(400)]))
   }
   const peer = new Peer(sessions)
   for (let id = 0; id < 4; id++) peer.addRequest(OP.list, id, ['', null, 1_000])

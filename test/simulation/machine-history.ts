@@ -2,20 +2,12 @@
  * Runs random commands with mixed `slots` on one bare state machine, and checks them with the simulator's history and
  * event checkers. Unlike a simulation, it takes milliseconds and has no reference model that would fail first.
  */
-import {
-  type ClientCommand,
-  fencingToken,
-  type HistoryEvent,
-  OFFERED,
-  OK,
-  OP,
-  QUEUED,
-  type Reply,
-} from '@leasehold/protocol'
+import type { ClientCommand, HistoryEvent, Reply } from '@leasehold/protocol'
+import { fencingToken, OFFERED, OK, OP, QUEUED, WAITING } from '@leasehold/protocol'
 import { checkLeaseEvents } from '../linearizability/lease-events.js'
 import type { SlotTerms } from '../linearizability/slot-rule.js'
 import { acquire, Driver, release, renew, request, revoke, transfer } from '../machine/driver.js'
-import { grantOf } from '../support/grant-reply.js'
+import { grantOf } from '../support/replies.js'
 import { ClientHistory, checkHistory } from './checkers/history.js'
 import { Prng } from './env/prng.js'
 import { Scheduler } from './env/scheduler.js'
@@ -60,7 +52,7 @@ export function checkMachineHistory(seed: number): { violations: string[]; holde
   const onReply = (call: Call, { code, fields }: Reply): void => {
     const { command } = call
     if (code === QUEUED) {
-      waiting.set(Number(fields[0]), call)
+      waiting.set(WAITING.decode(fields).waiter, call)
       history.recordQueued(call)
       return
     }
@@ -69,7 +61,7 @@ export function checkMachineHistory(seed: number): { violations: string[]; holde
     if (rng.chance(LOST_REPLY_SHARE)) return
     history.recordReply(call, code, fields)
     if (command.op !== OP.acquire || (code !== OK && code !== OFFERED)) return
-    const { token, slot } = grantOf(code, fields)
+    const { token, slot } = grantOf({ code, fields })
     terms.set(token, { slot, slots: command.slots ?? 1 })
     tokens.push(token)
   }

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { OK, OP } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
+import { tokenOf } from '../support/replies.js'
 import { ServerProcess } from '../support/server-process.js'
 import { checkTrace, type TraceResult } from './trace.js'
 
@@ -49,7 +50,7 @@ async function runClient(url: string, number: number): Promise<void> {
     const name = `strace/${number}`
     const grant = await session.send(OP.acquire, [turn, turn, 0, name, 'holder', 60_000, 0, 0, 0, null]).last
     if (grant.code !== OK) throw new Error(`acquire: ${JSON.stringify(grant)}`)
-    const token = grant.fields[0]
+    const token = tokenOf(grant)
     await session.send(OP.renew, [name, token]).last
     await session.send(OP.release, [name, token]).last
   }

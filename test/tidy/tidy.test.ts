@@ -1,5 +1,6 @@
 /** Runs the lint rules on the whole repository. Each rule is also run on invalid samples, to show that it can fail. */
 import t from '#tap'
+import { GENERATED_PATH, renderGenerated } from '../protocol/generate.js'
 import { INVALID_SAMPLES, runBiome, VALID_SAMPLES } from './biome.js'
 import { headerRule, leftoverRule } from './comments.js'
 import { importRule } from './imports.js'
@@ -48,6 +49,10 @@ t.test('Biome rejects the invalid samples and accepts the valid ones', async (t)
     const falsePositives = [...all].filter((expected) => reports(INVALID_SAMPLES.length + at, expected))
     t.same(falsePositives, [], `accepts ${path}: ${text.slice(0, 60)}`)
   }
+})
+
+t.test('the generated code matches the declarations', async (t) => {
+  t.equal(tree.get(GENERATED_PATH), renderGenerated(), 'if not, run npm run generate')
 })
 
 t.test('the file scan covers the repository and skips generated files', async (t) => {

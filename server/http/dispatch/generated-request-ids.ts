@@ -86,7 +86,7 @@ export class GeneratedRequestIds {
     const dispatcher = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
     dispatcher.beginFrame()
     const header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: this.#deadlineMs }
-    dispatcher.submitCommand({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
+    dispatcher.submit({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
     dispatcher.endFrame()
   }
 }

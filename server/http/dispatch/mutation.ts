@@ -2,37 +2,39 @@
  * Submits an HTTP write through admission control and turns the result into a response. Success is never reported
  * before the replica has replied.
  */
+
 import {
+  CHANGED,
   type ClientCommand,
+  type CommandOperation,
+  checkCommand,
   checkIdempotencyKey,
   ERRORS,
   errorOfWire,
-  type GrantedFields,
-  type HeldFields,
+  FAILURE,
+  HELD,
   LIMITS,
-  type LostFields,
+  LOST,
   OFFERED,
-  type OfferedFields,
   OK,
   OP,
   ProtocolError,
-  type QuotaChangedFields,
-  type QuotaSpec,
-  type ReleasedFields,
   type RequestToken,
-  type RevokedFields,
-  type SuspendedFields,
-  type TransferredFields,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { checkClusterId } from '../request/cluster-id.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { type RouteReply, sendBody } from '../request/content-negotiation.js'
 import { parseInteger } from '../request/load-shedding-headers.js'
 import { etagOf } from '../request/preconditions.js'
+import type { ProblemExtra } from '../request/problem.js'
+import type { SchemaOf } from '../schemas/bodies.js'
 import type { CommandResult, Operation, Requester } from './pending-requests.js'
-import { poolResultBody } from './pool-responses.js'
+import { type CommandOf, type ResultNames, type ResultOp, resultBody } from './result-bodies.js'
+
+/** The reply of a route that declares the response of this operation. */
+type ResultReply<Op extends ResultOp> = RouteReply<SchemaOf<ResultNames[Op]>>
 
 /** The request token for the Idempotency-Key header, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
@@ -65,16 +67,29 @@ export async function dispatch(context: Context, request: FastifyRequest, operat
 
 /** Responds to a failed result whose fields are the usual detail and retry delay. */
 export function sendFailure(request: FastifyRequest, reply: FastifyReply, result: CommandResult): FastifyReply {
-  const [detail, retryAfterMs] = result.fields as readonly [string, number]
+  const { detail, retryAfterMs } = FAILURE.decode(result.fields)
   return sendProblem(request, reply, errorOfWire(result.code), detail, {}, retryAfterMs)
 }
 
-/** Submits a validated command and responds with its result. */
-export async function submitCommand(
+/** Validates `values` as the operation declares, submits the command, and responds with its result. */
+export function execute<D extends CommandOperation & { readonly number: ResultOp }>(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
-  command: ClientCommand,
+  reply: NoInfer<ResultReply<D['number']>>,
+  operation: D,
+  values: Parameters<typeof checkCommand<D>>[1],
+): Promise<FastifyReply> {
+  const token = operation.requestToken === null ? null : parseRequestToken(context, request)
+  const command: object = checkCommand(operation, values, request.span.principal, token)
+  return submitCommand<D['number']>(context, request, reply, command as never)
+}
+
+/** Submits a validated command and responds with its result. */
+export async function submitCommand<Op extends ResultOp>(
+  context: Context,
+  request: FastifyRequest,
+  reply: NoInfer<ResultReply<Op>>,
+  command: CommandOf<ResultOp> & { readonly op: Op },
 ): Promise<FastifyReply> {
   checkClusterId(context, request)
   const result = await dispatch(context, request, command)
@@ -82,20 +97,20 @@ export async function submitCommand(
   const { code, fields } = result
   if (code === OK || code === OFFERED) {
     if (command.op === OP.quotaSet || command.op === OP.poolSet)
-      reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
-    sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(context, command, code, fields))
+      reply.header('etag', etagOf(CHANGED.decode(fields).version))
+    sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(context, command, result))
     return reply
   }
   const error = errorOfWire(code)
   if (error === 'LEASE_HELD') {
-    const [holder, remainingMs, meta, replayed] = fields as HeldFields
-    return sendProblem(request, reply, error, heldDetail(command, holder), { holder, remainingMs, meta, replayed })
+    const held = HELD.decode(fields)
+    return sendProblem(request, reply, error, heldDetail(command, held.holder), held)
   }
   if (error === 'LEASE_LOST') {
-    const [token, reason] = fields as LostFields
     const help =
       command.op === OP.workerCheckIn ? 'See the reason field. Join again, without a token.' : ERRORS[error].help
-    return sendProblem(request, reply, error, help, { token, reason })
+    // The other loss reasons arise only in the client.
+    return sendProblem(request, reply, error, help, LOST.decode(fields) as ProblemExtra)
   }
   return sendFailure(request, reply, result)
 }
@@ -122,67 +137,4 @@ function heldDetail(command: ClientCommand, holder: string): string {
     return `worker ${command.worker} is held by ${holder}: check in with its fencing token, or join under another id`
   if (command.op !== OP.acquire || command.slots === undefined) return `held by ${holder}`
   return `all slots are taken, a holder's slots is smaller, or a waiter is ahead; one slot is held by ${holder}`
-}
-
-function resultBody(context: Context, command: ClientCommand, code: number, fields: readonly unknown[]): object {
-  switch (command.op) {
-    case OP.acquire:
-      if (code === OFFERED) {
-        const [token, claimWithinMs, ttlMs, replayed, slot = 0, slots = 1] = fields as OfferedFields
-        const { name, holder } = command
-        const { clusterId, clusterMs } = context.replica.status
-        return { name, holder, offered: true, token, slot, slots, ttlMs, claimWithinMs, replayed, clusterId, clusterMs }
-      }
-      return grantBody(context, command.name, fields as GrantedFields)
-    case OP.renew:
-      return grantBody(context, command.name, fields as GrantedFields)
-    case OP.release:
-      return { released: true, replayed: (fields as ReleasedFields)[0] }
-    case OP.transfer:
-      return { released: true, offered: true, replayed: (fields as TransferredFields)[0] }
-    case OP.revoke: {
-      const [token, replayed] = fields as RevokedFields
-      return { revoked: true, token, replayed }
-    }
-    case OP.quotaSet: {
-      const [version, replayed] = fields as QuotaChangedFields
-      return { name: command.name, version, ...specBody(command.spec), replayed }
-    }
-    case OP.quotaDelete: {
-      const [version, replayed] = fields as QuotaChangedFields
-      return { deleted: true, version, replayed }
-    }
-    case OP.keyPlanSet: {
-      const { key, plan } = command
-      return { key, plan, replayed: (fields as QuotaChangedFields)[1] }
-    }
-    case OP.quotaPause: {
-      const [pausedMs, replayed] = fields as SuspendedFields
-      return { name: command.name, pausedMs, replayed }
-    }
-    case OP.keyBlock: {
-      const [blockedMs, replayed] = fields as SuspendedFields
-      return { key: command.key, blockedMs, replayed }
-    }
-    case OP.cancelWait:
-      return { canceled: true }
-    case OP.accessChange:
-    case OP.backupRecord:
-      return {}
-    default:
-      return poolResultBody(command, fields)
-  }
-}
-
-function grantBody({ replica }: Context, name: string, fields: GrantedFields): object {
-  const [token, ttlMs, remainingMs, replayed, holder, clusterMs, slot = 0, slots = 1] = fields
-  const { clusterId } = replica.status
-  return { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs }
-}
-
-/** A quota spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
-export function specBody(spec: QuotaSpec): object {
-  const { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
-  const body = { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
-  return Object.keys(spec.plans).length > 0 ? { ...body, plans: spec.plans } : body
 }

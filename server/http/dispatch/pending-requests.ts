@@ -8,24 +8,30 @@
  */
 import {
   type Acquire,
-  type ClientCommand,
   ERRORS,
-  type KeyChange,
+  type ErrorCode,
+  FAILURE,
   OP,
   QUEUED,
-  type TakeRequest,
+  type Reply,
+  WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
-import { type AuthContext, type Header, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
+import {
+  type AuthContext,
+  type Header,
+  type Intake,
+  type ReplySink,
+  RequestDispatcher,
+  type Submitted,
+} from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { DEFAULT_LOAD_SHEDDING, type LoadSheddingHeaders } from '../request/load-shedding-headers.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
 import { Polls } from './polls.js'
 
-export interface CommandResult {
-  readonly code: number
-  readonly fields: readonly unknown[]
+export interface CommandResult extends Reply {
   /** The request waited in a lease's queue. */
   readonly waited: boolean
 }
@@ -38,21 +44,7 @@ export interface Requester {
   onDisconnect(listener: () => void): () => void
 }
 
-/** A take. It goes to this member's quota service instead of the log. */
-interface Take {
-  readonly op: typeof OP.take
-  readonly principal: string
-  readonly request: TakeRequest
-}
-
-/** A settle or reset of one key. Like a take, it goes to the quota service. */
-interface KeyAdjustment {
-  readonly op: typeof OP.keyChange
-  readonly principal: string
-  readonly change: KeyChange
-}
-
-export type Operation = ClientCommand | Take | KeyAdjustment
+export type Operation = Submitted & { readonly principal: string }
 
 type Resolve = (result: CommandResult | null) => void
 
@@ -252,7 +244,7 @@ class PendingRequest implements ReplySink {
     this.#poll = 'over'
     if (this.#waiter === null) return
     this.#stopListening()
-    this.#resolve({ code: ERRORS.STILL_WAITING.wire, fields: ['', 0], waited: true })
+    this.#resolve({ ...failure('STILL_WAITING', ''), waited: true })
     if (this.#registry.isSuperseded(this, this.#waiter)) {
       this.#leave()
       return
@@ -272,16 +264,14 @@ class PendingRequest implements ReplySink {
       auth: this.#auth!,
     })
     this.#dispatcher.beginFrame()
-    if (this.#operation.op === OP.take) this.#dispatcher.takeTokens(this.#operation.request, this.#header)
-    else if (this.#operation.op === OP.keyChange) this.#dispatcher.changeKey(this.#operation.change, this.#header)
-    else this.#dispatcher.submitCommand(this.#operation, this.#header)
+    this.#dispatcher.submit(this.#operation, this.#header)
     this.#dispatcher.endFrame()
   }
 
   answer(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
     if (this.#done) return
     if (code === QUEUED) {
-      this.#waiter = fields[0] as WaiterId
+      this.#waiter = WAITING.decode(fields).waiter
       this.timeoutAtMs = Number.POSITIVE_INFINITY
       this.#submitting = false
       this.#registry.addToGroup(this, this.#waiter)
@@ -295,13 +285,13 @@ class PendingRequest implements ReplySink {
     // The replica sends OUTCOME_UNKNOWN to a superseded request. The real result will come from the newer one.
     const replaced = code === ERRORS.OUTCOME_UNKNOWN.wire && this.#waiter !== null
     if (replaced && this.#registry.isSuperseded(this, this.#waiter)) return
-    this.#settle(code, fields)
+    this.#settle({ code, fields })
   }
 
   flush(): void {}
 
   failAsUnknown(): void {
-    this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['timed out; the request may or may not be executed', 0])
+    this.#settle(failure('OUTCOME_UNKNOWN', 'timed out; the request may or may not be executed'))
   }
 
   /** Fails a waiting acquire, because this member would not learn of its grant in time. */
@@ -309,7 +299,7 @@ class PendingRequest implements ReplySink {
     if (this.#waiter === null) return
     const detail =
       'this member lost its quorum while the request waited; repeat it with the same Idempotency-Key to keep its place'
-    this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, [detail, this.#intake.retryAfterMs()])
+    this.#settle(failure('OUTCOME_UNKNOWN', detail, this.#intake.retryAfterMs()))
   }
 
   /** Fails a waiting acquire whose principal is no longer allowed to hold the lease. */
@@ -320,7 +310,7 @@ class PendingRequest implements ReplySink {
     if (!auth.isInvalid() && auth.may('lease:hold', name)) return
     const { code, message } = auth.deniedError('lease:hold', name)
     // Only this request fails: the others in its group have their own auth contexts.
-    this.#finish({ code: ERRORS[code].wire, fields: [message, 0], waited: true })
+    this.#finish({ ...failure(code, message), waited: true })
     this.#registry.leaveGroup(this, this.#waiter)
   }
 
@@ -329,14 +319,14 @@ class PendingRequest implements ReplySink {
     if (this.#waiter === null) return
     if (this.#generatedIds === null) {
       const detail = 'the member is shutting down; repeat the request on another member with the same Idempotency-Key'
-      this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, [detail, this.#intake.retryAfterMs()])
+      this.#settle(failure('OUTCOME_UNKNOWN', detail, this.#intake.retryAfterMs()))
       return
     }
     const detail = 'the member is shutting down and canceled the wait; try another member'
-    this.#settle(ERRORS.SHUTTING_DOWN.wire, [detail, this.#intake.retryAfterMs()])
+    this.#settle(failure('SHUTTING_DOWN', detail, this.#intake.retryAfterMs()))
   }
 
-  #settle(code: number, fields: readonly unknown[]): void {
+  #settle({ code, fields }: Reply): void {
     if (this.#done) return
     this.#finish({ code, fields, waited: this.#waiter !== null })
     this.#registry.settleGroup(this, this.#waiter, code, fields)
@@ -376,6 +366,11 @@ class PendingRequest implements ReplySink {
     else generatedIds.complete(principal, request!.key)
   }
 }
+
+const failure = (code: ErrorCode, detail: string, retryAfterMs = 0): Reply => ({
+  code: ERRORS[code].wire,
+  fields: FAILURE.encode({ detail, retryAfterMs }),
+})
 
 const INTERRUPTED_CODES = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
 

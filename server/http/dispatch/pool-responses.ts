@@ -1,49 +1,18 @@
 /** Response bodies for pools, workers and shards. */
+
 import {
-  type FreedFields,
   NO_HISTORY,
-  OP,
   type Peak,
-  type PoolChangedFields,
-  type PoolCommand,
   type PoolMap,
   type PoolSpec,
-  type ShardFields,
+  type ShardView,
   WORKER,
-  type WorkerFields,
   type WorkerState,
 } from '@leasehold/protocol'
-
-export function poolResultBody(command: PoolCommand, fields: readonly unknown[]): object {
-  switch (command.op) {
-    case OP.poolSet: {
-      const [version, replayed] = fields as PoolChangedFields
-      return { name: command.name, version, ...policyBody(command.spec), replayed }
-    }
-    case OP.poolDelete: {
-      const [version, replayed] = fields as PoolChangedFields
-      return { deleted: true, version, replayed }
-    }
-    case OP.workerJoin:
-    case OP.workerCheckIn: {
-      const [token, ttlMs, remainingMs, replayed, worker] = fields as WorkerFields
-      return { pool: command.name, worker, token, ttlMs, remainingMs, replayed }
-    }
-    case OP.workerLeave:
-      return { left: true }
-    case OP.workerCordon:
-      return { pool: command.name, worker: command.worker, cordoned: command.cordoned }
-    case OP.shardSizeSet:
-      return { pool: command.name, tenant: command.tenant, size: command.size }
-    case OP.shardAssign:
-      return shardBody(command.tenant, fields as ShardFields)
-    case OP.shardFree:
-      return { freed: (fields as FreedFields)[0] }
-  }
-}
+import type { Body } from '../schemas/bodies.js'
 
 /** Omits vacant places, so that `workers` holds only real worker IDs. The `vacant` flag reports them. */
-export const shardBody = (tenant: string, [workers, version, flags]: ShardFields): object => ({
+export const shardBody = (tenant: string, { workers, version, flags }: ShardView): Body<'AssignedShard'> => ({
   tenant,
   workers: workers.filter((id) => id !== ''),
   version,
@@ -51,7 +20,7 @@ export const shardBody = (tenant: string, [workers, version, flags]: ShardFields
 })
 
 /** A pool spec as JSON, in a fixed field order. */
-export function policyBody(spec: PoolSpec): object {
+export function policyBody(spec: PoolSpec): Body<'PoolMapResponse'>['policy'] {
   const { shardSize, overlapMax, workersMax, lookbackMs, forgetMs, settleMs, replacementsMax, workerBytesMax } = spec
   return {
     shardSize,
@@ -69,13 +38,13 @@ export function policyBody(spec: PoolSpec): object {
 }
 
 /** Omits sizes that were removed, which the map keeps for lookback. */
-export const sizesBody = ({ sizes = new Map() }: PoolMap): object[] =>
+export const sizesBody = ({ sizes = new Map() }: PoolMap): Body<'Sizes'>['sizes'] =>
   [...sizes].filter(([, { size }]) => size > 0).map(([tenant, { size }]) => ({ tenant, size }))
 
 const peakBody = ({ value, untilMs }: Peak): Peak => ({ value, untilMs })
 
 /** The complete map. Members in the same state return the same JSON text, from which the ETag is computed. */
-export function mapBody(map: PoolMap, clusterId: string): object {
+export function mapBody(map: PoolMap, clusterId: string): Body<'PoolMapResponse'> {
   const { name, epoch, version, clusterMs, workers, spec, history = NO_HISTORY, sizes = [] } = map
   return {
     name,
@@ -111,7 +80,5 @@ export function mapBody(map: PoolMap, clusterId: string): object {
 
 export const poolNotFoundDetail = (name: string): string => `there is no pool ${name}`
 
-const STATE_NAMES = new Map<WorkerState, string>(
-  Object.entries(WORKER).map(([name, state]) => [state as WorkerState, name]),
-)
-export const stateName = (state: WorkerState): string => STATE_NAMES.get(state)!
+const STATE_NAMES = new Map(Object.entries(WORKER).map(([name, state]) => [state, name as keyof typeof WORKER]))
+export const stateName = (state: WorkerState): keyof typeof WORKER => STATE_NAMES.get(state)!

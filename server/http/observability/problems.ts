@@ -1,13 +1,9 @@
 /** Describes what is wrong with a member or the cluster in plain sentences. Thresholds match the shipped alert rules. */
-import type { GaugeName } from '../../ports/index.js'
 
-export interface Problem {
-  readonly severity: 'warning' | 'critical'
-  readonly code: string
-  readonly detail: string
-  /** Absent if the problem concerns the whole cluster. */
-  readonly member?: string
-}
+import type { GaugeName } from '../../ports/index.js'
+import type { Body } from '../schemas/bodies.js'
+
+export type Problem = Body<'Activity'>['problems'][number]
 
 /** Returns 0 for a gauge that was never set. */
 type Gauges = (name: GaugeName) => number

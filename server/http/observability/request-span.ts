@@ -2,7 +2,17 @@
  * Per-request record of the principal, operation, outcome and stage timings. It is filled in while the request is
  * handled, and reported once, when the response has been sent or the client has disconnected.
  */
-import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
+import {
+  CLASS,
+  checkName,
+  classOf,
+  ERRORS,
+  type ErrorCode,
+  FAILURE,
+  OK,
+  type Op,
+  ProtocolError,
+} from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import {
   type AuthContext,
@@ -19,7 +29,7 @@ import {
   type LoadSheddingHeaders,
   parseLoadSheddingHeaders,
 } from '../request/load-shedding-headers.js'
-import { problem } from '../request/problem.js'
+import { type ProblemExtra, problem } from '../request/problem.js'
 import { createTraceparent, parseTraceparent, type Trace } from './traceparent.js'
 
 /** A protocol operation, or one of the two HTTP-only reads: the cluster status, and keys and roles. */
@@ -128,11 +138,11 @@ export function sendProblem(
   reply: FastifyReply,
   code: ErrorCode,
   detail: string,
-  extra: Readonly<Record<string, unknown>> = {},
+  extra: ProblemExtra = {},
   retryAfterMs = 0,
 ): FastifyReply {
   const { span } = request
-  if (span.code === OK) span.setOutcome(ERRORS[code].wire, [detail, retryAfterMs])
+  if (span.code === OK) span.setOutcome(ERRORS[code].wire, FAILURE.encode({ detail, retryAfterMs }))
   const body = problem(code, detail, { requestId: request.id, ...extra }, retryAfterMs)
   if (code === 'UNAUTHENTICATED') reply.header('www-authenticate', 'Bearer realm="leasehold"')
   if (retryAfterMs > 0) reply.header('retry-after', Math.ceil(retryAfterMs / 1_000))

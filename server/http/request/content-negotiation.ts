@@ -2,10 +2,14 @@
  * Content negotiation between JSON and MessagePack, for request and response bodies. A request that accepts neither is
  * rejected before it is executed.
  */
+
 import { invalidArgument, ProtocolError, scanJson, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import type { TSchema } from 'typebox'
 import { HTTP_LIMITS } from '../limits.js'
+import type { BodyOf, Checked } from '../schemas/bodies.js'
+import type { Success } from '../schemas/common.js'
 
 export type Medium = 'json' | 'msgpack'
 
@@ -81,8 +85,17 @@ export function sendBody(reply: FastifyReply, medium: Medium, status: number, bo
   } else reply.type(isProblem ? 'application/problem+json' : 'application/json').send(JSON.stringify(body))
 }
 
-/** Responds with 200 in the negotiated format. */
-export function sendOk({ span }: FastifyRequest, reply: FastifyReply, body: object): FastifyReply {
+/** The reply of a route that declares `Schema` for status 200. */
+export type RouteReply<Schema extends TSchema> = FastifyReply & {
+  readonly routeOptions: { readonly schema?: { readonly response: { readonly 200: Success<Schema> } } }
+}
+
+/** Responds with 200 in the negotiated format. The body must match the route's schema, and have no other fields. */
+export function sendOk<Schema extends TSchema, Sent extends BodyOf<Schema>>(
+  { span }: FastifyRequest,
+  reply: RouteReply<Schema>,
+  body: Checked<Sent, Schema>,
+): FastifyReply {
   sendBody(reply, span.medium, 200, body)
   return reply
 }

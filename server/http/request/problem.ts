@@ -2,29 +2,17 @@
  * Builds problem documents (RFC 9457) from the protocol's error table. They never expose internals: an unexpected error
  * is identified by its request ID, and its details go to the log.
  */
+
 import { ERRORS, type ErrorCode, ProtocolError } from '@leasehold/protocol'
 import type { FastifyError } from 'fastify'
+import type { Body } from '../schemas/bodies.js'
 
-export interface Problem {
-  readonly title: string
-  readonly status: number
-  readonly detail: string
-  readonly code: ErrorCode
-  readonly retryable: boolean
-  /** False if the request was certainly not executed. Absent otherwise. */
-  readonly executed?: false
-  readonly retryAfterMs?: number
-  readonly requestId?: string
-  readonly [extra: string]: unknown
-}
+export type Problem = Body<'Problem'>
+/** The fields that do not follow from the code. */
+export type ProblemExtra = Omit<Problem, 'title' | 'status' | 'detail' | 'code' | 'retryable'>
 
 /** Builds a problem document. A `retryAfterMs` of 0 omits the field. */
-export function problem(
-  code: ErrorCode,
-  detail: string,
-  extra: Readonly<Record<string, unknown>> = {},
-  retryAfterMs = 0,
-): Problem {
+export function problem(code: ErrorCode, detail: string, extra: ProblemExtra = {}, retryAfterMs = 0): Problem {
   const row = ERRORS[code]
   return {
     title: row.title,

@@ -1,4 +1,5 @@
 /** Routes for API keys and roles. A hash is never returned, and a key only in the response that creates it. */
+
 import {
   type AccessChange,
   type AccessKey,
@@ -11,21 +12,25 @@ import {
   checkRule,
   checkVerb,
   errorOfWire,
+  FAILURE,
   groupList,
   isGroup,
   OK,
   OP,
+  OPERATIONS,
   ProtocolError,
   Rights,
+  type Role as StoredRole,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { TSchema } from 'typebox'
 import { hashKey, newKey, principalOfCertificate } from '../../access/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { requesterOf } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { callerOf } from '../request/authenticate.js'
-import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { etagOf, parsePrecondition, RoleHeaders } from '../request/preconditions.js'
 import {
   CheckQuery,
@@ -42,6 +47,7 @@ import {
   Roles,
   WhoAmI,
 } from '../schemas/access.js'
+import type { Body, BodyOf, Checked } from '../schemas/bodies.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
 
 const WRITE_ERRORS = [
@@ -149,7 +155,7 @@ function apiKeyRoutes(app: App, context: Context): void {
 function roleRoutes(app: App, context: Context): void {
   const named = { params: NameParams, querystring: NoQuery }
   const writeResponses = responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND', 'VERSION_CHANGED'])
-  const withEtag = (reply: FastifyReply, role: { readonly version: number }): object => {
+  const withEtag = (reply: FastifyReply, role: StoredRole): StoredRole => {
     reply.header('etag', etagOf(role.version))
     return role
   }
@@ -172,7 +178,7 @@ function roleRoutes(app: App, context: Context): void {
       const rules = request.body.rules?.map(checkRule) ?? null
       const principals = request.body.principals ? checkPrincipals(request.body.principals) : null
       const change = { kind: 'roleSet', name, rules, principals, ...parsePrecondition(request) } as const
-      return submitChange(context, request, reply, change, (role: { version: number }) => withEtag(reply, role))
+      return submitChange(context, request, reply, change, (role: StoredRole) => withEtag(reply, role))
     },
   )
   app.get(
@@ -222,7 +228,7 @@ function roleRoutes(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const change = { kind: 'roleDelete', name, ...parsePrecondition(request) } as const
-      return submitChange(context, request, reply, change, (role: object) => role)
+      return submitChange(context, request, reply, change, (role: StoredRole) => role)
     },
   )
 }
@@ -289,24 +295,24 @@ function introspectionRoutes(app: App, context: Context): void {
 function prepareKey({ hash }: { readonly hash?: string }) {
   if (hash !== undefined) return { hash, shown: keyBody }
   const key = newKey()
-  return { hash: hashKey(key), shown: (stored: AccessKey) => ({ ...keyBody(stored), key }) }
+  return { hash: hashKey(key), shown: (stored: AccessKey): Body<'NewKey'> => ({ ...keyBody(stored), key }) }
 }
 
-function keyBody(key: AccessKey): object {
+function keyBody(key: AccessKey): Body<'Key'> {
   const { id, principal, createdBy, createdMs, expired = false } = key
   return { id, principal, createdBy, createdAt: new Date(createdMs).toISOString(), ...expiryBody(key), expired }
 }
 
-function expiryBody(key: AccessKey | null): { readonly expiresAt: string | null } {
+function expiryBody(key: AccessKey | null): Pick<Body<'Key'>, 'expiresAt'> {
   return { expiresAt: key?.expiresMs === undefined ? null : new Date(key.expiresMs).toISOString() }
 }
 
-async function submitChange<Entity>(
+async function submitChange<Entity, Schema extends TSchema, Sent extends BodyOf<Schema>>(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
+  reply: RouteReply<Schema>,
   change: AccessChange,
-  toBody: (entity: Entity) => object,
+  toBody: (entity: Entity) => Checked<Sent, Schema>,
 ): Promise<FastifyReply> {
   const { principal, auth } = request.span
   // The state machine cannot check this: authentication may be enabled by the time it applies the command.
@@ -314,18 +320,20 @@ async function submitChange<Entity>(
     throw new ProtocolError('ACCESS_CONFLICT', 'authentication is not enabled; run `leasehold access init` first')
   const result = await context.pending.submit({ op: OP.accessChange, principal, change }, requesterOf(request))
   if (result === null) return reply.hijack()
-  if (result.code !== OK) throw new ProtocolError(errorOfWire(result.code), result.fields[0] as string)
+  if (result.code !== OK) throw new ProtocolError(errorOfWire(result.code), FAILURE.decode(result.fields).detail)
+  const { subject } = OPERATIONS.accessChange.reply.decode(result.fields)
   // The history records who changed a role, but not its new content.
-  const role = change.kind === 'roleSet' ? { role: result.fields[0] } : {}
+  const role = change.kind === 'roleSet' ? { role: subject } : {}
   context.telemetry.log('info', 'access changed', { request: request.id, principal, change: change.kind, ...role })
-  return sendOk(request, reply, toBody(result.fields[0] as Entity))
+  return sendOk<Schema, Sent>(request, reply, toBody(subject as Entity))
 }
 
-async function sendState(
+async function sendState<Schema extends TSchema, Sent extends BodyOf<Schema>>(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
-  body: (access: AppliedState['access']) => object,
+  reply: RouteReply<Schema>,
+  body: (access: AppliedState['access']) => Checked<Sent, Schema>,
 ): Promise<FastifyReply> {
-  return sendOk(request, reply, await readState(context, request, () => body(context.replica.state.access)))
+  const sent = await readState(context, request, () => body(context.replica.state.access))
+  return sendOk<Schema, Sent>(request, reply, sent)
 }

@@ -2,6 +2,7 @@
  * Routes for cluster status and membership changes. Only the leader makes changes. A follower redirects the caller to
  * it (307), or forwards the change on request: behind a load balancer, a redirect could lead back to the follower.
  */
+
 import { checkMemberId, type ErrorCode, FORWARDED_CHANGE_FORMAT, memberOf, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import {
@@ -14,7 +15,8 @@ import {
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { authorizeRoute } from '../request/authenticate.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { type RouteReply, sendBody, sendOk } from '../request/content-negotiation.js'
+import type { Body } from '../schemas/bodies.js'
 import {
   AddBody,
   BODY_ERRORS,
@@ -49,9 +51,7 @@ export function clusterRoutes(app: App, context: Context): void {
         response: responses({ 200: Cluster }),
       },
     },
-    (request, reply) => {
-      sendBody(reply, request.span.medium, 200, clusterBody(context))
-    },
+    (request, reply) => sendOk(request, reply, clusterBody(context)),
   )
   memberRoutes(app, context)
   app.post(
@@ -144,7 +144,7 @@ function memberRoutes(app: App, context: Context): void {
 async function handleChange(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
+  reply: RouteReply<typeof Cluster>,
   change: ClusterChange,
 ): Promise<FastifyReply> {
   const { leader, memberId, format } = context.replica.status
@@ -158,10 +158,12 @@ async function handleChange(
   const { pending } = await (via === undefined
     ? executeChange(context, change)
     : forward(context, via, request, change))
-  if (pending === null) context.telemetry.log('info', 'cluster change done', logFields)
-  const body = clusterBody(context)
-  sendBody(reply, request.span.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
-  return reply
+  if (pending !== null) {
+    sendBody(reply, request.span.medium, 202, { ...clusterBody(context), pending } satisfies Body<'ReplacementPending'>)
+    return reply
+  }
+  context.telemetry.log('info', 'cluster change done', logFields)
+  return sendOk(request, reply, clusterBody(context))
 }
 
 function redirect(context: Context, request: FastifyRequest, reply: FastifyReply, leader: string | null): FastifyReply {
@@ -189,16 +191,16 @@ async function forward(
   return outcome
 }
 
-function clusterBody(context: Context): object {
+function clusterBody(context: Context) {
   const { clusterId, leader, term, commitIndex, clusterMs, format, leases, waiters, etcd } = context.replica.status
   const { version } = context
   const members = membersBody(context)
-  const engine = etcd === undefined ? { engine: 'raft' } : { engine: 'etcd', etcd }
+  const engine = etcd === undefined ? ({ engine: 'raft' } as const) : ({ engine: 'etcd', etcd } as const)
   const data = { format, backup: lastBackup(context), ...engine }
   return { clusterId, leader, term, commitIndex, clusterMs, members, leases, waiters, version, ...data }
 }
 
-function membersBody(context: Context): object[] {
+function membersBody(context: Context): Body<'Member'>[] {
   const { memberId, self, leader, appliedIndex, peerApplied, connectedPeers, peers } = context.replica.status
   const { configuration, members } = context.replica.state
   const known = new Map(peers.map((status) => [status.peer, status]))

@@ -2,11 +2,13 @@
  * Liveness and readiness routes. `/healthz` shows only that the process responds, and is never shed. `/readyz` means
  * "send clients here", and every 503 names its cause. Neither touches the disk or another member.
  */
+
 import { memberOf } from '@leasehold/protocol'
 import { ETCD_UNUSABLE, type MemberStatus, type Replica } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
+import type { Body } from '../schemas/bodies.js'
 import { Healthy, NoQuery, Ready, responses } from '../schemas/common.js'
 
 declare module 'fastify' {
@@ -81,7 +83,7 @@ export function healthRoutes(app: App, context: Context): void {
       },
     },
     (_request, reply) => {
-      sendBody(reply, 'json', 200, { ok: true })
+      sendBody(reply, 'json', 200, { ok: true } satisfies Body<'Healthy'>)
     },
   )
   app.get(
@@ -98,7 +100,7 @@ export function healthRoutes(app: App, context: Context): void {
     (request, reply) => {
       const open = !context.replica.state.access.enabled && context.authenticator.lockedReason === null
       const unready = checkReadiness(context, open && !request.span.foreignHost)
-      if (unready === null) sendBody(reply, 'json', 200, { ready: true })
+      if (unready === null) sendBody(reply, 'json', 200, { ready: true } satisfies Body<'Ready'>)
       else sendProblem(request, reply, unready.code, unready.detail)
     },
   )

@@ -1,10 +1,12 @@
 /** Routes for the history, of one lease or of everything. Pages are read from the replica and never cached. */
+
 import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type PageQuery, readHistoryPage } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
-import { sendOk } from '../request/content-negotiation.js'
+import { type RouteReply, sendOk } from '../request/content-negotiation.js'
+import type { Body } from '../schemas/bodies.js'
 import { AllEventsQuery, Events, EventsQuery, NameParams, responses } from '../schemas/common.js'
 
 const READ_ERRORS = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
@@ -46,16 +48,7 @@ export function historyRoutes(app: App, context: Context): void {
   )
 }
 
-interface PageParams {
-  readonly after?: string
-  readonly limit?: number
-  readonly since?: string
-  readonly until?: string
-  readonly order?: 'oldest' | 'newest'
-  readonly gaps?: 'fail' | 'skip'
-}
-
-const toPageQuery = ({ after, limit, since, until, order, gaps }: PageParams) => ({
+const toPageQuery = ({ after, limit, since, until, order, gaps }: Body<'EventsQuery'>) => ({
   cursor: after ?? null,
   pools: true,
   access: true,
@@ -82,7 +75,7 @@ function parseInstantMs(text: string, field: string): number {
 async function sendPage(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
+  reply: RouteReply<typeof Events>,
   query: PageQuery,
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
@@ -97,7 +90,7 @@ async function sendPage(
 }
 
 /** The JSON form of an event. */
-export function eventBody(event: ChainedEvent, clusterId: string): object {
+export function eventBody(event: ChainedEvent, clusterId: string): Body<'HistoryEvent'> {
   const { seq, type, name, holder, token, reason, cause, principal, wallMs, clusterMs, ...rest } = event
   return {
     seq,

@@ -1,9 +1,9 @@
 /** Lease routes: acquire, cancel, renew, release, transfer, revoke, get and list. */
 
-import { checkMeta, checkName, fencingToken, LIMITS, leaseInfoOf, OP, ProtocolError } from '@leasehold/protocol'
+import { checkName, LIMITS, leaseInfoOf, OP, OPERATIONS, ProtocolError } from '@leasehold/protocol'
 import { listLeases, notHeldDetail, readLease } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute, parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendOk } from '../request/content-negotiation.js'
@@ -64,22 +64,7 @@ function acquireRoutes(app: App, context: Context): void {
         ]),
       },
     },
-    (request, reply) => {
-      const { body } = request
-      return submitCommand(context, request, reply, {
-        op: OP.acquire,
-        principal: request.span.principal,
-        name: checkName(request.params.name, 'name'),
-        holder: checkName(body.holder, 'holder'),
-        ttlMs: body.ttlMs ?? LIMITS.ttlMsDefault,
-        waitMs: body.waitMs ?? 0,
-        priority: body.priority ?? 0,
-        lockDelayMs: body.lockDelayMs ?? 0,
-        meta: checkMeta(body.meta ?? null),
-        request: parseRequestToken(context, request),
-        ...(body.slots !== undefined && body.slots > 1 && { slots: body.slots }),
-      })
-    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.acquire, { ...request.body, ...request.params }),
   )
   app.post(
     '/v1/leases/:name/cancel',
@@ -123,11 +108,7 @@ function holderRoutes(app: App, context: Context): void {
         response: responses({ 200: Granted }, [...WRITE_ERRORS, 'LEASE_LOST']),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const token = fencingToken(request.body.token)
-      return submitCommand(context, request, reply, { op: OP.renew, principal: request.span.principal, name, token })
-    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.renew, { ...request.body, ...request.params }),
   )
   app.post(
     '/v1/leases/:name/release',
@@ -143,11 +124,7 @@ function holderRoutes(app: App, context: Context): void {
         response: responses({ 200: Released }, [...WRITE_ERRORS, 'LEASE_LOST']),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const token = fencingToken(request.body.token)
-      return submitCommand(context, request, reply, { op: OP.release, principal: request.span.principal, name, token })
-    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.release, { ...request.body, ...request.params }),
   )
 }
 
@@ -166,13 +143,7 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
         response: responses({ 200: Transferred }, [...WRITE_ERRORS, 'LEASE_LOST', 'NO_SUCH_WAITER']),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const to = checkName(request.body.to, 'to')
-      const token = fencingToken(request.body.token)
-      const { principal } = request.span
-      return submitCommand(context, request, reply, { op: OP.transfer, principal, name, token, to })
-    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.transfer, { ...request.body, ...request.params }),
   )
   app.delete(
     '/v1/leases/:name',
@@ -192,13 +163,7 @@ function transferAndRevokeRoutes(app: App, context: Context): void {
         ]),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const token = parseRequestToken(context, request)
-      const { principal } = request.span
-      const only = request.query.token === undefined ? {} : { token: fencingToken(request.query.token) }
-      return submitCommand(context, request, reply, { op: OP.revoke, principal, name, request: token, ...only })
-    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.revoke, { ...request.query, ...request.params }),
   )
 }
 

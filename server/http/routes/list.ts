@@ -1,25 +1,30 @@
 /** The paginated list route that leases, quotas and pools share. */
+
 import { checkName, checkPrefix, LIMITS, type Op, type ListQuery as Query } from '@leasehold/protocol'
-import type { TSchema } from 'typebox'
 import type { AuthContext } from '../../intake/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
-import { sendOk } from '../request/content-negotiation.js'
+import { sendBody } from '../request/content-negotiation.js'
+import type { Body, Checked, RowNames, SchemaOf } from '../schemas/bodies.js'
 import { Type } from '../schemas/builder.js'
 import { ListQuery, Next, responses } from '../schemas/common.js'
 
-interface Collection<Row> {
+interface Collection<Name extends keyof RowNames, Row, Sent> {
   /** Both the last segment of the path and the response field that holds the rows. */
-  readonly name: string
+  readonly name: Name
   readonly op: Op
-  readonly rowSchema: TSchema
+  readonly rowSchema: SchemaOf<RowNames[Name]>
   /** Reads one page of the rows that `auth` may see. */
   readonly list: (state: AppliedState, auth: AuthContext, query: Query) => { rows: readonly Row[]; next: string | null }
-  readonly toBody: (row: Row) => object
+  readonly toBody: (row: Row) => Checked<Sent, SchemaOf<RowNames[Name]>>
 }
 
-export function listRoute<Row>(app: App, context: Context, { name, op, rowSchema, list, toBody }: Collection<Row>) {
+export function listRoute<Name extends keyof RowNames, Row, Sent extends Body<RowNames[Name]>>(
+  app: App,
+  context: Context,
+  { name, op, rowSchema, list, toBody }: Collection<Name, Row, Sent>,
+) {
   app.get(
     `/v1/${name}`,
     {
@@ -39,7 +44,8 @@ export function listRoute<Row>(app: App, context: Context, { name, op, rowSchema
         limit: limit ?? LIMITS.pageDefault,
       }
       const page = await readState(context, request, () => list(context.replica.state, request.span.auth, query))
-      return sendOk(request, reply, { [name]: page.rows.map(toBody), next: page.next })
+      sendBody(reply, request.span.medium, 200, { [name]: page.rows.map(toBody), next: page.next })
+      return reply
     },
   )
 }

@@ -2,6 +2,7 @@
  * Estimates how tenants are affected by the loss of some workers, a zone, or one tenant's whole shard, both from a
  * sample and by formula. Counting yields the event loop every few milliseconds, so that renewals are not delayed.
  */
+
 import {
   checkTenant,
   checkWorkerId,
@@ -17,6 +18,7 @@ import type { FastifyRequest } from 'fastify'
 import { lossRows, overlapRows, ShardStats, syntheticTenants, toRows } from '../../forecast/index.js'
 import type { App, Context } from '../context.js'
 import { sendOk } from '../request/content-negotiation.js'
+import type { Body } from '../schemas/bodies.js'
 import { NameParams, responses } from '../schemas/common.js'
 import { AFFECTED_MAX, BlastRadiusQuery, BlastRadiusResponse, SAMPLE } from '../schemas/pool.js'
 import { readShard } from './pool-shards.js'
@@ -58,16 +60,9 @@ export function blastRadiusRoute(app: App, context: Context): void {
   )
 }
 
-interface Affected {
-  readonly tenant: string
-  readonly lost: number
-  readonly left: number
-}
+type Affected = NonNullable<Body<'BlastRadiusResponse'>['affected']>[number]
 
-type BlastRadiusRequest = FastifyRequest<{
-  Params: { name: string }
-  Querystring: { workers?: string; zone?: string; tenant?: string; down?: 'true' | 'false' }
-}>
+type BlastRadiusRequest = FastifyRequest<{ Params: Body<'NameParams'>; Querystring: Body<'BlastRadiusQuery'> }>
 
 /** Indexes of the workers assumed lost. Throws ProtocolError INVALID_ARGUMENT for an unknown worker or zone. */
 async function resolveLostWorkers(
@@ -80,7 +75,7 @@ async function resolveLostWorkers(
   if (ids === undefined && zone === undefined && tenant === undefined && !down)
     throw new ProtocolError('INVALID_ARGUMENT', 'specify the lost workers with workers=, zone=, tenant= or down=true')
   const named = ids === undefined ? [] : ids.split(',').map((id) => checkWorkerId(id, 'workers'))
-  if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).fields[0])
+  if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).shard.workers)
   const indexById = new Map(workers.map(({ id }, at) => [id, at]))
   const lost = new Set<number>()
   for (const id of named.filter((one) => one !== '')) {
@@ -130,7 +125,7 @@ function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap
   for (let after: string | null = null; left > 0; left -= PAGE_SIZE) {
     const page = replica.state.listShards(name, { after, limit: Math.min(PAGE_SIZE, left) })
     for (const { tenant, shard } of page.shards) {
-      const members = shard[0].map((id) => indexById.get(id))
+      const members = shard.workers.map((id) => indexById.get(id))
       yield [tenant, members.filter((member) => member !== undefined)]
     }
     after = page.next
@@ -143,7 +138,7 @@ function blastRadiusBody(
   lost: ReadonlySet<number>,
   stats: ShardStats,
   affected: readonly Affected[],
-): object {
+): Body<'BlastRadiusResponse'> {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
   return {

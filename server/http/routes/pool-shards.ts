@@ -1,4 +1,5 @@
 /** Shard routes: look up and explain a tenant's shard, and list, assign and free the shards of isolated pools. */
+
 import {
   type Card,
   checkName,
@@ -7,10 +8,11 @@ import {
   LIMITS,
   lookbackOf,
   OP,
+  OPERATIONS,
   type PoolMap,
   ProtocolError,
-  type ShardFields,
   type ShardFlag,
+  type ShardView,
   shardSizeOf,
   targetsOf,
   WORKER,
@@ -18,10 +20,11 @@ import {
 import type { FastifyRequest } from 'fastify'
 import { explain } from '../../forecast/index.js'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { poolNotFoundDetail, shardBody } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
 import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import type { Body } from '../schemas/bodies.js'
 import { Exact, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   AssignedShard,
@@ -61,14 +64,14 @@ function getRoutes(app: App, context: Context): void {
     },
     async (request, reply) => {
       const tenant = checkTenant(request.params.tenant)
-      const { map, fields } = await readShard(context, request, tenant)
+      const { map, shard } = await readShard(context, request, tenant)
       const { lookback, size, layer = '' } = request.query
       if (layer !== '') checkName(layer, 'layer')
-      const { workers, flags } = findTargets(map, tenant, fields, { lookback: lookback === 'true', size, layer })
+      const { workers, flags } = findTargets(map, tenant, shard, { lookback: lookback === 'true', size, layer })
       const ordered = workers.toSorted((a, b) => rankOf(a) - rankOf(b))
       const idsOf = (some: readonly Card[]) => some.map(({ id }) => id)
       const body = {
-        ...shardBody(tenant, [idsOf(ordered), fields[1], flags]),
+        ...shardBody(tenant, { workers: idsOf(ordered), version: shard.version, flags }),
         down: idsOf(ordered.filter(({ state }) => state !== WORKER.up)),
         cordoned: idsOf(ordered.filter(({ cordoned }) => cordoned)),
         meta: ordered.map(({ meta = null }) => meta),
@@ -112,12 +115,12 @@ async function explainBody(
   context: Context,
   request: FastifyRequest<{ Params: { name: string } }>,
   given: string,
-): Promise<object> {
+): Promise<Body<'ExplainResponse'>> {
   const tenant = checkTenant(given)
-  const { map, fields } = await readShard(context, request, tenant)
+  const { map, shard } = await readShard(context, request, tenant)
   const spec = { ...map.spec, shardSize: shardSizeOf(map, tenant) }
   const { zones, deal } = spec.class === 'isolated' ? { zones: [], deal: [] } : explain({ ...map, spec }, tenant)
-  return { ...shardBody(tenant, fields), zones, deal }
+  return { ...shardBody(tenant, shard), zones, deal }
 }
 
 interface LookupOptions {
@@ -129,13 +132,13 @@ interface LookupOptions {
 const rankOf = ({ state, cordoned }: Card): number => (cordoned ? 2 : state === WORKER.up ? 0 : 1)
 
 /**
- * The same workers as the client's `shardOf`: spares take over if the whole shard is down. `fields` is the shard without
+ * The same workers as the client's `shardOf`: spares take over if the whole shard is down. `shard` is the shard without
  * options. Throws ProtocolError POOL_CONFLICT if an isolated pool is given any.
  */
 function findTargets(
   map: PoolMap,
   tenant: string,
-  [members, , flags]: ShardFields,
+  { workers: members, flags }: ShardView,
   options: LookupOptions,
 ): { workers: readonly Card[]; flags: readonly ShardFlag[] } {
   const { workers, spec } = map
@@ -163,7 +166,7 @@ function findTargets(
 
 interface ShardLookup {
   readonly map: PoolMap
-  readonly fields: ShardFields
+  readonly shard: ShardView
 }
 
 /** Throws ProtocolError POOL_NOT_FOUND, SHARD_NOT_FOUND, and what readState throws. */
@@ -173,7 +176,7 @@ export async function readShard(
   tenant: string,
 ): Promise<ShardLookup> {
   const { map } = await readPool(context, request, request.params.name)
-  return { map, fields: context.intake.shards.find({ name: map.name, tenant }) }
+  return { map, shard: context.intake.shards.find({ name: map.name, tenant }) }
 }
 
 function listRoute(app: App, context: Context): void {
@@ -230,7 +233,7 @@ function writeRoutes(app: App, context: Context): void {
         ]),
       },
     },
-    (request, reply) => submitCommand(context, request, reply, shardCommand(context, request, OP.shardAssign)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.shardAssign, request.params),
   )
   app.delete(
     '/v1/pools/:name/shards/:tenant',
@@ -245,16 +248,6 @@ function writeRoutes(app: App, context: Context): void {
         response: responses({ 200: ShardFreed }, ['POOL_NOT_FOUND', ...POOL_WRITE_ERRORS]),
       },
     },
-    (request, reply) => submitCommand(context, request, reply, shardCommand(context, request, OP.shardFree)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.shardFree, request.params),
   )
-}
-
-function shardCommand<Op extends typeof OP.shardAssign | typeof OP.shardFree>(
-  context: Context,
-  request: FastifyRequest<{ Params: { name: string; tenant: string } }>,
-  op: Op,
-) {
-  const name = checkName(request.params.name, 'name')
-  const tenant = checkTenant(request.params.tenant)
-  return { op, principal: request.span.principal, name, tenant, request: parseRequestToken(context, request) }
 }

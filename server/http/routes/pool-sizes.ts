@@ -1,15 +1,12 @@
 /** Routes for the shard sizes that a stateless pool stores for single tenants: set, remove and list. */
-import { checkName, checkTenant, OP } from '@leasehold/protocol'
-import type { FastifyReply, FastifyRequest } from 'fastify'
+import { OP, OPERATIONS } from '@leasehold/protocol'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { sizesBody } from '../dispatch/pool-responses.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { ShardParams, SizeBody, SizeResponse, Sizes } from '../schemas/pool.js'
 import { POOL_WRITE_ERRORS, readPool } from './pools.js'
-
-type SizeRequest = FastifyRequest<{ Params: { name: string; tenant: string } }>
 
 export function shardSizeRoutes(app: App, context: Context): void {
   const config = { op: OP.shardSizeSet }
@@ -19,22 +16,14 @@ export function shardSizeRoutes(app: App, context: Context): void {
     headers: IdempotentHeaders,
     response: responses({ 200: SizeResponse }, ['POOL_NOT_FOUND', 'POOL_CONFLICT', ...POOL_WRITE_ERRORS]),
   }
-  const submit = (request: SizeRequest, reply: FastifyReply, size: number | null) =>
-    submitCommand(context, request, reply, {
-      op: OP.shardSizeSet,
-      principal: request.span.principal,
-      name: checkName(request.params.name, 'name'),
-      tenant: checkTenant(request.params.tenant),
-      size,
-      request: parseRequestToken(context, request),
-    })
   app.put(
     '/v1/pools/:name/sizes/:tenant',
     {
       config,
       schema: { operationId: 'setShardSize', summary: "Store a tenant's own shard size", ...schema, body: SizeBody },
     },
-    (request, reply) => submit(request, reply, request.body.size),
+    (request, reply) =>
+      execute(context, request, reply, OPERATIONS.shardSizeSet, { ...request.body, ...request.params }),
   )
   app.delete(
     '/v1/pools/:name/sizes/:tenant',
@@ -46,7 +35,7 @@ export function shardSizeRoutes(app: App, context: Context): void {
         ...schema,
       },
     },
-    (request, reply) => submit(request, reply, null),
+    (request, reply) => execute(context, request, reply, OPERATIONS.shardSizeSet, { ...request.params, size: null }),
   )
   app.get(
     '/v1/pools/:name/sizes',

@@ -1,23 +1,13 @@
 /** Worker routes: join, check in, leave, cordon and list. */
-import {
-  checkName,
-  checkWorkerId,
-  checkWorkerMeta,
-  checkWorkerWeight,
-  checkZone,
-  OP,
-  ProtocolError,
-  type WorkerView,
-} from '@leasehold/protocol'
+import { checkName, OP, OPERATIONS, ProtocolError, type WorkerView } from '@leasehold/protocol'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
 import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
 import { BODY_ERRORS, Exact, Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   LeaveQuery,
-  WORKER_DEFAULTS,
   WorkerBody,
   WorkerCordoned,
   WorkerLeft,
@@ -59,30 +49,14 @@ function putRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const worker = checkWorkerId(request.params.worker)
-      const { span, body } = request
-      const { principal } = span
-      if (body.token !== undefined) {
-        if (body.takeover)
-          throw new ProtocolError('INVALID_ARGUMENT', 'give token to check in or takeover to join, not both')
-        span.op = OP.workerCheckIn
-        checkUnchanged(context.replica.state.poolWorker(name, worker), body)
-        return submitCommand(context, request, reply, { op: span.op, principal, name, worker, token: body.token })
-      }
-      const { zone, weight, ttlMs } = { ...WORKER_DEFAULTS, ...body }
-      return submitCommand(context, request, reply, {
-        op: OP.workerJoin,
-        principal,
-        name,
-        worker,
-        ttlMs,
-        zone: checkZone(zone),
-        weight: checkWorkerWeight(weight),
-        ...(body.meta !== undefined && { meta: checkWorkerMeta(body.meta)! }),
-        ...(body.takeover && { takeover: true }),
-        request: parseRequestToken(context, request),
-      })
+      const { span, body, params } = request
+      if (body.token === undefined)
+        return execute(context, request, reply, OPERATIONS.workerJoin, { ...body, ...params })
+      if (body.takeover)
+        throw new ProtocolError('INVALID_ARGUMENT', 'give token to check in or takeover to join, not both')
+      span.op = OP.workerCheckIn
+      checkUnchanged(context.replica.state.poolWorker(params.name, params.worker), body)
+      return execute(context, request, reply, OPERATIONS.workerCheckIn, { ...params, token: body.token })
     },
   )
 }
@@ -122,18 +96,12 @@ function deleteRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const worker = checkWorkerId(request.params.worker)
-      const { principal } = request.span
-      const { token = 0 } = request.query
-      const keepPlace = request.query.keepPlace === 'true'
-      if (keepPlace && token === 0)
-        throw new ProtocolError(
-          'INVALID_ARGUMENT',
-          "keepPlace needs the worker's token; an operator can cordon it instead",
-        )
-      const command = { op: OP.workerLeave, principal, name, worker, token, ...(keepPlace && { keepPlace }) }
-      return submitCommand(context, request, reply, command)
+      const { token, keepPlace } = request.query
+      return execute(context, request, reply, OPERATIONS.workerLeave, {
+        ...request.params,
+        token,
+        keepPlace: keepPlace === 'true',
+      })
     },
   )
 }
@@ -154,14 +122,7 @@ function cordonRoute(app: App, context: Context, cordoned: boolean): void {
       response: responses({ 200: WorkerCordoned }, ['POOL_NOT_FOUND', 'WORKER_NOT_FOUND', ...POOL_WRITE_ERRORS]),
     },
     handler: (request, reply) =>
-      submitCommand(context, request, reply, {
-        op: OP.workerCordon,
-        principal: request.span.principal,
-        name: checkName(request.params.name, 'name'),
-        worker: checkWorkerId(request.params.worker),
-        cordoned,
-        request: parseRequestToken(context, request),
-      }),
+      execute(context, request, reply, OPERATIONS.workerCordon, { ...request.params, cordoned }),
   })
 }
 

@@ -2,8 +2,8 @@
 
 import {
   checkName,
-  checkPoolSpec,
   OP,
+  OPERATIONS,
   type PoolHealth,
   type PoolMap,
   type PoolView,
@@ -13,7 +13,7 @@ import type { FastifyRequest } from 'fastify'
 import { poolWarnings } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { mapBody, policyBody, poolNotFoundDetail } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
 import { sendOk } from '../request/content-negotiation.js'
@@ -26,6 +26,7 @@ import {
   sendNotModified,
   weakEtagOf,
 } from '../request/preconditions.js'
+import type { Body } from '../schemas/bodies.js'
 import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, PoolSummary } from '../schemas/pool.js'
 import { listRoute } from './list.js'
@@ -64,11 +65,8 @@ function writeRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const spec = checkPoolSpec(request.body)
-      const { principal } = request.span
-      const command = { op: OP.poolSet, principal, name, spec, request: parseRequestToken(context, request) } as const
-      return submitCommand(context, request, reply, { ...command, ...parsePrecondition(request) })
+      const values = { ...request.params, spec: request.body, ...parsePrecondition(request) }
+      return execute(context, request, reply, OPERATIONS.poolSet, values)
     },
   )
   app.delete(
@@ -84,12 +82,8 @@ function writeRoutes(app: App, context: Context): void {
         response: responses({ 200: PoolDeleted }, ['POOL_NOT_FOUND', 'VERSION_CHANGED', ...POOL_WRITE_ERRORS]),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const { principal } = request.span
-      const command = { op: OP.poolDelete, principal, name, request: parseRequestToken(context, request) } as const
-      return submitCommand(context, request, reply, { ...command, ...parsePrecondition(request) })
-    },
+    (request, reply) =>
+      execute(context, request, reply, OPERATIONS.poolDelete, { ...request.params, ...parsePrecondition(request) }),
   )
 }
 
@@ -158,7 +152,7 @@ export function readPool(
   })
 }
 
-function viewBody(view: PoolView): object {
+function viewBody(view: PoolView): Body<'PoolSummary'> {
   const { name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants } = view
   return {
     name,

@@ -1,8 +1,7 @@
 /** Routes that pause a quota and block its keys. A PUT starts or extends, and a DELETE ends. */
-import { checkName, checkQuotaKey, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
-import type { FastifyRequest } from 'fastify'
+import { checkName, checkQuotaKey, LIMITS, OP, OPERATIONS, ProtocolError } from '@leasehold/protocol'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
@@ -19,25 +18,13 @@ const BLOCK = {
 }
 
 export function controlRoutes(app: App, context: Context): void {
-  const pause = (request: FastifyRequest<{ Params: { name: string } }>, durationMs: number) => ({
-    op: OP.quotaPause,
-    principal: request.span.principal,
-    name: checkName(request.params.name, 'name'),
-    durationMs,
-    request: parseRequestToken(context, request),
-  })
-  const block = (request: FastifyRequest<{ Params: { name: string; key: string } }>, durationMs: number) => ({
-    ...pause(request, durationMs),
-    op: OP.keyBlock,
-    key: checkQuotaKey(request.params.key),
-  })
   app.put(
     '/v1/quotas/:name/pause',
     {
       config: { op: OP.quotaPause },
       schema: { operationId: 'pauseQuota', summary: 'Pause a quota and its descendants', ...PAUSE, body: DurationBody },
     },
-    (request, reply) => submitCommand(context, request, reply, pause(request, request.body.durationMs)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.quotaPause, { ...request.body, ...request.params }),
   )
   app.delete(
     '/v1/quotas/:name/pause',
@@ -45,7 +32,7 @@ export function controlRoutes(app: App, context: Context): void {
       config: { op: OP.quotaPause },
       schema: { operationId: 'resumeQuota', summary: 'Resume a paused quota', ...PAUSE },
     },
-    (request, reply) => submitCommand(context, request, reply, pause(request, 0)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.quotaPause, { ...request.params, durationMs: 0 }),
   )
   app.put(
     '/v1/quotas/:name/blocks/:key',
@@ -53,7 +40,7 @@ export function controlRoutes(app: App, context: Context): void {
       config: { op: OP.keyBlock },
       schema: { operationId: 'blockKey', summary: 'Block a rate-limit key', ...BLOCK, body: DurationBody },
     },
-    (request, reply) => submitCommand(context, request, reply, block(request, request.body.durationMs)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.keyBlock, { ...request.body, ...request.params }),
   )
   app.delete(
     '/v1/quotas/:name/blocks/:key',
@@ -61,7 +48,7 @@ export function controlRoutes(app: App, context: Context): void {
       config: { op: OP.keyBlock },
       schema: { operationId: 'unblockKey', summary: 'Unblock a rate-limit key', ...BLOCK },
     },
-    (request, reply) => submitCommand(context, request, reply, block(request, 0)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.keyBlock, { ...request.params, durationMs: 0 }),
   )
   app.get(
     '/v1/quotas/:name/blocks',

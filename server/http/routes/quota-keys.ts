@@ -4,23 +4,22 @@
  */
 import {
   checkIdempotencyKey,
-  checkName,
   checkQuotaKey,
   ERRORS,
-  type ExceededFields,
+  EXCEEDED,
   type KeyChange,
-  type KeyChangedFields,
   OK,
   OP,
+  OPERATIONS,
   TAKE,
-  type TakenFields,
+  TAKEN,
   takeItem,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App, Context } from '../context.js'
-import { dispatch, parseRequestToken, sendFailure, submitCommand } from '../dispatch/mutation.js'
+import { dispatch, execute, sendFailure } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
-import { sendOk } from '../request/content-negotiation.js'
+import { type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { KeyChanged, KeyParams, KeyPlan, KeyPlanBody, KeyQuery, KeyState, SettleBody } from '../schemas/quota.js'
 import { QUOTA_WRITE_ERRORS } from './quotas.js'
@@ -49,12 +48,12 @@ export function keyRoutes(app: App, context: Context): void {
       const peek = { mode: TAKE.peek, items: [takeItem(name, 1, checkQuotaKey(key), request.query.plan ?? null)] }
       // The read barrier makes a plan that was assigned through another member visible here.
       await readState(context, request, () => undefined)
-      const result = await dispatch(context, request, { op: OP.take, principal: request.span.principal, request: peek })
+      const result = await dispatch(context, request, { op: OP.take, principal: request.span.principal, take: peek })
       if (result === null) return reply.hijack()
       const { code, fields } = result
       // An exhausted key is not an error for a read.
       if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-      const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
+      const { remaining, limit, resetMs } = (code === OK ? TAKEN : EXCEEDED).decode(fields)
       const { state } = context.replica
       const [blockedMs, pausedMs] = [state.blockedMs(name, key), state.pausedMs(name)]
       const suspension = { ...(blockedMs > 0 && { blockedMs }), ...(pausedMs > 0 && { pausedMs }) }
@@ -103,14 +102,6 @@ export function keyRoutes(app: App, context: Context): void {
 
 /** Plan assignments are replicated through the log, like quotas. A cluster holds up to 100,000. */
 function planRoutes(app: App, context: Context): void {
-  const planCommand = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
-    op: OP.keyPlanSet,
-    principal: request.span.principal,
-    name: checkName(request.params.name, 'name'),
-    key: checkQuotaKey(request.params.key),
-    plan,
-    request: parseRequestToken(context, request),
-  })
   app.put(
     '/v1/quotas/:name/keys/:key',
     {
@@ -125,8 +116,7 @@ function planRoutes(app: App, context: Context): void {
         response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) =>
-      submitCommand(context, request, reply, planCommand(request, checkName(request.body.plan, 'plan'))),
+    (request, reply) => execute(context, request, reply, OPERATIONS.keyPlanSet, { ...request.body, ...request.params }),
   )
   app.delete(
     '/v1/quotas/:name/keys/:key',
@@ -141,23 +131,22 @@ function planRoutes(app: App, context: Context): void {
         response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) => submitCommand(context, request, reply, planCommand(request, null)),
+    (request, reply) => execute(context, request, reply, OPERATIONS.keyPlanSet, { ...request.params, plan: null }),
   )
 }
 
 async function adjustKey(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
+  reply: RouteReply<typeof KeyChanged>,
   adjustment: Omit<KeyChange, 'request'>,
 ): Promise<FastifyReply> {
   const { quota, key } = takeItem(adjustment.quota, 1, checkQuotaKey(adjustment.key))
   const change = { ...adjustment, quota, key: key!, request: adjustmentId(context, request) }
-  const result = await dispatch(context, request, { op: OP.keyChange, principal: request.span.principal, change })
+  const result = await dispatch(context, request, { op: OP.keyChange, principal: request.span.principal, ...change })
   if (result === null) return reply.hijack()
   if (result.code !== OK) return sendFailure(request, reply, result)
-  const [remaining, limit, resetMs, replayed] = result.fields as KeyChangedFields
-  return sendOk(request, reply, { key, remaining, limit, resetMs, replayed })
+  return sendOk(request, reply, { key: change.key, ...OPERATIONS.keyChange.reply.decode(result.fields) })
 }
 
 /** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */

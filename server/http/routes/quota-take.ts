@@ -4,7 +4,7 @@
  */
 import {
   ERRORS,
-  type ExceededFields,
+  EXCEEDED,
   OK,
   OP,
   ProtocolError,
@@ -12,8 +12,8 @@ import {
   rateLimit,
   rateLimitPolicy,
   TAKE,
+  TAKEN,
   type TakeMode,
-  type TakenFields,
   type TakeRequest,
   takeItem,
   tokensPerMsOf,
@@ -22,7 +22,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App, Context } from '../context.js'
 import { dispatch, sendFailure } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
-import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
@@ -95,22 +95,22 @@ function takeMode(upTo: boolean, peek: boolean): TakeMode {
 async function take(
   context: Context,
   request: FastifyRequest,
-  reply: FastifyReply,
+  reply: RouteReply<typeof Taken>,
   takeRequest: TakeRequest,
   soleQuota: string | null,
 ): Promise<FastifyReply> {
   const { principal } = request.span
-  const result = await dispatch(context, request, { op: OP.take, principal, request: takeRequest })
+  const result = await dispatch(context, request, { op: OP.take, principal, take: takeRequest })
   if (result === null) return reply.hijack()
   const { code, fields } = result
   if (code === OK) {
-    const [taken, remaining, limit, resetMs, how, nextMs, windowMs, isShadow] = fields as TakenFields
+    const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow } = TAKEN.decode(fields)
     // Callers that pace themselves by the headers would obey a limit that is only being tried out.
-    if (!isShadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
+    if (!shadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
     return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how })
   }
   if (code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-  const [detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason] = fields as ExceededFields
+  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason } = EXCEEDED.decode(fields)
   const nextMs = Math.max(1, retryAfterMs)
   setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
   const extra = {

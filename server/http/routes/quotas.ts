@@ -1,10 +1,11 @@
 /** Quota routes: set, delete, get, list, usage, top keys. See also quota-take.ts, quota-keys.ts and quota-controls.ts. */
 
-import { checkName, checkQuotaSpec, OP, type QuotaView } from '@leasehold/protocol'
+import { checkName, OP, OPERATIONS, type QuotaView } from '@leasehold/protocol'
 import { listQuotas } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
-import { parseRequestToken, specBody, submitCommand } from '../dispatch/mutation.js'
+import { execute } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
+import { specBody } from '../dispatch/result-bodies.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
@@ -55,17 +56,8 @@ function writeRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const spec = checkQuotaSpec(request.body)
-      const { principal } = request.span
-      return submitCommand(context, request, reply, {
-        op: OP.quotaSet,
-        principal,
-        name,
-        spec,
-        request: parseRequestToken(context, request),
-        ...parsePrecondition(request),
-      })
+      const values = { ...request.params, spec: request.body, ...parsePrecondition(request) }
+      return execute(context, request, reply, OPERATIONS.quotaSet, values)
     },
   )
   app.delete(
@@ -81,17 +73,8 @@ function writeRoutes(app: App, context: Context): void {
         response: responses({ 200: QuotaDeleted }, ['QUOTA_NOT_FOUND', 'QUOTA_CONFLICT', ...QUOTA_WRITE_ERRORS]),
       },
     },
-    (request, reply) => {
-      const name = checkName(request.params.name, 'name')
-      const { principal } = request.span
-      return submitCommand(context, request, reply, {
-        op: OP.quotaDelete,
-        principal,
-        name,
-        request: parseRequestToken(context, request),
-        ...parsePrecondition(request),
-      })
-    },
+    (request, reply) =>
+      execute(context, request, reply, OPERATIONS.quotaDelete, { ...request.params, ...parsePrecondition(request) }),
   )
 }
 
@@ -167,6 +150,6 @@ function readRoutes(app: App, context: Context): void {
   )
 }
 
-function viewBody({ name, version, spec, available, outstanding, pausedMs }: QuotaView): object {
+function viewBody({ name, version, spec, available, outstanding, pausedMs }: QuotaView) {
   return { name, version, ...specBody(spec), available, outstanding, ...(pausedMs !== undefined && { pausedMs }) }
 }

@@ -8,6 +8,7 @@ import {
   ERRORS,
   type ErrorCode,
   encodeCursor,
+  FAILURE,
   OP,
   ProtocolError,
 } from '@leasehold/protocol'
@@ -79,7 +80,7 @@ function sendRetryableStream(
   const isTransient = error instanceof ProtocolError && ERRORS[error.code].status === 503
   if (!isTransient || !acceptsOnlyEventStream(request.headers.accept)) throw error
   const retryAfterMs = context.intake.retryAfterMs()
-  request.span.setOutcome(ERRORS[error.code].wire, [error.message, retryAfterMs])
+  request.span.setOutcome(ERRORS[error.code].wire, FAILURE.encode({ detail: error.message, retryAfterMs }))
   const rejection = problem(error.code, error.message, { requestId: request.id }, retryAfterMs)
   return reply.type('text/event-stream; charset=utf-8').send(problemAsEventStream(rejection, cursor))
 }

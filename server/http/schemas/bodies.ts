@@ -14,10 +14,21 @@ export type BodyName = {
   [Name in keyof Exports]: Exports[Name] extends { type: 'object' } ? Name : never
 }[keyof Exports]
 
+export type SchemaOf<Name extends BodyName> = Exports[Name]
 export type BodyOf<Schema extends TSchema> = DeepReadonly<Static<Schema>>
 
 /** A body as this version sends it, such as `Body<'Lease'>`. */
-export type Body<Name extends BodyName> = BodyOf<Exports[Name]>
+export type Body<Name extends BodyName> = BodyOf<SchemaOf<Name>>
+
+/** `Sent` with `never` for each field that `Shape` lacks. The compiler's own check misses variables and spreads. */
+type Declared<Sent, Shape> = Sent extends readonly (infer Row)[]
+  ? readonly Declared<Row, Extract<Shape, readonly unknown[]>[number]>[]
+  : Sent extends string | number | boolean | null | undefined
+    ? Sent
+    : { [Key in keyof Sent]: Key extends keyof Shape ? Declared<Sent[Key], NonNullable<Shape[Key]>> : never }
+
+/** A body whose type `Sent` is inferred, and which may have only the fields of `Schema`. */
+export type Checked<Sent, Schema extends TSchema> = Sent & NoInfer<Declared<Sent, BodyOf<Schema>>>
 
 /** The schema of the rows of each collection that can be listed by name. */
 export interface RowNames {

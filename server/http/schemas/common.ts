@@ -2,17 +2,35 @@
  * Shared schemas, and those for leases, history and the cluster. They both validate requests and generate
  * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
-import { ERRORS, type ErrorCode, EVENT_TYPES, type EventCause, LIMITS, type LossReason } from '@leasehold/protocol'
+import {
+  BUCKET,
+  ERRORS,
+  type ErrorCode,
+  EVENT_TYPES,
+  type EventCause,
+  GRANTED,
+  HOLDER_VIEW,
+  LEASE_OPS,
+  LEASE_VIEW,
+  LIMIT,
+  LIMITS,
+  type LossReason,
+  NAME,
+  NEXT,
+  OFFER,
+  PREFIX,
+  REPLAYED,
+  TOKEN,
+} from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
 import { Type } from './builder.js'
+import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 
 /** An object schema that rejects unknown fields. */
 export const Exact = <P extends TProperties>(properties: P) => Type.Object(properties, { additionalProperties: false })
 
-export const Name = Type.String({
-  description: '1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, with no empty, `.` or `..` segment between slashes',
-})
-export const Token = Type.Integer({ minimum: 1, maximum: LIMITS.tokenMax, description: 'Fencing token' })
+export const Name = schemaOf(NAME)
+export const Token = schemaOf(TOKEN)
 export const Nullable = <T extends TSchema>(schema: T) => Type.Union([schema, Type.Null()])
 export const Ms = (description: string) => Type.Integer({ minimum: 0, description })
 export const Count = (description: string) => Type.Integer({ minimum: 0, description })
@@ -24,49 +42,22 @@ export const Enum = <Value extends string>(values: readonly Value[], description
 }
 /** An enum in a response that the document shows as a string, so that generated clients accept later values. */
 export const OpenEnum = <Value extends string>(description: string) => Type.Unsafe<Value>(Type.String({ description }))
-export const Replayed = Type.Boolean({ description: 'True if this is the result of an earlier attempt of the request' })
-export const Next = Nullable(
-  Type.String({ description: 'Pass as `after` to get the next page; null on the last page' }),
-)
-export const Ttl = Ms('The requested time to live')
-const Meta = Nullable(Type.String({ description: `Text for others to read, at most ${LIMITS.metaBytesMax} bytes` }))
+export const Replayed = schemaOf(REPLAYED)
+export const Next = schemaOf(NEXT)
 
-const Slot = Count('The slot that the grant occupies, from 0; no other current holder has it')
-const Slots = Type.Integer({ minimum: 1, description: 'The slots of the acquire; 1 means that the grant is exclusive' })
+const view = responseProperties(LEASE_VIEW.fields)
+export const Ttl = view.ttlMs
 
 export const NameParams = Type.Object({ name: Name })
 export const NoQuery = Exact({})
 
-export const AcquireBody = Exact({
-  holder: Name,
-  ttlMs: Type.Optional(
-    IntegerField(
-      LIMITS.ttlMsMin,
-      LIMITS.ttlMsMax,
-      LIMITS.ttlMsDefault,
-      'The lease expires unless renewed in this time',
-    ),
-  ),
-  waitMs: Type.Optional(IntegerField(0, LIMITS.waitMsMax, 0, 'How long to wait if the lease is held')),
-  priority: Type.Optional(
-    IntegerField(LIMITS.priorityMin, LIMITS.priorityMax, 0, 'Higher priorities are served first'),
-  ),
-  lockDelayMs: Type.Optional(
-    IntegerField(0, LIMITS.lockDelayMsMax, 0, 'How long the lease stays unavailable after it expires or is revoked'),
-  ),
-  meta: Type.Optional(Meta),
-  slots: Type.Optional(
-    IntegerField(1, LIMITS.slotsMax, 1, 'The most holders that may share the lease with this grant, itself included'),
-  ),
-})
-export const HolderQuery = Exact({
-  token: Type.Optional(Type.Integer({ ...Token, description: 'Only the holder with this fencing token' })),
-})
-export const TokenBody = Exact({ token: Token })
-export const TransferBody = Exact({ token: Token, to: Name })
+export const AcquireBody = Exact(requestProperties(omit(LEASE_OPS.acquire.fields, 'name', 'groups')))
+export const HolderQuery = Exact(requestProperties(omit(LEASE_OPS.revoke.fields, 'name')))
+export const TokenBody = Exact(requestProperties(omit(LEASE_OPS.renew.fields, 'name')))
+export const TransferBody = Exact(requestProperties(omit(LEASE_OPS.transfer.fields, 'name')))
 
-export const Limit = Type.Optional(IntegerField(1, LIMITS.pageMax, LIMITS.pageDefault, 'Maximum page size'))
-const Prefix = Type.Optional(Type.String({ description: 'Include only names that start with this' }))
+export const Limit = requestProperties({ LIMIT }).LIMIT
+const Prefix = Type.Optional(schemaOf(PREFIX))
 const After = Type.Optional(Type.String({ description: 'Continue after this cursor' }))
 export const ListQuery = Exact({
   prefix: Prefix,
@@ -96,28 +87,12 @@ export const WatchQuery = Exact({ prefix: Prefix, after: After })
 
 export const ClusterId = Type.String({ description: 'Unique ID of the cluster. A restore creates a new one' })
 
-export const Granted = Type.Object({
-  name: Name,
-  holder: Name,
-  token: Token,
-  slot: Slot,
-  slots: Slots,
-  ttlMs: Ttl,
-  remainingMs: Ms('Time left on the lease; count it from the moment you sent the request'),
-  replayed: Replayed,
-  clusterId: ClusterId,
-  clusterMs: Ms('Cluster time of execution. If it advances faster than your clock, shorten the validity to match'),
-})
+export const Granted = Type.Object({ name: Name, ...responseProperties(GRANTED.fields), clusterId: ClusterId })
 export const Offered = Type.Object({
   name: Name,
   holder: Name,
   offered: Type.Literal(true),
-  token: Token,
-  slot: Slot,
-  slots: Slots,
-  ttlMs: Ms('Time to live of the lease, starting when the offer is claimed'),
-  claimWithinMs: Ms('Claim the offer by renewing within this time'),
-  replayed: Replayed,
+  ...responseProperties(OFFER.fields),
   clusterId: ClusterId,
   clusterMs: Ms('Cluster time of the response'),
 })
@@ -129,22 +104,12 @@ export const Transferred = Type.Object({
   replayed: Replayed,
 })
 export const Revoked = Type.Object({ revoked: Type.Literal(true), token: Token, replayed: Replayed })
-const grantFields = {
-  holder: Name,
-  token: Token,
-  ttlMs: Ttl,
-  remainingMs: Ms('Time until the lease expires, the offer lapses or the lock-delay ends, depending on state'),
-  state: Enum(['held', 'offered', 'delayed'], 'offered: a waiter may claim it; delayed: in its lock-delay'),
-  meta: Meta,
-}
 export const Lease = Type.Object({
-  name: Name,
-  ...grantFields,
-  waiters: Count('Acquire requests waiting for this lease'),
-  holders: Type.Array(Type.Object({ ...grantFields, slot: Slot, slots: Slots }), {
+  ...omit(view, 'slot', 'slots', 'holderCount', 'others'),
+  holders: Type.Array(Type.Object(responseProperties(HOLDER_VIEW.fields)), {
     description: `Oldest first: up to ${LIMITS.holdersPerReadMax}, or one in a listing. The fields above describe the first`,
   }),
-  holderCount: Count('Number of holders, including offers and lock-delays'),
+  holderCount: view.holderCount,
 })
 export const WaitersQuery = Exact({ limit: Limit })
 export const Waiters = Type.Object({
@@ -152,11 +117,11 @@ export const Waiters = Type.Object({
     Type.Object({
       holder: Name,
       priority: Type.Integer(),
-      slots: Slots,
+      slots: view.slots,
       ttlMs: Ttl,
       remainingMs: Ms('Time until the wait ends without a grant'),
       connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
-      meta: Meta,
+      meta: view.meta,
     }),
     { description: 'In the order of service: by priority, then by arrival' },
   ),
@@ -276,11 +241,7 @@ export const ReplacementPending = Type.Object({
 export const Healthy = Type.Object({ ok: Type.Literal(true) })
 export const Ready = Type.Object({ ready: Type.Literal(true) })
 
-export const bucketState = {
-  remaining: Count('Whole tokens left, as far as the responding member knows'),
-  limit: Count('The most tokens that can be taken at once'),
-  resetMs: Ms('Time until the bucket is full again if nothing more is taken'),
-}
+export const bucketState = responseProperties(BUCKET)
 
 /** A field that only problems with this code have. */
 const Only = <Schema extends TSchema>(code: ErrorCode, schema: Schema, description: string) =>
@@ -298,7 +259,7 @@ export const Problem = Type.Object(
     requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
     holder: Only('LEASE_HELD', Name, 'the current holder'),
     remainingMs: Only('LEASE_HELD', Ms(''), 'time until the lease may be free'),
-    meta: Only('LEASE_HELD', Meta, "the holder's meta"),
+    meta: Only('LEASE_HELD', view.meta, "the holder's meta"),
     replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),
     token: Only('LEASE_LOST', Token, 'the fencing token'),
     reason: Type.Optional(
@@ -349,24 +310,28 @@ export const AcquireHeaders = Type.Object({
   'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
 })
 
-const body = (schema: TSchema, type: string) => ({ description: 'Success', content: { [type]: { schema } } })
+/** The schema of a response, for the compiler only. If Fastify saw it, handlers could not return their reply. */
+export interface Success<Schema> {
+  readonly '~schema': Schema
+}
 
 /** A route's responses by status: its successes, the errors in `codes`, and the errors that any route can return. */
-export function responses(
-  own: Readonly<Record<number, TSchema>>,
+export function responses<Own extends Readonly<Record<number, TSchema>>>(
+  own: Own,
   codes: readonly ErrorCode[] = [],
   type = 'application/json',
-): Record<number, object> {
+): { [Status in keyof Own]: Success<Own[Status]> } {
   const byStatus = new Map<number, ErrorCode[]>()
   for (const code of new Set([...codes, ...COMMON_ERRORS])) {
     const { status } = ERRORS[code]
     byStatus.set(status, [...(byStatus.get(status) ?? []), code])
   }
   const all: Record<number, object> = {}
-  for (const [status, schema] of Object.entries(own)) all[Number(status)] = body(schema, type)
+  for (const [status, schema] of Object.entries(own))
+    all[Number(status)] = { description: 'Success', content: { [type]: { schema } } }
   for (const [status, errors] of byStatus) {
     const content = { 'application/problem+json': { schema: Problem } }
     all[status] = { description: errors.join(', '), content, 'x-error-codes': errors }
   }
-  return all
+  return all as { [Status in keyof Own]: Success<Own[Status]> }
 }

@@ -1,5 +1,5 @@
 /** Schemas for pools, workers and shards. Rules that span several fields are checked by `checkPoolSpec`. */
-import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
+import { LIMITS, POOL_DEFAULTS, POOL_OPS, WORKER_OPS } from '@leasehold/protocol'
 import { Type } from './builder.js'
 import {
   ClusterId,
@@ -16,12 +16,13 @@ import {
   Token,
   Ttl,
 } from './common.js'
+import { omit, requestProperties, responseProperties, schemaOf } from './declared.js'
 
 const Version = Type.Integer({
   minimum: 1,
   description: 'Increases when the settings or the workers in the map change; with lookback, also on state changes',
 })
-const Tenant = Type.String({ description: `Tenant ID: any string of 1 to ${LIMITS.tenantBytesMax} bytes` })
+const Tenant = schemaOf(POOL_OPS.shardGet.fields.tenant)
 
 type IntegerSetting = Exclude<keyof typeof POOL_DEFAULTS, 'class' | 'overlapMax'>
 const Setting = (name: IntegerSetting, minimum: number, maximum: number, description: string) =>
@@ -90,11 +91,7 @@ const State = Enum(
   ['waiting', 'up', 'down', 'forgotten'],
   'waiting: not in the map yet; down: missed its check-in; forgotten: no longer in any shard',
 )
-const Zone = Type.String({ description: `Zone name, at most ${LIMITS.zoneBytesMax} bytes` })
-const Weight = IntegerField(1, LIMITS.workerWeightMax, 1, "The worker's relative share of tenants within its zone")
-const Meta = Type.String({
-  description: "What the worker publishes, such as its address; at most the pool's metaBytesMax",
-})
+const { zone: Zone, weight: Weight, meta: Meta } = responseProperties(WORKER_OPS.workerJoin.fields)
 const Cordoned = Type.Boolean({ description: 'True if an operator has stopped new requests to the worker' })
 const Flag = (description: string) =>
   Type.Optional(Type.Union([Type.Literal('true'), Type.Literal('false')], { description }))
@@ -102,8 +99,6 @@ const Size = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS
 const StoredSizes = Type.Array(Type.Object({ tenant: Tenant, size: Size("The tenant's own shard size") }), {
   description: 'Stored shard sizes',
 })
-export const WORKER_DEFAULTS = { zone: 'default', weight: 1, ttlMs: 15_000 } as const
-
 const UntilMs = Ms('Cluster time at which this ended')
 const Peak = (description: string) => Type.Object({ value: Count(description), untilMs: UntilMs })
 const History = Type.Object(
@@ -145,13 +140,7 @@ export const PoolMapResponse = Type.Object({
 
 export const WorkerParams = Type.Object({ name: Name, worker: Name })
 export const WorkerBody = Exact({
-  zone: Type.Optional(Zone),
-  weight: Type.Optional(Weight),
-  ttlMs: Type.Optional(
-    IntegerField(LIMITS.ttlMsMin, LIMITS.ttlMsMax, WORKER_DEFAULTS.ttlMs, 'Maximum time between check-ins'),
-  ),
-  meta: Type.Optional(Meta),
-  takeover: Type.Optional(Type.Boolean({ description: 'Take the ID at once, even if another process has it' })),
+  ...requestProperties(omit(WORKER_OPS.workerJoin.fields, 'name', 'worker', 'supersedes')),
   token: Type.Optional(Type.Integer({ ...Token, description: 'Fencing token, to check in; omit it to join' })),
 })
 export const WorkerResponse = Type.Object({
@@ -212,7 +201,7 @@ export const Shard = Type.Object({
   cordoned: Type.Array(Name, { description: 'The workers that must get no new requests' }),
   meta: Type.Array(Nullable(Meta), { description: "Each worker's meta, in the order of workers" }),
 })
-export const ShardFreed = Type.Object({ freed: Type.Boolean({ description: 'False if the tenant had no shard' }) })
+export const ShardFreed = Type.Object(responseProperties(POOL_OPS.shardFree.reply.fields))
 export const ShardsQuery = Exact({ after: Type.Optional(Tenant), limit: Limit })
 export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Next })
 

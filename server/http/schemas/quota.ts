@@ -1,9 +1,9 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
-
-import { LIMITS, QUOTA_DEFAULTS } from '@leasehold/protocol'
+import { LIMITS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
 import type { TSchema } from 'typebox'
 import { Type } from './builder.js'
-import { bucketState, Count, Enum, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
+import { bucketState, Count, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
+import { omit, responseProperties } from './declared.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
@@ -107,12 +107,7 @@ export const TakeManyBody = Exact({
 })
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  taken: Count('Tokens taken'),
-  ...bucketState,
-  how: Enum(
-    ['exact', 'key', 'shadow', 'unavailable'],
-    "Admitted from the quota's tokens (exact) or the key's (key), by a shadow quota, or by whenUnavailable: allow",
-  ),
+  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow')),
 })
 
 export const KeyParams = Type.Object({ name: Name, key: KeyName })

@@ -8,13 +8,13 @@ import {
   type AccessCommand,
   type AccessKey,
   ADMIN,
+  CLUSTER_OPS,
   GROUP_FORMAT,
   groupMatcher,
   hasRole,
   isGroup,
   keyIdOf,
   matchesPattern,
-  OK,
   QUOTA_CONTROL_FORMAT,
   type Reply,
   RIGHTS_FORMAT,
@@ -25,14 +25,14 @@ import {
 import { keyDueMs } from '../access.js'
 import { evict } from '../leases/succession.js'
 import type { Waiter } from '../leases/waiter.js'
-import { atClusterLimit, rejected } from '../replies.js'
+import { atClusterLimit, ok, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { versionConflict } from './versioned.js'
 
 type ChangeOf<Kind> = Extract<AccessChange, { kind: Kind }>
 type RoleSpec = Omit<Role, 'version'>
 
-const done = (subject: AccessKey | Role): Reply => ({ code: OK, fields: [subject] })
+const done = (subject: AccessKey | Role): Reply => ok(CLUSTER_OPS.accessChange.reply, { subject })
 const roleNotFound = (name: string) => rejected('ROLE_NOT_FOUND', `there is no role ${name}`)
 const KEY_ID_IN_USE = rejected('ACCESS_CONFLICT', 'this key id is already in use: generate a new key')
 const LOCKED_OUT = rejected(

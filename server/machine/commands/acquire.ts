@@ -1,5 +1,5 @@
 /** Handles Acquire: grants a lease that has room, and otherwise queues the request or replies with a holder. */
-import { type Acquire, OP, QUEUED, type Reply } from '@leasehold/protocol'
+import { type Acquire, OP, QUEUED, type Reply, WAITING } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
@@ -18,7 +18,7 @@ export function acquire(state: State, c: Acquire): Reply {
   if (slotsWanted(c) > 1) parameters.push(slotsWanted(c))
   const reply = once(state, c, digestOf(parameters), replay, execute)
   // A retry that resumes its place may have a renewed JWT, with other groups.
-  if (reply.code === QUEUED) state.waiters.setGroups(state.waiters.get(reply.fields[0] as number)!, c.groups)
+  if (reply.code === QUEUED) state.waiters.setGroups(state.waiters.get(WAITING.decode(reply.fields).waiter)!, c.groups)
   return reply
 }
 

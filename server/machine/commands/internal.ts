@@ -9,9 +9,17 @@ import type {
   TrimTombstones,
   WaiterLost,
 } from '@leasehold/protocol'
-import { BACKUP_RECORD_FORMAT, checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
+import {
+  BACKUP_RECORD_FORMAT,
+  checkConfiguration,
+  FIRST_FORMAT,
+  INTERNAL_OPS,
+  incarnation,
+  memberOf,
+  peersOf,
+} from '@leasehold/protocol'
 import type { Waiter } from '../leases/waiter.js'
-import { DONE, rejected } from '../replies.js'
+import { DONE, ok, rejected } from '../replies.js'
 import type { State } from '../state.js'
 
 /**
@@ -21,13 +29,16 @@ import type { State } from '../state.js'
 export function registerIncarnation(state: State, command: Register): Reply {
   const { members } = state
   const known = members.get(command.member)
-  if (known?.nonce === command.nonce) return { code: OK, fields: [known.incarnation] }
+  if (known?.nonce === command.nonce) return registered(known)
   if (known === undefined && members.isFull) return rejected('LIMIT_REACHED', 'too many members are registered')
   disconnectWaitersOf(state, command.member)
-  const { incarnation } = members.register(command)
+  const member = members.register(command)
   raiseFormat(state)
-  return { code: OK, fields: [incarnation] }
+  return registered(member)
 }
+
+const registered = (member: { readonly incarnation: number }): Reply =>
+  ok(INTERNAL_OPS.register.reply, { incarnation: incarnation(member.incarnation) })
 
 /**
  * Stores a new configuration and removes the members that it omits, so that their batches no longer execute. An invalid

@@ -1,12 +1,21 @@
 /** Handles ShardAssign and ShardFree for isolated pools. Finding a shard and storing it is one atomic command. */
-import { OK, OP, type Reply, type ShardAssign, type ShardFields, type ShardFree, WORKER } from '@leasehold/protocol'
+import {
+  OP,
+  POOL_OPS,
+  type Reply,
+  SHARD,
+  type ShardAssign,
+  type ShardFree,
+  type ShardView,
+  WORKER,
+} from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import type { Pool } from '../pools/pool.js'
 import { reconcile } from '../pools/reconcile.js'
 import type { Assignment } from '../pools/shards.js'
 import { isInMap } from '../pools/worker.js'
-import { atClusterLimit, rejected, staleReply } from '../replies.js'
+import { atClusterLimit, ok, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { noSuch } from './versioned.js'
@@ -22,7 +31,7 @@ export function shardFree(state: State, command: ShardFree): Reply {
 
 /** A retried assign returns the tenant's current shard, so only the record of a free needs to store a result. */
 const replayFor = (tenant: string) => (state: State, name: string, record: RequestRecord) => {
-  if (record.outcome === OUTCOME.freed) return { code: OK, fields: [record.ref === 1] }
+  if (record.outcome === OUTCOME.freed) return ok(POOL_OPS.shardFree.reply, { freed: record.ref === 1 })
   const pool = state.pools.get(name)
   const assignment = state.pools.shards.get(name, tenant)
   const found = record.outcome === OUTCOME.assigned && pool !== null && assignment !== null
@@ -66,14 +75,14 @@ function free(state: State, { name, tenant, principal }: ShardFree, record: Requ
     if (state.pools.tracksReplacement) reconcile(state, pool)
   }
   if (record !== null) state.records.settle(record, OUTCOME.freed, assignment === null ? 0 : 1)
-  return { code: OK, fields: [assignment !== null] }
+  return ok(POOL_OPS.shardFree.reply, { freed: assignment !== null })
 }
 
-export function shardOf({ workers, version }: Pool, { places }: Assignment): ShardFields {
+export function shardOf({ workers, version }: Pool, { places }: Assignment): ShardView {
   const ids = places.map(
     (place) => workers.find((one) => one.place === place && one.state !== WORKER.forgotten)?.id ?? '',
   )
-  return [ids, version, ids.includes('') ? ['vacant'] : []]
+  return { workers: ids, version, flags: ids.includes('') ? ['vacant'] : [] }
 }
 
-const shardReply = (pool: Pool, assignment: Assignment): Reply => ({ code: OK, fields: shardOf(pool, assignment) })
+const shardReply = (pool: Pool, assignment: Assignment): Reply => ok(SHARD, shardOf(pool, assignment))

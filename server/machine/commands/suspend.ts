@@ -2,11 +2,11 @@
  * Handles QuotaPause and KeyBlock. Neither changes the quota's version or its buckets. Members enforce them when they
  * admit a take (server/quota/suspensions.ts).
  */
-import { type KeyBlock, OK, OP, type QuotaPause, type Reply, type SuspendedFields } from '@leasehold/protocol'
+import { type KeyBlock, OP, type QuotaPause, type Reply, SUSPENDED } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { WHOLE_QUOTA } from '../quotas/suspensions.js'
-import { atClusterLimit, rejected, staleReply } from '../replies.js'
+import { atClusterLimit, ok, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { noSuch } from './versioned.js'
@@ -55,5 +55,5 @@ function replyTo({ quotas }: State, command: Suspend, replayed: boolean): Reply 
   const { name } = command
   const remainingMs =
     command.op === OP.keyBlock ? quotas.suspensions.remainingMs(name, command.key) : quotas.pausedMs(name)
-  return { code: OK, fields: [remainingMs, replayed] satisfies SuspendedFields }
+  return ok(SUSPENDED, { remainingMs, replayed })
 }

@@ -1,7 +1,7 @@
 /** Reply helpers shared by the commands that change a versioned spec, which are those for quotas, pools and roles. */
-import { OK, type Reply } from '@leasehold/protocol'
+import type { Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { rejected, staleReply } from '../replies.js'
+import { changed, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 
 type Kind = 'quota' | 'pool'
@@ -28,11 +28,11 @@ export function versionConflict(
 /** Records a successful change and returns its reply. */
 export function succeeded(state: State, kind: Kind, version: number, record: RequestRecord | null): Reply {
   if (record !== null) state.records.settle(record, OUTCOME[kind], version)
-  return { code: OK, fields: [version, false] }
+  return changed(version, false)
 }
 
 /** The `replay` callback of `once` for a change of this kind. */
 export const replayChange = (kind: Kind) => (_state: State, name: string, record: RequestRecord) => {
-  if (record.outcome === OUTCOME[kind]) return { code: OK, fields: [record.ref, true] }
+  if (record.outcome === OUTCOME[kind]) return changed(record.ref, true)
   return record.outcome === OUTCOME.notFound ? noSuch(kind, name) : staleReply()
 }

@@ -2,16 +2,14 @@
 import {
   clusterMs,
   fencingToken,
-  joinExtensions,
+  GRANTED,
   LIMITS,
-  OK,
   OP,
   type Reply,
   utf8Bytes,
   WORKER,
   type WorkerCheckIn,
   type WorkerCordon,
-  type WorkerFields,
   type WorkerJoin,
   type WorkerLeave,
 } from '@leasehold/protocol'
@@ -23,23 +21,18 @@ import { markGone, reconcile, retire } from '../pools/reconcile.js'
 import { metaFits } from '../pools/spec-conflict.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
 import { isInMap, isLive, isTombstone, mayBeOrderly, type Worker } from '../pools/worker.js'
-import { DONE, heldBy, lost, rejected, remainingMs, staleReply } from '../replies.js'
+import { DONE, heldBy, lost, ok, rejected, remainingMs, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { notifyEnded } from './pools.js'
 import { noSuch, replayChange, succeeded } from './versioned.js'
 
 export function workerJoin(state: State, command: WorkerJoin): Reply {
-  const { name, worker, zone, weight, ttlMs } = command
-  const fields = [
-    OP.workerJoin,
-    name,
-    worker,
-    zone,
-    weight,
-    ttlMs,
-    ...joinExtensions(command).map((one) => (typeof one === 'boolean' ? Number(one) : one)),
-  ]
+  const { name, worker, zone, weight, ttlMs, supersedes = null, meta = null, takeover = false } = command
+  const fields: (string | number | null)[] = [OP.workerJoin, name, worker, zone, weight, ttlMs]
+  // Omitting what is absent keeps the digests that earlier releases stored valid.
+  if (meta !== null || takeover) fields.push(supersedes, meta, Number(takeover))
+  else if (supersedes !== null) fields.push(supersedes)
   const replay = (_: State, _name: string, record: RequestRecord) => replayJoin(state, command, record)
   return once(state, command, digestOf(fields), replay, join)
 }
@@ -234,9 +227,8 @@ function lossReason(pool: Pool | null, worker: Worker | null, token: number) {
 
 function granted(state: State, { id, token, ttlMs, endMs }: Worker, replayed: boolean): Reply {
   const { nowMs } = state.time
-  const left = remainingMs(endMs, nowMs)
-  const fields: WorkerFields = [fencingToken(token), ttlMs, left, replayed, id, clusterMs(nowMs)]
-  return { code: OK, fields }
+  const times = { ttlMs, remainingMs: remainingMs(endMs, nowMs), clusterMs: clusterMs(nowMs) }
+  return ok(GRANTED, { token: fencingToken(token), ...times, replayed, holder: id, slot: 0, slots: 1 })
 }
 
 /**

@@ -1,8 +1,10 @@
 /** Validates a quota's spec against the other quotas: its parent, its children, guarantees and key mappings. */
-import { QUOTA_MOVE_FORMAT, type QuotaSpec, type WithGroups } from '@leasehold/protocol'
+import { QUOTA_MOVE_FORMAT, type QuotaSet, type QuotaSpec } from '@leasehold/protocol'
 import type { AccessView } from '../access.js'
 import type { MachineLimits } from '../limits.js'
 import type { Quota } from './quota.js'
+
+type Caller = Pick<QuotaSet, 'principal' | 'groups'>
 
 export type TreeQuota = Pick<Quota, 'name' | 'spec' | 'outstanding'>
 
@@ -20,7 +22,7 @@ export interface QuotaTree {
 }
 
 /** Describes the first conflict, or returns null if there is none. */
-export function findConflict(state: QuotaTree, name: string, spec: QuotaSpec, caller: WithGroups): string | null {
+export function findConflict(state: QuotaTree, name: string, spec: QuotaSpec, caller: Caller): string | null {
   return (
     keysConflict(state, name, spec) ??
     outstandingConflict(state, name, spec) ??
@@ -29,7 +31,7 @@ export function findConflict(state: QuotaTree, name: string, spec: QuotaSpec, ca
 }
 
 /** Describes a quota that depends on this one, or returns null. Names it only if the caller may read it. */
-export function findDependent({ quotas, access }: QuotaTree, name: string, caller: WithGroups): string | null {
+export function findDependent({ quotas, access }: QuotaTree, name: string, caller: Caller): string | null {
   for (const one of quotas.live()) {
     if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
     const hidden = access.enabled && !access.rightsOf(caller.principal, caller.groups).may('quota:read', one.name)

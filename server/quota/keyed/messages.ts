@@ -21,11 +21,12 @@ import {
   checkNatural,
   checkQuotaKey,
   checkText,
+  decodeRequest,
   invalidArgument,
   type KeyChange,
   LIMITS,
   pack,
-  parseKeyChange,
+  QUOTA_OPS,
   unpack,
 } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -178,10 +179,10 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
     case KEY_MESSAGE.topKeys:
       return { kind: KEY_MESSAGE.topKeys, summary: decodeSummary(f) }
     case KEY_MESSAGE.adjust: {
-      const changes = decodeRows(f, 1, 5, L.keyBatchMax, (at) => ({
-        number: checkNatural(f[at], 'number'),
-        ...parseKeyChange(f.slice(at + 1, at + 5)),
-      }))
+      const changes = decodeRows(f, 1, 5, L.keyBatchMax, (at) => {
+        const { op: _, ...change } = decodeRequest(QUOTA_OPS.keyChange, f.slice(at + 1, at + 5))
+        return { number: checkNatural(f[at], 'number'), ...change }
+      })
       return { kind: KEY_MESSAGE.adjust, changes }
     }
     case KEY_MESSAGE.adjusted: {

@@ -12,6 +12,7 @@ import {
   type Configuration,
   ERRORS,
   type ErrorCode,
+  FAILURE,
   type HistorySeq,
   INTERNAL_OP,
   type InternalCommand,
@@ -20,6 +21,7 @@ import {
   QUEUED,
   type Reply,
   type Term,
+  WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
 import { FORWARD, type Forward, type LogListener, type ReplicaEntry } from '../../log/index.js'
@@ -175,7 +177,7 @@ export class Applier implements LogListener {
   reject(to: Recipient, id: number, attempt: number, code: ErrorCode, detail = this.#defaultDetail(code)): void {
     // Jitter by id, so that requests that are rejected together do not retry together.
     const retryAfterMs = REPLICA_LIMITS.retryAfterMs + ((id * 37) % REPLICA_LIMITS.retryAfterMs)
-    this.#replies.send(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
+    this.#replies.send(to, id, attempt, ERRORS[code].wire, FAILURE.encode({ detail, retryAfterMs }))
     if (this.#flushScheduled) return
     this.#flushScheduled = true
     this.#clock.soon(() => {
@@ -393,7 +395,7 @@ export class Applier implements LogListener {
         continue
       }
       this.#replies.send(to, ids[i]!, attempts[i]!, reply.code, reply.fields)
-      if (reply.code === QUEUED) this.#attach(reply.fields[0] as WaiterId, to, ids[i]!, attempts[i]!)
+      if (reply.code === QUEUED) this.#attach(WAITING.decode(reply.fields).waiter, to, ids[i]!, attempts[i]!)
     }
     this.#proposer.inFlight -= count
     this.#replies.forgetThrough(batch.number)

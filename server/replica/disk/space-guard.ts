@@ -10,7 +10,7 @@
  * not executed. So all members apply the same entry, the batch still executes at most once under any leader, and the
  * renewals in it succeed.
  */
-import { type Command, OP, type PeerId } from '@leasehold/protocol'
+import { type Command, growthOf, OP, type PeerId } from '@leasehold/protocol'
 import { isQuorum } from '../../log/index.js'
 import type { PeerHealth } from '../membership/peer-health.js'
 import type { ReplicaDeps } from '../options.js'
@@ -87,17 +87,7 @@ export class SpaceGuard {
   }
 }
 
-/** Operations that take up space for more than a moment. */
-const SPACE_CONSUMING_OPS: ReadonlySet<number> = new Set([
-  OP.acquire,
-  OP.quotaSet,
-  OP.poolSet,
-  OP.workerJoin,
-  OP.shardAssign,
-  OP.shardSizeSet,
-  OP.keyPlanSet,
-])
-
+/** Whether the command takes up space for more than a moment. */
 export function consumesSpace(command: Command): boolean {
-  return command.op === OP.keyBlock ? command.durationMs > 0 : SPACE_CONSUMING_OPS.has(command.op)
+  return growthOf(command) === 'disk' && !(command.op === OP.keyBlock && command.durationMs === 0)
 }

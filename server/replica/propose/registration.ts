@@ -3,7 +3,15 @@
  * process lifetime of a member. The registration is repeated until it is seen applied. A nonce identifies the process,
  * so a repeat does not create a second incarnation. No client command may be proposed before registration.
  */
-import { encodeCommands, INTERNAL_OP, type Incarnation, OK, type Register, type Reply } from '@leasehold/protocol'
+import {
+  encodeCommands,
+  INTERNAL_OP,
+  INTERNAL_OPS,
+  type Incarnation,
+  OK,
+  type Register,
+  type Reply,
+} from '@leasehold/protocol'
 import type { Entry, MemberView } from '../../machine/index.js'
 import { withHold } from '../format-hold.js'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -51,7 +59,8 @@ export class Registration {
     entry.commands.forEach((command, i) => {
       if (command.op !== INTERNAL_OP.register || command.member !== this.command.member) return
       const reply = replies[i]
-      if (reply?.code === OK) this.onRegistration({ nonce: command.nonce, incarnation: reply.fields[0] as Incarnation })
+      if (reply?.code === OK)
+        this.onRegistration({ nonce: command.nonce, ...INTERNAL_OPS.register.reply.decode(reply.fields) })
     })
   }
 }

@@ -3,7 +3,15 @@
  * configured members applies. A member enforces it before a command enters the log, against its applied state: the
  * budget is not part of the state machine, and commands that are already in flight can exceed it.
  */
-import { type AccessChange, type ClientCommand, keyIdOf, OP, type PeerId } from '@leasehold/protocol'
+import {
+  type AccessChange,
+  type ClientCommand,
+  growthOf,
+  keyIdOf,
+  type MessageWith,
+  OP,
+  type PeerId,
+} from '@leasehold/protocol'
 import { roleBytes, specBytes } from '../../machine/index.js'
 import type { AppliedState } from '../state-machine.js'
 import { addsDedupRecord } from './dedup-limit.js'
@@ -54,7 +62,7 @@ export class StateBudget {
   /** Whether the command must be rejected, unless it repeats a request that was already executed. */
   rejects(state: AppliedState, command: ClientCommand): boolean {
     if (command.op === OP.renew || command.op === OP.release || state.stateBytes < this.bytes) return false
-    if (addsRows(state, command)) return true
+    if (mayGrow(command) && addsRows(state, command)) return true
     if (state.stateBytes < this.bytes * (1 + STATE_BUDGET.recordsShare)) return false
     // Revoking leaked leases is the way out, so it is never rejected.
     return addsDedupRecord(state, command) && !(command.op === OP.revoke && state.lease(command.name, 1) !== null)
@@ -76,8 +84,12 @@ export class StateBudget {
   }
 }
 
+type GrowingCommand = MessageWith<{ readonly growth: string }>
+
+const mayGrow = (command: ClientCommand): command is GrowingCommand => growthOf(command) !== null
+
 /** Whether the command may add or enlarge a row, apart from its idempotency record. */
-function addsRows(state: AppliedState, command: ClientCommand): boolean {
+function addsRows(state: AppliedState, command: GrowingCommand): boolean {
   switch (command.op) {
     case OP.acquire:
       return true
@@ -99,8 +111,6 @@ function addsRows(state: AppliedState, command: ClientCommand): boolean {
       return command.size !== null && state.storedShardSize(command.name, command.tenant) === null
     case OP.accessChange:
       return addsAccessRows(state, command.change)
-    default:
-      return false
   }
 }
 

@@ -3,7 +3,7 @@
  * nothing, and on a contended lease that fsync would delay the holder's release. They keep their order, because later
  * commands join the same batch behind them. An acquire that could be granted now is never delayed.
  */
-import { type ClientCommand, holdersOf, type LeaseView, OP } from '@leasehold/protocol'
+import { type ClientCommand, type LeaseView, OP } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Batch } from './batch.js'
@@ -43,7 +43,7 @@ export class WaiterLinger {
   readonly #willQueue = (command: ClientCommand): boolean => {
     if (command.op !== OP.acquire || command.waitMs === 0) return false
     const lease = this.#leaseOf(command.name)
-    return lease !== null && holdersOf(lease).holderCount >= (command.slots ?? 1)
+    return lease !== null && lease.holderCount >= (command.slots ?? 1)
   }
 
   readonly #expired = (): void => {

@@ -1,6 +1,6 @@
 /** The public lease API, tested against an in-memory server in simulated time. */
 import { LeaseHeldError, LeaseLostError } from '@leasehold/client'
-import { OP } from '@leasehold/protocol'
+import { decodeRequest, OP, OPERATIONS } from '@leasehold/protocol'
 import { claim, failure } from '../support/assertions.js'
 import { FakeWorld } from '../support/fake.js'
 
@@ -199,7 +199,7 @@ claim('get serves cached results within maxAge and coalesces concurrent reads', 
   const world = new FakeWorld()
   const client = world.client()
   world.answer = (request) =>
-    request.op === OP.get && request.fields[0] === 'n'
+    request.op === OP.get && decodeRequest(OPERATIONS.get, request.fields).name === 'n'
       ? [0, ['n', 'h', 5, 10_000, 8_000, 'held', 2, null]]
       : world.obliging(request)
   const gets = () => world.got(OP.get).length

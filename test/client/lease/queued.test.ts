@@ -2,7 +2,7 @@
 import { OP, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
 import { failure } from '../support/assertions.js'
-import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
+import { type Answer, error, FakeWorld, type Received, requestTokenOf } from '../support/fake.js'
 
 t.test('a request rejected after QUEUED is retried, and never reported as not executed', async (t) => {
   for (const code of ['SHUTTING_DOWN', 'OVERLOADED'] as const) {
@@ -23,7 +23,7 @@ t.test('a request rejected after QUEUED is retried, and never reported as not ex
     reject(last())
     t.equal((await world.time.until(retried)).token, 1)
     const [first, second] = world.got(OP.acquire)
-    t.equal(second!.fields[0], first!.fields[0], `${code}: as the same request`)
+    t.equal(requestTokenOf(second!).key, requestTokenOf(first!).key, `${code}: as the same request`)
 
     world.answer = queue
     const failed = failure(client.acquire('m', { wait: '1s' }))

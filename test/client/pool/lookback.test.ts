@@ -1,7 +1,7 @@
 /** Checks lookback against recorded shardOf results, through the state machine, map frames and the client's table. */
 import assert from 'node:assert/strict'
 import { ShardCache, ShardTable } from '@leasehold/client/internals'
-import { appendHistory, decodeMap, encodeMap, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
+import { appendHistory, decodeMap, encodeMap, GRANTED, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
 import t from '#tap'
 import { cordon, join, PoolFixture, setPool, setSize } from '../../machine/pools/fixture.js'
 import fc from '../../support/fast-check.js'
@@ -93,7 +93,7 @@ t.test(
           else if (kind === 'cordon' || kind === 'uncordon') w.do(cordon(id, kind === 'cordon'))
           else if (kind === 'join') {
             const { code, fields } = w.do(join(id, { zone, weight }))
-            if (code === OK) w.alive.set(id, fields[0] as number)
+            if (code === OK) w.alive.set(id, GRANTED.decode(fields).token)
           } else if (kind !== 'wait' && w.alive.has(id)) w[kind](id)
           check()
         }

@@ -8,7 +8,7 @@ import {
   type ShardWorker,
 } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
-import { ERRORS, hasEarlyPoolExtension, OP, WORKER } from '@leasehold/protocol'
+import { ERRORS, OP, WORKER } from '@leasehold/protocol'
 import { claim, failure } from '../support/assertions.js'
 
 const POOL = 'ingest'
@@ -389,7 +389,7 @@ for (const known of [true, false]) {
     const { replica } = cluster.member!
     const submit = replica.submit.bind(replica)
     replica.submit = (command, to, id, attempt, deadlineMs) => {
-      if (known || !hasEarlyPoolExtension(command, 4)) return submit(command, to, id, attempt, deadlineMs)
+      if (known || !('crashed' in command)) return submit(command, to, id, attempt, deadlineMs)
       to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
       to.flush()
     }

@@ -1,5 +1,5 @@
 /** Pool workers, each of which holds a lease on its ID, tested in simulated time. */
-import { ERRORS, hasPoolExtension, OP } from '@leasehold/protocol'
+import { ERRORS, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 import { claim, failure } from '../support/assertions.js'
 
@@ -192,7 +192,8 @@ claim('a cluster that is not upgraded yet gets a plain leave, and rejects an ear
   const { replica } = cluster.member!
   const submit = replica.submit.bind(replica)
   replica.submit = (command, to, id, attempt, deadlineMs) => {
-    if (!hasPoolExtension(command)) return submit(command, to, id, attempt, deadlineMs)
+    if (!['supersedes', 'probe', 'disposed'].some((field) => field in command))
+      return submit(command, to, id, attempt, deadlineMs)
     to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
     to.flush()
   }

@@ -3,7 +3,7 @@ import { type AcquireOptions, LeaseholdError } from '@leasehold/client'
 import { OK, OP, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
 import { failure } from '../support/assertions.js'
-import { type Answer, error, FakeWorld, type Received } from '../support/fake.js'
+import { type Answer, acquireOf, error, FakeWorld, type Received, requestTokenOf } from '../support/fake.js'
 
 t.test("requests in flight never exceed the member's limit", async (t) => {
   const world = new FakeWorld()
@@ -41,10 +41,10 @@ t.test('after a lost connection, an unanswered request is resent with the same I
   const [first, second] = world.got(OP.acquire) as [Received, Received]
   t.same([first.attempt, second.attempt], [1, 2])
   t.equal(first.id, second.id)
-  t.equal(first.fields[0], second.fields[0], 'the same sequence number: the same request')
-  t.equal(first.fields[2], second.fields[2], 'the cluster time known at the first attempt')
+  t.equal(requestTokenOf(first).key, requestTokenOf(second).key, 'the same sequence number: the same request')
+  t.equal(requestTokenOf(first).knownMs, requestTokenOf(second).knownMs, 'the cluster time known at the first attempt')
   t.equal(world.connections[0]!.hello!.sessionId, world.connections[1]!.hello!.sessionId)
-  t.equal(world.connections[1]!.hello!.lowestUnanswered, first.fields[0])
+  t.equal(world.connections[1]!.hello!.lowestUnanswered, requestTokenOf(first).key)
   t.equal(lease.remainingMs(), 9_848)
   await world.time.until(client.close())
 })
@@ -243,7 +243,7 @@ t.test('aborting a wait cancels it, and its sequence number stays unanswered unt
   await client.ready()
   let cancels = false
   world.answer = (request) => {
-    if (request.op === OP.acquire && request.fields[3] === 'busy') return [QUEUED, 5]
+    if (request.op === OP.acquire && acquireOf(request).name === 'busy') return [QUEUED, 5]
     if (request.op === OP.cancelWait) return cancels ? [OK] : null
     return world.obliging(request)
   }
@@ -256,10 +256,10 @@ t.test('aborting a wait cancels it, and its sequence number stays unanswered unt
   t.same([gaveUp.code, gaveUp.executed], ['ABORTED', 'unknown'])
   t.equal((gaveUp.cause as Error).message, 'enough')
   await world.time.settle()
-  const seq = world.got(OP.acquire)[0]!.fields[0]
+  const seq = requestTokenOf(world.got(OP.acquire)[0]!).key
   t.same(world.got(OP.cancelWait)[0]!.fields, [seq])
   await client.acquire('free/1')
-  t.equal(world.got(OP.acquire).at(-1)!.fields[1], seq, 'lowestUnanswered does not advance')
+  t.equal(requestTokenOf(world.got(OP.acquire).at(-1)!).lowest, seq, 'lowestUnanswered does not advance')
   await world.time.advance(10_000)
   cancels = true
   world.network.cut()
@@ -267,7 +267,7 @@ t.test('aborting a wait cancels it, and its sequence number stays unanswered unt
   await world.time.settle()
   await client.acquire('free/3')
   t.ok(
-    (world.got(OP.acquire).at(-1)!.fields[1] as number) > (seq as number),
+    requestTokenOf(world.got(OP.acquire).at(-1)!).lowest > (seq as number),
     'lowestUnanswered advances once the cancel is answered',
   )
   await world.time.until(client.close())
@@ -277,7 +277,7 @@ t.test('cluster time is fetched again when the known value is older than half th
   const world = new FakeWorld()
   const client = world.client()
   await client.acquire('a')
-  t.equal(world.got(OP.acquire)[0]!.fields[2], 1_000, 'taken from the handshake')
+  t.equal(requestTokenOf(world.got(OP.acquire)[0]!).knownMs, 1_000, 'taken from the handshake')
   t.equal(world.got(OP.time).length, 0)
   await world.time.advance(299_000)
   await client.acquire('b')
@@ -286,7 +286,7 @@ t.test('cluster time is fetched again when the known value is older than half th
   await world.time.advance(2_000)
   await Promise.all([client.acquire('c'), client.acquire('d')])
   t.equal(world.got(OP.time).length, 1, 'one fetch for both calls')
-  t.equal(world.got(OP.acquire).at(-1)!.fields[2], 302_000)
+  t.equal(requestTokenOf(world.got(OP.acquire).at(-1)!).knownMs, 302_000)
   await world.time.advance(301_000)
   world.answer = () => error('OVERLOADED', 'busy', 60_000)
   const rejection = await world.time.until(failure(client.acquire('e')))

@@ -4,10 +4,11 @@
  */
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import { chainedFields, ERRORS, type ErrorCode, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
+import type { ErrorCode } from '@leasehold/protocol'
+import { chainedFields, decodeRequest, ERRORS, OFFERED, OK, OP, OPERATIONS, QUEUED } from '@leasehold/protocol'
 import type { Socket } from '@leasehold/server/session'
 import { event } from '../../support/event.js'
-import { type Answer, error, FakeConnection, type Received, type Script } from './fake.js'
+import { type Answer, acquireOf, error, FakeConnection, type Received, type Script } from './fake.js'
 
 interface Waiting {
   readonly name: string
@@ -43,10 +44,9 @@ export class FakeState {
       case OP.time:
         return [OK, 1_000]
       case OP.get: {
-        const token = this.#tokens.get(fields[0] as string)
-        return token === undefined
-          ? error('LEASE_NOT_FOUND')
-          : [OK, [fields[0], 'h', token, 1_000, 500, 'held', 0, null]]
+        const { name } = decodeRequest(OPERATIONS.get, fields)
+        const token = this.#tokens.get(name)
+        return token === undefined ? error('LEASE_NOT_FOUND') : [OK, [name, 'h', token, 1_000, 500, 'held', 0, null]]
       }
       default:
         return [OK]
@@ -77,15 +77,8 @@ export class FakeState {
   }
 
   #acquire(request: Received): Answer {
-    const [seq, , , name, , ttlMs, waitMs] = request.fields as [
-      unknown,
-      unknown,
-      unknown,
-      string,
-      string,
-      number,
-      number,
-    ]
+    const { name, ttlMs, waitMs, request: token } = acquireOf(request)
+    const seq = token!.key
     const before = this.#outcomes.get(seq)
     if (before !== undefined) return before
     const waiting = this.waiting.get(seq)
@@ -106,7 +99,7 @@ export class FakeState {
   }
 
   #byToken({ op, fields }: Received): Answer {
-    const [name, token] = fields as [string, number]
+    const { name, token } = decodeRequest(op === OP.renew ? OPERATIONS.renew : OPERATIONS.release, fields)
     const mine = this.#tokens.get(name) === token
     if (op === OP.renew) return mine ? [OK, token, 10_000, 10_000, false, 'h'] : error('LEASE_LOST', token, 'released')
     if (mine) this.#tokens.delete(name)
@@ -114,7 +107,7 @@ export class FakeState {
   }
 
   #watch(request: Received): Answer {
-    const cursor = request.fields[1] as string | null
+    const { cursor } = decodeRequest(OPERATIONS.watch, request.fields)
     const from = cursor === null ? this.#events.length : Number(cursor.split('.')[1])
     const watch = { request, sent: from }
     this.#watches.add(watch)

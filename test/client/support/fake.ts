@@ -5,6 +5,7 @@ import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/cli
 import {
   type Criticality,
   decodeHello,
+  decodeRequest,
   ERRORS,
   type ErrorCode,
   encodePushes,
@@ -15,6 +16,7 @@ import {
   type Hello,
   OK,
   OP,
+  OPERATIONS,
   openFrame,
   type Push,
   RequestReader,
@@ -34,6 +36,9 @@ export interface Received {
   readonly connection: FakeConnection
   readonly atMs: number
 }
+
+export const acquireOf = ({ fields }: Received) => decodeRequest(OPERATIONS.acquire, fields)
+export const requestTokenOf = (acquire: Received) => acquireOf(acquire).request!
 
 export type Answer = readonly [code: number, ...fields: unknown[]]
 
@@ -183,13 +188,14 @@ export class FakeWorld implements Script {
   obliging({ op, fields }: Received): Answer | null {
     switch (op) {
       case OP.acquire: {
-        const ttlMs = fields[5] as number
+        const { holder, ttlMs } = decodeRequest(OPERATIONS.acquire, fields)
         this.#ttls.set(++this.#token, ttlMs)
-        return [OK, this.#token, ttlMs, ttlMs, false, fields[4]]
+        return [OK, this.#token, ttlMs, ttlMs, false, holder]
       }
       case OP.renew: {
-        const ttlMs = this.#ttls.get(fields[1] as number) ?? 10_000
-        return [OK, fields[1], ttlMs, ttlMs, false, 'holder']
+        const { token } = decodeRequest(OPERATIONS.renew, fields)
+        const ttlMs = this.#ttls.get(token) ?? 10_000
+        return [OK, token, ttlMs, ttlMs, false, 'holder']
       }
       case OP.release:
       case OP.transfer:

@@ -4,6 +4,7 @@ import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
 import { webSocketDialer } from '@leasehold/client/internals'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
+import { requestTokenOf } from '../support/fake.js'
 import { FakeCluster } from '../support/fake-cluster.js'
 
 const endpoints = [FakeCluster.BALANCER]
@@ -61,7 +62,7 @@ t.test('waits and watches outlive a proxy that keeps closing their connection', 
     }
     await cluster.time.advance(1_000)
     t.equal(
-      new Set(member!.got(OP.acquire).map(({ fields }) => fields[0])).size,
+      new Set(member!.got(OP.acquire).map((one) => requestTokenOf(one).key)).size,
       20,
       'each is the same request throughout',
     )

@@ -4,6 +4,7 @@
 import { LIMITS, OP } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { failure } from '../support/assertions.js'
+import { requestTokenOf } from '../support/fake.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
 
 function claim(name: string, check: (t: Test, cluster: FakeCluster) => Promise<void>, count = 3): void {
@@ -24,7 +25,7 @@ claim(
     await cluster.time.settle()
     const [again] = cluster.used.got(OP.acquire)
     t.equal(again!.atMs, killedMs)
-    t.equal(again!.fields[0], request!.fields[0])
+    t.equal(requestTokenOf(again!).key, requestTokenOf(request!).key)
     t.equal(cluster.state.waiting.size, 1)
     cluster.state.free('n')
     t.equal((await cluster.time.until(waiting)).token, 2)

@@ -3,24 +3,17 @@
  * each log passes to its listener, and fails as soon as two members apply different entries at one index.
  */
 import { SeededRandom, TestMachine, TestTime } from '@leasehold/client/testing'
-import {
-  type ClientCommand,
-  type Command,
-  INTERNAL_OP,
-  incarnation,
-  OK,
-  peerIdOf,
-  type Reply,
-  wallMs,
-} from '@leasehold/protocol'
+import type { ClientCommand, Command, Reply } from '@leasehold/protocol'
+import { INTERNAL_OP, incarnation, OK, peerIdOf, wallMs } from '@leasehold/protocol'
 import type { Draft, LogListener, ReplicaEntry, ReplicatedLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import type { Disk, Random, Transport } from '@leasehold/server/ports'
 import { ReplicaLifecycle, type ReplicaOptions } from '@leasehold/server/replica'
 import { directoryState, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
-import { acquire, tokenOf } from '../../replica/support/commands.js'
+import { acquire } from '../../replica/support/commands.js'
 import { RecordingTelemetry } from '../../support/real.js'
 import { Inbox } from '../../support/replica-fixture.js'
+import { detailOf, tokenOf } from '../../support/replies.js'
 import { SEED } from '../../support/seed.js'
 import { VirtualNetwork } from '../../support/virtual-network.js'
 
@@ -169,7 +162,7 @@ export class Member {
   /** Acquires a lease for an hour, and returns its token. */
   async acquire(name: string): Promise<number> {
     const reply = await this.call(acquire(name, 'h', { ttlMs: HOUR_MS }))
-    if (reply.code !== OK) throw new Error(`${this.name} did not grant ${name}: ${reply.fields[0]}`)
+    if (reply.code !== OK) throw new Error(`${this.name} did not grant ${name}: ${detailOf(reply)}`)
     return tokenOf(reply)
   }
 

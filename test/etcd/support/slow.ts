@@ -1,6 +1,7 @@
 /** A slow spell of the etcd model, and a holder that renews through it. */
-import { OK } from '@leasehold/protocol'
-import { acquire, renew, tokenOf } from '../../replica/support/commands.js'
+import { FAILURE, OK } from '@leasehold/protocol'
+import { acquire, renew } from '../../replica/support/commands.js'
+import { tokenOf } from '../../support/replies.js'
 import type { Member } from './cluster.js'
 import { KEYS, type ModelCluster } from './model-cluster.js'
 
@@ -47,7 +48,7 @@ export class Holder {
     void this.#member.submit(renew(name, this.#token)).then(({ code, fields }) => {
       this.pending--
       this.slowestMs = Math.max(this.slowestMs, cluster.time.nowMs - sentMs)
-      if (code !== OK) this.failures.push(fields[0])
+      if (code !== OK) this.failures.push(FAILURE.decode(fields).detail)
     })
   }
 }

@@ -69,7 +69,7 @@ t.test('the HTTP route and the client library return the same shard', async (t) 
     }
   }
   map = poolMap({ spec: { class: 'isolated' } })
-  replica.state.shard = () => [['w0001'], 1, []]
+  replica.state.shard = () => ({ workers: ['w0001'], version: 1, flags: [] })
   for (const query of ['lookback=true', 'size=2', 'layer=cache'])
     t.match(await api('GET', `/v1/pools/ingest/shards/a?${query}`), { status: 409, body: { code: 'POOL_CONFLICT' } })
   for (const query of ['size=0', 'size=65', 'size=x', 'layer=a%20b'])

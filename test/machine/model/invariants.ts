@@ -1,6 +1,8 @@
 /** Checks the machine's invariants from its replies and events alone, without a model. */
-import { type Command, type HistoryEvent, type HolderView, OFFERED, OK, OP } from '@leasehold/protocol'
+import type { Command, HistoryEvent, HolderView } from '@leasehold/protocol'
+import { GRANTED, OFFERED, OK, OP, QUEUED, WAITING } from '@leasehold/protocol'
 import type { ApplyResult, Entry } from '@leasehold/server/machine'
+import { grantOf } from '../../support/replies.js'
 
 type Slot = readonly [slot: number, slots: number]
 
@@ -27,10 +29,10 @@ export class InvariantChecker {
     const acquired = replies.filter((_, at) => commands[at]!.op === OP.acquire)
     for (const { code, fields } of [...acquired, ...settled.map(({ reply }) => reply)]) {
       if (code !== OK && code !== OFFERED) continue
-      const [slot = 0, slots = 1] = fields.slice(code === OK ? 6 : 4) as number[]
-      const before = this.#slots.get(fields[0] as number) ?? [slot, slots]
+      const { token, slot, slots } = grantOf({ code, fields })
+      const before = this.#slots.get(token) ?? [slot, slots]
       must(before[0] === slot && before[1] === slots, 'a replayed reply has the same slot')
-      this.#slots.set(fields[0] as number, before)
+      this.#slots.set(token, before)
     }
     for (const event of events) this.#checkEvent(event, entry, watermarkMs)
     for (const [at, command] of commands.entries()) this.#checkReply(command, applied, at, entry.timeMs)
@@ -77,17 +79,17 @@ export class InvariantChecker {
   #checkReply(command: Command, applied: ApplyResult, at: number, nowMs: number): void {
     const { code, fields } = applied.replies[at]!
     if (command.op !== OP.acquire && command.op !== OP.renew) return
-    if (code === 2) this.#waiters.add(Number(fields[0]))
+    if (code === QUEUED) this.#waiters.add(WAITING.decode(fields).waiter)
     if (code !== OK) return
-    const [token, ttlMs, remainingMs] = fields.map(Number)
-    must(remainingMs! <= ttlMs!, 'the remaining time never exceeds the TTL')
-    this.#endMs.set(token!, Math.max(this.#endMs.get(token!) ?? 0, nowMs + remainingMs!))
+    const { token, ttlMs, remainingMs } = GRANTED.decode(fields)
+    must(remainingMs <= ttlMs, 'the remaining time never exceeds the TTL')
+    this.#endMs.set(token, Math.max(this.#endMs.get(token) ?? 0, nowMs + remainingMs))
   }
 }
 
 /** Checks the holders that a read returns, which include lock-delays. */
 export function checkHolders(holders: readonly HolderView[]): void {
-  checkSlots(holders.map(([, , slot, slots]) => [slot, slots]))
+  checkSlots(holders.map(({ slot, slots }) => [slot, slots]))
 }
 
 function checkSlots(holders: readonly Slot[]): void {

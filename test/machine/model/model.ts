@@ -20,7 +20,7 @@ import type {
   Revoke,
   Transfer,
 } from '@leasehold/protocol'
-import { ERRORS, INTERNAL_OP, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
+import { ERRORS, FAILURE, INTERNAL_OP, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
 import type { ApplyResult, Entry } from '@leasehold/server/machine'
 import { ModelGrants, slotFields } from './grants.js'
 import { drop, errorReply, type Incarnation, type RequestRecord } from './memory.js'
@@ -28,7 +28,7 @@ import { isForPool } from './pools.js'
 
 /** Strips the human-readable message from an error reply, for comparison. */
 export const withoutDetail = (reply: Reply): Reply =>
-  reply.code >= 10 && typeof reply.fields[1] === 'number' && reply.fields.length === 2
+  reply.code >= 10 && typeof FAILURE.decode(reply.fields).retryAfterMs === 'number' && reply.fields.length === 2
     ? { code: reply.code, fields: [] }
     : reply
 
@@ -369,19 +369,19 @@ export class Model extends ModelGrants {
       const endMs = over ? (this.revokeOf(g)?.atMs ?? g.endMs) + g.lockDelayMs : this.endOf(g)
       if (endMs <= this.watermarkMs) return []
       const state = over || delayed ? 'delayed' : g.claimed ? 'held' : 'offered'
-      const leftMs = Math.max(0, endMs - this.timeMs)
-      return [[g.holder, g.token, g.slot, g.slots, g.ttlMs, leftMs, state, g.meta] as unknown as HolderView]
+      const { holder, token, slot, slots, ttlMs, meta } = g
+      const remainingMs = Math.max(0, endMs - this.timeMs)
+      return [{ holder, token, slot, slots, ttlMs, remainingMs, state, meta } as HolderView]
     })
   }
 
   view(name: string, holdersMax = 1_000): LeaseView | null {
     const all = this.holders(name)
     if (all[0] === undefined) return null
-    const [holder, token, slot, slots, ttlMs, leftMs, state, meta] = all[0]
-    const view = [name, holder, token, ttlMs, leftMs, state, this.queueOf(name).length, meta] as const
-    const others = all.slice(1, holdersMax)
-    if (slots === 1) return view
-    return others.length === 0 ? [...view, slot, slots, all.length] : [...view, slot, slots, all.length, others]
+    const waiters = this.queueOf(name).length
+    const { holder, token, slot, slots, ttlMs, remainingMs, state, meta } = all[0]
+    const view = { name, holder, token, ttlMs, remainingMs, state, waiters, meta, slot, slots }
+    return { ...view, holderCount: all.length, others: all.slice(1, holdersMax) }
   }
 
   list(query: { prefix: string; after: string | null; limit: number }): { leases: LeaseView[]; next: string | null } {
@@ -390,7 +390,7 @@ export class Model extends ModelGrants {
       .sort()
     const views = names.map((name) => this.view(name, 1)).filter((view) => view !== null)
     const leases = views.slice(0, query.limit)
-    return { leases, next: views.length > query.limit ? leases.at(-1)![0] : null }
+    return { leases, next: views.length > query.limit ? leases.at(-1)!.name : null }
   }
 
   members(): unknown[] {

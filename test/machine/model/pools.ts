@@ -2,8 +2,12 @@
  * Supplies pool results to the model, which does not implement pools. A separate real machine receives the same entries
  * and provides pool replies and events; the model still computes everything else, including fencing tokens.
  */
-import { type HistoryEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
+import type { Command, HistoryEvent, Message, Reply } from '@leasehold/protocol'
+import { OK, OP, POOL_OPS, WORKER_OPS } from '@leasehold/protocol'
 import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
+import { tokenOf } from '../../support/replies.js'
+
+export type PoolCommand = Extract<Command, Message<keyof typeof POOL_OPS | keyof typeof WORKER_OPS>>
 
 export class PoolOracle {
   readonly #machine: Machine
@@ -31,7 +35,7 @@ export class PoolOracle {
   reply(index: number, command: PoolCommand, token: number): { readonly reply: Reply; readonly token: number } {
     const reply = this.#applied!.replies[index]!
     if (reply.code !== OK) return { reply, token }
-    if (command.op === OP.workerJoin) return { reply, token: Math.max(token, Number(reply.fields[0])) }
+    if (command.op === OP.workerJoin) return { reply, token: Math.max(token, tokenOf(reply)) }
     if (command.op === OP.poolDelete) this.#pools.delete(command.name)
     if (command.op !== OP.poolSet || this.#pools.has(command.name)) return { reply, token }
     this.#pools.add(command.name)
@@ -41,12 +45,12 @@ export class PoolOracle {
   /** The push to the process that the entry's command at this index took over, if any. Call it for every command. */
   takeoverPushes(index: number, command: PoolCommand): ApplyResult['revoked'] {
     const { replies, revoked } = this.#applied!
-    const { code, fields } = replies[index]!
-    if (command.op !== OP.workerJoin || code !== OK) return []
+    const reply = replies[index]!
+    if (command.op !== OP.workerJoin || reply.code !== OK) return []
     const key = `${command.name} ${command.worker}`
     const previous = this.#tokens.get(key)
-    this.#tokens.set(key, Number(fields[0]))
-    return command.takeover && previous !== fields[0] ? revoked.filter(({ token }) => token === previous) : []
+    this.#tokens.set(key, tokenOf(reply))
+    return command.takeover && previous !== tokenOf(reply) ? revoked.filter(({ token }) => token === previous) : []
   }
 
   get hasTimers(): boolean {
@@ -54,4 +58,5 @@ export class PoolOracle {
   }
 }
 
-export const isForPool = (command: { readonly op: number }): command is PoolCommand => isPoolCommand(command.op)
+const POOL_NUMBERS = new Set<number>(Object.values({ ...POOL_OPS, ...WORKER_OPS }).map(({ number }) => number))
+export const isForPool = (command: Command): command is PoolCommand => POOL_NUMBERS.has(command.op)

@@ -104,7 +104,7 @@ export const isolatedRollout = fc.property(rollout, picks, ({ k, more, zones, se
     if (end === 'crash' || end === 'keepPlace') pass(f, 1_000)
     old = next
     for (const tenant of tenants) {
-      const shard = f.machine.shard(POOL, tenant)![0]
+      const shard = f.machine.shard(POOL, tenant)!.workers
       assert.equal(shard.filter((id) => next.includes(id)).length, k, `${tenant} has [${shard}] after ${prefix}`)
     }
   }

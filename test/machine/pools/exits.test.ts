@@ -1,6 +1,6 @@
 /** Scale-downs by disposal, replacements in full pools, and rollouts of isolated pools. */
 import { createHash } from 'node:crypto'
-import { hasEarlyPoolExtension, OK } from '@leasehold/protocol'
+import { formatOf, GRANTED, OK } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { stored } from '../driver.js'
@@ -121,7 +121,7 @@ function withIdleWorkers(): PoolFixture {
   return f
 }
 const workersOf = (f: PoolFixture, tenant = 't'): string[] =>
-  f.machine.shard(POOL, tenant)![0].filter((id) => id !== '')
+  f.machine.shard(POOL, tenant)!.workers.filter((id) => id !== '')
 
 t.test('isolated: any idle worker fills a place forgetMs after a leave, but not after a crash', async (t) => {
   for (const end of ['leave', 'dispose', 'fail'] as const) {
@@ -158,7 +158,7 @@ t.test('isolated: a poisonous tenant is handed one set of newer workers, not all
 })
 
 t.test('crashed needs format 5', async (t) => {
-  const early = (format: number) => [dispose, fail].map((end) => hasEarlyPoolExtension(end('w', 1), format))
+  const early = (format: number) => [dispose, fail].map((end) => formatOf(end('w', 1)) > format)
   t.strictSame([3, 4, 5].map(early), [
     [true, true],
     [false, true],
@@ -176,7 +176,7 @@ function digestOfExits(format: number): string {
         const id = `w${(i * i + 3 * i) % 31}`
         if (i % 50 < 25 || !f.alive.has(id)) {
           const { code, fields } = f.do(join(id))
-          if (code === OK) f.alive.set(id, fields[0] as number)
+          if (code === OK) f.alive.set(id, GRANTED.decode(fields).token)
         } else f[i % 5 === 0 ? 'crash' : i % 5 === 1 || format < 4 ? 'leave' : 'dispose'](id)
         if (i % 40 === 20) f.do(assign(`t${i}`))
         f.step(i % 7 === 0 ? 3_000 : 10)

@@ -1,21 +1,10 @@
 /** A machine with one pool, and helpers to make workers join, check in, crash and leave. */
-import {
-  checkPoolSpec,
-  deckOf,
-  FORMATS,
-  INTERNAL_OP,
-  OK,
-  OP,
-  type PoolCommand,
-  type PoolMap,
-  type PoolSpec,
-  type PoolView,
-  type Reply,
-  type RequestToken,
-  WORKER,
-} from '@leasehold/protocol'
+import type { PoolMap, PoolSpec, PoolView, Reply, RequestToken } from '@leasehold/protocol'
+import { checkPoolSpec, deckOf, FORMATS, INTERNAL_OP, OK, OP, WORKER } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
+import { detailOf, tokenOf } from '../../support/replies.js'
 import { Driver, register, timeEntry } from '../driver.js'
+import type { PoolCommand } from '../model/pools.js'
 
 export const POOL = 'ingest'
 export const TTL_MS = 10_000
@@ -102,8 +91,8 @@ export class PoolFixture extends Driver {
 
   join(worker: string, zone = 'a', weight = 1): void {
     const reply = this.do(join(worker, { zone, weight, ttlMs: this.ttlMs }))
-    if (reply.code !== OK) throw new Error(`${worker} did not join: ${reply.fields[0]}`)
-    this.alive.set(worker, reply.fields[0] as number)
+    if (reply.code !== OK) throw new Error(`${worker} did not join: ${detailOf(reply)}`)
+    this.alive.set(worker, tokenOf(reply))
   }
 
   /** Stops the worker's check-ins without notifying the cluster. */
@@ -119,8 +108,8 @@ export class PoolFixture extends Driver {
   /** Joins under an id that another process may still hold. */
   takeOver(worker: string, more: Partial<Command<typeof OP.workerJoin>> = {}): void {
     const reply = this.do(join(worker, { ttlMs: this.ttlMs, takeover: true, ...more }))
-    if (reply.code !== OK) throw new Error(`${worker} did not take over: ${reply.fields[0]}`)
-    this.alive.set(worker, reply.fields[0] as number)
+    if (reply.code !== OK) throw new Error(`${worker} did not take over: ${detailOf(reply)}`)
+    this.alive.set(worker, tokenOf(reply))
   }
 
   keepPlace(worker: string): void {

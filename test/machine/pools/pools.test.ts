@@ -1,7 +1,9 @@
 /** Pool commands: worker leases, settle windows, freezing after a mass loss, and isolated shards. */
-import { LIMITS, OK, OP, type PoolCommand } from '@leasehold/protocol'
+import { CHANGED, LIMITS, OK, OP, SHARD } from '@leasehold/protocol'
 import t from '#tap'
+import { reasonOf, tokenOf } from '../../support/replies.js'
 import { cancelWait, codeOf, request } from '../driver.js'
+import type { PoolCommand } from '../model/pools.js'
 import { assign, checkIn, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 
 const AT_ONCE = { settleMs: 0 }
@@ -30,7 +32,7 @@ t.test('retried pool requests get their original outcome', async (t) => {
   const f = new PoolFixture({ ...AT_ONCE, class: 'isolated' })
   const again = (command: PoolCommand) => [f.do(command), f.do(command)] as const
   const [set, setAgain] = again(setPool({ ...AT_ONCE, class: 'isolated', forgetMs: 61_000 }, { request: request(1) }))
-  t.same(setAgain.fields, [set.fields[0], true])
+  t.same(setAgain.fields, [CHANGED.decode(set.fields).version, true])
   for (let i = 0; i < 6; i++) f.join(`w${i}`)
   const [given, givenAgain] = again({ ...assign('t'), request: request(2) } as PoolCommand)
   t.same(givenAgain, given)
@@ -41,12 +43,12 @@ t.test('retried pool requests get their original outcome', async (t) => {
   const [joined] = again(join('late', { request: request(5) }))
   f.crash('late')
   f.runFor(TTL_MS + 3_000)
-  t.match(f.do(join('late', { request: request(5) })).fields, [joined.fields[0], 'expired'])
+  t.match(f.do(join('late', { request: request(5) })).fields, [tokenOf(joined), 'expired'])
   const drop = (key: number): PoolCommand => ({ op: OP.poolDelete, principal: 'p', name: POOL, request: request(key) })
   f.do(assign('u'))
   t.match(f.do({ ...drop(6), ifVersion: 1 } as PoolCommand), { code: codeOf('VERSION_CHANGED') })
   t.same(
-    again(drop(7)).map(({ fields }) => fields[1]),
+    again(drop(7)).map(({ fields }) => CHANGED.decode(fields).replayed),
     [false, true],
   )
   t.match(
@@ -87,12 +89,12 @@ t.test(
     const f = new PoolFixture(AT_ONCE)
     const first = f.do(join('w1', { request: request(1) }))
     t.match(first.fields, [Number, TTL_MS, TTL_MS, false, 'w1', TTL_MS])
-    t.same(f.do(join('w1', { request: request(1) })).fields.slice(0, 4), [first.fields[0], TTL_MS, TTL_MS, true])
+    t.same(f.do(join('w1', { request: request(1) })).fields.slice(0, 4), [tokenOf(first), TTL_MS, TTL_MS, true])
     t.match(f.do(join('w1', { principal: 'other' })), {
       code: codeOf('LEASE_HELD'),
       fields: ['p', TTL_MS, null, false],
     })
-    const token = first.fields[0] as number
+    const token = tokenOf(first)
     f.nowMs += TTL_MS - 1
     t.same(f.do(checkIn('w1', token)).code, OK)
     f.nowMs += TTL_MS - 1
@@ -100,7 +102,7 @@ t.test(
     f.nowMs += 2
     t.match(f.do(checkIn('w1', token)), { code: codeOf('LEASE_LOST'), fields: [token, 'expired'] })
     t.equal(f.stateOf('w1'), 'down')
-    const second = f.do(join('w1', { principal: 'other' })).fields[0] as number
+    const second = tokenOf(f.do(join('w1', { principal: 'other' })))
     t.ok(second > token)
     t.match(f.do(checkIn('w1', token)).fields, [token, 'superseded'])
     t.match(f.do(leave('w1', token)).fields, [token, 'superseded'])
@@ -197,7 +199,7 @@ t.test('the map never becomes empty, even if all workers crash or leave', async 
     f.runFor(2 * LIMITS.forgottenKeptMs)
     t.ok(f.shard('tenant').length > 0, end)
     const last = f.shard('tenant')[0]!
-    t.match(f.do(checkIn(last, tokens.get(last)!)).fields[1], end === 'leave' ? 'released' : 'expired')
+    t.match(reasonOf(f.do(checkIn(last, tokens.get(last)!))), end === 'leave' ? 'released' : 'expired')
   }
 })
 
@@ -226,7 +228,7 @@ t.test('no two tenants of an isolated pool share more than overlapMax workers', 
   let full = 0
   for (let i = 0; i < 400 && full < 5; i++) {
     const { code, fields } = f.do(assign(`t${i}`))
-    if (code === OK) shards.set(`t${i}`, fields[0] as string[])
+    if (code === OK) shards.set(`t${i}`, SHARD.decode(fields).workers)
     else {
       t.equal(code, codeOf('POOL_FULL'))
       full++
@@ -240,7 +242,7 @@ t.test('no two tenants of an isolated pool share more than overlapMax workers', 
   t.equal(most, 2)
   t.ok(all.every((one) => new Set(one).size === 4))
   t.match(f.do(setPool({ class: 'isolated', overlapMax: 2, shardSize: 5 })), { code: codeOf('POOL_CONFLICT') })
-  t.same(f.do(assign('t0')).fields[0], shards.get('t0'), 'a tenant keeps its existing shard')
+  t.same(SHARD.decode(f.do(assign('t0')).fields).workers, shards.get('t0'), 'a tenant keeps its existing shard')
   t.same([f.do(free('t0')).fields, f.do(free('t0')).fields], [[true], [false]])
   const others = all.slice(1)
   for (const again of [false, true]) {
@@ -251,7 +253,7 @@ t.test('no two tenants of an isolated pool share more than overlapMax workers', 
     }
     const late = f.do(assign('late'))
     t.equal(late.code, OK, 'a freed shard can be assigned again, also after a reload')
-    const shared = others.map((one) => one.filter((id) => (late.fields[0] as string[]).includes(id)).length)
+    const shared = others.map((one) => one.filter((id) => SHARD.decode(late.fields).workers.includes(id)).length)
     t.ok(Math.max(...shared) <= 2)
   }
 })
@@ -259,12 +261,12 @@ t.test('no two tenants of an isolated pool share more than overlapMax workers', 
 t.test('a new worker takes over a vacant place, which completes its shards without a search', async (t) => {
   const f = new PoolFixture({ ...AT_ONCE, class: 'isolated', overlapMax: 1, forgetMs: 10_000 })
   for (let i = 0; i < 12; i++) f.join(`w${i}`)
-  const before = f.do(assign('tenant')).fields[0] as string[]
+  const before = SHARD.decode(f.do(assign('tenant')).fields).workers
   f.crash(before[1]!)
   f.runFor(30_000)
-  t.match(f.machine.shard(POOL, 'tenant'), [before.with(1, ''), Number, ['vacant']])
+  t.match(f.machine.shard(POOL, 'tenant'), { workers: before.with(1, ''), version: Number, flags: ['vacant'] })
   f.join('new')
-  t.match(f.machine.shard(POOL, 'tenant'), [before.with(1, 'new'), Number, []])
+  t.match(f.machine.shard(POOL, 'tenant'), { workers: before.with(1, 'new'), version: Number, flags: [] })
 })
 
 t.test('the search for a shard stops at its step limit', async (t) => {

@@ -7,6 +7,7 @@ import { type Command, encodeMap, LIMITS, OK, WORKER } from '@leasehold/protocol
 import type { ApplyResult } from '@leasehold/server/machine'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
+import { tokenOf } from '../../support/replies.js'
 import { register, reloaded, stored, timeEntry } from '../driver.js'
 import {
   assign,
@@ -118,7 +119,7 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
         assert.deepEqual(other.poolMap(POOL), f.map)
         assert.equal(other.hasTimers, f.machine.hasTimers)
         if ((kind === 'join' || kind === 'takeover') && !inOtherPool && applied.replies[0]!.code === OK)
-          tokens.set(id, applied.replies[0]!.fields[0] as number)
+          tokens.set(id, tokenOf(applied.replies[0]!))
         const { workers, spec: now } = f.map
         // Throws unless the map fits its frame.
         const frame = encodeMap({ ...f.map, clusterMs: 0 }, 0)

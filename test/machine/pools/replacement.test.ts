@@ -1,8 +1,10 @@
 /** Which lost workers a pool replaces, and which tombstones it keeps. sweeps.long.ts covers more pool sizes. */
-import { lookbackOf, OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
+import { lookbackOf, OK, OP, WORKER } from '@leasehold/protocol'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
+import { detailOf, tokenOf } from '../../support/replies.js'
 import { codeOf, reloaded, request, stored } from '../driver.js'
+import type { PoolCommand } from '../model/pools.js'
 import { assign, checkIn, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 import { ENDS, Fleet, MINUTE_MS, poison, type Shape, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
@@ -137,7 +139,7 @@ t.test('a join supersedes only the grant that it names, and a probe extends noth
   const old = f.alive.get('w1')!
   const { version } = f.view
   t.equal(f.do(join('w1', { supersedes: old + 1 })).code, codeOf('LEASE_HELD'))
-  const token = f.do(join('w1', { supersedes: old, request: request(1) })).fields[0] as number
+  const token = tokenOf(f.do(join('w1', { supersedes: old, request: request(1) })))
   t.same(f.do(checkIn('w1', old)).fields, [old, 'superseded'])
   t.same([f.view.version, f.map.workers[0]!.state], [version, WORKER.up], 'no shard has changed')
   f.nowMs += 4_000
@@ -150,7 +152,7 @@ t.test('a join supersedes only the grant that it names, and a probe extends noth
 
 t.test('in format 3 the places of an isolated pool have no gaps, so a new place is the highest plus one', async (t) => {
   const f = new PoolFixture({ settleMs: 0 }, {}, 3)
-  const isolate = () => f.do(setPool({ class: 'isolated', settleMs: 0 })).fields[0]
+  const isolate = () => detailOf(f.do(setPool({ class: 'isolated', settleMs: 0 })))
   for (const id of ['a', 'b']) f.join(id)
   f.join('c')
   f.crash('c')

@@ -1,9 +1,11 @@
 /** Worker meta, takeover, leaving with keepPlace, cordons and stored shard sizes in the state machine. */
 import assert from 'node:assert/strict'
-import { lookbackOf, OK, OP, type PoolCommand, type PoolSpec, type Reply, WORKER } from '@leasehold/protocol'
+import { GRANTED, LOST, lookbackOf, OK, OP, type PoolSpec, type Reply, WORKER } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
+import { tokenOf } from '../../support/replies.js'
 import { codeOf, request, stored } from '../driver.js'
+import type { PoolCommand } from '../model/pools.js'
 import {
   assign,
   checkIn,
@@ -31,7 +33,7 @@ const viewOf = (w: PoolFixture, id: string) => w.machine.poolWorker(POOL, id)
 const eventsOf = (w: PoolFixture, command: PoolCommand) =>
   w.at(w.nowMs, command).events.map(({ type, holder }) => `${type} ${holder}`)
 const rejection = (code: Parameters<typeof codeOf>[0], detail: RegExp) => ({ code: codeOf(code), fields: [detail, 0] })
-const lossOf = ({ code, fields }: Reply) => (code === codeOf('LEASE_LOST') ? fields[1] : code)
+const lossOf = ({ code, fields }: Reply) => (code === codeOf('LEASE_LOST') ? LOST.decode(fields).reason : code)
 
 t.test('meta is limited in bytes, and an error names the setting to raise', async (t) => {
   const w = fleet()
@@ -67,7 +69,7 @@ for (const kind of ['stateless', 'isolated'] as const) {
     const w = fleet({ class: kind, sizedTenantsMax: 0 })
     for (const tenant of TENANTS) w.do(assign(tenant))
     const shards = () =>
-      kind === 'stateless' ? [...w.shards(TENANTS)] : TENANTS.map((one) => w.machine.shard(POOL, one)![0])
+      kind === 'stateless' ? [...w.shards(TENANTS)] : TENANTS.map((one) => w.machine.shard(POOL, one)!.workers)
     const before = shards()
     for (const [i, id] of [...w.alive.keys()].entries()) {
       if (i % 2 === 0) w.keepPlace(id)
@@ -86,7 +88,7 @@ t.test('a takeover notifies the old process, and a late retry does not take the 
   const old = w.alive.get('w0')!
   const first = join('w0', { takeover: true, request: request(1, w.nowMs) })
   const { replies, revoked } = w.at(w.nowMs, first)
-  const [token] = replies[0]!.fields
+  const token = tokenOf(replies[0]!)
   t.same(revoked, [{ principal: 'p', name: POOL, token: old, reason: 'superseded' }])
   t.match(w.at(w.nowMs, first), { replies: [{ code: OK, fields: { 0: token } }], revoked: [] })
   t.equal(w.do({ ...first, meta: 'x' }).code, codeOf('IDEMPOTENCY_MISMATCH'))
@@ -241,8 +243,8 @@ t.test('joins, leaves and cordons by old and new processes match a reference mod
         )
         assert.equal(code, kind === 'join' && known?.live ? codeOf('LEASE_HELD') : OK)
         if (code !== OK) continue
-        tokens[id].push(fields[0] as number)
-        model.set(id, { token: fields[0] as number, live: true, cordoned: known?.cordoned ?? false, meta })
+        tokens[id].push(GRANTED.decode(fields).token)
+        model.set(id, { token: GRANTED.decode(fields).token, live: true, cordoned: known?.cordoned ?? false, meta })
       } else if (kind === 'cordon' || kind === 'uncordon') {
         assert.equal(w.do(cordon(id, kind === 'cordon')).code, known ? OK : codeOf('WORKER_NOT_FOUND'))
         if (known) known.cordoned = kind === 'cordon'

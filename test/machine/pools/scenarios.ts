@@ -55,7 +55,7 @@ export class Fleet extends PoolFixture {
   targets(tenant: string): string[] {
     const { map } = this
     const { workers, spec } = map
-    if (spec.class === 'isolated') return this.machine.shard(POOL, tenant)![0].filter((id) => id !== '')
+    if (spec.class === 'isolated') return this.machine.shard(POOL, tenant)!.workers.filter((id) => id !== '')
     const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
     const size = shardSizeOf(map, tenant)
     const shard = new Deck(workers, size, spec.replacementsMax).shardOf(tenant)

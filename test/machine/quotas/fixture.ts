@@ -8,6 +8,7 @@ import {
   incarnation,
   logIndex,
   OP,
+  OPERATIONS,
   QUOTA_DEFAULTS,
   type QuotaDelete,
   type QuotaSet,
@@ -63,7 +64,8 @@ export class QuotaFixture extends Driver {
 
   /** Registers a new incarnation of the member. */
   register(member: string): void {
-    this.runs.set(member, this.execute(this.nowMs, register(member, undefined, this.#format)).fields[0] as number)
+    const { fields } = this.execute(this.nowMs, register(member, undefined, this.#format))
+    this.runs.set(member, OPERATIONS.register.reply.decode(fields).incarnation)
     this.#seqs.set(member, 0)
   }
 

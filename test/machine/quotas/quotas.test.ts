@@ -2,6 +2,7 @@
 import { type ERRORS, INTERNAL_OP, OK, OP, type QuotaSpec } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
+import { detailOf } from '../../support/replies.js'
 import { codeOf, reloaded, request, stored } from '../driver.js'
 import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
 
@@ -212,8 +213,8 @@ t.test('removing and restoring a bandwidth gains no tokens', async (t) => {
   f.do(set('q', specOf([fast, slow, per(5, 5_000, 100)])))
   t.equal(f.available('q'), 10)
   f.do(set('q', specOf([fast, per(1, 40_000, 100)])))
-  const { code, fields } = f.do(set('q', specOf([fast, per(1, 30_000, 100)])))
-  t.same([code, /changed its bandwidths too often/.test(String(fields[0]))], [codeOf('QUOTA_CONFLICT'), true])
+  const reply = f.do(set('q', specOf([fast, per(1, 30_000, 100)])))
+  t.same([reply.code, /changed its bandwidths too often/.test(detailOf(reply))], [codeOf('QUOTA_CONFLICT'), true])
   f.nowMs += 6_000_000
   t.equal(f.do(set('q', specOf([fast, per(1, 30_000, 100)]))).code, OK, 'retired buckets are dropped once full')
 })
@@ -265,7 +266,7 @@ t.test('a spec that conflicts with other quotas is rejected with an explanation'
     pattern: RegExp,
   ) => {
     const reply = f.do(command)
-    t.same([reply.code, pattern.test(String(reply.fields[0]))], [codeOf(code), true], String(pattern))
+    t.same([reply.code, pattern.test(detailOf(reply))], [codeOf(code), true], String(pattern))
   }
   const under = (parent: string, more: Partial<QuotaSpec> = {}) => specOf([per(1, 1_000, 10)], { parent, ...more })
   const keyed = (...keys: [string, string][]) => ({ ...specOf([per(1, 1_000, 10)]), perKey: true, keys })

@@ -1,7 +1,8 @@
 /** Settle and reset work from any member and execute once, despite lost messages and leader changes. */
-import { ERRORS, OK, TAKE } from '@leasehold/protocol'
+import { ERRORS, EXCEEDED, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
+import { detailOf } from '../../support/replies.js'
 import { type Call, FakeCluster, PER_KEY } from './fixture.js'
 
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
@@ -127,7 +128,7 @@ t.test('an invalid adjustment is rejected with the reason', async (t) => {
   ]
   await afterBarrier()
   t.match(
-    call.map(({ outcome }) => [outcome!.code, outcome!.fields[0]]),
+    call.map(({ outcome }) => [outcome!.code, detailOf(outcome!)]),
     [
       [ERRORS.QUOTA_NOT_FOUND.wire, /no quota none/],
       [ERRORS.INVALID_ARGUMENT.wire, /plain takes no key/],
@@ -146,7 +147,7 @@ t.test('takes and peeks of a key in debt report when the debt is repaid', async 
     const cluster = setup()
     t.match(until(cluster, cluster.adjust(at, 'k', 15, 'a')), { code: OK })
     const { code, fields } = until(cluster, cluster.take(at, [['q', 'k', 1]], { mode }))!
-    const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
+    const { retryAfterMs, remaining, resetMs } = EXCEEDED.decode(fields)
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 15 * TOKEN_MS) < 2_000, 'fifteen tokens must be refilled')
     t.ok(Math.abs(retryAfterMs - 6 * TOKEN_MS) < 2_000, 'five of them are debt')
@@ -160,7 +161,7 @@ t.test('a peek reports the retry time of the exhausted bandwidth', async (t) => 
   const cluster = setup({ ...HOUR, bandwidths: [...bandwidths, { tokens: 5, perMs: 60_000 }] })
   t.ok(cluster.admits(1, 'k', 5))
   const { fields } = until(cluster, cluster.take(1, [['q', 'k']], { mode: TAKE.peek }))!
-  t.ok((fields[1] as number) <= 12_000, 'the per-minute bandwidth refills a token in 12 s')
+  t.ok(EXCEEDED.decode(fields).retryAfterMs <= 12_000, 'the per-minute bandwidth refills a token in 12 s')
 })
 
 t.test('tokens granted to a multi-quota take that is denied are returned within seconds', async (t) => {

@@ -1,8 +1,9 @@
 /** Per-key quotas on three members: each key has one bucket, whichever member is asked and whichever is the leader. */
-import { ERRORS, OK, TAKE } from '@leasehold/protocol'
+import { ERRORS, EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
+import { detailOf } from '../../support/replies.js'
 import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */
@@ -136,7 +137,7 @@ t.test('without a leader, takes wait, then fail with NO_QUORUM or are admitted i
     [ERRORS.NO_QUORUM.wire, OK, OK],
   )
   t.same(
-    calls.slice(1).map(({ outcome }) => outcome!.fields[4]),
+    calls.slice(1).map(({ outcome }) => TAKEN.decode(outcome!.fields).how),
     ['unavailable', 'unavailable'],
   )
   cluster.elect(1)
@@ -154,7 +155,7 @@ t.test('a take that waits for a leader is served by the next one, even if that i
     cluster.elect(next)
     cluster.clock.advance(100)
     t.equal(call.outcome?.code, OK, `n${next} leads`)
-    t.equal(call.outcome?.fields[4], 'key')
+    t.equal(TAKEN.decode(call.outcome!.fields).how, 'key')
   }
 })
 
@@ -179,7 +180,7 @@ t.test('a denial has a retry time, and is cached until then', async (t) => {
   const first = cluster.take(1, [['q', 'k', 10]])
   cluster.clock.advance(10)
   t.equal(first.outcome?.code, ERRORS.QUOTA_EXCEEDED.wire)
-  const [, retryAfterMs, remaining, limit] = first.outcome!.fields as [string, number, number, number]
+  const { retryAfterMs, remaining, limit } = EXCEEDED.decode(first.outcome!.fields)
   t.ok(retryAfterMs >= 80 && retryAfterMs <= 140, `${retryAfterMs}`)
   t.match([remaining, limit], [0, 100])
   const sent = cluster.sent.length
@@ -271,7 +272,7 @@ t.test('invalid takes are rejected before anything is taken', async (t) => {
   const rejection = async (quota: string, key: string | null, cost = 1) => {
     const call = cluster.take(1, [[quota, key, cost]])
     await afterBarrier()
-    return [call.outcome?.code, call.outcome?.fields[0]]
+    return [call.outcome?.code, detailOf(call.outcome!)]
   }
   t.match(await rejection('q', null), [ERRORS.INVALID_ARGUMENT.wire, /per-key quota: specify a key/])
   t.match(await rejection('plain', 'k'), [ERRORS.INVALID_ARGUMENT.wire, /takes no key/])
@@ -307,7 +308,7 @@ t.test('a key that is mapped to another quota takes from that quota', async (t) 
   const other = cluster.take(1, [['q', 'ordinary', 400]])
   await afterBarrier()
   t.match(
-    [much.outcome?.code, much.outcome?.fields[0]],
+    [much.outcome?.code, detailOf(much.outcome!)],
     [ERRORS.INVALID_ARGUMENT.wire, /never be admitted: q admits 500/],
   )
   t.same(

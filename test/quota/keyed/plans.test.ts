@@ -1,7 +1,8 @@
 /** Plans: each take may choose a limit, but a key has one bucket for all of them. */
-import { ERRORS, OK, TAKE } from '@leasehold/protocol'
+import { ERRORS, EXCEEDED, OK, OPERATIONS, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
+import { detailOf } from '../../support/replies.js'
 import { FakeCluster, type Options, PER_KEY } from './fixture.js'
 
 const HOUR_MS = 3_600_000
@@ -92,7 +93,7 @@ t.test("a cost above the plan's burst and an unknown plan are rejected", async (
   const call = [cluster.take(1, [['q', 'k', 101, 'pro']]), cluster.take(1, [['q', 'k', 1, 'gold']])]
   await afterBarrier()
   t.match(
-    call.map(({ outcome }) => outcome!.fields[0]),
+    call.map(({ outcome }) => detailOf(outcome!)),
     [/q admits 100 at once/, /q has no plan gold/],
   )
 })
@@ -126,7 +127,7 @@ t.test('a take denied under a lower plan gets an accurate retry time', async (t)
     const { made: cluster, take } = setup()
     t.match(take(at, 60, 'pro'), { code: OK })
     const { code, fields } = take(at, 1, undefined, { mode })
-    const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
+    const { retryAfterMs, remaining, resetMs } = EXCEEDED.decode(fields)
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'the bucket is full when it is full under pro')
     cluster.clock.advance(0.5 * HOUR_MS)
@@ -152,7 +153,7 @@ t.test("a take denied under a faster plan waits at that plan's rate", async (t) 
   const { made: cluster, take } = setup()
   cluster.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
   take(0, 100)
-  const retryAfterMs = take(0, 50, 'pro').fields[1] as number
+  const retryAfterMs = EXCEEDED.decode(take(0, 50, 'pro').fields).retryAfterMs
   t.ok(retryAfterMs >= 499 && retryAfterMs <= 510, `${retryAfterMs} ms`)
   cluster.clock.advance(retryAfterMs)
   t.match(take(0, 50, 'pro'), { code: OK })
@@ -160,7 +161,8 @@ t.test("a take denied under a faster plan waits at that plan's rate", async (t) 
 
 t.test('a changed limit applies to idle keys too, and does not cancel debt', async (t) => {
   const { made: cluster, left } = setup()
-  const hours = () => Math.round((cluster.adjust(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
+  const look = () => OPERATIONS.keyChange.reply.decode(cluster.adjust(0, 'k', 0, 'look').outcome!.fields)
+  const hours = () => Math.round(look().resetMs / HOUR_MS)
   cluster.adjust(0, 'k', 100, 'debt')
   cluster.set('q', { ...PLANS, plans: {} })
   t.equal(hours(), 10)
@@ -176,9 +178,9 @@ t.test('an admission reports when all bandwidths are full and when the limiting 
     const { made: cluster, take } = setup()
     cluster.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })
     const times = (cost: number) => {
-      const [, remaining, , resetMs, , nextMs] = take(at, cost).fields as number[]
+      const { remaining, resetMs, nextMs } = TAKEN.decode(take(at, cost).fields)
       cluster.clock.advance(1_000)
-      return [remaining, Math.round(resetMs! / HOUR_MS), nextMs]
+      return [remaining, Math.round(resetMs / HOUR_MS), nextMs]
     }
     t.same([100, 100, 10].map(times), [
       [0, 10, 10],

@@ -1,4 +1,4 @@
-import { clusterMs, commandBytesMax, ERRORS, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
+import { clusterMs, commandBytesMax, ERRORS, FAILURE, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
 import { Batch } from '#server/replica/propose/batch.js'
 import t from '#tap'
 import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
@@ -117,7 +117,7 @@ t.test('a queue that is full by count or bytes rejects at once, and accepted com
   t.same(r.ids, [21, 22, 23, 24, 25])
   t.ok(r.codes.every((code) => code === ERRORS.OVERLOADED.wire))
   t.ok(
-    r.replies.every(({ fields }) => (fields[1] as number) >= 50),
+    r.replies.every(({ fields }) => FAILURE.decode(fields).retryAfterMs >= 50),
     'each rejection has a retry delay',
   )
   t.equal(r.flushes, 1)

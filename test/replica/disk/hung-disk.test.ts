@@ -3,6 +3,7 @@ import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protoc
 import type { MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
 import { ReplicaFixture } from '../../support/replica-fixture.js'
+import { tokenOf } from '../../support/replies.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, request } from '../support/commands.js'
 
@@ -74,7 +75,7 @@ t.test('when the disk recovers, the member serves again and nothing was executed
   await cluster.settled()
   t.same(await cluster.until(read(stuck)), null)
   t.equal((await stuck.call(acquire('b'))).code, OK)
-  t.equal(stuck.replica.state.lease('a')?.[2], repeated.fields[0], 'one grant')
+  t.equal(stuck.replica.state.lease('a')?.token, tokenOf(repeated), 'one grant')
   t.equal(stuck.replica.inFlight, 0)
   await cluster.close()
   t.same(cluster.fatals, [])

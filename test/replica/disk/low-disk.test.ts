@@ -10,8 +10,9 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import t, { type Test } from '#tap'
 import { scaled } from '../../support/effort.js'
+import { detailOf, tokenOf } from '../../support/replies.js'
 import { Cluster, type Member } from '../support/cluster.js'
-import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
+import { acquire, assertSameHistory, release, renew, request } from '../support/commands.js'
 import type { Sent } from '../support/network.js'
 
 const { reportMs, transferRetryMs } = REPLICA_LIMITS
@@ -41,7 +42,7 @@ function dropReports(cluster: Cluster): void {
 
 function assertRejected(t: Test, reply: Reply, message: string): void {
   t.equal(reply.code, ERRORS.OVERLOADED.wire, message)
-  t.match(reply.fields[0], /nearly full.*nothing was executed/)
+  t.match(detailOf(reply), /nearly full.*nothing was executed/)
 }
 
 t.test('with all disks low, leadership is stable and only space-consuming writes are rejected', async (t) => {

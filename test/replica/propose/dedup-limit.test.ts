@@ -2,7 +2,8 @@
 import { type ClientCommand, ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
 import t from '#tap'
 import { Inbox, ReplicaFixture } from '../../support/replica-fixture.js'
-import { acquire, release, renew, tokenOf } from '../support/commands.js'
+import { tokenOf } from '../../support/replies.js'
+import { acquire, release, renew } from '../support/commands.js'
 
 const FULL = ERRORS.LIMIT_REACHED.wire
 

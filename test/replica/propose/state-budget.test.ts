@@ -7,8 +7,9 @@ import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import t from '#tap'
 import { reloaded } from '../../machine/driver.js'
 import { RecordingTelemetry } from '../../support/real.js'
+import { detailOf, tokenOf } from '../../support/replies.js'
 import { Cluster, type Member } from '../support/cluster.js'
-import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
+import { acquire, assertSameHistory, release, renew, request } from '../support/commands.js'
 import { GROWTH, idempotencyKey, poolSet, quotaSet, revoke, roleSet, workerJoin } from '../support/fill-state.js'
 
 const MIB = 1_048_576
@@ -25,7 +26,7 @@ async function fill(cluster: Cluster, member: Member, command: (n: number) => Cl
   while (replies.length < 2_000) {
     const submitted = Array.from({ length: 10 }, (_, at) => member.submit(command(replies.length + at)).first)
     for (const reply of await cluster.until(Promise.all(submitted))) {
-      if (reply.code === FULL && /memory budget/.test(String(reply.fields[0]))) return replies
+      if (reply.code === FULL && /memory budget/.test(detailOf(reply))) return replies
       replies.push(reply)
     }
   }

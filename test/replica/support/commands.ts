@@ -1,5 +1,5 @@
 /** Command builders for cluster tests, and a check that all members have the same history. */
-import { type ChainedEvent, type ClientCommand, fencingToken, historySeq, OP, type Reply } from '@leasehold/protocol'
+import { type ChainedEvent, type ClientCommand, fencingToken, historySeq, OP } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import type { Cluster, Member } from './cluster.js'
 
@@ -17,7 +17,6 @@ export const acquire = (name: string, holder = 'h', over: Partial<Record<string,
     request: null,
     ...over,
   }) as ClientCommand
-export const tokenOf = (reply: Reply) => fencingToken(reply.fields[0] as number)
 
 export const renew = (name: string, token: number): ClientCommand => ({
   op: OP.renew,

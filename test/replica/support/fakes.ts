@@ -11,6 +11,7 @@ import {
   type HistoryEvent,
   historySeq,
   INTERNAL_OP,
+  LEASE_VIEW,
   type LeaseView,
   type LogIndex,
   logIndex,
@@ -162,7 +163,7 @@ export class FakeMachine extends EmptyState implements StateMachine {
     return { executed: true, replies, settled, revoked, drawn, events, moreDue }
   }
   override lease = (name: string): LeaseView | null =>
-    this.heldNames.has(name) ? [name, 'holder', fencingToken(1), 1_000, 1_000, 'held', 0, null] : null
+    this.heldNames.has(name) ? LEASE_VIEW.decode([name, 'holder', 1, 1_000, 1_000, 'held', 0, null]) : null
   /** A waiting acquire is queued; the same holder and name again is the same waiter. */
   #reply(command: Command): Reply {
     if (command.op === INTERNAL_OP.waiterLost) this.lost.push(command.waiter)

@@ -2,8 +2,9 @@
 import { OK, peerIdOf } from '@leasehold/protocol'
 import type { Replica } from '@leasehold/server/replica'
 import t from '#tap'
+import { tokenOf } from '../../support/replies.js'
 import { Cluster, type Member } from './cluster.js'
-import { acquire, renew, tokenOf } from './commands.js'
+import { acquire, renew } from './commands.js'
 
 /** `replacement`: a learner on a new directory, whose old directory is gone and still has the vote. */
 export type Role = 'leader' | 'follower' | 'learner' | 'replacement'

@@ -138,7 +138,7 @@ export class ResizedClients {
     }
     const view = replica.state.lease(name)
     const answeredMs = this.recorder.now()
-    this.reads.push({ name, token: view?.[2] ?? null, holder: view?.[1] ?? null, sentMs, answeredMs })
+    this.reads.push({ name, token: view?.token ?? null, holder: view?.holder ?? null, sentMs, answeredMs })
   }
 
   #randomMember(random: () => number): Member {

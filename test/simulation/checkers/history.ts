@@ -2,26 +2,14 @@
  * Records the clients' requests and replies for the linearizability checker, which sees nothing of logs or state
  * machines. All times are true time.
  */
-import {
-  type Acquire,
-  type ClientCommand,
-  ERRORS,
-  type GrantedFields,
-  type LeaseView,
-  OFFERED,
-  OK,
-  OP,
-  type Release,
-  type Renew,
-  type Revoke,
-  type Transfer,
-} from '@leasehold/protocol'
+import type { Acquire, ClientCommand, LeaseView, Release, Renew, Revoke, Transfer } from '@leasehold/protocol'
+import { ERRORS, OFFER, OFFERED, OK, OP, OPERATIONS } from '@leasehold/protocol'
 import { checkLinearizability } from '../../linearizability/check.js'
 import { pairOperations } from '../../linearizability/history.js'
 import { readLines } from '../../linearizability/lines.js'
 import { MODELS } from '../../linearizability/models.js'
 import { type HistoryOperation, writeLines } from '../../linearizability/write-lines.js'
-import { grantOf, liveTokens } from '../../support/grant-reply.js'
+import { grantOf, liveTokens } from '../../support/replies.js'
 import type { Scheduler } from '../env/scheduler.js'
 
 /** One request, across all its attempts. */
@@ -123,7 +111,7 @@ function toOperations(call: Call): HistoryOperation[] {
     const rejected = answer?.code === ERRORS.LIMIT_REACHED.wire
     const input = command.token === undefined ? null : { token: command.token }
     if (rejected) return [{ ...base, f: 'revoke', input, end: { atMs: answer.atMs, type: 'fail' } }]
-    const end = succeeded || none ? ended(succeeded ? answer.fields[0] : null) : null
+    const end = succeeded || none ? ended(succeeded ? OPERATIONS.revoke.reply.decode(answer.fields).token : null) : null
     return [{ ...base, f: 'revoke', input, end }]
   }
   const { token } = command
@@ -135,7 +123,7 @@ function toOperations(call: Call): HistoryOperation[] {
     return [{ ...base, f: 'transfer', input: { token, to: command.to }, end: failed }]
   }
   // The reply carries the TTL. Without a successful reply the value does not matter.
-  const ttlMs = succeeded ? (answer.fields as GrantedFields)[1] : 1
+  const ttlMs = succeeded ? grantOf(answer).ttlMs : 1
   return [{ ...base, f: 'renew', input: { token, ttlMs }, end }]
 }
 
@@ -176,8 +164,8 @@ function acquireResult(
 ): { token: number; slot: number; claimWithinMs?: number } | null | undefined {
   if (answer?.code === ERRORS.LEASE_HELD.wire) return null
   if (answer?.code !== OK && answer?.code !== OFFERED) return undefined
-  const { token, slot } = grantOf(answer.code, answer.fields)
+  const { token, slot } = grantOf(answer)
   if (answer.code === OK) return { token, slot }
-  const claimWithinMs = Number(answer.fields[1])
+  const { claimWithinMs } = OFFER.decode(answer.fields)
   return claimWithinMs > 0 ? { token, slot, claimWithinMs } : undefined
 }

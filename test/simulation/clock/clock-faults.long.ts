@@ -1,6 +1,6 @@
 /** Runs at least a thousand clock fault scenarios, and checks that they catch a set of mutants. */
 
-import { type ClusterMs, type GrantedFields, LIMITS, OK, OP } from '@leasehold/protocol'
+import { type ClusterMs, GRANTED, LIMITS, OK, OP } from '@leasehold/protocol'
 import type { ReplicatedLog } from '@leasehold/server/log'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import t from '#tap'
@@ -26,11 +26,6 @@ async function firstCatchingSeed(mutant: ClockMutant): Promise<number> {
   return 0
 }
 
-const withRemaining = (
-  [token, ttlMs, , replayed, holder, stampMs]: GrantedFields,
-  remainingMs: number,
-): GrantedFields => [token, ttlMs, remainingMs, replayed, holder, stampMs]
-
 /** Mutant: timestamps each batch with the time it was opened, which is when the previous batch was sealed. */
 function timestampAtOpen(log: ReplicatedLog): ReplicatedLog {
   let sealedMs: ClusterMs | null = null
@@ -54,12 +49,12 @@ function replaysFirstRemaining(replica: Replica): Replica {
   const remember = (to: Recipient): Recipient => ({
     flush: () => to.flush(),
     reply(id, attempt, code, fields) {
-      const granted = fields as GrantedFields
-      if (code !== OK || granted.length !== 6) return to.reply(id, attempt, code, fields)
-      const kept = first.get(granted[0])
-      if (kept === undefined) first.set(granted[0], granted[2])
-      const replayed = kept !== undefined && granted[3]
-      to.reply(id, attempt, code, replayed ? withRemaining(granted, kept) : fields)
+      if (code !== OK || fields.length !== 6) return to.reply(id, attempt, code, fields)
+      const granted = GRANTED.decode(fields)
+      const kept = first.get(granted.token)
+      if (kept === undefined) first.set(granted.token, granted.remainingMs)
+      const replayed = kept !== undefined && granted.replayed
+      to.reply(id, attempt, code, replayed ? GRANTED.encode({ ...granted, remainingMs: kept }) : fields)
     },
   })
   const recipients = new Map<Recipient, Recipient>()
@@ -86,10 +81,13 @@ function replaysFirstRemaining(replica: Replica): Replica {
 
 const MUTANTS: Readonly<Record<string, ClockMutant>> = {
   'validity counted from the arrival of the reply': {
-    renewed: (holder, _, fields) => [{ monotonicMs: holder.monotonicMs(), steadyMs: holder.wallMs() }, fields],
+    renewed: (holder, _, granted) => [{ monotonicMs: holder.monotonicMs(), steadyMs: holder.wallMs() }, granted],
   },
   'drift ignored': {
-    renewed: (_, mark, fields) => [mark, withRemaining(fields, Math.ceil((fields[2] + 2) / (1 - LIMITS.driftMin)))],
+    renewed: (_, mark, granted) => [
+      mark,
+      { ...granted, remainingMs: Math.ceil((granted.remainingMs + 2) / (1 - LIMITS.driftMin)) },
+    ],
   },
   'a batch timestamped when it opens': { tampering: { log: (log) => timestampAtOpen(log) } },
   'a replay that returns the original remaining time': { tampering: { replica: replaysFirstRemaining } },

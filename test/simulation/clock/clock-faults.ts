@@ -12,7 +12,7 @@ import {
   type TestCluster,
   type TestMachine,
 } from '@leasehold/client/testing'
-import { FRAME_KIND, type GrantedFields, OK, OP } from '@leasehold/protocol'
+import { FRAME_KIND, type Granted, OK, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 
 export const SCENARIOS = ['lost-reply', 'late-joiner', 'late-claim', 'late-reply', 'stall'] as const
@@ -237,14 +237,14 @@ const SCENARIO_STEPS: Readonly<Record<Scenario, (fixture: Fixture) => Promise<Le
 /** A deliberate bug in the member, or in how the client handles a renewal's reply. */
 export interface ClockMutant {
   readonly tampering?: Tampering
-  readonly renewed?: (holder: TestMachine, mark: Mark, fields: GrantedFields) => [Mark, GrantedFields]
+  readonly renewed?: (holder: TestMachine, mark: Mark, granted: Granted) => [Mark, Granted]
 }
 
 /** Patches `Grant.renewed`. Returns a function that restores it. */
 function patchRenewed(holder: TestMachine, renewed: NonNullable<ClockMutant['renewed']>): () => void {
   const original = Grant.prototype.renewed
-  Grant.prototype.renewed = function (this: Grant, mark, fields) {
-    original.apply(this, renewed(holder, mark, fields))
+  Grant.prototype.renewed = function (this: Grant, mark, granted) {
+    original.apply(this, renewed(holder, mark, granted))
   }
   return () => {
     Grant.prototype.renewed = original

@@ -3,7 +3,7 @@
  * the connection. Each side notices a disconnect at its own time.
  */
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
-import { ERRORS } from '@leasehold/protocol'
+import { ERRORS, LEASE_VIEW } from '@leasehold/protocol'
 import type { ClientSession, QuotaService } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import type { CommittedLog } from '../checkers/committed-log.js'
@@ -76,7 +76,8 @@ export function read(
     )
     const view = replica.state.lease(name)
     if (appliedIndex === committedLog.lastIndex) {
-      const [actual, expected] = [JSON.stringify(view), JSON.stringify(committedLog.model.view(name))]
+      const textOf = (one: LeaseView | null) => JSON.stringify(one && LEASE_VIEW.encode(one))
+      const [actual, expected] = [textOf(view), textOf(committedLog.model.view(name))]
       invariants.check(actual === expected, () => `${member} shows ${name} as ${actual}, the model as ${expected}`)
     }
     respond(view)

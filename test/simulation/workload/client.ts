@@ -3,20 +3,9 @@
  * sequence number. It reports each grant to the mutual exclusion checker, with the validity that its own clock implies.
  */
 import { validityMs } from '@leasehold/client/internals'
-import {
-  type ClientCommand,
-  clusterMs,
-  ERRORS,
-  type GrantedFields,
-  type LeaseView,
-  LIMITS,
-  OFFERED,
-  OK,
-  OP,
-  QUEUED,
-  type RequestToken,
-} from '@leasehold/protocol'
-import { grantOf } from '../../support/grant-reply.js'
+import type { ClientCommand, Granted, LeaseView, RequestToken } from '@leasehold/protocol'
+import { clusterMs, ERRORS, GRANTED, LIMITS, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
+import { grantOf } from '../../support/replies.js'
 import type { ClientHistory } from '../checkers/history.js'
 import type { MutualExclusionChecker } from '../checkers/mutual-exclusion.js'
 import { RATE_ERROR } from '../env/clocks.js'
@@ -209,7 +198,8 @@ export class Client implements ConnectionListener {
     else {
       const sent = pending.sent[attempt]!
       this.#recordTerms(sent.command, code, fields)
-      if (code === OK && isGrant(fields) && pending.onGrant(Number(fields[0]))) this.#recordGrant(sent, fields)
+      const granted = code === OK && isGrant(fields) ? GRANTED.decode(fields) : null
+      if (granted !== null && pending.onGrant(granted.token)) this.#recordGrant(sent, granted)
       pending.wake?.({ code, fields })
     }
   }
@@ -227,12 +217,12 @@ export class Client implements ConnectionListener {
   /** Reports a lease's slot and `slots`: as the reply states them, and as the acquire asked for them. */
   #recordTerms(command: ClientCommand, code: number, fields: readonly unknown[]): void {
     if ((command.op !== OP.acquire && command.op !== OP.renew) || (code !== OK && code !== OFFERED)) return
-    const { token, slot, slots } = grantOf(code, fields)
+    const { token, slot, slots } = grantOf({ code, fields })
     this.sim.mutualExclusion.recordTerms(token, { slot, slots })
     if (command.op === OP.acquire) this.sim.mutualExclusion.recordTerms(token, { slot, slots: command.slots ?? 1 })
   }
 
-  #recordGrant({ command, sentMs }: SentAttempt, [token, , remainingMs]: GrantedFields): void {
+  #recordGrant({ command, sentMs }: SentAttempt, { token, remainingMs }: Granted): void {
     if (!('name' in command)) return
     const untilMs = sentMs + validityMs(remainingMs, LIMITS.driftMin) / this.#rate
     const name = 'worker' in command ? `${command.name} ${command.worker}` : command.name
@@ -245,4 +235,4 @@ export class Client implements ConnectionListener {
 }
 
 /** Only a grant reply has this many fields. Newer versions may add more. */
-const isGrant = (fields: readonly unknown[]): fields is GrantedFields => fields.length >= 5
+const isGrant = (fields: readonly unknown[]): boolean => fields.length >= 5

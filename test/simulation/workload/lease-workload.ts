@@ -2,7 +2,8 @@
  * The lease workload: clients acquire, wait, claim, renew, transfer, release, cancel, restart, read and revoke. Some
  * names are exclusive, and the others are shared with equal or mixed `slots`.
  */
-import { type Acquire, fencingToken, holdersOf, OFFERED, OK, OP, type Revoke } from '@leasehold/protocol'
+import { type Acquire, fencingToken, leaseInfoOf, OFFERED, OK, OP, type Revoke } from '@leasehold/protocol'
+import { tokenOf } from '../../support/replies.js'
 import type { Client } from './client.js'
 
 /** The values of `slots` that acquires of each name choose from. Earlier names are more contended. */
@@ -38,7 +39,7 @@ export async function runLeaseWorkload(client: Client, clients: number): Promise
 /** Revokes all holders, or one that a read returned, which may be gone by then. */
 async function revoke(client: Client, name: string): Promise<void> {
   const view = client.rng.chance(0.5) ? await client.get(name) : null
-  const target = { name, ...(view ? { token: client.rng.pick(holdersOf(view).holders)[1] } : {}) }
+  const target = { name, ...(view ? { token: client.rng.pick(leaseInfoOf(view).holders).token } : {}) }
   const { token, done } = client.request()
   const answer = await client.call(
     (): Revoke => ({ op: OP.revoke, principal: client.name, ...target, request: token() }),
@@ -92,7 +93,7 @@ async function runLease(client: Client, name: string, clients: number): Promise<
   }
   done()
   if (cancelled || (answer.code !== OK && answer.code !== OFFERED)) return
-  await use(client, name, Number(answer.fields[0]), answer.code === OFFERED, params.ttlMs, clients)
+  await use(client, name, tokenOf(answer), answer.code === OFFERED, params.ttlMs, clients)
 }
 
 async function use(client: Client, name: string, raw: number, offered: boolean, ttlMs: number, clients: number) {

@@ -3,19 +3,9 @@
  * cordons them and stores shard sizes, while readers fetch the pool map from random members. A worker's ID is a lease,
  * so checkers/mutual-exclusion.ts covers it too.
  */
-import {
-  checkPoolSpec,
-  Deck,
-  ERRORS,
-  OK,
-  OP,
-  type PoolChangedFields,
-  type PoolMap,
-  shardSizeOf,
-  WORKER,
-  type WorkerFields,
-  type WorkerView,
-} from '@leasehold/protocol'
+import type { PoolMap, WorkerView } from '@leasehold/protocol'
+import { CHANGED, checkPoolSpec, Deck, ERRORS, OK, OP, shardSizeOf, WORKER } from '@leasehold/protocol'
+import { tokenOf } from '../../support/replies.js'
 import type { Invariants } from '../checkers/invariant.js'
 import type { Member } from '../env/member.js'
 import type { Prng } from '../env/prng.js'
@@ -86,7 +76,7 @@ export class PoolWorkload {
       await client.call(() => cordon)
       const [tenant, size] = [`tenant-${rng.int(SIZED_TENANTS + 1)}`, rng.int(5)]
       const reply = await client.call(() => ({ op: OP.shardSizeSet, ...target, tenant, size: size || null }))
-      if (reply?.code === OK) this.#sizes.set((reply.fields as PoolChangedFields)[0], { tenant, size })
+      if (reply?.code === OK) this.#sizes.set(CHANGED.decode(reply.fields).version, { tenant, size })
       await this.#sim.scheduler.sleep(rng.between(1_000, 6_000))
     }
   }
@@ -121,7 +111,7 @@ export class PoolWorkload {
         () => `a takeover of ${worker} had to wait`,
       )
       if (joined?.code !== OK) continue
-      token = (joined.fields as WorkerFields)[0]
+      token = tokenOf(joined)
       this.#metas.set(token, meta)
       if (takeover && previous > 0) {
         const late = await client.call(() => ({ op: OP.workerCheckIn, ...identity, token: previous }))

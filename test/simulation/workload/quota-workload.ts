@@ -4,19 +4,8 @@
  * the quota's bound is checked over every interval. Quotas are also paused, and a key is blocked.
  */
 import { validityMs } from '@leasehold/client/internals'
-import {
-  type Bandwidth,
-  DRAW_STOCK,
-  type DrawnFields,
-  ERRORS,
-  LIMITS,
-  OK,
-  OP,
-  QUOTA_DEFAULTS,
-  TAKE,
-  type TakeMode,
-  type TakenFields,
-} from '@leasehold/protocol'
+import type { Bandwidth, TakeMode } from '@leasehold/protocol'
+import { DRAW_STOCK, DRAWN, ERRORS, LIMITS, OK, OP, QUOTA_DEFAULTS, TAKE, TAKEN } from '@leasehold/protocol'
 import { Admissions } from '#bench/measure/admissions.js'
 import { SuspensionChecker, type SuspensionCheckerDeps } from '../checkers/suspensions.js'
 import { RATE_ERROR } from '../env/clocks.js'
@@ -177,7 +166,7 @@ export class QuotaWorkload {
       (quotaService, to, nowMs) => quotaService.take(request, to, id, 1, nowMs + 1_000),
       // The tokens count as admitted even if the reply is lost.
       (code, fields) => {
-        if (code === OK) this.#admit(quota, (fields as TakenFields)[0], connection, false)
+        if (code === OK) this.#admit(quota, TAKEN.decode(fields).taken, connection, false)
       },
     )
   }
@@ -204,8 +193,8 @@ export class QuotaWorkload {
         (quotaService, to, nowMs) => quotaService.draw(request, to, to, requestId, 1, nowMs + 1_000),
         () => {},
         (code, fields) => {
-          const [, granted, validForMs] = fields as DrawnFields
-          if (code === OK) hoarded.extend(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
+          const { granted, validMs } = DRAWN.decode(fields)
+          if (code === OK) hoarded.extend(granted, sentMs + validityMs(validMs, LIMITS.driftMin) / rate)
         },
       )
       const endMs = scheduler.nowMs + rng.between(HOARD_MS_MAX / 4, HOARD_MS_MAX)
@@ -291,9 +280,9 @@ export class QuotaWorkload {
         () => {},
         (code, fields) => {
           if (code !== OK) return
-          const [allotmentId, granted, validForMs, , , , , , , , pausedMs] = fields as DrawnFields
+          const { allotmentId, granted, validMs, pausedMs } = DRAWN.decode(fields)
           if (allotmentId !== allotment.number) allotment = new Allotment(allotmentId)
-          allotment.extend(granted, sentMs + validityMs(validForMs, LIMITS.driftMin) / rate)
+          allotment.extend(granted, sentMs + validityMs(validMs, LIMITS.driftMin) / rate)
           held.add(allotment)
           if (pausedMs === undefined) this.#spend(quota, allotment, via, rng)
           else returnAll()

@@ -1,0 +1,142 @@
+/** Operations on the cluster itself, and the commands that only members append to the log. */
+import { accessChangeFields, formatOfAccessChange, readAccessChange } from '../access/records.js'
+import type { HistorySeq, Incarnation, WaiterId } from '../brands.js'
+import { reply, value } from '../codec/reply.js'
+import {
+  ACCESS_FORMAT,
+  BACKUP_RECORD_FORMAT,
+  FIRST_FORMAT,
+  ISSUER_KEYS_FORMAT,
+  OFFER_EXTENSION_FORMAT,
+  PRIORITY_FORMAT,
+  QUOTA_FORMAT,
+  TRIM_TOMBSTONES_FORMAT,
+} from '../formats.js'
+import { LIMITS } from '../limits.js'
+import { checkLaterFormat, checkMemberId, configurationFields, configurationOfFields } from '../peers.js'
+import { DRAWS, PRIORITIES, RESERVED } from '../quota/draws.js'
+import { checkString, checkVisible } from '../validate/checks.js'
+import { EMPTY } from './common.js'
+import { internal, natural, nullable, scalar, TOKEN, text, trailing } from './fields.js'
+import { command, internalCommand } from './operation.js'
+
+/** Both are idempotent. */
+const OVER_HTTP = { requestToken: null, sessions: false } as const
+
+export const CLUSTER_OPS = {
+  /** Changes an API key or a role. */
+  accessChange: command({
+    ...OVER_HTTP,
+    number: 34,
+    format: ACCESS_FORMAT,
+    fields: {
+      change: { ...internal({ write: accessChangeFields, read: readAccessChange }), formatOf: formatOfAccessChange },
+    },
+    /** The key or the role, as the state machine holds it. */
+    reply: reply({ subject: value<object>() }),
+    // A client must not be able to delay the revocation of its key by flooding the member.
+    workClass: 'release',
+    permissions: ['access:manage'],
+    growth: 'memory',
+  }),
+  /** Records that a client has stored and verified a backup. A restore passes 0, to clear the old cluster's record. */
+  backupRecord: command({
+    ...OVER_HTTP,
+    number: 40,
+    format: BACKUP_RECORD_FORMAT,
+    fields: { takenAtMs: natural('Unix time of the backup') },
+    reply: EMPTY,
+    workClass: 'acquire',
+    permissions: ['cluster:operate'],
+    growth: null,
+  }),
+}
+
+const STRING = { type: 'string' }
+/** An address of the member, or '' if it has none. */
+const ADVERTISED = scalar(STRING, (url, name) => checkString(url, name, LIMITS.urlBytesMax))
+const ORIGINAL = { format: FIRST_FORMAT, reply: EMPTY } as const
+
+export const INTERNAL_OPS = {
+  /** Advances cluster time, or takes the place of a command that the leader rejected. */
+  noop: internalCommand({ ...ORIGINAL, number: 64, fields: {} }),
+  /** Continues an expiry sweep that an earlier entry left unfinished. */
+  sweep: internalCommand({ ...ORIGINAL, number: 65, fields: {} }),
+  /**
+   * Registers a new incarnation of a member. It gets the next incarnation number, and the waiters of the member's earlier
+   * incarnations are marked lost. Idempotent by nonce, so it can be retried until the reply arrives.
+   */
+  register: internalCommand({
+    ...ORIGINAL,
+    number: 66,
+    fields: {
+      member: scalar(STRING, checkMemberId),
+      /** Distinguishes one start of the process from another. */
+      nonce: scalar(STRING, (nonce, name) => checkVisible(nonce, name, LIMITS.nonceBytesMax)),
+      url: ADVERTISED,
+      peerUrl: ADVERTISED,
+      /** The newest format that the process supports. The first format's encoding predates this field. */
+      formatMax: internal<number>({
+        write: (format) => (format > FIRST_FORMAT ? [format] : []),
+        read: (reader) => (reader.left === 0 ? FIRST_FORMAT : checkLaterFormat(reader.next())),
+      }),
+    },
+    reply: reply({ incarnation: natural<Incarnation>('The number of this incarnation') }),
+  }),
+  /** A waiter's connection closed. The waiter is kept for a while, so that a retry of the request can resume it. */
+  waiterLost: internalCommand({ ...ORIGINAL, number: 67, fields: { waiter: natural<WaiterId>('The waiter') } }),
+  /** Deletes old history events on every member. */
+  trimHistory: internalCommand({
+    ...ORIGINAL,
+    number: 68,
+    fields: { through: natural<HistorySeq>('The last event to delete') },
+  }),
+  /** After a restore or an accepted data loss, ensures that no fencing token below `floor` is issued again. */
+  raiseTokens: internalCommand({ ...ORIGINAL, number: 69, fields: { floor: TOKEN } }),
+  /** Replaces the cluster configuration: voters, learners and their addresses. */
+  configure: internalCommand({
+    ...ORIGINAL,
+    number: 70,
+    fields: {
+      configuration: internal({ write: configurationFields, read: (reader) => configurationOfFields(reader.take()) }),
+    },
+  }),
+  /** Divides tokens among the draws of several members in one step. */
+  allocate: internalCommand({
+    number: 71,
+    format: QUOTA_FORMAT,
+    fields: {
+      draws: internal(DRAWS),
+      /** Tokens to leave in the buckets for other members that are likely to draw soon. */
+      reserved: internal(RESERVED),
+      /** Oldest first. */
+      priorities: trailing(internal(PRIORITIES), { format: PRIORITY_FORMAT, absent: [] }),
+    },
+    reply: EMPTY,
+  }),
+  /** Drops the oldest tombstones of ended grants, to keep them within their share of the memory budget. */
+  trimTombstones: internalCommand({
+    number: 72,
+    format: TRIM_TOMBSTONES_FORMAT,
+    fields: { keepRows: natural('How many rows of tombstones to keep') },
+    reply: EMPTY,
+  }),
+  /** Replaces or deletes the stored key set of a JWT issuer. */
+  storeKeySet: internalCommand({
+    number: 73,
+    format: ISSUER_KEYS_FORMAT,
+    fields: {
+      source: nullable(text('Identifies the issuer and its key URL. Null deletes every set, whatever its version')),
+      ifVersion: natural('The version to replace, or 0 if there must be none'),
+      keys: nullable(text('Public keys, opaque to the state machine. Null deletes the set')),
+    },
+    reply: EMPTY,
+  }),
+  /** Gives later offers more time to be claimed, because the log is slow. */
+  extendOffers: internalCommand({
+    number: 74,
+    format: OFFER_EXTENSION_FORMAT,
+    fields: { byMs: natural('The additional time; 0 ends the extension') },
+    reply: EMPTY,
+  }),
+}

@@ -1,0 +1,411 @@
+/** Generated from the declarations in this folder by `npm run generate`. Do not edit. */
+import type { Shape } from '../codec/shape.js'
+
+/** Operations that clients can request. The keys are metric label values, so they must not be renamed. */
+export const OP = {
+  acquire: 1,
+  renew: 2,
+  release: 3,
+  transfer: 4,
+  revoke: 5,
+  cancelWait: 6,
+  quotaSet: 7,
+  quotaDelete: 8,
+  poolSet: 9,
+  poolDelete: 10,
+  workerJoin: 11,
+  workerCheckIn: 12,
+  workerLeave: 13,
+  shardAssign: 14,
+  shardFree: 15,
+  get: 16,
+  list: 17,
+  history: 18,
+  watch: 19,
+  unwatch: 20,
+  time: 21,
+  take: 22,
+  draw: 23,
+  quotaGet: 24,
+  quotaList: 25,
+  quotaTop: 26,
+  poolGet: 27,
+  poolList: 28,
+  shardGet: 29,
+  poolWatch: 30,
+  poolUnwatch: 31,
+  keyChange: 32,
+  keyPlanSet: 33,
+  accessChange: 34,
+  quotaPause: 35,
+  keyBlock: 36,
+  workerCordon: 38,
+  shardSizeSet: 39,
+  backupRecord: 40,
+} as const
+
+/** Operations that only members append to the log. */
+export const INTERNAL_OP = {
+  noop: 64,
+  sweep: 65,
+  register: 66,
+  waiterLost: 67,
+  trimHistory: 68,
+  raiseTokens: 69,
+  configure: 70,
+  allocate: 71,
+  trimTombstones: 72,
+  storeKeySet: 73,
+  extendOffers: 74,
+} as const
+
+export const CHANGES: ReadonlySet<number> = new Set([
+  OP.acquire,
+  OP.renew,
+  OP.release,
+  OP.transfer,
+  OP.revoke,
+  OP.cancelWait,
+  OP.quotaSet,
+  OP.quotaDelete,
+  OP.poolSet,
+  OP.poolDelete,
+  OP.workerJoin,
+  OP.workerCheckIn,
+  OP.workerLeave,
+  OP.shardAssign,
+  OP.shardFree,
+  OP.keyPlanSet,
+  OP.accessChange,
+  OP.quotaPause,
+  OP.keyBlock,
+  OP.workerCordon,
+  OP.shardSizeSet,
+  OP.backupRecord,
+])
+
+export const WORK_CLASSES = {
+  [OP.acquire]: 4,
+  [OP.renew]: 1,
+  [OP.release]: 2,
+  [OP.transfer]: 2,
+  [OP.revoke]: 4,
+  [OP.cancelWait]: 2,
+  [OP.quotaSet]: 4,
+  [OP.quotaDelete]: 4,
+  [OP.poolSet]: 4,
+  [OP.poolDelete]: 4,
+  [OP.workerJoin]: 4,
+  [OP.workerCheckIn]: 1,
+  [OP.workerLeave]: 2,
+  [OP.shardAssign]: 4,
+  [OP.shardFree]: 4,
+  [OP.get]: 5,
+  [OP.list]: 6,
+  [OP.history]: 7,
+  [OP.watch]: 6,
+  [OP.unwatch]: 6,
+  [OP.time]: 5,
+  [OP.take]: 4,
+  [OP.draw]: 4,
+  [OP.quotaGet]: 5,
+  [OP.quotaList]: 6,
+  [OP.quotaTop]: 6,
+  [OP.poolGet]: 5,
+  [OP.poolList]: 6,
+  [OP.shardGet]: 5,
+  [OP.poolWatch]: 6,
+  [OP.poolUnwatch]: 6,
+  [OP.keyChange]: 4,
+  [OP.keyPlanSet]: 4,
+  [OP.accessChange]: 2,
+  [OP.quotaPause]: 2,
+  [OP.keyBlock]: 4,
+  [OP.workerCordon]: 4,
+  [OP.shardSizeSet]: 4,
+  [OP.backupRecord]: 4,
+} as const
+
+// biome-ignore format: one line for each function
+export const SHAPES: Readonly<Record<string, Shape>> = {
+  'allotmentId granted validMs retryAfterMs limit shadow whenUnavailable ahead pollMs stock pausedMs': {
+    toArray: (o) => [o.allotmentId, o.granted, o.validMs, o.retryAfterMs, o.limit, o.shadow, o.whenUnavailable, o.ahead, o.pollMs, o.stock, o.pausedMs],
+    toObject: (v) => ({ allotmentId: v[0], granted: v[1], validMs: v[2], retryAfterMs: v[3], limit: v[4], shadow: v[5], whenUnavailable: v[6], ahead: v[7], pollMs: v[8], stock: v[9], pausedMs: v[10] }),
+  },
+  'clusterMs': {
+    toArray: (o) => [o.clusterMs],
+    toObject: (v) => ({ clusterMs: v[0] }),
+  },
+  'cursor': {
+    toArray: (o) => [o.cursor],
+    toObject: (v) => ({ cursor: v[0] }),
+  },
+  'detail retryAfterMs cost most': {
+    toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most],
+    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], cost: v[2], most: v[3] }),
+  },
+  'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs': {
+    toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs],
+    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], remaining: v[2], limit: v[3], resetMs: v[4], quota: v[5], windowMs: v[6], reason: v[7], blockedMs: v[8] }),
+  },
+  'epoch': {
+    toArray: (o) => [o.epoch],
+    toObject: (v) => ({ epoch: v[0] }),
+  },
+  'events next': {
+    toArray: (o) => [o.events, o.next],
+    toObject: (v) => ({ events: v[0], next: v[1] }),
+  },
+  'freed': {
+    toArray: (o) => [o.freed],
+    toObject: (v) => ({ freed: v[0] }),
+  },
+  'holder remainingMs meta replayed': {
+    toArray: (o) => [o.holder, o.remainingMs, o.meta, o.replayed],
+    toObject: (v) => ({ holder: v[0], remainingMs: v[1], meta: v[2], replayed: v[3] }),
+  },
+  'holder token slot slots ttlMs remainingMs state meta': {
+    toArray: (o) => [o.holder, o.token, o.slot, o.slots, o.ttlMs, o.remainingMs, o.state, o.meta],
+    toObject: (v) => ({ holder: v[0], token: v[1], slot: v[2], slots: v[3], ttlMs: v[4], remainingMs: v[5], state: v[6], meta: v[7] }),
+  },
+  'incarnation': {
+    toArray: (o) => [o.incarnation],
+    toObject: (v) => ({ incarnation: v[0] }),
+  },
+  'key ratePerS errorPerS': {
+    toArray: (o) => [o.key, o.ratePerS, o.errorPerS],
+    toObject: (v) => ({ key: v[0], ratePerS: v[1], errorPerS: v[2] }),
+  },
+  'keys totalPerS': {
+    toArray: (o) => [o.keys, o.totalPerS],
+    toObject: (v) => ({ keys: v[0], totalPerS: v[1] }),
+  },
+  'lease': {
+    toArray: (o) => [o.lease],
+    toObject: (v) => ({ lease: v[0] }),
+  },
+  'leases next': {
+    toArray: (o) => [o.leases, o.next],
+    toObject: (v) => ({ leases: v[0], next: v[1] }),
+  },
+  'name epoch version up down waiting forgotten frozen tenants spec routing cordoned sizedTenants': {
+    toArray: (o) => [o.name, o.epoch, o.version, o.up, o.down, o.waiting, o.forgotten, o.frozen, o.tenants, o.spec, o.routing, o.cordoned, o.sizedTenants],
+    toObject: (v) => ({ name: v[0], epoch: v[1], version: v[2], up: v[3], down: v[4], waiting: v[5], forgotten: v[6], frozen: v[7], tenants: v[8], spec: v[9], routing: v[10], cordoned: v[11], sizedTenants: v[12] }),
+  },
+  'name holder token ttlMs remainingMs state waiters meta slot slots holderCount others': {
+    toArray: (o) => [o.name, o.holder, o.token, o.ttlMs, o.remainingMs, o.state, o.waiters, o.meta, o.slot, o.slots, o.holderCount, o.others],
+    toObject: (v) => ({ name: v[0], holder: v[1], token: v[2], ttlMs: v[3], remainingMs: v[4], state: v[5], waiters: v[6], meta: v[7], slot: v[8], slots: v[9], holderCount: v[10], others: v[11] }),
+  },
+  'name version available outstanding spec pausedMs': {
+    toArray: (o) => [o.name, o.version, o.available, o.outstanding, o.spec, o.pausedMs],
+    toObject: (v) => ({ name: v[0], version: v[1], available: v[2], outstanding: v[3], spec: v[4], pausedMs: v[5] }),
+  },
+  'op': {
+    toArray: (o) => [o.op],
+    toObject: (v) => ({ op: v[0] }),
+  },
+  'op byMs': {
+    toArray: (o) => [o.op, o.byMs],
+    toObject: (v) => ({ op: v[0], byMs: v[1] }),
+  },
+  'op configuration': {
+    toArray: (o) => [o.op, o.configuration],
+    toObject: (v) => ({ op: v[0], configuration: v[1] }),
+  },
+  'op draws reserved': {
+    toArray: (o) => [o.op, o.draws, o.reserved],
+    toObject: (v) => ({ op: v[0], draws: v[1], reserved: v[2] }),
+  },
+  'op floor': {
+    toArray: (o) => [o.op, o.floor],
+    toObject: (v) => ({ op: v[0], floor: v[1] }),
+  },
+  'op keepRows': {
+    toArray: (o) => [o.op, o.keepRows],
+    toObject: (v) => ({ op: v[0], keepRows: v[1] }),
+  },
+  'op member nonce url peerUrl formatMax': {
+    toArray: (o) => [o.op, o.member, o.nonce, o.url, o.peerUrl, o.formatMax],
+    toObject: (v) => ({ op: v[0], member: v[1], nonce: v[2], url: v[3], peerUrl: v[4], formatMax: v[5] }),
+  },
+  'op name': {
+    toArray: (o) => [o.op, o.name],
+    toObject: (v) => ({ op: v[0], name: v[1] }),
+  },
+  'op name limit': {
+    toArray: (o) => [o.op, o.name, o.limit],
+    toObject: (v) => ({ op: v[0], name: v[1], limit: v[2] }),
+  },
+  'op name prefix cursor limit': {
+    toArray: (o) => [o.op, o.name, o.prefix, o.cursor, o.limit],
+    toObject: (v) => ({ op: v[0], name: v[1], prefix: v[2], cursor: v[3], limit: v[4] }),
+  },
+  'op name tenant': {
+    toArray: (o) => [o.op, o.name, o.tenant],
+    toObject: (v) => ({ op: v[0], name: v[1], tenant: v[2] }),
+  },
+  'op prefix after limit': {
+    toArray: (o) => [o.op, o.prefix, o.after, o.limit],
+    toObject: (v) => ({ op: v[0], prefix: v[1], after: v[2], limit: v[3] }),
+  },
+  'op prefix cursor': {
+    toArray: (o) => [o.op, o.prefix, o.cursor],
+    toObject: (v) => ({ op: v[0], prefix: v[1], cursor: v[2] }),
+  },
+  'op principal change': {
+    toArray: (o) => [o.op, o.principal, o.change],
+    toObject: (v) => ({ op: v[0], principal: v[1], change: v[2] }),
+  },
+  'op principal name durationMs request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.durationMs, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], durationMs: v[3], request: v[4] }),
+  },
+  'op principal name holder ttlMs waitMs priority lockDelayMs meta request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.holder, o.ttlMs, o.waitMs, o.priority, o.lockDelayMs, o.meta, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], holder: v[3], ttlMs: v[4], waitMs: v[5], priority: v[6], lockDelayMs: v[7], meta: v[8], request: v[9] }),
+  },
+  'op principal name key durationMs request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.key, o.durationMs, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], key: v[3], durationMs: v[4], request: v[5] }),
+  },
+  'op principal name key plan request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.key, o.plan, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], key: v[3], plan: v[4], request: v[5] }),
+  },
+  'op principal name request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], request: v[3] }),
+  },
+  'op principal name spec request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.spec, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], spec: v[3], request: v[4] }),
+  },
+  'op principal name tenant request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.tenant, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], tenant: v[3], request: v[4] }),
+  },
+  'op principal name tenant size request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.tenant, o.size, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], tenant: v[3], size: v[4], request: v[5] }),
+  },
+  'op principal name token': {
+    toArray: (o) => [o.op, o.principal, o.name, o.token],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], token: v[3] }),
+  },
+  'op principal name token to': {
+    toArray: (o) => [o.op, o.principal, o.name, o.token, o.to],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], token: v[3], to: v[4] }),
+  },
+  'op principal name worker cordoned request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.worker, o.cordoned, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], worker: v[3], cordoned: v[4], request: v[5] }),
+  },
+  'op principal name worker token': {
+    toArray: (o) => [o.op, o.principal, o.name, o.worker, o.token],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], worker: v[3], token: v[4] }),
+  },
+  'op principal name worker zone weight ttlMs request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.worker, o.zone, o.weight, o.ttlMs, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], worker: v[3], zone: v[4], weight: v[5], ttlMs: v[6], request: v[7] }),
+  },
+  'op principal scope key': {
+    toArray: (o) => [o.op, o.principal, o.scope, o.key],
+    toObject: (v) => ({ op: v[0], principal: v[1], scope: v[2], key: v[3] }),
+  },
+  'op principal takenAtMs': {
+    toArray: (o) => [o.op, o.principal, o.takenAtMs],
+    toObject: (v) => ({ op: v[0], principal: v[1], takenAtMs: v[2] }),
+  },
+  'op quota key tokens request': {
+    toArray: (o) => [o.op, o.quota, o.key, o.tokens, o.request],
+    toObject: (v) => ({ op: v[0], quota: v[1], key: v[2], tokens: v[3], request: v[4] }),
+  },
+  'op quota wanted least allotmentId spent returned': {
+    toArray: (o) => [o.op, o.quota, o.wanted, o.least, o.allotmentId, o.spent, o.returned],
+    toObject: (v) => ({ op: v[0], quota: v[1], wanted: v[2], least: v[3], allotmentId: v[4], spent: v[5], returned: v[6] }),
+  },
+  'op source ifVersion keys': {
+    toArray: (o) => [o.op, o.source, o.ifVersion, o.keys],
+    toObject: (v) => ({ op: v[0], source: v[1], ifVersion: v[2], keys: v[3] }),
+  },
+  'op take': {
+    toArray: (o) => [o.op, o.take],
+    toObject: (v) => ({ op: v[0], take: v[1] }),
+  },
+  'op through': {
+    toArray: (o) => [o.op, o.through],
+    toObject: (v) => ({ op: v[0], through: v[1] }),
+  },
+  'op waiter': {
+    toArray: (o) => [o.op, o.waiter],
+    toObject: (v) => ({ op: v[0], waiter: v[1] }),
+  },
+  'op watchId': {
+    toArray: (o) => [o.op, o.watchId],
+    toObject: (v) => ({ op: v[0], watchId: v[1] }),
+  },
+  'pool': {
+    toArray: (o) => [o.pool],
+    toObject: (v) => ({ pool: v[0] }),
+  },
+  'pools next': {
+    toArray: (o) => [o.pools, o.next],
+    toObject: (v) => ({ pools: v[0], next: v[1] }),
+  },
+  'quota': {
+    toArray: (o) => [o.quota],
+    toObject: (v) => ({ quota: v[0] }),
+  },
+  'quotas next': {
+    toArray: (o) => [o.quotas, o.next],
+    toObject: (v) => ({ quotas: v[0], next: v[1] }),
+  },
+  'remaining limit resetMs replayed': {
+    toArray: (o) => [o.remaining, o.limit, o.resetMs, o.replayed],
+    toObject: (v) => ({ remaining: v[0], limit: v[1], resetMs: v[2], replayed: v[3] }),
+  },
+  'remainingMs replayed': {
+    toArray: (o) => [o.remainingMs, o.replayed],
+    toObject: (v) => ({ remainingMs: v[0], replayed: v[1] }),
+  },
+  'replayed': {
+    toArray: (o) => [o.replayed],
+    toObject: (v) => ({ replayed: v[0] }),
+  },
+  'subject': {
+    toArray: (o) => [o.subject],
+    toObject: (v) => ({ subject: v[0] }),
+  },
+  'taken remaining limit resetMs how nextMs windowMs shadow': {
+    toArray: (o) => [o.taken, o.remaining, o.limit, o.resetMs, o.how, o.nextMs, o.windowMs, o.shadow],
+    toObject: (v) => ({ taken: v[0], remaining: v[1], limit: v[2], resetMs: v[3], how: v[4], nextMs: v[5], windowMs: v[6], shadow: v[7] }),
+  },
+  'token claimWithinMs ttlMs replayed slot slots': {
+    toArray: (o) => [o.token, o.claimWithinMs, o.ttlMs, o.replayed, o.slot, o.slots],
+    toObject: (v) => ({ token: v[0], claimWithinMs: v[1], ttlMs: v[2], replayed: v[3], slot: v[4], slots: v[5] }),
+  },
+  'token reason': {
+    toArray: (o) => [o.token, o.reason],
+    toObject: (v) => ({ token: v[0], reason: v[1] }),
+  },
+  'token replayed': {
+    toArray: (o) => [o.token, o.replayed],
+    toObject: (v) => ({ token: v[0], replayed: v[1] }),
+  },
+  'token ttlMs remainingMs replayed holder clusterMs slot slots': {
+    toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots],
+    toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7] }),
+  },
+  'version replayed': {
+    toArray: (o) => [o.version, o.replayed],
+    toObject: (v) => ({ version: v[0], replayed: v[1] }),
+  },
+  'waiter': {
+    toArray: (o) => [o.waiter],
+    toObject: (v) => ({ waiter: v[0] }),
+  },
+  'workers version flags': {
+    toArray: (o) => [o.workers, o.version, o.flags],
+    toObject: (v) => ({ workers: v[0], version: v[1], flags: v[2] }),
+  },
+}

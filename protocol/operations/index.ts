@@ -1,0 +1,80 @@
+/** Every operation, and what follows from their declarations. README.md explains how to add or change one. */
+import { decodeRequest, type Sender } from '../codec/layout.js'
+import { isAbsent } from '../codec/optional.js'
+import type { Named } from '../codec/shape.js'
+import type { Op } from '../ops.js'
+import { invalidArgument } from '../protocol-error.js'
+import { CLUSTER_OPS, INTERNAL_OPS } from './cluster.js'
+import { LEASE_OPS } from './leases.js'
+import type { CommandOperation, Decoded, Operation, QueryOperation } from './operation.js'
+import { POOL_OPS } from './pools.js'
+import { QUOTA_OPS } from './quotas.js'
+import { WATCH_OPS } from './watches.js'
+import { WORKER_OPS } from './workers.js'
+
+export const OPERATIONS = {
+  ...LEASE_OPS,
+  ...QUOTA_OPS,
+  ...POOL_OPS,
+  ...WORKER_OPS,
+  ...WATCH_OPS,
+  ...CLUSTER_OPS,
+  ...INTERNAL_OPS,
+}
+
+type Declared = (typeof OPERATIONS)[keyof typeof OPERATIONS]
+
+/** The decoded form of the operations with these names. */
+export type Message<Name extends keyof typeof OPERATIONS> = Decoded<(typeof OPERATIONS)[Name]>
+/** The decoded form of the operations whose declarations have these properties. */
+export type MessageWith<Properties> = Decoded<Extract<Declared, Properties>>
+
+export type ClientCommand = MessageWith<{ readonly kind: 'command' }>
+export type InternalCommand = MessageWith<{ readonly kind: 'internal' }>
+export type Command = ClientCommand | InternalCommand
+export type Query = MessageWith<{ readonly kind: 'query' }>
+
+const byNumber: Operation[] = []
+/** For each logged operation, the fields that a later format introduced, or that can need one. */
+const gatedFields: (readonly [name: string, field: Operation['fields'][string]])[][] = []
+for (const operation of Object.values<Operation>(OPERATIONS)) {
+  byNumber[operation.number] = operation
+  gatedFields[operation.number] = Object.entries(operation.fields).filter(([, one]) => one.optional || one.formatOf)
+}
+
+/** Returns undefined for a number that this version does not know. */
+export function operationOf(op: Op): CommandOperation | QueryOperation
+export function operationOf(op: number): Operation | undefined
+export function operationOf(op: number): Operation | undefined {
+  return byNumber[op]
+}
+
+/** Returns undefined unless the number is that of a query. */
+export function queryOf(op: number): QueryOperation | undefined {
+  const operation = byNumber[op]
+  return operation?.kind === 'query' ? operation : undefined
+}
+
+export const growthOf = ({ op }: Command): CommandOperation['growth'] =>
+  (byNumber[op] as CommandOperation).growth ?? null
+
+/** Decodes the body of a session's request. Throws ProtocolError INVALID_ARGUMENT, or TOO_LARGE for a long string. */
+export function parseRequest(op: number, body: readonly unknown[], sender?: Sender): ClientCommand | Query {
+  const operation = byNumber[op]
+  if (operation?.kind !== 'query' && !(operation?.kind === 'command' && operation.sessions))
+    throw invalidArgument(`op: unknown operation ${op}`)
+  return decodeRequest(operation, body, sender) as ClientCommand | Query
+}
+
+/** The first format that can log the command. Its droppable fields count only if `withDroppable` is true. */
+export function formatOf(command: Command, withDroppable = true): number {
+  let { format } = byNumber[command.op] as Extract<Operation, { readonly format: number }>
+  for (const [name, { optional, formatOf }] of gatedFields[command.op]!) {
+    const value = (command as Named)[name]
+    if (value === undefined) continue
+    if (formatOf !== undefined) format = Math.max(format, formatOf(value))
+    if (typeof optional !== 'object' || isAbsent(optional, value)) continue
+    if (withDroppable || !optional.droppable) format = Math.max(format, optional.format)
+  }
+  return format
+}

@@ -1,0 +1,213 @@
+/** Operations on leases. A reply's `remainingMs` is measured at the attempt that it answers, never an earlier one. */
+import type { ClusterMs, WaiterId } from '../brands.js'
+import { checkRequestKey, checkSeq } from '../codec/layout.js'
+import { listOf, nested, omittedIf, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
+import { FIRST_FORMAT, SLOTS_FORMAT } from '../formats.js'
+import { LIMITS } from '../limits.js'
+import { checkString } from '../validate/checks.js'
+import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
+import { integer, NAME, natural, nullable, scalar, TOKEN, text, trailing, withDefault } from './fields.js'
+import { command, query } from './operation.js'
+
+const META = nullable(
+  text(`Text for others to read, at most ${LIMITS.metaBytesMax} bytes`, (value, name) =>
+    checkString(value, name, LIMITS.metaBytesMax),
+  ),
+)
+const TTL_MS = natural('The requested time to live')
+const SLOT = natural('The slot that the grant occupies, from 0; no other current holder has it')
+const SLOTS = integer(1, Number.MAX_SAFE_INTEGER, 'The slots of the acquire; 1 means that the grant is exclusive')
+const SLOT_UNLESS_EXCLUSIVE = { slot: omittedIf(SLOT, 0), slots: omittedIf(SLOTS, 1, 'joined') }
+
+/** A lease, or a worker's membership in a pool, whose `holder` is then the worker's ID. */
+export const GRANTED = reply({
+  token: TOKEN,
+  ttlMs: TTL_MS,
+  remainingMs: natural('Time left on the lease; count it from the moment you sent the request'),
+  replayed: REPLAYED,
+  holder: NAME,
+  /** Older members omit it. */
+  clusterMs: optional(
+    natural<ClusterMs>(
+      'Cluster time of execution. If it advances faster than your clock, shorten the validity to match',
+    ),
+  ),
+  ...SLOT_UNLESS_EXCLUSIVE,
+})
+
+/** An acquire's reply with code OFFERED. */
+export const OFFER = reply({
+  token: TOKEN,
+  claimWithinMs: natural('Claim the offer by renewing within this time'),
+  ttlMs: natural('Time to live of the lease, starting when the offer is claimed'),
+  replayed: REPLAYED,
+  ...SLOT_UNLESS_EXCLUSIVE,
+})
+
+/** An acquire's reply with code QUEUED. The final reply follows with the same request ID. */
+export const WAITING = reply({ waiter: natural<WaiterId>('Identifies the place in the queue') })
+
+const ENDS_IN_MS = natural('Time until the lease expires, the offer lapses or the lock-delay ends, depending on state')
+
+/** Code LEASE_HELD. It describes the holder that expires first, or during a lock-delay the last holder. */
+export const HELD = reply({ holder: NAME, remainingMs: ENDS_IN_MS, meta: META, replayed: REPLAYED })
+
+export const HANDED_OVER = reply({ replayed: REPLAYED })
+
+const STATE = oneOf(['held', 'offered', 'delayed'], 'offered: a waiter may claim it; delayed: in its lock-delay')
+
+export const HOLDER_VIEW = reply({
+  holder: NAME,
+  token: TOKEN,
+  slot: SLOT,
+  slots: SLOTS,
+  ttlMs: TTL_MS,
+  remainingMs: ENDS_IN_MS,
+  state: STATE,
+  meta: META,
+})
+
+/** A lease, described by its oldest holder. */
+export const LEASE_VIEW = reply({
+  name: NAME,
+  holder: NAME,
+  token: TOKEN,
+  ttlMs: TTL_MS,
+  remainingMs: ENDS_IN_MS,
+  state: STATE,
+  waiters: natural('Acquire requests waiting for this lease'),
+  meta: META,
+  ...SLOT_UNLESS_EXCLUSIVE,
+  holderCount: omittedIf(natural('Number of holders, including offers and lock-delays'), 1, 'joined'),
+  /** The next oldest holders. A listing has none, because released clients reject arrays nested that deep. */
+  others: omittedIf(listOf(HOLDER_VIEW), []),
+})
+
+export type Granted = ReplyOf<typeof GRANTED>
+export type HolderView = ReplyOf<typeof HOLDER_VIEW>
+export type LeaseView = ReplyOf<typeof LEASE_VIEW>
+
+/** A lease as the library and the HTTP API return it. */
+export function leaseInfoOf({ slot, slots, holderCount, others, ...lease }: LeaseView) {
+  const { holder, token, ttlMs, remainingMs, state, meta } = lease
+  const oldest: HolderView = { holder, token, slot, slots, ttlMs, remainingMs, state, meta }
+  return { ...lease, holders: [oldest, ...others], holderCount }
+}
+
+/** Selects one holder of a lease. Members up to 0.2.0 reject it. */
+const ONE_HOLDER = trailing(
+  { ...TOKEN, schema: { ...TOKEN.schema, description: 'Only the holder with this fencing token' } },
+  { format: SLOTS_FORMAT },
+)
+
+/** What a holder does with its fencing token, which makes it idempotent. */
+const BY_HOLDER = {
+  format: FIRST_FORMAT,
+  fields: { name: NAME, token: TOKEN },
+  permissions: ['lease:hold'],
+  requestToken: null,
+  growth: null,
+  sessions: true,
+} as const
+
+export const LEASE_OPS = {
+  acquire: command({
+    number: 1,
+    format: FIRST_FORMAT,
+    fields: {
+      name: NAME,
+      holder: NAME,
+      ttlMs: withDefault(
+        integer(LIMITS.ttlMsMin, LIMITS.ttlMsMax, 'The lease expires unless renewed in this time'),
+        LIMITS.ttlMsDefault,
+      ),
+      waitMs: withDefault(integer(0, LIMITS.waitMsMax, 'How long to wait if the lease is held'), 0),
+      priority: withDefault(integer(LIMITS.priorityMin, LIMITS.priorityMax, 'Higher priorities are served first'), 0),
+      lockDelayMs: withDefault(
+        integer(0, LIMITS.lockDelayMsMax, 'How long the lease stays unavailable after it expires or is revoked'),
+        0,
+      ),
+      meta: withDefault(META, null),
+      slots: trailing(
+        withDefault(
+          integer(1, LIMITS.slotsMax, 'The most holders that may share the lease with this grant, itself included'),
+          1,
+        ),
+        { format: SLOTS_FORMAT, absent: 1 },
+      ),
+      groups: GROUPS,
+    },
+    reply: GRANTED,
+    workClass: 'acquire',
+    permissions: ['lease:hold'],
+    requestToken: 'beforeTrailing',
+    growth: 'disk',
+    sessions: true,
+  }),
+  renew: command({ ...BY_HOLDER, number: 2, reply: GRANTED, workClass: 'renew' }),
+  release: command({ ...BY_HOLDER, number: 3, reply: HANDED_OVER, workClass: 'release' }),
+  /** Offers the lease to the waiter whose holder name is `to`. */
+  transfer: command({
+    ...BY_HOLDER,
+    number: 4,
+    fields: { name: NAME, token: TOKEN, to: NAME },
+    reply: HANDED_OVER,
+    workClass: 'release',
+  }),
+  /** Ends every grant and offer, or the one with `token`. The reply names the oldest. */
+  revoke: command({
+    number: 5,
+    format: FIRST_FORMAT,
+    fields: { name: NAME, token: ONE_HOLDER },
+    reply: reply({ token: TOKEN, replayed: REPLAYED }),
+    workClass: 'acquire',
+    permissions: ['lease:operate'],
+    requestToken: 'beforeTrailing',
+    growth: null,
+    sessions: true,
+  }),
+  /** Cancels a queued acquire, and releases any grant or offer that raced with it. Succeeds even if there is none. */
+  cancelWait: command({
+    number: 6,
+    format: FIRST_FORMAT,
+    fields: {
+      scope: { ...text("The scope of the acquire's request token"), from: 'caller' },
+      key: scalar<number | string>({ type: 'integer', minimum: 1 }, (seq) => checkSeq(seq, 'seq'), checkRequestKey),
+    },
+    reply: EMPTY,
+    workClass: 'release',
+    // For the HTTP route, which names the lease. On a session a cancel has no name and needs no permission.
+    permissions: ['lease:hold'],
+    requestToken: null,
+    growth: null,
+    sessions: true,
+  }),
+  get: query({
+    number: 16,
+    fields: { name: NAME, token: ONE_HOLDER },
+    reply: reply({ lease: nested(LEASE_VIEW) }),
+    workClass: 'read',
+    // A holder needs to check that it still holds the lease, and an acquire would reveal the holder anyway.
+    permissions: ['lease:read', 'lease:hold'],
+    servedBy: 'barrier',
+    paged: false,
+  }),
+  list: query({
+    number: 17,
+    fields: PAGE,
+    reply: reply({ leases: listOf(LEASE_VIEW), next: NEXT }),
+    workClass: 'staleRead',
+    permissions: ['lease:read'],
+    servedBy: 'barrier',
+    paged: true,
+  }),
+  time: query({
+    number: 21,
+    fields: {},
+    reply: reply({ clusterMs: natural<ClusterMs>('Cluster time') }),
+    workClass: 'read',
+    permissions: null,
+    servedBy: 'member',
+    paged: false,
+  }),
+}

@@ -1,0 +1,283 @@
+/** Operations on quotas and their keys. */
+import { listOf, nested, oneOf, optional, type ReplyOf, reply, value } from '../codec/reply.js'
+import { CONDITION_FORMAT, KEY_FORMAT, QUOTA_CONTROL_FORMAT, QUOTA_FORMAT } from '../formats.js'
+import { LIMITS } from '../limits.js'
+import {
+  checkQuotaKey,
+  checkQuotaSpec,
+  type QuotaSpec,
+  quotaFields,
+  quotaOfFields,
+  type WhenUnavailable,
+} from '../quota/spec.js'
+import { readTake, takeFields } from '../quota/take.js'
+import { checkInteger, checkVisible } from '../validate/checks.js'
+import { CHANGED, DETAIL, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED, RETRY_AFTER_MS } from './common.js'
+import {
+  composite,
+  type Field,
+  integer,
+  internal,
+  NAME,
+  natural,
+  nullable,
+  text,
+  trailing,
+  withDefault,
+} from './fields.js'
+import { command, query } from './operation.js'
+
+const QUOTA_SPEC: Field<QuotaSpec> = {
+  ...composite(checkQuotaSpec, {
+    write: quotaFields,
+    read(reader) {
+      const { spec, end } = quotaOfFields(reader.fields, reader.at)
+      reader.at = end
+      return spec
+    },
+  }),
+  formatOf: ({ plans }) => (Object.keys(plans).length > 0 ? KEY_FORMAT : QUOTA_FORMAT),
+}
+const CONDITION = { ...trailing(IF_VERSION, { format: CONDITION_FORMAT }), from: 'http' } as const
+const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
+const DURATION_MS = integer(0, LIMITS.suspensionMsMax, 'How long to reject takes; 0 ends the pause or the block')
+
+export const BUCKET = {
+  remaining: natural('Whole tokens left, as far as the responding member knows'),
+  limit: natural('The most tokens that can be taken at once'),
+  resetMs: natural('Time until the bucket is full again if nothing more is taken'),
+}
+/** The time that an empty bucket takes to fill. Older members omit it. */
+const WINDOW_MS = optional(value<number>())
+
+/**
+ * Why a take was admitted.
+ *
+ * - `exact`: the quota had enough tokens.
+ * - `key`: the key's bucket had enough tokens.
+ * - `shadow`: the take would have been denied, but the quota is in shadow mode.
+ * - `unavailable`: the cluster could not decide, and `whenUnavailable` is `allow`.
+ */
+export type TakenHow = 'exact' | 'key' | 'shadow' | 'unavailable'
+
+export const TAKEN = reply({
+  /** Equals the cost, except in `upTo` mode. */
+  taken: natural('Tokens taken'),
+  ...BUCKET,
+  how: oneOf<TakenHow>(
+    ['exact', 'key', 'shadow', 'unavailable'],
+    "Admitted from the quota's tokens (exact) or the key's (key), by a shadow quota, or by whenUnavailable: allow",
+  ),
+  /** The time until one more token is available. Older members omit it. */
+  nextMs: optional(value<number>()),
+  windowMs: WINDOW_MS,
+  /** Present if the quota is in shadow mode, also when it had the tokens. */
+  shadow: optional(value<true>()),
+})
+
+/** Why a take was rejected whatever its buckets hold. `blocked` takes precedence if both apply. */
+export type SuspensionReason = 'paused' | 'blocked'
+
+/** Code QUOTA_EXCEEDED. During a pause or a block, `retryAfterMs` is the time until both end, and `remaining` is 0. */
+export const EXCEEDED = reply({
+  detail: DETAIL,
+  retryAfterMs: RETRY_AFTER_MS,
+  ...BUCKET,
+  /** The requested quota that is exhausted. Older members omit it. */
+  quota: optional(NAME),
+  windowMs: WINDOW_MS,
+  reason: optional(value<SuspensionReason>()),
+  /** With `reason`: the rest of the block alone, or 0. */
+  blockedMs: optional(value<number>()),
+})
+
+/** The client's allotment of a quota from this member. */
+export const DRAWN = reply({
+  allotmentId: value<number>(),
+  /** Cumulative over the allotment. */
+  granted: value<number>(),
+  /** How long all of it is valid, from when the request was sent, less the allowance for clock drift. */
+  validMs: value<number>(),
+  /** No more tokens are available before then. */
+  retryAfterMs: value<number>(),
+  /** The most that can ever be taken at once. */
+  limit: value<number>(),
+  shadow: value<boolean>(),
+  whenUnavailable: value<WhenUnavailable>(),
+  /** How many tokens the client may prefetch. Older members omit it. */
+  ahead: optional(value<number>()),
+  /** When a queued client should ask again. Members up to 0.2.0 omit it, and reject a draw's `waitMs`. */
+  pollMs: optional(value<number>()),
+  /** In reply to DRAW_STOCK, how many tokens the client may keep. It returns the rest. */
+  stock: optional(value<number>()),
+  /**
+   * Present only while the quota or an ancestor is paused, and then positive. Nothing is granted, and the client has no
+   * place in the queue. For the sake of older clients, `retryAfterMs` equals it, `validMs` is 0 and `shadow` is false.
+   * See the `paused` push for what a client must do.
+   */
+  pausedMs: optional(value<number>()),
+})
+
+/** The time until takes are admitted again. For a pause, it includes ancestors. */
+export const SUSPENDED = reply({ remainingMs: value<number>(), replayed: REPLAYED })
+
+/** `spec` is encoded by quotaFields. `pausedMs` includes the quota's ancestors, and is omitted if 0. */
+const QUOTA_ROW = reply({
+  name: NAME,
+  version: value<number>(),
+  available: value<number>(),
+  outstanding: value<number>(),
+  spec: value<readonly unknown[]>(),
+  pausedMs: optional(value<number>()),
+})
+
+export type Taken = ReplyOf<typeof TAKEN>
+export type Exceeded = ReplyOf<typeof EXCEEDED>
+export type Drawn = ReplyOf<typeof DRAWN>
+export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
+
+/**
+ * A draw's `waitMs` that means nothing is waiting: the client wants to hold `wanted` tokens in all for future tryTake
+ * calls that cost up to `least`.
+ */
+export const DRAW_STOCK = -1
+
+const CHANGE = {
+  reply: CHANGED,
+  workClass: 'acquire',
+  permissions: ['quota:set'],
+  requestToken: 'beforeTrailing',
+  sessions: true,
+} as const
+const CONTROL = {
+  ...CHANGE,
+  format: QUOTA_CONTROL_FORMAT,
+  reply: SUSPENDED,
+  // Not `quota:take`: with one request, any existing worker could stop every other for a month.
+  permissions: ['quota:control', 'quota:set'],
+} as const
+const USE = { workClass: 'acquire', servedBy: 'quotas', paged: false } as const
+const LISTING = { workClass: 'staleRead', permissions: ['quota:read'], paged: true } as const
+
+export const QUOTA_OPS = {
+  /** Creates a quota or replaces its spec. An update never adds tokens. */
+  quotaSet: command({
+    ...CHANGE,
+    number: 7,
+    format: QUOTA_FORMAT,
+    fields: { name: NAME, spec: QUOTA_SPEC, ifVersion: CONDITION, groups: GROUPS },
+    growth: 'disk',
+  }),
+  quotaDelete: command({
+    ...CHANGE,
+    number: 8,
+    format: QUOTA_FORMAT,
+    fields: { name: NAME, ifVersion: CONDITION, groups: GROUPS },
+    growth: null,
+  }),
+  /** Assigns a plan to one key of a per-key quota. A null plan removes the assignment. */
+  keyPlanSet: command({
+    ...CHANGE,
+    number: 33,
+    format: KEY_FORMAT,
+    fields: { name: NAME, key: KEY, plan: withDefault(nullable(NAME), null) },
+    growth: 'disk',
+  }),
+  /** Rejects all takes from a quota and its descendants for a time. It never shortens a pause that is in effect. */
+  quotaPause: command({
+    ...CONTROL,
+    number: 35,
+    fields: { name: NAME, durationMs: DURATION_MS },
+    // A flood of takes must not delay the pause that would stop them.
+    workClass: 'release',
+    growth: null,
+  }),
+  /** Rejects all takes for one key of a per-key quota for a time. It never shortens a block that is in effect. */
+  keyBlock: command({
+    ...CONTROL,
+    number: 36,
+    fields: { name: NAME, key: KEY, durationMs: DURATION_MS },
+    growth: 'disk',
+  }),
+  take: query({
+    ...USE,
+    number: 22,
+    fields: { take: internal({ write: takeFields, read: readTake }) },
+    reply: TAKEN,
+    permissions: ['quota:take', 'quota:read'],
+  }),
+  /** A client's prefetch of tokens from its member, with a cumulative usage report for its allotment. */
+  draw: query(
+    {
+      ...USE,
+      number: 23,
+      fields: {
+        quota: NAME,
+        wanted: integer(0, LIMITS.quotaTokensMax, 'Tokens requested; 0 only reports usage'),
+        least: natural('The smallest useful grant, at most `wanted`'),
+        allotmentId: natural("The client's allotment, or 0 if it has none yet"),
+        spent: natural('Tokens of the allotment that were admitted'),
+        returned: natural('Tokens of the allotment that can no longer be spent'),
+        /**
+         * - Positive: a take waits up to this long for `least` tokens. The client joins or stays in the member's queue.
+         * - 0: nothing is waiting, and the client leaves the queue.
+         * - DRAW_STOCK: the client asks for a stock.
+         * - Absent: a report, a connection's first draw, or a client of 0.2.0 or earlier.
+         */
+        waitMs: trailing(integer(DRAW_STOCK, Number.MAX_SAFE_INTEGER, 'How long a take waits'), {
+          format: QUOTA_FORMAT,
+        }),
+      },
+      reply: DRAWN,
+      permissions: ['quota:take'],
+    },
+    ({ least, wanted }) => checkInteger(least, 'least', 0, wanted),
+  ),
+  /**
+   * Adjusts one key of a per-key quota: settles the actual cost of some work, or resets the key. A charge needs no
+   * earlier take, may put the key in debt, and also applies during a pause or a block. A key that is mapped to another
+   * quota has no bucket to adjust. The reply has the bucket after the change.
+   */
+  keyChange: query({
+    ...USE,
+    number: 32,
+    fields: {
+      quota: NAME,
+      key: KEY,
+      /** Null resets the key to a full bucket. */
+      tokens: nullable(integer(-LIMITS.quotaTokensMax, LIMITS.quotaTokensMax, 'Tokens to charge, or to refund')),
+      request: text('A repeat with the same ID is not applied again', (id, name) =>
+        checkVisible(id, name, LIMITS.changeNameBytesMax),
+      ),
+    },
+    reply: reply({ ...BUCKET, replayed: REPLAYED }),
+    permissions: ['quota:take', 'quota:set'],
+  }),
+  quotaGet: query({
+    number: 24,
+    fields: { name: NAME },
+    reply: reply({ quota: nested(QUOTA_ROW) }),
+    workClass: 'read',
+    permissions: ['quota:read'],
+    servedBy: 'barrier',
+    paged: false,
+  }),
+  quotaList: query({
+    ...LISTING,
+    number: 25,
+    fields: PAGE,
+    reply: reply({ quotas: listOf(QUOTA_ROW), next: NEXT }),
+    servedBy: 'barrier',
+  }),
+  /** The busiest keys. Each `ratePerS` may be overestimated by up to `errorPerS`. */
+  quotaTop: query({
+    ...LISTING,
+    number: 26,
+    fields: { name: NAME, limit: LIMIT },
+    reply: reply({
+      keys: listOf(reply({ key: KEY, ratePerS: value<number>(), errorPerS: value<number>() })),
+      totalPerS: value<number>(),
+    }),
+    servedBy: 'member',
+  }),
+}

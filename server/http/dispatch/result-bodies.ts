@@ -1,0 +1,114 @@
+/** The response bodies of commands that succeeded. */
+
+import {
+  CHANGED,
+  type ClientCommand,
+  GRANTED,
+  HANDED_OVER,
+  OFFER,
+  OFFERED,
+  OP,
+  OPERATIONS,
+  type QuotaSpec,
+  type Reply,
+  SHARD,
+  SUSPENDED,
+} from '@leasehold/protocol'
+import type { Context } from '../context.js'
+import type { Body } from '../schemas/bodies.js'
+import { policyBody, shardBody } from './pool-responses.js'
+
+/** The schema of each command's response with status 200. */
+export interface ResultNames {
+  [OP.acquire]: 'Granted'
+  [OP.renew]: 'Granted'
+  [OP.release]: 'Released'
+  [OP.transfer]: 'Transferred'
+  [OP.revoke]: 'Revoked'
+  [OP.cancelWait]: 'Canceled'
+  [OP.quotaSet]: 'QuotaSetResponse'
+  [OP.quotaDelete]: 'QuotaDeleted'
+  [OP.keyPlanSet]: 'KeyPlan'
+  [OP.quotaPause]: 'Paused'
+  [OP.keyBlock]: 'Blocked'
+  [OP.poolSet]: 'PoolSetResponse'
+  [OP.poolDelete]: 'PoolDeleted'
+  [OP.workerJoin]: 'WorkerResponse'
+  [OP.workerCheckIn]: 'WorkerResponse'
+  [OP.workerLeave]: 'WorkerLeft'
+  [OP.workerCordon]: 'WorkerCordoned'
+  [OP.shardSizeSet]: 'SizeResponse'
+  [OP.shardAssign]: 'AssignedShard'
+  [OP.shardFree]: 'ShardFreed'
+  [OP.backupRecord]: 'BackupRecorded'
+}
+
+export type ResultOp = keyof ResultNames
+export type CommandOf<Op extends ResultOp> = Extract<ClientCommand, { readonly op: Op }>
+type Fields = Reply['fields']
+type Builder<Op extends ResultOp> = (fields: Fields, command: CommandOf<Op>, context: Context) => Body<ResultNames[Op]>
+
+const BUILDERS: { readonly [Op in ResultOp]: Builder<Op> } = {
+  [OP.acquire]: grantBody,
+  [OP.renew]: grantBody,
+  [OP.release]: (fields) => ({ released: true, ...HANDED_OVER.decode(fields) }),
+  [OP.transfer]: (fields) => ({ released: true, offered: true, ...HANDED_OVER.decode(fields) }),
+  [OP.revoke]: (fields) => ({ revoked: true, ...OPERATIONS.revoke.reply.decode(fields) }),
+  [OP.cancelWait]: () => ({ canceled: true }),
+  [OP.quotaSet]: (fields, { name, spec }) => setBody(fields, name, specBody(spec)),
+  [OP.quotaDelete]: (fields) => ({ deleted: true, ...CHANGED.decode(fields) }),
+  [OP.keyPlanSet]: (fields, { key, plan }) => ({ key, plan, replayed: CHANGED.decode(fields).replayed }),
+  [OP.quotaPause]: (fields, { name }) => {
+    const { remainingMs, replayed } = SUSPENDED.decode(fields)
+    return { name, pausedMs: remainingMs, replayed }
+  },
+  [OP.keyBlock]: (fields, { key }) => {
+    const { remainingMs, replayed } = SUSPENDED.decode(fields)
+    return { key, blockedMs: remainingMs, replayed }
+  },
+  [OP.poolSet]: (fields, { name, spec }) => setBody(fields, name, policyBody(spec)),
+  [OP.poolDelete]: (fields) => ({ deleted: true, ...CHANGED.decode(fields) }),
+  [OP.workerJoin]: workerBody,
+  [OP.workerCheckIn]: workerBody,
+  [OP.workerLeave]: () => ({ left: true }),
+  [OP.workerCordon]: (_, { name, worker, cordoned }) => ({ pool: name, worker, cordoned }),
+  [OP.shardSizeSet]: (_, { name, tenant, size }) => ({ pool: name, tenant, size }),
+  [OP.shardAssign]: (fields, { tenant }) => shardBody(tenant, SHARD.decode(fields)),
+  [OP.shardFree]: (fields) => OPERATIONS.shardFree.reply.decode(fields),
+  [OP.backupRecord]: () => ({}),
+}
+
+export function resultBody(context: Context, command: CommandOf<ResultOp>, { code, fields }: Reply): object {
+  if (code === OFFERED && command.op === OP.acquire) return offerBody(fields, command, context)
+  return (BUILDERS[command.op] as Builder<ResultOp>)(fields, command, context)
+}
+
+function grantBody(fields: Fields, { name }: { readonly name: string }, { replica }: Context): Body<'Granted'> {
+  const { holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterMs } = GRANTED.decode(fields)
+  const { clusterId } = replica.status
+  // Only older members omit `clusterMs`, and this reply is from our own state machine.
+  return { name, holder, token, slot, slots, ttlMs, remainingMs, replayed, clusterId, clusterMs: clusterMs! }
+}
+
+function offerBody(fields: Fields, { name, holder }: CommandOf<typeof OP.acquire>, context: Context): Body<'Offered'> {
+  const { token, slot, slots, ttlMs, ...offer } = OFFER.decode(fields)
+  const { clusterId, clusterMs } = context.replica.status
+  return { name, holder, offered: true, token, slot, slots, ttlMs, ...offer, clusterId, clusterMs }
+}
+
+function workerBody(fields: Fields, { name }: { readonly name: string }): Body<'WorkerResponse'> {
+  const { token, ttlMs, remainingMs, replayed, holder } = GRANTED.decode(fields)
+  return { pool: name, worker: holder, token, ttlMs, remainingMs, replayed }
+}
+
+function setBody<Spec extends object>(fields: Fields, name: string, spec: Spec) {
+  const { version, replayed } = CHANGED.decode(fields)
+  return { name, version, ...spec, replayed }
+}
+
+/** A quota spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
+export function specBody(spec: QuotaSpec) {
+  const { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
+  const body = { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
+  return Object.keys(spec.plans).length > 0 ? { ...body, plans: spec.plans } : body
+}

@@ -1,0 +1,28 @@
+/** The JSON Schemas of fields that an operation or a reply declares. */
+import type { Field, ReplyField } from '@leasehold/protocol'
+import type { TOptional, TUnsafe } from 'typebox'
+import { Type } from './builder.js'
+
+type Declared = Readonly<Record<string, ReplyField>>
+type SchemaOf<F> = F extends ReplyField<infer T> ? TUnsafe<T extends number ? number : T> : never
+type MayOmit = { readonly optional: unknown } | { readonly default: unknown }
+type RequestSchemas<F> = { [K in keyof F]: F[K] extends MayOmit ? TOptional<SchemaOf<F[K]>> : SchemaOf<F[K]> }
+
+export const schemaOf = <F extends ReplyField>(field: F) => field.schema as unknown as SchemaOf<F>
+
+/** The properties of a request's body or query. Those that are optional or have a default may be omitted. */
+export function requestProperties<F extends Readonly<Record<string, Field>>>(fields: F): RequestSchemas<F> {
+  const propertyOf = ({ schema, optional, default: value }: Field) =>
+    optional === undefined && value === undefined
+      ? schema
+      : Type.Optional({ ...schema, ...(value !== undefined && value !== null && { default: value }) })
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, propertyOf(field)])) as never
+}
+
+/** The properties of a response, which has all of them. */
+export const responseProperties = <F extends Declared>(fields: F): { [K in keyof F]: SchemaOf<F[K]> } =>
+  Object.fromEntries(Object.entries(fields).map(([name, { schema }]) => [name, schema])) as never
+
+export function omit<F extends object, K extends keyof F>(fields: F, ...names: readonly K[]): Omit<F, K> {
+  return Object.fromEntries(Object.entries(fields).filter(([name]) => !names.includes(name as K))) as Omit<F, K>
+}

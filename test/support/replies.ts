@@ -1,0 +1,15 @@
+/** Reads the values that tests most often need from raw replies and lease views. */
+import type { LeaseView, Reply } from '@leasehold/protocol'
+import { FAILURE, GRANTED, LOST, leaseInfoOf, OFFER, OFFERED } from '@leasehold/protocol'
+
+/** The reply's code is OK or OFFERED. */
+export const grantOf = ({ code, fields }: Reply) => (code === OFFERED ? OFFER : GRANTED).decode(fields)
+export const tokenOf = (reply: Reply) => grantOf(reply).token
+export const detailOf = ({ fields }: Reply) => FAILURE.decode(fields).detail
+export const reasonOf = ({ fields }: Reply) => LOST.decode(fields).reason
+
+/** The tokens that are held or offered, oldest first. A grant in its lock-delay has ended. */
+export function liveTokens(view: LeaseView | null): number[] {
+  const holders = view === null ? [] : leaseInfoOf(view).holders
+  return holders.flatMap(({ token, state }) => (state === 'delayed' ? [] : [token]))
+}
