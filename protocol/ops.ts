@@ -3,12 +3,11 @@ import { CHANGES, INTERNAL_OP, OP, WORK_CLASSES } from './operations/generated.j
 
 export { INTERNAL_OP, OP }
 export type Op = (typeof OP)[keyof typeof OP]
-export type InternalOp = (typeof INTERNAL_OP)[keyof typeof INTERNAL_OP]
 
-const NAMES = new Map<number, string>(Object.entries({ ...OP, ...INTERNAL_OP }).map(([name, op]) => [op, name]))
+const NAMES = new Map<number, string>(Object.entries(OP).map(([name, op]) => [op, name]))
 
-/** The name of an operation that this version knows. */
-export const nameOfOp = (op: number): string => NAMES.get(op)!
+/** The name of a client's operation in metrics and events; `unknown` for any other number. */
+export const opName = (op: number): string => NAMES.get(op) ?? 'unknown'
 
 /** Whether the operation is a client's write, which goes through the log. */
 export const isChange = (op: number): boolean => CHANGES.has(op)

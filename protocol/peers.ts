@@ -8,7 +8,7 @@
 import { FIRST_FORMAT } from './formats.js'
 import { LIMITS } from './limits.js'
 import { invalidArgument } from './protocol-error.js'
-import { checkInteger, checkString, checkText, checkVisible } from './validate/checks.js'
+import { checkInteger, checkText, checkVisible } from './validate/checks.js'
 import { checkName } from './validate/names.js'
 
 /**
@@ -122,36 +122,6 @@ export function configurationOfFields(fields: readonly unknown[], from = 0): Con
     if (roles & ROLE.learner) found.learners.push(peer)
   }
   return checkConfiguration({ ...found, addresses })
-}
-
-/** What a member registers about its current process. */
-export interface MemberFields {
-  readonly member: string
-  /** Distinguishes one start of the process from another: 1 to 64 bytes of visible ASCII. */
-  readonly nonce: string
-  /** The advertised client URL, or '' if there is none. */
-  readonly url: string
-  /** The advertised peer address, or '' if there is none. */
-  readonly peerUrl: string
-  /** The newest format that the process supports. */
-  readonly formatMax: number
-}
-
-/** Encodes a member. `formatMax` is omitted for the first format, whose encoding predates that field. */
-export function memberFields({ member, nonce, url, peerUrl, formatMax }: MemberFields): readonly (string | number)[] {
-  const fields = [member, nonce, url, peerUrl]
-  return formatMax > FIRST_FORMAT ? [...fields, formatMax] : fields
-}
-
-/** Decodes the four or five fields that start at index `from`. Throws ProtocolError. */
-export function memberOfFields(fields: readonly unknown[], from: number): MemberFields {
-  return {
-    member: checkMemberId(fields[from]),
-    nonce: checkVisible(fields[from + 1], 'nonce', LIMITS.nonceBytesMax),
-    url: checkString(fields[from + 2], 'url', LIMITS.urlBytesMax),
-    peerUrl: checkString(fields[from + 3], 'peerUrl', LIMITS.urlBytesMax),
-    formatMax: fields.length === from + 4 ? FIRST_FORMAT : checkLaterFormat(fields[from + 4]),
-  }
 }
 
 /** Validates an encoded format number, which must be above the first format because that one is never written. */

@@ -7,10 +7,7 @@
  */
 
 import {
-  checkLockDelayMs,
-  checkMeta,
   checkName,
-  checkPriority,
   checkSlots,
   checkTtlMs,
   checkWaitMs,
@@ -80,14 +77,15 @@ export function checkAcquire(
   method = 'acquire',
 ): AcquireArgs {
   const callOptions = parseCallOptions(deps, method, options, OPTIONS)
+  const { priority, lockDelayMs, meta } = LEASE_OPS.acquire.fields
   return checked(() => ({
     name: checkName(name, 'name'),
     holder: checkName(options.holder ?? deps.holder, 'holder'),
     ttlMs: checkTtlMs(options.ttl === undefined ? LIMITS.ttlMsDefault : durationMs(options.ttl, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
-    priority: checkPriority(options.priority ?? 0),
-    lockDelayMs: checkLockDelayMs(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay'),
-    meta: checkMeta(options.meta ?? null),
+    priority: priority.check(options.priority ?? priority.default, 'priority'),
+    lockDelayMs: lockDelayMs.check(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay'),
+    meta: meta.check(options.meta ?? null, 'meta'),
     slots: checkSlots(options.slots ?? 1),
     callOptions,
   }))

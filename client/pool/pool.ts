@@ -3,9 +3,8 @@
 import {
   type ArgsOf,
   type CommandOperation,
-  checkStoredSize,
+  checkName,
   checkTenant,
-  checkWorkerId,
   LIMITS,
   POOL_OPS,
   type PoolSpec,
@@ -174,7 +173,7 @@ export class Pool {
    * ```
    */
   async cordon(id: string, options: WaitOptions = {}): Promise<void> {
-    const args = () => ({ name: this.name, worker: checkWorkerId(id, 'id'), cordoned: true })
+    const args = () => ({ name: this.name, worker: checkName(id, 'id'), cordoned: true })
     await this.#change('cordon', POOL_OPS.workerCordon, args, options)
   }
 
@@ -184,7 +183,7 @@ export class Pool {
    * @throws {@link LeaseholdError} `WORKER_NOT_FOUND` or `POOL_NOT_FOUND`.
    */
   async uncordon(id: string, options: WaitOptions = {}): Promise<void> {
-    const args = () => ({ name: this.name, worker: checkWorkerId(id, 'id'), cordoned: false })
+    const args = () => ({ name: this.name, worker: checkName(id, 'id'), cordoned: false })
     await this.#change('uncordon', POOL_OPS.workerCordon, args, options)
   }
 
@@ -201,7 +200,8 @@ export class Pool {
    * ```
    */
   async setShardSize(tenant: string, size: number | null, options: WaitOptions = {}): Promise<void> {
-    const args = () => ({ name: this.name, tenant: checkTenant(tenant), size: checkStoredSize(size) })
+    const { check } = POOL_OPS.shardSizeSet.fields.size
+    const args = () => ({ name: this.name, tenant: checkTenant(tenant), size: check(size, 'size') })
     await this.#change('setShardSize', POOL_OPS.shardSizeSet, args, options)
   }
 

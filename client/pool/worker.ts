@@ -5,10 +5,7 @@ import {
   checkName,
   checkTtlMs,
   checkWaitMs,
-  checkWorkerId,
   checkWorkerMeta,
-  checkWorkerWeight,
-  checkZone,
   durationMs,
   ERRORS,
   HELD,
@@ -29,7 +26,6 @@ import { type SleepDeps, sleep } from '../time/sleep.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions, LeaveOptions } from './types.js'
 
-const DEFAULT_ZONE = 'default'
 export const JOIN_OPTIONS: KnownOptions<JoinOptions> = {
   ...WAIT_OPTIONS,
   zone: true,
@@ -217,11 +213,12 @@ async function joinOrTakeOver(deps: PoolWorkerDeps, args: JoinArgs, previous: Gr
 function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: JoinOptions) {
   // A misspelled `zone` would select the default zone, and a worker alone in its zone is in nearly every shard.
   rejectUnknownOptions('join', options, JOIN_OPTIONS)
+  const { zone, weight } = WORKER_OPS.workerJoin.fields
   return {
     pool: checkName(pool, 'pool'),
-    id: checkWorkerId(id, 'id'),
-    zone: checkZone(options.zone ?? DEFAULT_ZONE),
-    weight: checkWorkerWeight(options.weight ?? 1),
+    id: checkName(id, 'id'),
+    zone: zone.check(options.zone ?? zone.default, 'zone'),
+    weight: weight.check(options.weight ?? weight.default, 'weight'),
     ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
     meta: (options.meta ?? null) === null ? undefined : checkWorkerMeta(options.meta),

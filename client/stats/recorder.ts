@@ -3,12 +3,9 @@
  * subscribers one check. No event object is created unless there is a subscriber.
  */
 
-import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehold/protocol/core'
+import { type ErrorCode, errorOfWire, OFFERED, OK, type Op, opName } from '@leasehold/protocol/core'
 import type { Clocks } from '../time/clocks.js'
 import type { Channels, ConnectionEvent, LeaseChange } from './types.js'
-
-const OP_NAMES: ReadonlyMap<Op, string> = new Map(Object.entries(OP).map(([name, op]) => [op, name]))
-const opName = (op: Op): string => OP_NAMES.get(op)!
 
 /** The fields of a call that events report. */
 export interface RecordedCall {

@@ -13,7 +13,7 @@
 import { clusterMs } from '../brands.js'
 import type { Field, Tagged, Trailing } from '../operations/fields.js'
 import type { ArgsOf, CommandOperation, Decoded, Operation, RequestToken } from '../operations/operation.js'
-import { nameOfOp } from '../ops.js'
+import { INTERNAL_OP, OP } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
 import { checkInteger, checkNatural } from '../validate/checks.js'
 import { describe } from '../validate/text.js'
@@ -45,6 +45,7 @@ interface Entry<Option = unknown> extends Pick<Field, 'check' | 'checkLogged'> {
 
 interface Layout {
   readonly op: number
+  readonly name: string
   readonly hasPrincipal: boolean
   readonly requestToken: CommandOperation['requestToken']
   readonly required: readonly Entry[]
@@ -102,6 +103,7 @@ function createLayout(operation: Operation): Layout {
   const requestToken = operation.kind === 'command' ? operation.requestToken : null
   const layout: Layout = {
     op: operation.number,
+    name: Object.entries({ ...OP, ...INTERNAL_OP }).find(([, op]) => op === operation.number)![0],
     hasPrincipal: operation.kind === 'command',
     requestToken,
     required,
@@ -263,7 +265,7 @@ function readTagged(layout: Layout, decoded: Record<string, unknown>, pairs: Arr
     tag = pairs.left === 0 ? undefined : pairs.next()
   }
   if (tag !== undefined)
-    throw invalidArgument(`${nameOfOp(layout.op)} has a field that this version does not know: tag ${describe(tag)}`)
+    throw invalidArgument(`${layout.name} has a field that this version does not know: tag ${describe(tag)}`)
 }
 
 function set(decoded: Record<string, unknown>, entry: Entry<Tagged | Trailing>, value: unknown, logged: boolean): void {
@@ -271,8 +273,8 @@ function set(decoded: Record<string, unknown>, entry: Entry<Tagged | Trailing>, 
     decoded[entry.name] = (logged ? entry.checkLogged : entry.check)(value, entry.name)
 }
 
-const wrongCount = ({ op }: Layout, { fields }: ArrayReader, count: number) =>
-  invalidArgument(`${nameOfOp(op)} takes ${count} fields, not ${fields.length}`)
+const wrongCount = ({ name }: Layout, { fields }: ArrayReader, count: number) =>
+  invalidArgument(`${name} takes ${count} fields, not ${fields.length}`)
 
 function takeTagged(reader: ArrayReader): readonly unknown[] | null {
   const last = reader.left > 0 ? reader.fields[reader.end - 1] : null

@@ -10,7 +10,6 @@
 import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkInteger, checkString, checkText } from '../validate/checks.js'
-import { checkName } from '../validate/names.js'
 
 /**
  * How a pool chooses shards.
@@ -355,19 +354,4 @@ export function checkTenant(value: unknown, field = 'tenant'): string {
   const tenant = checkString(value, field, LIMITS.tenantBytesMax)
   if (tenant === '') throw invalidArgument(`${field} must not be empty`)
   return tenant
-}
-
-/** Validates a worker ID. The pool's own `workerBytesMax` is checked by the state machine. */
-export function checkWorkerId(value: unknown, field = 'worker'): string {
-  return checkName(value, field)
-}
-
-/** Validates a tenant's stored shard size, or null for none. */
-export function checkStoredSize(value: unknown, field = 'size'): number | null {
-  return value === null ? null : checkInteger(value, field, 1, LIMITS.shardSizeMax)
-}
-
-/** Validates a weight. Within a zone, a worker with twice the weight gets about twice as many tenants. */
-export function checkWorkerWeight(value: unknown, field = 'weight'): number {
-  return checkInteger(value, field, 1, LIMITS.workerWeightMax)
 }

@@ -44,12 +44,6 @@ export function checkTtlMs(value: unknown, field = 'ttlMs'): number {
 export function checkWaitMs(value: unknown, field = 'waitMs'): number {
   return checkInteger(value, field, 0, LIMITS.waitMsMax)
 }
-export function checkLockDelayMs(value: unknown, field = 'lockDelayMs'): number {
-  return checkInteger(value, field, 0, LIMITS.lockDelayMsMax)
-}
-export function checkPriority(value: unknown, field = 'priority'): number {
-  return checkInteger(value, field, LIMITS.priorityMin, LIMITS.priorityMax)
-}
 /** Accepts the most holders that a grant tolerates: 1 to 10,000. */
 export function checkSlots(value: unknown, field = 'slots'): number {
   return checkInteger(value, field, 1, LIMITS.slotsMax)
@@ -57,10 +51,6 @@ export function checkSlots(value: unknown, field = 'slots'): number {
 /** Accepts a fencing token: 1 to 2^53 - 1. */
 export function checkToken(value: unknown, field = 'token'): number {
   return checkInteger(value, field, 1, LIMITS.tokenMax)
-}
-/** Accepts null or up to 1 KiB of UTF-8. Throws TOO_LARGE for more. */
-export function checkMeta(value: unknown, field = 'meta'): string | null {
-  return value === null ? null : checkString(value, field, LIMITS.metaBytesMax)
 }
 /** Accepts what a worker publishes. Its pool may have a lower limit. */
 export function checkWorkerMeta(value: unknown, field = 'meta'): string {

@@ -13,6 +13,6 @@ export {
   RequestDispatcher,
   type Submitted,
 } from './request-dispatcher.js'
-export { opName, outcomeOf, reasonOf } from './request-log.js'
+export { outcomeOf, reasonOf } from './request-log.js'
 export type { Header } from './request-table.js'
 export { TenantShards } from './tenant-shards.js'

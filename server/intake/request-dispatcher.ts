@@ -17,6 +17,7 @@ import {
   OK,
   OP,
   type Op,
+  opName,
   ProtocolError,
   type Push,
   parseRequest,
@@ -42,7 +43,7 @@ import {
   withCallerGroups,
 } from './permissions.js'
 import { type Read, type ReadQuery, serveReads } from './reads.js'
-import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
+import { type Outcome, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
 import { type Entry, type Header, isPaged, isVital, RequestTable, ticketOf } from './request-table.js'
 
 /** Receives a dispatcher's replies. `flush` means that no more follow for now, so they should be sent. */

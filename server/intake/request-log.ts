@@ -11,8 +11,8 @@ import {
   LOST,
   OFFERED,
   OK,
-  OP,
   type Op,
+  opName,
   QUEUED,
   type Sender,
   type WorkClass,
@@ -20,11 +20,6 @@ import {
 import type { Clock, RejectionCause, Telemetry } from '../ports/index.js'
 import { ActivityMeter } from './activity.js'
 import { INTAKE_LIMITS } from './limits.js'
-
-const opNames = new Map<number, string>(Object.entries(OP).map(([name, op]) => [op, name]))
-
-/** The operation's name in metrics and events; `unknown` for a number that this version does not know. */
-export const opName = (op: number): string => opNames.get(op) ?? 'unknown'
 
 const classNames = new Map<number, string>(Object.entries(CLASS).map(([name, workClass]) => [workClass, name]))
 

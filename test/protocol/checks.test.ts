@@ -3,25 +3,28 @@ import {
   checkBoolean,
   checkIdempotencyKey,
   checkLimit,
-  checkLockDelayMs,
-  checkMeta,
   checkNatural,
-  checkPriority,
   checkToken,
   checkTtlMs,
   checkWaitMs,
+  LEASE_OPS,
   LIMITS,
   ProtocolError,
 } from '@leasehold/protocol'
 import t from '#tap'
 import { assertRejected, NOT_WHOLE } from './support.js'
 
+const checkOf =
+  (name: 'lockDelayMs' | 'priority' | 'meta') =>
+  (value: unknown, field: string = name) =>
+    LEASE_OPS.acquire.fields[name].check(value, field)
+
 const MAX = Number.MAX_SAFE_INTEGER
-const numbers: [field: string, check: (value: unknown, field?: string) => number, min: number, max: number][] = [
+const numbers: [field: string, check: (value: unknown, field?: string) => unknown, min: number, max: number][] = [
   ['ttlMs', checkTtlMs, 100, 86_400_000],
   ['waitMs', checkWaitMs, 0, 3_600_000],
-  ['lockDelayMs', checkLockDelayMs, 0, 3_600_000],
-  ['priority', checkPriority, -1_000, 1_000],
+  ['lockDelayMs', checkOf('lockDelayMs'), 0, 3_600_000],
+  ['priority', checkOf('priority'), -1_000, 1_000],
   ['token', checkToken, 1, MAX],
   ['limit', checkLimit, 1, 1_000],
   ['seq', (value, field = 'seq') => checkNatural(value, field), 0, MAX],
@@ -62,15 +65,16 @@ t.test('a validation error describes the value that was given', async (t) => {
 })
 
 t.test('meta is null or up to 1 KiB of UTF-8', async (t) => {
-  for (const meta of [null, '', 'x'.repeat(1_024), 'é'.repeat(512), '😀'.repeat(256)]) t.equal(checkMeta(meta), meta)
+  for (const meta of [null, '', 'x'.repeat(1_024), 'é'.repeat(512), '😀'.repeat(256)])
+    t.equal(checkOf('meta')(meta), meta)
   for (const meta of ['x'.repeat(1_025), 'é'.repeat(513), '😀'.repeat(257), 'x'.repeat(10_000_000)]) {
-    assertRejected(t, () => checkMeta(meta), 'TOO_LARGE', /^meta must be at most 1024 bytes of UTF-8$/)
+    assertRejected(t, () => checkOf('meta')(meta), 'TOO_LARGE', /^meta must be at most 1024 bytes of UTF-8$/)
   }
   for (const meta of ['\ud800', 'a\udc00b', '\udc00\ud800']) {
-    assertRejected(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be valid Unicode/)
+    assertRejected(t, () => checkOf('meta')(meta), 'INVALID_ARGUMENT', /^meta must be valid Unicode/)
   }
   for (const meta of [undefined, 1, {}, ['x'], true]) {
-    assertRejected(t, () => checkMeta(meta), 'INVALID_ARGUMENT', /^meta must be a string, not/)
+    assertRejected(t, () => checkOf('meta')(meta), 'INVALID_ARGUMENT', /^meta must be a string, not/)
   }
 })
 

@@ -4,7 +4,6 @@ import {
   appendHistory,
   checkPoolSpec,
   checkTenant,
-  checkWorkerWeight,
   checkZone,
   cordonBytesOf,
   decodeMap,
@@ -23,6 +22,7 @@ import {
   poolOfFields,
   statesBytesOf,
   WORKER,
+  WORKER_OPS,
 } from '@leasehold/protocol'
 import t from '#tap'
 import fc from '../support/fast-check.js'
@@ -69,7 +69,12 @@ t.test('tenants are any string, zones are short names, and weights are integers'
   t.equal(checkZone('eu-1/a'), 'eu-1/a')
   assertRejected(t, () => checkZone('z'.repeat(33)), 'INVALID_ARGUMENT', /^zone must be at most 32 bytes$/)
   for (const weight of [0, -1, 1_001, 0.5])
-    assertRejected(t, () => checkWorkerWeight(weight), 'INVALID_ARGUMENT', /^weight must be/)
+    assertRejected(
+      t,
+      () => WORKER_OPS.workerJoin.fields.weight.check(weight, 'weight'),
+      'INVALID_ARGUMENT',
+      /^weight must be/,
+    )
 })
 
 const worker = fc.record({

@@ -11,17 +11,11 @@ import {
   FAILURE,
   OK,
   type Op,
+  opName,
   ProtocolError,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import {
-  type AuthContext,
-  opName,
-  outcomeOf,
-  REJECTION_CAUSES,
-  REJECTION_DETAILS,
-  reasonOf,
-} from '../../intake/index.js'
+import { type AuthContext, outcomeOf, REJECTION_CAUSES, REJECTION_DETAILS, reasonOf } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
 import {

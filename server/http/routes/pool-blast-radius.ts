@@ -4,8 +4,8 @@
  */
 
 import {
+  checkName,
   checkTenant,
-  checkWorkerId,
   checkZone,
   deckOf,
   OP,
@@ -74,7 +74,7 @@ async function resolveLostWorkers(
   const down = request.query.down === 'true'
   if (ids === undefined && zone === undefined && tenant === undefined && !down)
     throw new ProtocolError('INVALID_ARGUMENT', 'specify the lost workers with workers=, zone=, tenant= or down=true')
-  const named = ids === undefined ? [] : ids.split(',').map((id) => checkWorkerId(id, 'workers'))
+  const named = ids === undefined ? [] : ids.split(',').map((id) => checkName(id, 'workers'))
   if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).shard.workers)
   const indexById = new Map(workers.map(({ id }, at) => [id, at]))
   const lost = new Set<number>()
