@@ -7,6 +7,7 @@ import { FILE_COMMENT } from './tally.js'
 const files = process.argv.slice(2)
 // tap names a test's temporary directory after the main module, so that must differ between processes.
 process.argv.splice(1, Number.POSITIVE_INFINITY, resolve(compiled(files[0]!)))
+// biome-ignore lint/style/noRestrictedImports: the loader compares nothing, and each test imports #tap itself.
 const { default: t } = await import('tap')
 
 async function load(): Promise<void> {
