@@ -5,16 +5,17 @@ import { type IssuerOptions, KeySetSync } from '#server/access/index.js'
 import { Issuers } from '#server/access/issuers.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
 import { realClock } from '#server/member/clock.js'
+import { startServing } from '../support/memory-cluster.js'
+import type { MemoryMember } from '../support/memory-member.js'
 import t, { type Test } from '#tap'
 import { RecordingTelemetry } from '../support/real.js'
-import { Trio, type TrioMember } from '../support/trio.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'
 
 const { keySetSyncMs, issuerRefetchMs, unusedKeySetMs } = ACCESS_LIMITS
 const OUTAGE = (response: ServerResponse) => response.writeHead(503).end()
 
 /** A member's keys. It syncs in simulated time, and fetches only at its start and when told to. */
-async function attach(t: Test, member: TrioMember, options: IssuerOptions) {
+async function attach(t: Test, member: MemoryMember, options: IssuerOptions) {
   let onTimer = (): void => {}
   const every = (_periodMs: number, task: () => void) => {
     onTimer = task
@@ -27,7 +28,7 @@ async function attach(t: Test, member: TrioMember, options: IssuerOptions) {
   )
   const keySet = issuers.keySets[0]!
   await issuers.refresh()
-  const sync = new KeySetSync([keySet], { replica: member.replica, clock: member.running!.machine })
+  const sync = new KeySetSync([keySet], { replica: member.replica, clock: member.clock })
   t.teardown(() => issuers.close())
   return {
     kids: () => keySet.keys.map(({ kid }) => kid),
@@ -43,28 +44,27 @@ async function attach(t: Test, member: TrioMember, options: IssuerOptions) {
 }
 
 async function start(t: Test) {
-  const [mock, trio] = [await MockIssuer.start(t), await Trio.serving()]
-  t.teardown(() => trio.close())
-  const rows = () => trio.leader.replica.state.issuerKeySets
+  const [mock, cluster] = [await MockIssuer.start(t), await startServing(t)]
+  const rows = () => cluster.leader.replica.state.issuerKeySets
   /** Lets the members sync, and returns the key ids of each stored set. */
   const stored = async (): Promise<string[][]> => {
-    await trio.advance(3 * keySetSyncMs)
+    await cluster.advance(3 * keySetSyncMs)
     return rows().map(({ keys }) =>
       JSON.parse(keys)
         .map(({ kid }: { kid: string }) => kid)
         .sort(),
     )
   }
-  const [a, b] = trio.followers as [TrioMember, TrioMember]
-  return { mock, trio, rows, stored, a, b }
+  const [a, b] = cluster.followers
+  return { mock, cluster, rows, stored, a, b }
 }
 
 t.test('only a change is written, only public keys, and never an older fetch over a newer one', async (t) => {
-  const { mock, trio, rows, stored, a, b } = await start(t)
+  const { mock, cluster, rows, stored, a, b } = await start(t)
   mock.keys.push(signingKey('second'))
   const options = mock.options({ keys: `${mock.origin}/keys?secret=hunter2` })
   mock.respond = (response) => response.end(mock.keySet.replace('{', `{"served":${mock.requests.length},`))
-  const [stale, fresh] = [await attach(t, trio.leader, options), await attach(t, a, options)]
+  const [stale, fresh] = [await attach(t, cluster.leader, options), await attach(t, a, options)]
   t.strictSame(await stored(), [['first', 'second']])
   const [before] = rows()
   t.notMatch(JSON.stringify(before), /hunter2|served/)
@@ -80,7 +80,7 @@ t.test('only a change is written, only public keys, and never an older fetch ove
   mock.keys = [signingKey('third')]
   await fresh.fetch()
   t.strictSame(await stored(), [['third']])
-  trio.links.heal()
+  cluster.network.heal()
   mock.respond = OUTAGE
   for (const one of [stale, late]) await one.fetch()
   await stored()
@@ -89,7 +89,7 @@ t.test('only a change is written, only public keys, and never an older fetch ove
 })
 
 t.test('a member that starts in an outage follows the stored set, never the copy on its disk', async (t) => {
-  const { mock, trio, stored, a, b } = await start(t)
+  const { mock, cluster, stored, a, b } = await start(t)
   const writer = await attach(t, b, mock.options())
   t.strictSame(await stored(), [['first']])
   await a.stop()
@@ -99,13 +99,13 @@ t.test('a member that starts in an outage follows the stored set, never the copy
 
   mock.respond = OUTAGE
   a.isolate()
-  await trio.until(a.start())
+  await a.start()
   const restarted = await attach(t, a, mock.options())
   const mistyped = await attach(t, a, mock.options({ keys: `${mock.origin}/kyes` }))
   const otherIssuer = await attach(t, a, mock.options({ issuer: 'another' }))
   await stored()
   t.strictSame([a.replica.state.issuerKeySets[0]!.keys.includes('"first"'), restarted.kids()], [true, []])
-  trio.links.heal()
+  cluster.network.heal()
   await stored()
   t.strictSame([restarted.kids(), mistyped.kids(), otherIssuer.kids()], [['second'], [], []])
 
@@ -139,7 +139,7 @@ t.test('a new member that finds other keys fetches again, and a set that is too 
 })
 
 t.test('the leader deletes a set that it has not used for an hour, unless it lacks keys itself', async (t) => {
-  const { mock, trio, stored, a } = await start(t)
+  const { mock, cluster, stored, a } = await start(t)
   const former = await attach(t, a, mock.options())
   await stored()
   former.close()
@@ -148,7 +148,7 @@ t.test('the leader deletes a set that it has not used for an hour, unless it lac
     sync = task
     return () => {}
   }
-  const run = async (member: TrioMember, keySets: Issuers['keySets'], ...timesMs: number[]) => {
+  const run = async (member: MemoryMember, keySets: Issuers['keySets'], ...timesMs: number[]) => {
     new KeySetSync(keySets, { replica: member.replica, clock: { ...realClock, every, monotonicMs: () => nowMs } })
     for (nowMs of timesMs) sync()
     return stored()
@@ -160,8 +160,8 @@ t.test('the leader deletes a set that it has not used for an hour, unless it lac
     new RecordingTelemetry(),
   )
   mistyped.close()
-  t.strictSame(await run(trio.leader, mistyped.keySets, 0, unusedKeySetMs), [['first']])
+  t.strictSame(await run(cluster.leader, mistyped.keySets, 0, unusedKeySetMs), [['first']])
   t.strictSame(await run(a, [], 0, unusedKeySetMs), [['first']])
-  t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs - issuerRefetchMs), [['first']])
-  t.strictSame(await run(trio.leader, [], 0, unusedKeySetMs), [])
+  t.strictSame(await run(cluster.leader, [], 0, unusedKeySetMs - issuerRefetchMs), [['first']])
+  t.strictSame(await run(cluster.leader, [], 0, unusedKeySetMs), [])
 })

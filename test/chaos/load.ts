@@ -4,7 +4,8 @@
  */
 import { writeFileSync } from 'node:fs'
 import { Recorder } from '../kill/recorder.js'
-import { StoppedError, seeded } from '../kill/workload.js'
+import { StoppedError } from '../kill/workload.js'
+import { seededDraw } from '../support/random.js'
 import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosRead, PREFIX, REGISTER_TTL_MS } from './history.js'
 import { findUnusedQuotas, type Take } from './quota-checker.js'
@@ -53,12 +54,12 @@ export function ttlMsOf(name: string): number {
 }
 
 function run({ urls, seed, file }: LoadConfig): void {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   const recorders = Array.from({ length: CLIENTS }, () => new Recorder())
   const reads: ChaosRead[] = []
   const workerErrors: string[] = []
   const clients = recorders.map((_, i) => {
-    const ownRandom = seeded(Math.floor(random() * 2 ** 31))
+    const ownRandom = seededDraw(Math.floor(random() * 2 ** 31))
     return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: ownRandom })
   })
   const quotaWorkload = new QuotaWorkload(urls)
@@ -102,7 +103,7 @@ function startWorkers(
   random: () => number,
 ): Promise<never>[] {
   const createWorker = (holder: string, name: string): ChaosWorker => {
-    const ownRandom = seeded(Math.floor(random() * 2 ** 31))
+    const ownRandom = seededDraw(Math.floor(random() * 2 ** 31))
     return new ChaosWorker({ client, recorder, reads, random: ownRandom, holder, ttlMs: ttlMsOf(name) })
   }
   const all: Promise<never>[] = []

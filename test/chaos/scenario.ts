@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
-import { seeded } from '../kill/workload.js'
+import { seededDraw } from '../support/random.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { checkChaos } from './checker.js'
 import { ChaosCluster, type ChaosEngine } from './cluster.js'
@@ -112,7 +112,7 @@ async function injectFaults(
   load: LoadProcess,
   { engine, folder, nemesis, seed, faultMs, pauseMsMax, injectionsMin = 1 }: ScenarioOptions,
 ): Promise<{ injections: InjectedFault[]; violations: string[] }> {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   const violations: string[] = []
   const injections: InjectedFault[] = []
   await load.waitForProgress()

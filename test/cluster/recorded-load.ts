@@ -5,7 +5,7 @@ import { type ChaosRead, PREFIX } from '../chaos/history.js'
 import { ttlMsOf } from '../chaos/load.js'
 import type { Outcome } from '../kill/history.js'
 import { Recorder, type RequestSpec } from '../kill/recorder.js'
-import { seeded } from '../kill/workload.js'
+import { seededDraw } from '../support/random.js'
 
 const INTERVAL_MS = 15
 /** Lease names that all clients contend for. */
@@ -35,7 +35,7 @@ export class RecordedLoad {
   }
 
   async #runClient(client: Client, number: number): Promise<void> {
-    const random = seeded(number)
+    const random = seededDraw(number)
     for (let turn = 1; !this.#stopped; turn++) {
       await sleep(INTERVAL_MS * (0.5 + random()))
       const own = random() < 0.3

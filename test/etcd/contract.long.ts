@@ -66,7 +66,7 @@ t.test('real etcd', { skip }, async (t) => {
   await testContract(t, {
     create: () => new RealEtcdCluster(endpoints, `/contract-${++clusters}/`),
     cutOff(cluster, member) {
-      cluster.network.isolate(member.name, ['n1', 'n2', 'n3'])
+      member.isolate()
       cluster.cutOff.add(member)
     },
   })

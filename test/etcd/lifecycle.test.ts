@@ -6,8 +6,10 @@ import { STANDALONE } from '#server/member/peering.js'
 import { RaftEngine } from '#server/member/raft-engine.js'
 import t, { containing, type Test } from '#tap'
 import { acquire } from '../replica/support/commands.js'
+import { virtualNetwork } from '../support/memory-cluster.js'
+import { raftEngine } from '../support/memory-member.js'
 import { acquireMany, Cluster, type Member } from './support/cluster.js'
-import { FREQUENT_SNAPSHOTS, raftEngine } from './support/engines.js'
+import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel, touches } from './support/model-cluster.js'
 import { recoverQuorum, restoredFrom } from './support/restore.js'
 
@@ -24,13 +26,13 @@ function launchOn(cluster: Cluster, disk: MemoryDisk, name?: string): Member {
 /** Starts a second process under a member's name. */
 function launchTwin(cluster: Cluster, name: string): Member {
   const twin = cluster.add(name)
-  twin.network = cluster.createNetwork()
+  twin.network = virtualNetwork(cluster)
   return twin.launch()
 }
 
 /** A Raft cluster of one member. */
 async function onRaft(t: Test): Promise<Cluster> {
-  const cluster = new Cluster({ engine: (ports) => raftEngine(ports, 1) })
+  const cluster = new Cluster({ engine: (ports, member) => raftEngine(ports, member, 1) })
   t.teardown(() => cluster.close())
   return cluster.start(1)
 }
@@ -60,7 +62,7 @@ t.test('a leader that never stops writing and reading still admits members and d
   const { leader } = cluster
   let busy = true
   const load = (count: number): void => {
-    void leader.submit(acquire(`load-${count}`, 'h'))
+    leader.submit(acquire(`load-${count}`, 'h'))
     leader.replica.readBarrier().catch(() => {})
     if (busy) cluster.time.after(20, () => load(count + 1))
   }
@@ -70,7 +72,7 @@ t.test('a leader that never stops writing and reading still admits members and d
   await cluster.add().start()
   t.ok(cluster.time.nowMs - startedMs < 1_000, `the newcomer is ready after ${cluster.time.nowMs - startedMs} ms`)
   const duplicate = cluster.add(leader.name)
-  duplicate.network = cluster.createNetwork()
+  duplicate.network = virtualNetwork(cluster)
   t.match(await duplicate.launch().exited(), /already running/)
   busy = false
   await cluster.advance(100)
@@ -163,7 +165,7 @@ for (const [what, etcdId] of [
     cluster.etcd.restore(saved, etcdId)
     const codes: number[] = []
     for (const member of cluster.members)
-      void member.submit(acquire('forgotten', 'other')).then((r) => codes.push(r.code))
+      void member.submit(acquire('forgotten', 'other')).last.then((r) => codes.push(r.code))
     for (const member of cluster.members) t.match(await member.exited(), HALTED)
     t.strictSame(
       codes.filter((code) => code !== ERRORS.OUTCOME_UNKNOWN.wire && code !== ERRORS.NO_QUORUM.wire),
@@ -307,7 +309,7 @@ t.test('a directory is rejected by the other engine, and by another cluster', as
   t.notOk(cluster.read('/second/control/leader')!.halted)
   const responder = { setStatus: () => {}, open: async () => {} }
   const standalone = new Cluster({
-    engine(ports) {
+    engine(ports, member) {
       const engine = new RaftEngine({
         ...ports,
         responder,
@@ -315,7 +317,7 @@ t.test('a directory is rejected by the other engine, and by another cluster', as
         peering: STANDALONE,
         authenticated: false,
       })
-      return { ...raftEngine(ports, 1), createLog: (store, machine) => engine.createLog(store, machine) }
+      return { ...raftEngine(ports, member, 1), createLog: (store, machine) => engine.createLog(store, machine) }
     },
   })
   t.match(await launchOn(standalone, onEtcdBefore.disk).exited(), /belongs to a cluster on etcd/)

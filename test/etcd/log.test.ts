@@ -47,7 +47,7 @@ for (const fate of FATES)
     const [{ leader }, term, puts] = [cluster, termOf(cluster), recordPuts(cluster)]
     const fates = [fate]
     cluster.etcd.faults.lateMsMax = 500
-    cluster.client(leader).intercept = (transaction) => (appends(transaction) && fates.pop()) || 'normal'
+    cluster.etcdClient(leader).intercept = (transaction) => (appends(transaction) && fates.pop()) || 'normal'
     const names = await acquireMany(leader, 'lease', 3)
     await cluster.advance(600)
     const records = puts.filter((key) => key.startsWith(KEYS.log.key))
@@ -62,7 +62,7 @@ t.test("a deposed leader's late append is rejected, even before its successor ha
   const [old, followers] = [cluster.leader, cluster.followers]
   const late = cluster.hold(old, appends)
   const firstAppends = followers.map((member) => cluster.hold(member, appends))
-  void old.submit(acquire('contested', 'first'))
+  old.submit(acquire('contested', 'first'))
   await cluster.waitFor('the append is sent', () => late.count > 0)
   old.kill()
   await cluster.waitFor('a successor appends', () => firstAppends.some(({ count }) => count > 0))
@@ -93,7 +93,7 @@ t.test('parts that a dead leader left behind do not damage the record that takes
   const cluster = await onModel(t, 2, { limits: { requestBytesMax: 60 } })
   const old = cluster.leader
   const held = cluster.hold(old, appends)
-  void old.submit(acquire('unfinished', 'h', { meta: 'm'.repeat(1_000) }))
+  old.submit(acquire('unfinished', 'h', { meta: 'm'.repeat(1_000) }))
   await cluster.waitFor('all parts are written', () => held.count > 0)
   old.wipe()
   await old.start()
@@ -106,8 +106,8 @@ t.test('followers keep up if their watches break, go silent, lag or are compacte
   const [leader, [follower], term] = [cluster.leader, cluster.followers, termOf(cluster)]
   const faults = { broken: { brokenWatch: 1 }, silent: { silentWatch: 1 }, lagging: { watchLagMs: 2_000 } }
   for (const [name, fault] of Object.entries({ ...faults, compacted: { watchLagMs: 50 } })) {
-    cluster.client(follower).faults = fault
-    cluster.client(follower).breakWatches()
+    cluster.etcdClient(follower).faults = fault
+    cluster.etcdClient(follower).breakWatches()
     for (const lease of [`${name}-1`, `${name}-2`]) {
       await leader.acquire(lease)
       if (name === 'compacted') cluster.etcd.compact()
@@ -251,10 +251,10 @@ t.test('a member without peers knocks: a live leader answers, and a dead one is 
 t.test('a leader that loses only etcd hands over, and serves again once etcd is back', async (t) => {
   const cluster = await onModel(t, 3)
   const old = cluster.leader
-  cluster.client(old).outage = 'silent'
+  cluster.etcdClient(old).outage = 'silent'
   await cluster.waitFor('another member leads', () => !old.log.leading && cluster.leaders.length === 1)
   await cluster.leader.acquire('lease')
-  cluster.client(old).outage = null
+  cluster.etcdClient(old).outage = null
   await cluster.settled()
   t.same(await old.held(['lease']), ['lease'])
 })
@@ -378,12 +378,12 @@ t.test('the event loop gets to send the next append before a large record is app
   const cluster = await onModel(t, 1)
   const { leader } = cluster
   const held = cluster.hold(leader, appends)
-  const replies = Array.from({ length: 20 }, (_, at) => leader.submit(acquire(`first-${at}`, 'h')))
+  const replies = Array.from({ length: 20 }, (_, at) => leader.submit(acquire(`first-${at}`, 'h')).last)
   await cluster.waitFor('the large record is in flight', () => held.count > 0)
-  replies.push(leader.submit(acquire('next', 'h')))
+  replies.push(leader.submit(acquire('next', 'h')).last)
   const appliedBefore = leader.applied.length
   const appliedAtSend: number[] = []
-  cluster.client(leader).intercept = (transaction) => {
+  cluster.etcdClient(leader).intercept = (transaction) => {
     if (appends(transaction)) queueMicrotask(() => appliedAtSend.push(leader.applied.length))
     return 'normal'
   }

@@ -93,7 +93,7 @@ t.test('a stopped member that holds the format keeps holding it', async (t) => {
 t.test('a member stops in time although etcd does not answer', async (t) => {
   const cluster = await onModel(t, 2)
   const [member] = cluster.followers
-  cluster.client(member).outage = 'silent'
+  cluster.etcdClient(member).outage = 'silent'
   const startMs = cluster.time.nowMs
   await member.stop()
   t.ok(cluster.time.nowMs - startMs <= 2 * ETCD_LIMITS.closeMsMax)

@@ -7,6 +7,7 @@ import { createIntake } from '@leasehold/server/intake'
 import { DEFAULT_LOAD_SHEDDING } from '#server/http/request/load-shedding-headers.js'
 import { RequestDispatcher } from '#server/intake/index.js'
 import t from '#tap'
+import { virtualNetwork } from '../support/memory-cluster.js'
 import { acquire, release, renew, request } from '../replica/support/commands.js'
 import { tokenOf } from '../support/replies.js'
 import type { Member } from './support/cluster.js'
@@ -21,7 +22,7 @@ t.test('a leader is replaced within a second again once a spell has passed', asy
   slowDown(cluster, 0)
   await cluster.advance(9_000)
   const old = cluster.leader
-  cluster.client(old).outage = 'silent'
+  cluster.etcdClient(old).outage = 'silent'
   t.ok((await timeUntil(cluster, isReplaced(cluster, old))) <= 1_000)
 })
 
@@ -48,7 +49,7 @@ t.test('during a spell, a leader that is cut off from etcd steps down at the tim
   const cluster = await onModel(t, 3)
   await inSpell(cluster)
   const old = cluster.leader
-  cluster.client(old).outage = 'silent'
+  cluster.etcdClient(old).outage = 'silent'
   t.ok((await timeUntil(cluster, () => !old.log.leading)) <= ETCD_LIMITS.timeoutMs + 100)
   t.ok((await timeUntil(cluster, isReplaced(cluster, old))) <= 3 * LATENCY_MS + 100)
 })
@@ -82,7 +83,7 @@ t.test('during a spell, members join a long log, restart, and replace a lost dis
   const term = termOf(cluster)
   await leader.acquire('lease')
   for (let record = 0; record < 1_500; record++) {
-    void leader.submit(release('other', 1))
+    leader.submit(release('other', 1))
     await cluster.time.advance(3)
   }
   await inSpell(cluster)
@@ -109,7 +110,7 @@ t.test('during a spell, a running member still defends its name', async (t) => {
   await inSpell(cluster)
   const [holder] = cluster.followers
   const twin = cluster.add(holder.name)
-  twin.network = cluster.createNetwork()
+  twin.network = virtualNetwork(cluster)
   twin.launch()
   await timeUntil(cluster, () => twin.failure !== null)
   t.match(await twin.exited(), /is already running/)
@@ -134,7 +135,7 @@ async function offerTo(member: Member): Promise<Reply> {
   })
   replica.submit(command, waiter, 1, 1, Number.POSITIVE_INFINITY)
   await cluster.waitFor('it waits', () => replies[0]?.code === QUEUED)
-  void cluster.leader.submit(release(name, token))
+  cluster.leader.submit(release(name, token))
   await cluster.waitFor('it has an offer', () => replies[1]?.code === OFFERED)
   return { ...replies[1]!, code: (await member.call(renew(name, tokenOf(replies[1]!)))).code }
 }

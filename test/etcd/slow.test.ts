@@ -25,10 +25,10 @@ for (const what of ['all', 'writes'] as const)
 t.test('the first late answer ends the search for a faster endpoint', async (t) => {
   const cluster = await onModel(t, 1)
   const { leader } = cluster
-  const client = cluster.client(leader)
+  const client = cluster.etcdClient(leader)
   slowDown(cluster, LATENCY_MS)
   await cluster.advance(LATENCY_MS / 2)
-  void leader.submit(acquire('lease'))
+  leader.submit(acquire('lease'))
   await cluster.waitFor('the silence is reported', () => leader.log.status.etcd!.problem !== null)
   await cluster.waitFor('etcd answers again', () => leader.log.status.etcd!.problem === null)
   const switches = client.endpointSwitches
@@ -40,7 +40,7 @@ for (const outage of ['silent', 'refused'] as const)
   t.test(`a leader that alone finds etcd ${outage} is replaced within a second`, async (t) => {
     const cluster = await onModel(t, 3)
     const old = cluster.leader
-    cluster.client(old).outage = outage
+    cluster.etcdClient(old).outage = outage
     t.ok((await timeUntil(cluster, isReplaced(cluster, old))) <= 1_000)
     t.equal(old.log.leading, false)
   })
@@ -48,7 +48,7 @@ for (const outage of ['silent', 'refused'] as const)
 t.test('a leader that loses etcd and its peers steps down within a second', async (t) => {
   const cluster = await onModel(t, 3)
   const old = cluster.leader
-  cluster.client(old).outage = 'silent'
+  cluster.etcdClient(old).outage = 'silent'
   for (const { name } of cluster.followers) cluster.network.partition(old.name, name)
   t.ok((await timeUntil(cluster, () => !old.log.leading)) <= 1_000)
 })

@@ -12,7 +12,7 @@ t.test('a cluster that has stopped writing resumes, although etcd updates its si
   const staleSize = etcd.size
   etcd.delete({ key: '/other' })
   const { revision } = etcd
-  cluster.client(member).size = async () => (etcd.revision === revision ? staleSize : etcd.size)
+  cluster.etcdClient(member).size = async () => (etcd.revision === revision ? staleSize : etcd.size)
   etcd.compact(revision)
   await cluster.settled()
   t.ok(await member.acquire('lease'))
@@ -26,7 +26,7 @@ for (const [given, reported, expected] of [
 ] as const) {
   t.test(`the quota is ${expected} if the flag gives ${given} and etcd reports ${reported}`, async (t) => {
     const cluster = await onModel(t, 1, given === undefined ? {} : { quotaBytes: given })
-    cluster.client(cluster.leader).size = async () => ({
+    cluster.etcdClient(cluster.leader).size = async () => ({
       ...cluster.etcd.size,
       ...(reported && { quotaBytes: reported }),
     })

@@ -41,7 +41,7 @@ for (const [what, create] of Object.entries(STRAYS))
       await cluster.add().start()
       const { term } = cluster.leader.log.status
       for (let round = 0; round < 4; round++) {
-        for (const member of cluster.running) cluster.client(member).switchEndpoint()
+        for (const member of cluster.running) cluster.etcdClient(member).switchEndpoint()
         await cluster.members.at(-1)!.acquire(`lease-${position}-${round}`)
       }
       t.strictSame(await cluster.members.at(-1)!.held(['held']), ['held'], `in position ${position}`)

@@ -16,9 +16,9 @@ async function watchAcrossSnapshot(t: Test, snapshotEvents: number) {
   const intake = createIntake({ replica, clock, random: cluster.random, telemetry })
   const peer = new Peer(createSessions({ replica, intake, clock, telemetry, info: { leaderUrl: null } }))
   peer.addRequest(OP.watch, 1, ['', null]).sendFrame()
-  cluster.client(follower).outage = 'silent'
+  cluster.etcdClient(follower).outage = 'silent'
   const missed = await acquireMany(cluster.leader, 'missed', 100)
-  cluster.client(follower).outage = null
+  cluster.etcdClient(follower).outage = null
   await cluster.waitFor('the follower loads a snapshot', () => follower.logged('snapshot installed') > 0)
   await follower.held(missed)
   const received = (watch: number): string[] =>

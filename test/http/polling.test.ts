@@ -4,8 +4,9 @@ import type { Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import { silent } from '@leasehold/server/ports'
 import type { FastifyRequest } from 'fastify'
+import { startCluster } from '../replica/support/cluster.js'
+import { seeded } from '../support/random.js'
 import t from '#tap'
-import { Cluster, seeded } from '../replica/support/cluster.js'
 
 const STILL_WAITING = { status: 409, code: 'STILL_WAITING', retryable: true }
 
@@ -16,7 +17,7 @@ subscribe('tracing:fastify.request.handler:start', (message) => {
 })
 
 // The tests share one cluster. Members 0 and 1 are followers; 2 is the leader.
-const cluster = await Cluster.of(3)
+const cluster = await startCluster(3)
 const members = [...cluster.followers, cluster.leader]
 const apps = await Promise.all(
   members.map(({ replica, clock }, at) =>
@@ -61,7 +62,7 @@ t.test('polls keep the place and the deadline, and only the first is written to 
   t.ok(elapsedMs() >= 500 && elapsedMs() <= 510, 'answered after the poll time')
   void send(1, 'PUT', '', { holder: 'second', waitMs: 60_000 })
   for (const pollMs of [1, 500, 3_000]) {
-    await cluster.run(900)
+    await cluster.advance(900)
     t.same(queue(), ['first', 'second'], 'connected between polls')
     t.match(await poll(0, 'first', {}, pollMs), STILL_WAITING)
   }
@@ -82,16 +83,16 @@ t.test('an offer between polls is returned by the next poll, on any member', asy
 t.test('a client that stops polling is disconnected after 1 s, and removed after the grace period', async (t) => {
   const { poll, open, queue } = await start()
   await poll(0, 'h')
-  await cluster.run(1_100)
+  await cluster.advance(1_100)
   t.same(queue(), ['h?'])
   await poll(0, 'h')
   t.same(queue(), ['h'], 'a late poll reconnects')
-  await cluster.run(6_200)
+  await cluster.advance(6_200)
   t.same(queue(), [])
   void open(0, 'crashed')
-  await cluster.run(100)
+  await cluster.advance(100)
   lastSocket.emit('close')
-  await cluster.run(100)
+  await cluster.advance(100)
   t.same(queue(), ['crashed?'], 'closing an open poll disconnects at once')
 })
 
@@ -100,17 +101,18 @@ t.test('a member that thaws with an abandoned poll does not disconnect the waite
     const { poll, open, send, queue, release } = await start()
     await poll(parked ? 0 : 2, 'first')
     void send(2, 'PUT', '', { holder: 'second', waitMs: 60_000 })
-    members[0]!.clock.asleep = true
+    members[0]!.clock.stall(301)
     const moved = open(1, 'first', {}, 60_000)
-    await cluster.run(300)
+    await cluster.advance(300)
     // The frozen member reads the request and the end of its connection together.
+    const earlier = lastSocket
     void open(0, 'first')
-    await cluster.clock.settle()
+    while (lastSocket === earlier) await cluster.time.settle()
     lastSocket.emit('close')
-    members[0]!.clock.wake()
+    await cluster.advance(1)
     const seen = new Set<string>()
     for (let ms = 0; ms < 1_500; ms += 5) {
-      await cluster.run(5)
+      await cluster.advance(5)
       seen.add(queue().join())
     }
     t.same([...seen], ['first,second'])
@@ -123,7 +125,7 @@ t.test('two open polls on different members do not keep taking the waiter from e
   const { open, release } = await start()
   const submitted = members.map(({ replica }) => t.capture(replica, 'submit', replica.submit))
   const polls = [0, 0, 1].map((at) => open(at, 'h', {}, 60_000))
-  await cluster.run(2_000)
+  await cluster.advance(2_000)
   t.ok(submitted.flatMap((calls) => calls()).length <= 5)
   await release()
   const offers = await cluster.until(Promise.all(polls))
@@ -148,7 +150,7 @@ t.test('a request for another cluster is not executed', async (t) => {
     cluster.until(send(0, 'POST', path, { token }, { 'leasehold-cluster-id': id }))
   t.match(await call('/release', 'other'), { status: 421, code: 'WRONG_CLUSTER', detail: /cluster, not other/ })
   const before = await call('/renew', 'cluster')
-  await cluster.run(1_000)
+  await cluster.advance(1_000)
   const after = await call('/renew', 'cluster')
   t.match(after, { status: 200, clusterId: 'cluster' })
   t.ok(Math.abs(after.clusterMs - before.clusterMs - 1_000) < 50, 'clusterMs follows cluster time')

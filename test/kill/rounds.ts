@@ -4,11 +4,12 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type ChainedEvent, chainedFromFields, ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
+import { seededDraw } from '../support/random.js'
 import { RawSession } from '../support/raw-session.js'
 import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
 import { Recorder } from './recorder.js'
-import { KillClient, LeaseWorker, runContender, runUncontendedWorker, StoppedError, seeded } from './workload.js'
+import { KillClient, LeaseWorker, runContender, runUncontendedWorker, StoppedError } from './workload.js'
 
 const CLIENTS = 4
 const UNCONTENDED_WORKERS = 8
@@ -39,7 +40,7 @@ export interface KillResult {
 }
 
 export async function runKillRounds(options: RoundsOptions): Promise<KillResult> {
-  const random = seeded(options.seed)
+  const random = seededDraw(options.seed)
   const recorder = new Recorder()
   const clients = Array.from({ length: CLIENTS }, (_, i) => new KillClient(`client-${i}`, i + 1))
   const workers = runWorkers(clients, recorder, random)
@@ -75,7 +76,7 @@ export async function runKillRounds(options: RoundsOptions): Promise<KillResult>
 async function runWorkers(clients: readonly KillClient[], recorder: Recorder, random: () => number): Promise<void> {
   const workers: Promise<never>[] = []
   const createWorker = (client: KillClient, holder: string, ttlMs: number): LeaseWorker =>
-    new LeaseWorker({ client, recorder, random: seeded(Math.floor(random() * 2 ** 31)), holder, ttlMs })
+    new LeaseWorker({ client, recorder, random: seededDraw(Math.floor(random() * 2 ** 31)), holder, ttlMs })
   for (const client of clients) {
     for (let i = 0; i < UNCONTENDED_WORKERS; i++) {
       // Leases with the short TTL sometimes expire around a restart.

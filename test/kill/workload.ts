@@ -7,17 +7,6 @@ import { RawSession } from '../support/raw-session.js'
 import type { Outcome } from './history.js'
 import type { Recorder, RequestSpec, TrackedRequest } from './recorder.js'
 
-/** A generator of numbers in [0, 1) from a seed (mulberry32, by Tommy Ettinger, public domain). */
-export function seeded(seed: number): () => number {
-  let state = seed | 0
-  return () => {
-    state = (state + 0x6d2b79f5) | 0
-    let mixed = Math.imul(state ^ (state >>> 15), 1 | state)
-    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed
-    return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32
-  }
-}
-
 /** Thrown to stop a worker at the end of the test. */
 export class StoppedError extends Error {}
 

@@ -4,8 +4,8 @@ import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { seededDraw } from '../support/random.js'
 import t, { type Test } from '#tap'
-import { seeded } from '../kill/workload.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { blocksOf } from '../tour/blocks.js'
 import { randomRegisterRequest, referenceRegister, simulateHistory } from './generate.js'
@@ -77,7 +77,7 @@ t.test('checks 10,000 operations on 100 keys', async (t) => {
       referenceRegister(),
       randomRegisterRequest,
       { operations: 100, processes: 4, unknownShare: 0.02 },
-      seeded(key),
+      seededDraw(key),
     )
     for (const { f, input, output, process, calledAt, endedAt } of raw) {
       const common = { process: `${key}/${process}`, f }

@@ -1,7 +1,7 @@
 import t from '#tap'
-import { seeded } from '../kill/workload.js'
 import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
+import { seededDraw } from '../support/random.js'
 import { bruteForce } from './brute-force.js'
 import {
   type HistoryShape,
@@ -60,21 +60,21 @@ function compareWithBruteForce<State, Action>(
 
 t.test('the search agrees with brute force on random register histories', async (t) => {
   const counts = compareWithBruteForce(register, (shape, seed) =>
-    parseAll(register, randomHistory(randomRegisterRequest, randomRegisterResult, shape, seeded(seed))),
+    parseAll(register, randomHistory(randomRegisterRequest, randomRegisterResult, shape, seededDraw(seed))),
   )
   t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('the search agrees with brute force on random lease histories', async (t) => {
   const counts = compareWithBruteForce(lease, (shape, seed) =>
-    parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seeded(seed))),
+    parseAll(lease, randomHistory(randomLeaseRequest, randomLeaseResult, shape, seededDraw(seed))),
   )
   t.ok(Math.min(...counts) > scaled(100, 5), `${counts}`)
 })
 
 t.test('the search agrees with brute force on correct lease histories with one altered result', async (t) => {
   const counts = compareWithBruteForce(lease, (shape, seed) => {
-    const random = seeded(seed)
+    const random = seededDraw(seed)
     const raw = simulateHistory(referenceLease(), randomLeaseRequest, shape, random)
     const wrong = Math.floor(random() * raw.length)
     const other = raw.map((operation, i) =>
@@ -89,7 +89,7 @@ t.test('the search agrees with brute force on correct lease histories with one a
 
 t.test('the search agrees with brute force on lease histories with a queue', async (t) => {
   const counts = compareWithBruteForce(lease, (shape, seed) => {
-    const random = seeded(seed)
+    const random = seededDraw(seed)
     const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, random)
     const wrong = Math.floor(random() * raw.length)
     const other = raw.map((operation, i) =>
@@ -110,7 +110,7 @@ t.test('histories of a correct lease with a queue are linearizable', async () =>
   })
   fc.assert(
     fc.property(queued, seed, (shape, seed) => {
-      const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, seeded(seed))
+      const raw = simulateHistory(new QueuedLease().apply, queueRequestGenerator(), shape, seededDraw(seed))
       const result = verdict(lease, parseAll(lease, raw))
       if (result !== 'linearizable') throw new Error(result)
     }),
@@ -123,10 +123,10 @@ t.test('histories of a correct register and a correct lease are linearizable', a
     fc.property(large, seed, (shape, seed) => {
       const ofRegister = parseAll(
         register,
-        simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed)),
+        simulateHistory(referenceRegister(), randomRegisterRequest, shape, seededDraw(seed)),
       )
       if (verdict(register, ofRegister) !== 'linearizable') throw new Error('register')
-      const ofLease = parseAll(lease, simulateHistory(referenceLease(), randomLeaseRequest, shape, seeded(seed)))
+      const ofLease = parseAll(lease, simulateHistory(referenceLease(), randomLeaseRequest, shape, seededDraw(seed)))
       if (verdict(lease, ofLease) !== 'linearizable') throw new Error('lease')
     }),
     { numRuns: 300 },
@@ -136,7 +136,7 @@ t.test('histories of a correct register and a correct lease are linearizable', a
 t.test('detects a single read of a value that was never written', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
-      const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(seed))
+      const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seededDraw(seed))
       const reads = raw.filter(({ f, output }) => f === 'read' && output !== null)
       fc.pre(reads.length > 0)
       const wrong = reads[where % reads.length]!
@@ -153,7 +153,7 @@ t.test('detects a single read of a value that was never written', async () => {
 t.test('detects a single fencing token that does not increase', async () => {
   fc.assert(
     fc.property(large, seed, fc.nat(), (shape, seed, where) => {
-      const raw = simulateHistory(referenceLease(), randomLeaseRequest, { ...shape, unknownShare: 0 }, seeded(seed))
+      const raw = simulateHistory(referenceLease(), randomLeaseRequest, { ...shape, unknownShare: 0 }, seededDraw(seed))
       const grants = raw.filter(({ f, output }) => f === 'acquire' && typeof output?.value === 'number')
       fc.pre(grants.length > 1)
       grants.sort((a, b) => (a.output!.value as number) - (b.output!.value as number))
@@ -169,7 +169,10 @@ t.test('detects a single fencing token that does not increase', async () => {
 
 t.test('checks 100,000 operations without overflowing the stack', async (t) => {
   const shape = { operations: 100_000, processes: 4, unknownShare: 0 }
-  const operations = parseAll(register, simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(1)))
+  const operations = parseAll(
+    register,
+    simulateHistory(referenceRegister(), randomRegisterRequest, shape, seededDraw(1)),
+  )
   const result = search(register, operations, LIMITS)
   t.equal(result.verdict, 'linearizable')
   t.ok(result.steps < 20 * shape.operations, `${result.steps} steps`)
@@ -177,7 +180,7 @@ t.test('checks 100,000 operations without overflowing the stack', async (t) => {
 
 t.test('one slow operation that overlaps thousands of others keeps the search linear', async (t) => {
   const shape = { operations: 10_000, processes: 4, unknownShare: 0 }
-  const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seeded(2))
+  const raw = simulateHistory(referenceRegister(), randomRegisterRequest, shape, seededDraw(2))
   const slow = { f: 'write', input: 77, output: { value: null }, process: 99, calledAt: 0, endedAt: 1_000_000 }
   const result = search(register, parseAll(register, [...raw, slow]), LIMITS)
   t.equal(result.verdict, 'linearizable')

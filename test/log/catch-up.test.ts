@@ -2,17 +2,18 @@
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
+import { type Cluster, startCluster } from '../replica/support/cluster.js'
 import t from '#tap'
-import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
+import type { MemoryMember } from '../support/memory-member.js'
 
 const { applyBytes, catchUpEntries, catchUpPauseMsMax, snapshotPauseMsMax, snapshotStallMsMax } = LOG_LIMITS
 const BATCH_SIZE = 20
 
 /** Three members, one of which is partitioned while the others commit `batches` large batches. */
 async function clusterWithLaggard(batches: number, options: Partial<ReplicaOptions> = {}) {
-  const cluster = await Cluster.of(3, 1, options)
-  const [laggard, other] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3, 1, options)
+  const [laggard, other] = cluster.followers
   const { leader } = cluster
   for (const one of [leader, other]) cluster.network.cut(laggard.peer, one.peer)
   for (let batch = 0; batch < batches; batch++) {
@@ -20,17 +21,17 @@ async function clusterWithLaggard(batches: number, options: Partial<ReplicaOptio
     const submitted = Array.from({ length: BATCH_SIZE }, (_, i) => leader.submit(acquire(name(i))))
     await cluster.until(submitted.at(-1)!.last)
   }
-  await cluster.run(400)
+  await cluster.advance(400)
   return { cluster, laggard }
 }
 
-async function waitForCatchUp(cluster: Cluster, { replica }: Member): Promise<void> {
+async function waitForCatchUp(cluster: Cluster, { replica }: MemoryMember): Promise<void> {
   const { commitIndex } = cluster.leader.replica.status
-  while (replica.status.appliedIndex < commitIndex) await cluster.run(20)
+  while (replica.status.appliedIndex < commitIndex) await cluster.advance(20)
 }
 
 /** Patches the member's clock so that `work(ms)` advances it. */
-function busyClock({ clock }: Member) {
+function busyClock({ clock }: MemoryMember) {
   const real = clock.monotonicMs.bind(clock)
   let workedMs = 0
   clock.monotonicMs = () => real() + workedMs
@@ -47,7 +48,7 @@ interface Slice {
 }
 
 /** Records what the member applies in each time slice. Each entry takes 1 ms. */
-function recordSlices(member: Member): Slice[] {
+function recordSlices(member: MemoryMember): Slice[] {
   const slices: Slice[] = []
   const { real, work } = busyClock(member)
   const { machine } = member
@@ -91,7 +92,7 @@ t.test('missed entries are applied in time slices, with a pause after each', asy
 })
 
 /** Records the snapshot chunks that the member processes. Chunk i takes `durationsMs[i]`, or 1 ms by default. */
-function recordChunks(member: Member, durationsMs: readonly number[]) {
+function recordChunks(member: MemoryMember, durationsMs: readonly number[]) {
   const { real, work } = busyClock(member)
   const { store } = member
   const receive = store.receiveSnapshot.bind(store)

@@ -4,6 +4,7 @@
  * if a lease gets two holders or a fencing token is granted twice.
  */
 import assert from 'node:assert/strict'
+import { TestMachine } from '@leasehold/client/testing'
 import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
 import { isQuorum } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
@@ -21,12 +22,12 @@ import { isEmpty } from '#server/member/bootstrap.js'
 import type { LifecycleSettings } from '#server/member/engine.js'
 import { PeeringError, parsePeering } from '#server/member/peering.js'
 import { RaftEngine } from '#server/member/raft-engine.js'
-import { ProcessClock, seeded } from '../replica/support/cluster.js'
+import { Inbox } from '../support/inbox.js'
+import { seeded } from '../support/random.js'
 import { acquire } from '../replica/support/commands.js'
 import { RecordingTelemetry } from '../support/real.js'
-import { Inbox } from '../support/replica-fixture.js'
+import { SharedTime, VirtualClock } from '../support/virtual-clock.js'
 import { tokenOf } from '../support/replies.js'
-import { VirtualClock } from '../support/virtual-clock.js'
 import { MemoryNetwork } from './memory-network.js'
 
 export interface Flags extends LifecycleSettings {
@@ -39,7 +40,7 @@ export interface Flags extends LifecycleSettings {
 }
 
 interface Process {
-  readonly clock: ProcessClock
+  readonly clock: TestMachine
   serving: { readonly replica: ReplicaLifecycle; readonly engine: RaftEngine; readonly store: Store } | null
 }
 
@@ -73,7 +74,7 @@ export class Host {
     if (this.process !== null) return
     this.flags = flags
     this.status = ''
-    const process: Process = { clock: new ProcessClock(this.#cluster.clock), serving: null }
+    const process: Process = { clock: new TestMachine(this.#cluster.time), serving: null }
     this.process = process
     const exit = (error: Error): void => {
       if (this.process !== process) return
@@ -88,7 +89,7 @@ export class Host {
   /** SIGKILL. */
   kill(): void {
     if (this.process === null) return
-    this.process.clock.dead = true
+    this.process.clock.kill()
     this.process = null
     this.#cluster.network.reset(this.ip)
     this.disk.crash()
@@ -151,6 +152,7 @@ const HOUR_MS = 3_600_000
 
 export class OperatedCluster {
   readonly clock = new VirtualClock()
+  readonly time = new SharedTime(this.clock)
   readonly network = new MemoryNetwork()
   readonly random = seeded(++lastSeed)
   readonly hosts: Host[] = []

@@ -7,29 +7,25 @@ import { createPublisher } from '@leasehold/server/publish'
 import { createQuotas } from '@leasehold/server/quota'
 import { createSessions, type Sessions } from '@leasehold/server/session'
 import type { Test } from 'tap'
-import { Cluster } from '../replica/support/cluster.js'
-import type { VirtualClock } from '../support/virtual-clock.js'
+import { type Cluster, startCluster } from '../replica/support/cluster.js'
 
 /** One-way latency between a client and its member. Members are 0.5 ms apart, and disks take no time. */
 export const LATENCY_MS = 0.25
 /** A bucket holds this fraction of a token beyond its burst (server/machine/quotas/quota.ts). */
 const SPARE = 0.05
 
-/** Runs the clients' machines and network on the members' virtual clock. */
-class SharedTime extends TestTime {
-  readonly #clock: VirtualClock
-  constructor(clock: VirtualClock) {
-    super()
-    this.#clock = clock
-  }
-  override get nowMs(): number {
-    return this.#clock.monotonicMs()
-  }
-  override after(delayMs: number, run: () => void): () => void {
-    return this.#clock.after(delayMs, run)
-  }
+/** Time for code whose only asynchrony is promises, which settles much faster without event-loop iterations. */
+class PromiseTime extends TestTime {
+  #tasks: (() => void)[] = []
   override soon(task: () => void): void {
-    this.#clock.soon(task)
+    this.#tasks.push(task)
+  }
+  override async settle(): Promise<void> {
+    do {
+      while (this.#tasks.length > 0) for (const task of this.#tasks.splice(0)) task()
+      // A tick scheduled from a microtask runs after all microtasks.
+      await new Promise((resolve) => process.nextTick(resolve))
+    } while (this.#tasks.length > 0)
   }
 }
 
@@ -47,7 +43,6 @@ export class Fleet {
   messages = 0
   /** How often clients have read their clocks: a measure of their work. */
   clockReads = 0
-  readonly #time: SharedTime
   readonly #network: TestNetwork
   readonly #sessions: readonly Sessions[]
   readonly #specs = new Map<string, QuotaWish>()
@@ -56,8 +51,7 @@ export class Fleet {
 
   private constructor(cluster: Cluster) {
     this.cluster = cluster
-    this.#time = new SharedTime(cluster.clock)
-    this.#network = new TestNetwork(this.#time, {
+    this.#network = new TestNetwork(this.cluster.time, {
       latencyMs: (direction, bytes) => {
         if (direction === 'up' && bytes !== null) this.messages++
         return LATENCY_MS
@@ -73,18 +67,18 @@ export class Fleet {
   }
 
   static async of(members: number): Promise<Fleet> {
-    return new Fleet(await Cluster.of(members))
+    return new Fleet(await startCluster(members, 1, {}, { time: new PromiseTime() }))
   }
 
   get nowMs(): number {
-    return this.#time.nowMs
+    return this.cluster.clock.monotonicMs()
   }
 
   /** Clients connect to the members in turn. */
   client(): Client {
     const sessions = this.#sessions[this.#clients++ % this.#sessions.length]!
-    const machine = new TestMachine(this.#time)
-    const acceptor = { machine: new TestMachine(this.#time), accept: sessions.accept.bind(sessions) }
+    const machine = new TestMachine(this.cluster.time)
+    const acceptor = { machine: new TestMachine(this.cluster.time), accept: sessions.accept.bind(sessions) }
     const dial = this.#network.dialler(machine, () => acceptor)
     const monotonicMs = () => {
       this.clockReads++
@@ -105,23 +99,16 @@ export class Fleet {
     await this.until(this.admin.setQuota(name, spec))
   }
 
-  async run(ms: number): Promise<void> {
-    await this.cluster.clock.runPromises(ms)
-    const [error] = this.cluster.fatals
-    if (error !== undefined) throw error
+  run(ms: number): Promise<void> {
+    return this.cluster.advance(ms)
   }
 
-  async until<T>(promise: Promise<T>, msMax = 20_000): Promise<T> {
-    let done = false
-    promise.finally(() => (done = true)).catch(() => {})
-    for (const startMs = this.nowMs; !done; await this.run(5)) {
-      if (this.nowMs - startMs > msMax) throw new Error(`not settled within ${msMax} ms`)
-    }
-    return promise
+  until<T>(promise: Promise<T>, msMax?: number): Promise<T> {
+    return this.cluster.until(promise, msMax)
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => this.#time.after(ms, resolve))
+    return new Promise((resolve) => this.cluster.time.after(ms, resolve))
   }
 
   record(quota: string, tokens: number): void {

@@ -18,8 +18,10 @@ import {
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
+import { startCluster } from '../replica/support/cluster.js'
+import type { MemoryMember } from '../support/memory-member.js'
+import { seeded } from '../support/random.js'
 import t from '#tap'
-import { Cluster, type Member, seeded } from '../replica/support/cluster.js'
 
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }
 const SLOW = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 2 }] }
@@ -30,18 +32,18 @@ function outcomeOf({ code, fields }: Reply): string {
 }
 
 async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const by = { principal: 'p', request: null }
   for (const [name, spec] of Object.entries(specs)) await cluster.leader.call({ op: OP.quotaSet, ...by, name, spec })
   const services = new WeakMap<object, QuotaService>()
-  const serviceOf = ({ replica, clock }: Member) => {
+  const serviceOf = ({ replica, clock }: MemoryMember) => {
     if (!services.has(replica))
       services.set(replica, createQuotas({ replica, clock, random: seeded(1), telemetry: silent }))
     return services.get(replica)!
   }
   for (const member of cluster.members) serviceOf(member)
   const deadline = () => cluster.clock.monotonicMs() + 5_000
-  const start = (member: Member, items: readonly TakeItem[], mode: TakeMode = TAKE.all) =>
+  const start = (member: MemoryMember, items: readonly TakeItem[], mode: TakeMode = TAKE.all) =>
     new Promise<Reply>((resolve) => {
       const to = {
         reply: (_id: number, _attempt: number, code: number, fields: Reply['fields']) => resolve({ code, fields }),
@@ -56,15 +58,15 @@ async function setup(specs: Readonly<Record<string, QuotaSpec>>) {
     take,
     /** The distinct outcomes of the take on all members. */
     async everywhere(items: readonly TakeItem[], mode: TakeMode = TAKE.all) {
-      const replies = await cluster.until(Promise.all(cluster.living.map((member) => start(member, items, mode))))
+      const replies = await cluster.until(Promise.all(cluster.running.map((member) => start(member, items, mode))))
       return [...new Set(replies.map(outcomeOf))].join()
     },
     async suspend(name: string, durationMs: number, key?: string) {
       const pause = { op: OP.quotaPause, ...by, name, durationMs }
       await cluster.leader.call(key === undefined ? pause : { ...pause, op: OP.keyBlock, key })
-      await cluster.run(100)
+      await cluster.advance(100)
     },
-    client(member: Member, quota: string) {
+    client(member: MemoryMember, quota: string) {
       const session = {
         replies: [] as Reply['fields'][],
         pushes: [] as number[],
@@ -96,12 +98,12 @@ t.test('a pause rejects every kind of take on every member, despite prefetched t
   t.equal(await everywhere([item('other'), item('child')]), 'paused')
   t.equal(cluster.leader.replica.state.quota('other')!.available, 2, 'which takes nothing from the other quota')
   t.equal(await everywhere([item('keyed', 'k')]), 'key')
-  const follower = cluster.followers[0]!
-  await cluster.run(130)
+  const follower = cluster.followers[0]
+  await cluster.advance(130)
   const { retryAfterMs } = EXCEEDED.decode((await take(follower, [item('child')])).fields)
-  await cluster.run(retryAfterMs - 1)
+  await cluster.advance(retryAfterMs - 1)
   t.equal(outcomeOf(await take(follower, [item('child')], TAKE.check)), 'paused')
-  await cluster.run(1)
+  await cluster.advance(1)
   t.equal(outcomeOf(await take(follower, [item('child')], TAKE.check)), 'exact', 'retryAfterMs is exact')
   await suspend('keyed', 60_000)
   t.same([await everywhere([item('keyed', 'k')]), await everywhere([item('keyed', 'vip')])], ['paused', 'paused'])
@@ -111,9 +113,9 @@ t.test('a pause rejects every kind of take on every member, despite prefetched t
 
 t.test('clients with tokens are notified of a pause, its extension and its end, and get no more', async (t) => {
   const { cluster, client, suspend } = await setup({ parent: SLOW, child: { ...SLOW, parent: 'parent' } })
-  const [holder, queued] = [client(cluster.followers[0]!, 'child'), client(cluster.followers[1]!, 'child')]
+  const [holder, queued] = [client(cluster.followers[0], 'child'), client(cluster.followers[1], 'child')]
   holder.draw(2)
-  await cluster.run(100)
+  await cluster.advance(100)
   queued.draw(1, 600_000)
   await suspend('parent', 2_000)
   await suspend('parent', 2_000)
@@ -135,7 +137,7 @@ t.test('clients with tokens are notified of a pause, its extension and its end, 
       pushes.map((ms) => Math.round(ms / 1_000)),
       [2, 9, 0],
     )
-  await cluster.run(5_000)
+  await cluster.advance(5_000)
   await suspend('parent', 1_000)
   t.equal(holder.pushes.length, 3, 'not after its tokens have expired')
 })
@@ -161,7 +163,7 @@ t.test('only sessions whose revision has the push receive it', async (t) => {
 
 t.test('a take that is waiting for a draw is rejected if the pause is applied first', async (t) => {
   const { cluster, start, suspend } = await setup({ q: FAST })
-  const waiting = start(cluster.followers[0]!, [item('q')])
+  const waiting = start(cluster.followers[0], [item('q')])
   await suspend('q', 1_000)
   t.equal(outcomeOf(await cluster.until(waiting)), 'paused')
 })
@@ -179,7 +181,7 @@ t.test('a block rejects one key without charging it, and a check charges nothing
 
 t.test('the leader enforces a block for a follower that has not applied it', async (t) => {
   const { cluster, take, suspend } = await setup({ login: { ...FAST, perKey: true } })
-  const follower = cluster.followers[0]!
+  const follower = cluster.followers[0]
   Object.defineProperty(follower.machine, 'hasSuspensions', { value: false })
   await suspend('login', 5_000, 'eve')
   t.equal(outcomeOf(await take(follower, [item('login', 'eve')])), 'empty')
@@ -192,15 +194,15 @@ t.test('pauses and blocks survive a failover and a restart, and hold without a q
   await suspend('q', 10_000)
   await suspend('keyed', 10_000, 'k')
   const first = cluster.leader
-  await first.kill()
-  await cluster.run(1_500)
+  first.kill()
+  await cluster.advance(1_500)
   await first.start()
-  await cluster.settled()
+  await cluster.ready()
   t.same(await outcomes(), ['paused', 'blocked'])
-  for (const member of cluster.members) if (member !== first) await member.kill()
-  await cluster.run(3_000)
+  for (const member of cluster.members) if (member !== first) member.kill()
+  await cluster.advance(3_000)
   t.same(await outcomes(), ['paused', 'blocked'])
-  await cluster.run(7_000)
+  await cluster.advance(7_000)
   t.same(await outcomes(), ['unavailable', 'unavailable'])
   const read = async (mode: TakeMode) => outcomeOf(await take(first, [item('keyed', 'k')], mode))
   t.same([await read(TAKE.check), await read(TAKE.peek)], ['unavailable', 'error'], 'only a check fails open')

@@ -4,35 +4,35 @@ import { FORWARD } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward } from '#server/log/messages.js'
+import { startCluster } from './support/cluster.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
 import { tokenOf } from '../support/replies.js'
-import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request } from './support/commands.js'
 
 t.test('a command sent to any member is executed and visible on all members', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   for (const member of cluster.members) {
-    const reply = await member.call(acquire(`of/${member.id}`))
-    t.equal(reply.code, OK, member.id)
+    const reply = await member.call(acquire(`of/${member.name}`))
+    t.equal(reply.code, OK, member.name)
   }
   for (const member of cluster.members) {
     await cluster.until(member.replica.readBarrier())
     t.equal(member.replica.status.leases, 3)
-    t.match(member.replica.status, { leader: cluster.leader.id, term: cluster.leader.replica.status.term })
+    t.match(member.replica.status, { leader: cluster.leader.name, term: cluster.leader.replica.status.term })
   }
   await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 t.test('an acquire through a follower takes two round trips and a sync, without waiting for a tick', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   for (const member of [cluster.leader, ...cluster.followers]) {
     const beganMs = cluster.clock.monotonicMs()
-    const { last } = member.submit(acquire(`of/${member.id}`))
+    const { last } = member.submit(acquire(`of/${member.name}`))
     let ms = 0
     last.then(() => (ms = cluster.clock.monotonicMs() - beganMs))
-    await cluster.run(60)
+    await cluster.advance(60)
     t.ok(ms > 0 && ms <= 3, `${ms} ms`)
   }
   await cluster.close()
@@ -42,7 +42,7 @@ t.test(
   'when the leader is killed under load, every command is answered and each grant executes exactly once',
   async (t) => {
     for (let seed = 1; seed <= scaled(12); seed++) {
-      const cluster = await Cluster.of(3, seed)
+      const cluster = await startCluster(3, seed)
       const survivors = cluster.followers
       const victim = cluster.leader
       const submitted: { name: string; last: Promise<Reply> }[] = []
@@ -50,8 +50,8 @@ t.test(
         const member = survivors[i % 2]!
         const name = `n/${i}`
         submitted.push({ name, last: member.submit(acquire(name, `h${i}`)).last })
-        if (i % 8 === 7) await cluster.run(0.3)
-        if (i === 80 + seed * 7) await victim.kill()
+        if (i % 8 === 7) await cluster.advance(0.3)
+        if (i === 80 + seed * 7) victim.kill()
       }
       const killedMs = cluster.clock.monotonicMs()
       const replies = await cluster.until(Promise.all(submitted.map(({ last }) => last)))
@@ -60,7 +60,7 @@ t.test(
       const rejected = replies.filter(({ code }) => code !== OK)
       t.ok(rejected.every(({ code }) => code === ERRORS.NO_QUORUM.wire || code === ERRORS.OVERLOADED.wire))
       await victim.start()
-      await cluster.settled()
+      await cluster.ready()
       const events = (await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted')
       t.equal(events.length, granted.size, `seed ${seed}: each grant once, ${rejected.length} rejected`)
       t.same(new Set(events.map(({ name }) => name)), granted)
@@ -71,7 +71,7 @@ t.test(
 
 t.test('failing links neither lose nor duplicate commands', async (t) => {
   for (let seed = 1; seed <= scaled(12); seed++) {
-    const cluster = await Cluster.of(3, seed)
+    const cluster = await startCluster(3, seed)
     let sent = 0
     cluster.network.before = ({ channel, bytes }) => {
       if (channel !== CHANNEL.forward || decodeForward(bytes).kind !== FORWARD.batch) return true
@@ -81,7 +81,7 @@ t.test('failing links neither lose nor duplicate commands', async (t) => {
     const submitted: Promise<Reply>[] = []
     for (let i = 0; i < 300; i++) {
       submitted.push(cluster.members[i % 3]!.submit(acquire(`n/${i}`)).last)
-      if (i % 5 === 0) await cluster.run(1)
+      if (i % 5 === 0) await cluster.advance(1)
     }
     const replies = await cluster.until(Promise.all(submitted))
     t.ok(sent > 20, 'batches were lost')
@@ -94,23 +94,23 @@ t.test('failing links neither lose nor duplicate commands', async (t) => {
 })
 
 t.test('a command that expires without a leader gets NO_QUORUM, not OVERLOADED', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const [survivor, other] = cluster.followers
-  await cluster.leader.kill()
-  await other!.kill()
+  cluster.leader.kill()
+  other!.kill()
   const { last } = survivor!.submit(acquire('n'), 1, survivor!.clock.monotonicMs() + 1_000)
   t.equal((await cluster.until(last)).code, ERRORS.NO_QUORUM.wire)
   await cluster.close()
 })
 
 t.test('a partitioned leader serves no stale reads and fails its pending writes', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const old = cluster.leader
   const token = tokenOf(await old.call(acquire('a')))
   for (const other of cluster.followers) cluster.network.cut(old.peer, other.peer, false)
   const stuck = old.submit(acquire('stuck', 'h2'))
-  await cluster.run(1_500)
-  const fresh = cluster.living.filter((member) => member !== old && member.replica.status.role === 'leader')[0]!
+  await cluster.advance(1_500)
+  const fresh = cluster.running.filter((member) => member !== old && member.replica.status.role === 'leader')[0]!
   t.ok(fresh, 'there is a new leader')
   t.equal((await fresh.call(release('a', token))).code, OK)
   t.ok(old.replica.state.lease('a'), 'the old leader has stale state')
@@ -118,7 +118,7 @@ t.test('a partitioned leader serves no stale reads and fails its pending writes'
   t.equal(old.replica.ready, false)
   t.equal((await old.call(acquire('b'))).code, ERRORS.NO_QUORUM.wire)
   cluster.network.heal()
-  await cluster.settled()
+  await cluster.ready()
   await cluster.until(old.replica.readBarrier())
   t.equal(old.replica.state.lease('a'), null)
   t.equal((await cluster.until(stuck.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
@@ -128,22 +128,21 @@ t.test('a partitioned leader serves no stale reads and fails its pending writes'
 })
 
 t.test('across failovers, cluster time never runs ahead of real time or goes backward', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   await cluster.leader.call(acquire('a', 'h', { ttlMs: 600_000 }))
   const beganMs = cluster.clock.monotonicMs()
   const base = cluster.leader.replica.status.clusterMs
   let last = 0
   for (let round = 0; round < 8; round++) {
-    await cluster.run(700)
+    await cluster.advance(700)
     const { leader } = cluster
-    if (round % 2 === 0) await leader.kill()
+    if (round % 2 === 0) leader.kill()
     else {
-      leader.clock.asleep = true
-      await cluster.run(900)
-      leader.clock.wake()
+      leader.clock.stall(900)
+      await cluster.advance(900)
     }
-    await cluster.run(900)
-    for (const member of cluster.living) {
+    await cluster.advance(900)
+    for (const member of cluster.running) {
       const timeMs = member.replica.status.clusterMs
       t.ok(timeMs - base <= cluster.clock.monotonicMs() - beganMs, 'no faster than real time')
     }
@@ -151,15 +150,15 @@ t.test('across failovers, cluster time never runs ahead of real time or goes bac
     t.ok(now >= last)
     last = now
     if (!leader.up) await leader.start()
-    await cluster.settled()
+    await cluster.ready()
   }
   t.ok(last - base > 5_000, `${last - base} ms of cluster time in ${cluster.clock.monotonicMs() - beganMs}`)
   await cluster.close()
 })
 
 t.test('a retry on another member takes over a waiter and receives its offer', async (t) => {
-  const cluster = await Cluster.of(3)
-  const [one, two] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3)
+  const [one, two] = cluster.followers
   const token = tokenOf(await cluster.leader.call(acquire('a')))
   const wait = { waitMs: 60_000, request: request(1) }
   const first = one.submit(acquire('a', 'w', wait))
@@ -167,7 +166,7 @@ t.test('a retry on another member takes over a waiter and receives its offer', a
   const second = two.submit(acquire('a', 'w', wait), 2)
   t.equal((await cluster.until(second.first)).code, QUEUED)
   one.replica.detach(one.inbox)
-  await cluster.run(8_000)
+  await cluster.advance(8_000)
   t.equal(cluster.leader.replica.status.waiters, 1, 'it is not lost with its old connection')
   t.equal((await cluster.leader.call(release('a', token))).code, OK)
   const offer = await cluster.until(second.last)
@@ -177,48 +176,48 @@ t.test('a retry on another member takes over a waiter and receives its offer', a
 })
 
 t.test('waiters of a killed member are kept, and expire after it restarts', async (t) => {
-  const cluster = await Cluster.of(3)
-  const [one] = cluster.followers as [Member]
+  const cluster = await startCluster(3)
+  const [one] = cluster.followers
   await cluster.leader.call(acquire('a'))
   t.equal((await cluster.until(one.submit(acquire('a', 'w', { waitMs: 600_000 })).first)).code, QUEUED)
-  await one.kill()
-  await cluster.run(1_000)
+  one.kill()
+  await cluster.advance(1_000)
   t.equal(cluster.leader.replica.status.waiters, 1)
   await one.start()
-  await cluster.run(7_000)
+  await cluster.advance(7_000)
   t.equal(cluster.leader.replica.status.waiters, 0)
   await cluster.close()
 })
 
 t.test('a leader whose disk hangs is replaced, and the cluster keeps serving', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const old = cluster.leader
   old.disk.before = () => new Promise(() => {})
   const stuck = old.submit(acquire('stuck'))
-  await cluster.run(2_500)
-  const fresh = cluster.living.find((member) => member !== old && member.replica.status.role === 'leader')
+  await cluster.advance(2_500)
+  const fresh = cluster.running.find((member) => member !== old && member.replica.status.role === 'leader')
   t.ok(fresh, 'there is a new leader')
   t.equal((await fresh!.call(acquire('b'))).code, OK)
   t.equal(old.replica.ready, false)
-  await old.kill()
+  old.kill()
   old.disk.before = () => {}
   await old.start()
-  await cluster.settled()
+  await cluster.ready()
   void stuck
   await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 t.test('a leader transfers leadership at shutdown, and no request fails', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const old = cluster.leader
   const own = Array.from({ length: 100 }, (_, i) => old.submit(acquire(`own/${i}`)).last)
   const closing = old.replica.close()
-  const others = cluster.followers.map((member) => member.submit(acquire(`of/${member.id}`)).last)
+  const others = cluster.followers.map((member) => member.submit(acquire(`of/${member.name}`)).last)
   const beganMs = cluster.clock.monotonicMs()
   for (const reply of await cluster.until(Promise.all([...own, ...others]))) t.equal(reply.code, OK)
   t.ok(cluster.clock.monotonicMs() - beganMs < 300)
-  old.up = false
+  old.state = 'stopped'
   await cluster.until(closing)
   t.ok(cluster.clock.monotonicMs() - beganMs < REPLICA_LIMITS.closeMsMax)
   t.not(cluster.leader, old)
@@ -228,34 +227,34 @@ t.test('a leader transfers leadership at shutdown, and no request fails', async 
 t.test(
   'without a quorum nothing is acknowledged, and a write that may have executed gets OUTCOME_UNKNOWN',
   async (t) => {
-    const cluster = await Cluster.of(3)
+    const cluster = await startCluster(3)
     const { leader } = cluster
-    for (const member of cluster.followers) await member.kill()
+    for (const member of cluster.followers) member.kill()
     const doubtful = acquire('doubtful', 'h', { request: request(1) })
     leader.submit(doubtful)
-    await cluster.run(3_000)
+    await cluster.advance(3_000)
     t.same(
       leader.inbox.replies.map(({ reply }) => reply.code),
       [ERRORS.OUTCOME_UNKNOWN.wire],
     )
     t.equal((await leader.call(acquire('late'))).code, ERRORS.NO_QUORUM.wire)
     for (const member of cluster.members) if (!member.up) await member.start()
-    await cluster.settled()
+    await cluster.ready()
     t.equal((await leader.call(doubtful)).code, OK)
     await cluster.close()
   },
 )
 
 t.test('a removed member rejects commands, and never reports an executed one as not executed', async (t) => {
-  const cluster = await Cluster.of(3)
-  const [removed] = cluster.followers as [Member]
+  const cluster = await startCluster(3)
+  const [removed] = cluster.followers
   const { leader } = cluster
-  const change = leader.replica.changeMembers({ kind: 'remove', member: removed.id })
+  const change = leader.replica.changeMembers({ kind: 'remove', member: removed.name })
   const last = removed.submit(acquire('last')).last
   await cluster.until(change)
   const reply = await cluster.until(last)
   t.ok([OK, ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire].includes(reply.code), `${reply.code}`)
-  await cluster.run(3_000)
+  await cluster.advance(3_000)
   const executed = leader.replica.state.lease('last') !== null
   if (executed) t.not(reply.code, ERRORS.NO_QUORUM.wire)
   t.equal(removed.replica.ready, false)
@@ -265,13 +264,13 @@ t.test('a removed member rejects commands, and never reports an executed one as 
 })
 
 t.test('a write is acknowledged only once it is durable on a majority', async (t) => {
-  const cluster = await Cluster.of(3)
-  const [slow, dead] = cluster.followers as [Member, Member]
-  await dead.kill()
+  const cluster = await startCluster(3)
+  const [slow, dead] = cluster.followers
+  dead.kill()
   let release = () => {}
   slow.disk.before = ({ kind }) => (kind === 'commit' ? new Promise<void>((resolve) => (release = resolve)) : undefined)
   const submitted = cluster.leader.submit(acquire('a'))
-  await cluster.run(200)
+  await cluster.advance(200)
   t.equal(cluster.leader.inbox.replies.length, 0, 'a follower that has not synced does not count')
   slow.disk.before = () => {}
   release()
@@ -280,14 +279,14 @@ t.test('a write is acknowledged only once it is durable on a majority', async (t
 })
 
 t.test('cluster time stops without a leader and resumes from the end of the log', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   await cluster.leader.call(acquire('a'))
-  await cluster.run(2_000)
-  for (const member of cluster.members) await member.kill()
+  await cluster.advance(2_000)
+  for (const member of cluster.members) member.kill()
   const before = cluster.clock.monotonicMs()
-  await cluster.run(60_000)
+  await cluster.advance(60_000)
   for (const member of cluster.members) await member.start()
-  await cluster.settled()
+  await cluster.ready()
   t.ok(cluster.clock.monotonicMs() - before > 60_000)
   await cluster.until(cluster.leader.replica.readBarrier())
   t.ok(cluster.leader.replica.status.clusterMs < 5_000, `${cluster.leader.replica.status.clusterMs} ms`)

@@ -6,7 +6,7 @@ import { Ticks } from '#server/replica/ticks.js'
 import t from '#tap'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
-import { Cluster } from './support/cluster.js'
+import { startCluster } from './support/cluster.js'
 import { acquire } from './support/commands.js'
 
 const { tickMs } = LOG_LIMITS
@@ -55,22 +55,24 @@ t.test('every input sees the same tick count as if no tick had been skipped', as
 })
 
 t.test('idle members wake up for half of their ticks, and keep their leader', async (t) => {
-  const cluster = await Cluster.of(3)
-  const { every } = cluster.clock
+  const cluster = await startCluster(3)
   let wakes = 0
-  cluster.clock.every = (periodMs, task) =>
-    every.call(cluster.clock, periodMs, () => {
-      wakes++
-      task()
-    })
+  for (const { clock } of cluster.members) {
+    const every = clock.every.bind(clock)
+    clock.every = (periodMs, task) =>
+      every(periodMs, () => {
+        wakes++
+        task()
+      })
+  }
   // A leadership transfer makes every member busy and then idle again.
   const [follower] = cluster.followers
-  t.ok(cluster.leader.replica.transferLeadership(follower!.id))
-  await cluster.run(1_000)
+  t.ok(cluster.leader.replica.transferLeadership(follower!.name))
+  await cluster.advance(1_000)
   const { leader } = cluster
   t.equal(leader, follower)
   wakes = 0
-  await cluster.run(600 * tickMs)
+  await cluster.advance(600 * tickMs)
   t.equal(wakes, 3 * 300)
   t.equal(cluster.leader, leader)
 
@@ -78,15 +80,15 @@ t.test('idle members wake up for half of their ticks, and keep their leader', as
 })
 
 t.test('an idle leader appends time entries as promptly as a busy one', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const { leader, clock } = cluster
   const gaps: number[] = []
   for (let n = 0; n < 12; n++) {
-    await cluster.run(300 + 5 * n)
+    await cluster.advance(300 + 5 * n)
     await leader.call(acquire(`a/${n}`))
     const { timeMs } = leader.replica.state
     const beganMs = clock.monotonicMs()
-    while (leader.replica.state.timeMs === timeMs) await cluster.run(1)
+    while (leader.replica.state.timeMs === timeMs) await cluster.advance(1)
     gaps.push(clock.monotonicMs() - beganMs)
   }
   t.ok(Math.max(...gaps) <= LIMITS.beatMs + tickMs / 2 + 2, `${gaps} ms`)

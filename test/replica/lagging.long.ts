@@ -4,35 +4,36 @@ import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
 import { CorruptionStepDown, type StepDownHooks } from '#server/log/corruption-step-down.js'
+import type { MemoryMember } from '../support/memory-member.js'
 import t, { type Test } from '#tap'
 import { tokenOf } from '../support/replies.js'
 import { VirtualClock } from '../support/virtual-clock.js'
-import { Cluster, type Member } from './support/cluster.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import { acquire, assertSameHistory, release } from './support/commands.js'
 
 /** The kind of the bulk message that rejects a snapshot. */
 const REFUSED = 3
 
 /** Writes until the leader has trimmed the next entry that this member needs. */
-async function trimPast(cluster: Cluster, behind: Member): Promise<void> {
+async function trimPast(cluster: Cluster, behind: MemoryMember): Promise<void> {
   const { leader } = cluster
   const appliedIndex = behind.replica.status.appliedIndex
   for (let i = 0; i < 60; i++) {
     const token = tokenOf(await leader.call(acquire(`busy/${i}`)))
     if (i % 2 === 0) await leader.call(release(`busy/${i}`, token))
-    await cluster.run(10)
+    await cluster.advance(10)
   }
-  await cluster.run(400)
+  await cluster.advance(400)
   await leader.call(acquire('last'))
-  await cluster.run(400)
+  await cluster.advance(400)
   for await (const _ of leader.store.entries(logIndex(appliedIndex + 1), logIndex(appliedIndex + 1)))
     throw new Error('still there')
 }
 
 /** Three members, one of which is partitioned and needs a snapshot. */
 async function clusterWithLaggard(t: Test) {
-  const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
-  const [behind, other] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3, 1, { tailEntries: 8 })
+  const [behind, other] = cluster.followers
   const { leader } = cluster
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   await t.rejects(trimPast(cluster, behind), /not within/)
@@ -41,14 +42,14 @@ async function clusterWithLaggard(t: Test) {
 
 for (const stopped of ['killed', 'cut off']) {
   t.test(`a member that was ${stopped} until the log was trimmed installs a snapshot and serves again`, async (t) => {
-    const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
-    const [behind, other] = cluster.followers as [Member, Member]
+    const cluster = await startCluster(3, 1, { tailEntries: 8 })
+    const [behind, other] = cluster.followers
     const { leader } = cluster
     const waiting = behind.submit(acquire('a', 'w0'))
     await cluster.until(waiting.last)
     const waiter = behind.submit(acquire('a', 'w1', { waitMs: 60_000 }))
     await cluster.until(waiter.first)
-    if (stopped === 'killed') await behind.kill()
+    if (stopped === 'killed') behind.kill()
     else for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
     await t.rejects(trimPast(cluster, behind), /not within/)
     if (stopped === 'killed') await behind.start({ tailEntries: 8 })
@@ -56,34 +57,34 @@ for (const stopped of ['killed', 'cut off']) {
     // Keep the leader busy, so that a flush is nearly always in progress when a snapshot is requested.
     for (let i = 0; i < 200; i++) {
       leader.submit(acquire(`load/${i}`))
-      await cluster.run(0.4)
+      await cluster.advance(0.4)
     }
-    await cluster.settled()
+    await cluster.ready()
     const events = await assertSameHistory(t, cluster)
     t.ok(events.length > 60)
     t.equal(behind.replica.status.leases, leader.replica.status.leases)
     t.ok(behind.replica.status.appliedIndex > 60)
     if (stopped === 'cut off') t.equal((await cluster.until(waiter.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
     t.equal((await behind.call(acquire('after'))).code, OK)
-    await behind.kill()
+    behind.kill()
     await behind.start()
-    await cluster.settled()
+    await cluster.ready()
     await assertSameHistory(t, cluster)
-    await leader.kill()
-    await cluster.settled()
+    leader.kill()
+    await cluster.ready()
     t.equal((await behind.call(acquire('later'))).code, OK, 'and after the loss of the leader')
     await cluster.close()
   })
 }
 
 t.test('a batch that executed while its member was partitioned gets OUTCOME_UNKNOWN', async (t) => {
-  const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
-  const [behind, other] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3, 1, { tailEntries: 8 })
+  const [behind, other] = cluster.followers
   const { leader } = cluster
   const asked = behind.submit(acquire('mine'))
-  await cluster.run(0.6)
+  await cluster.advance(0.6)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
-  await cluster.run(50)
+  await cluster.advance(50)
   t.equal(leader.replica.state.lease('mine')?.holder, 'h', 'the leader applied it')
   t.equal(behind.inbox.replies.length, 0, 'its origin did not')
   await t.rejects(trimPast(cluster, behind), /not within/)
@@ -94,7 +95,7 @@ t.test('a batch that executed while its member was partitioned gets OUTCOME_UNKN
 })
 
 /** Corrupts a row of a running member that every snapshot reads: one in the first history segment. */
-function corrupt(member: Member): void {
+function corrupt(member: MemoryMember): void {
   const [key, value] = member.disk.rows().find(([row]) => row[1] === 'a'.charCodeAt(0))!
   const flipped = Uint8Array.from(value)
   flipped[flipped.length - 1]! ^= 4
@@ -105,30 +106,30 @@ t.test('a leader with corrupt data transfers leadership to a healthy member and 
   const { cluster, leader, behind, other } = await clusterWithLaggard(t)
   corrupt(leader)
   cluster.network.heal()
-  await t.rejects(cluster.run(2_000), { code: 'DAMAGED' }, 'the process exits with the cause')
+  await t.rejects(cluster.advance(2_000), { code: 'DAMAGED' }, 'the process exits with the cause')
   t.equal(other.replica.status.role, 'leader', 'leadership was transferred first')
   cluster.fatals.splice(0)
-  await leader.kill()
-  await cluster.settled()
+  leader.kill()
+  await cluster.ready()
   t.ok(behind.replica.status.appliedIndex > 60, 'the member that was behind is served by the new leader')
   t.equal((await behind.call(acquire('after'))).code, OK)
   // The corruption does not prevent a restart, and the other members have the complete history.
   await leader.start({ tailEntries: 8 })
-  await cluster.settled()
+  await cluster.ready()
   t.equal((await leader.call(acquire('later'))).code, OK)
   await cluster.close()
 })
 
 t.test('a leader with corrupt data exits even if no member can take over', async (t) => {
   const { cluster, leader, behind, other } = await clusterWithLaggard(t)
-  await other.kill()
+  other.kill()
   corrupt(leader)
   cluster.network.heal()
-  await t.rejects(cluster.run(2_000), { code: 'DAMAGED' })
+  await t.rejects(cluster.advance(2_000), { code: 'DAMAGED' })
   cluster.fatals.splice(0)
-  await leader.kill()
+  leader.kill()
   await other.start({ tailEntries: 8 })
-  await cluster.settled()
+  await cluster.ready()
   t.ok(behind.replica.status.appliedIndex > 60)
   t.equal((await behind.call(acquire('after'))).code, OK)
   await cluster.close()
@@ -151,7 +152,7 @@ t.test('a lagging member catches up even if its rejection of a snapshot is lost'
     return incoming
   }
   cluster.network.heal()
-  await cluster.run(LOG_LIMITS.snapshotInstallMsMax + 5_000)
+  await cluster.advance(LOG_LIMITS.snapshotInstallMsMax + 5_000)
   t.equal(rejected, 1)
   t.ok(behind.replica.status.appliedIndex > 60)
   await assertSameHistory(t, cluster)
@@ -241,26 +242,25 @@ t.test('a leader whose reads hang steps down as for corruption, but a process pa
   const { cluster, leader, behind, other } = await clusterWithLaggard(t)
   leader.disk.beforeRead = () => new Promise<void>(() => {})
   cluster.network.heal()
-  await cluster.run(LOG_LIMITS.snapshotStallMsMax - 200)
-  leader.clock.asleep = true
-  await cluster.run(250)
-  leader.clock.wake()
-  await cluster.run(40)
+  await cluster.advance(LOG_LIMITS.snapshotStallMsMax - 200)
+  leader.clock.stall(250)
+  await cluster.advance(250)
+  await cluster.advance(40)
   t.equal(cluster.leader, leader, 'the pause does not count toward the 30 s')
-  await t.rejects(cluster.run(3_000), /a snapshot read hung for 30 s/)
+  await t.rejects(cluster.advance(3_000), /a snapshot read hung for 30 s/)
   t.equal(other.replica.status.role, 'leader')
   cluster.fatals.splice(0)
-  await leader.kill()
-  await cluster.settled()
+  leader.kill()
+  await cluster.ready()
   t.ok(behind.replica.status.appliedIndex > 60)
   await cluster.close()
 })
 
 t.test('a member that has all entries but could not acknowledge them is not offered a snapshot forever', async (t) => {
-  const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
-  const [behind, other] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3, 1, { tailEntries: 8 })
+  const [behind, other] = cluster.followers
   const { leader } = cluster
-  await cluster.run(1_000)
+  await cluster.advance(1_000)
   const appliedIndex = leader.replica.status.lastIndex
   // Its disk hangs while it receives everything, and its link fails before it can acknowledge.
   let go = () => {}
@@ -272,15 +272,15 @@ t.test('a member that has all entries but could not acknowledge them is not offe
   const token = tokenOf(await leader.call(acquire('last')))
   const before = leader.replica.status.lastIndex
   leader.submit(release('last', token))
-  while (leader.replica.status.lastIndex === before) await cluster.run(0.1)
+  while (leader.replica.status.lastIndex === before) await cluster.advance(0.1)
   // The commit notification is lost.
   cluster.network.swallow = ({ from, to }) => from === leader.peer && to === behind.peer
-  await cluster.run(200)
+  await cluster.advance(200)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   cluster.network.swallow = () => false
   behind.disk.before = () => {}
   go()
-  await cluster.run(100)
+  await cluster.advance(100)
   const last = leader.replica.status.lastIndex
   t.equal(behind.replica.status.lastIndex, last, 'it has everything')
   t.ok(behind.replica.status.appliedIndex < last, 'it does not know that all of it is committed')
@@ -288,7 +288,7 @@ t.test('a member that has all entries but could not acknowledge them is not offe
     for await (const _ of leader.store.entries(logIndex(appliedIndex + 1), logIndex(appliedIndex + 1)));
   }, 'the leader has trimmed some of it')
   cluster.network.heal()
-  await cluster.run(3_000)
+  await cluster.advance(3_000)
   t.equal(leader.replica.status.lastIndex, last, 'no later entry helps it catch up')
   t.equal(behind.replica.status.appliedIndex, last)
   await cluster.close()

@@ -1,18 +1,19 @@
 /** A member that cannot commit answers its writes within 2 s, and a retry on another member takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
+import type { MemoryMember } from '../support/memory-member.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import t from '#tap'
 import { tokenOf } from '../support/replies.js'
-import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, release, request } from './support/commands.js'
 
 const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire
 
-function isolate(cluster: Cluster, member: Member, notify = false): void {
+function isolate(cluster: Cluster, member: MemoryMember, notify = false): void {
   for (const other of cluster.members) if (other !== member) cluster.network.cut(member.peer, other.peer, notify)
 }
 
-const memberIn = (cluster: Cluster, role: string): Member =>
-  role === 'leader' ? cluster.leader : cluster.followers[0]!
+const memberIn = (cluster: Cluster, role: string): MemoryMember =>
+  role === 'leader' ? cluster.leader : cluster.followers[0]
 
 // After 0.7 ms the write has reached another member, but its outcome has not come back.
 for (const [size, role, cutAfterMs] of [
@@ -24,12 +25,12 @@ for (const [size, role, cutAfterMs] of [
   [5, 'follower', 0],
 ] as const) {
   t.test(`a write at a ${role} of ${size}, partitioned ${cutAfterMs} ms later, is answered within 2 s`, async (t) => {
-    const cluster = await Cluster.of(size)
+    const cluster = await startCluster(size)
     const cutOff = memberIn(cluster, role)
     const other = cluster.members.find((member) => member !== cutOff)!
     const command = acquire('a', 'h', { request: request(1) })
     const write = cutOff.submit(command)
-    await cluster.run(cutAfterMs)
+    await cluster.advance(cutAfterMs)
     isolate(cluster, cutOff)
     t.equal((await cluster.until(write.last, 2_000)).code, UNKNOWN)
     t.equal(cutOff.replica.inFlight, 0)
@@ -38,7 +39,7 @@ for (const [size, role, cutAfterMs] of [
     t.equal(retried.code, OK)
     t.equal((await other.call(release('a', tokenOf(retried)))).code, OK)
     cluster.network.heal()
-    await cluster.settled()
+    await cluster.ready()
     t.equal((await cutOff.call(acquire('b'))).code, OK)
     const events = await assertSameHistory(t, cluster)
     t.equal(events.filter(({ name, type }) => name === 'a' && type === 'granted').length, 1)
@@ -49,7 +50,7 @@ for (const [size, role, cutAfterMs] of [
 
 for (const role of ['leader', 'follower']) {
   t.test(`an acquire queued through a partitioned ${role} keeps its place, whether or not it is retried`, async (t) => {
-    const cluster = await Cluster.of(3)
+    const cluster = await startCluster(3)
     const cutOff = memberIn(cluster, role)
     const other = cluster.members.find((member) => member !== cutOff)!
     const token = tokenOf(await other.call(acquire('a')))
@@ -58,11 +59,11 @@ for (const role of ['leader', 'follower']) {
     await cluster.until(staying.first)
     await cluster.until(other.submit(waiter('later')).first)
     isolate(cluster, cutOff)
-    await cluster.run(2_000)
+    await cluster.advance(2_000)
     const retry = other.submit(waiter('retrying'), 2)
     t.equal((await cluster.until(retry.first)).code, QUEUED)
     cluster.network.heal()
-    await cluster.settled()
+    await cluster.ready()
     t.equal(other.replica.status.waiters, 3)
     await other.call(release('a', token))
     const offer = await cluster.until(retry.last, 100)
@@ -74,7 +75,7 @@ for (const role of ['leader', 'follower']) {
 }
 
 t.test('a write that waits for followers with hung disks is answered within 2 s', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const { leader, followers } = cluster
   const hung: (() => void)[] = []
   for (const { disk } of followers) disk.before = () => new Promise<void>((resolve) => void hung.push(resolve))
@@ -82,18 +83,18 @@ t.test('a write that waits for followers with hung disks is answered within 2 s'
   t.equal((await cluster.until(leader.submit(command).last, 2_000)).code, UNKNOWN)
   for (const { disk } of followers) disk.before = () => {}
   for (const resolve of hung) resolve()
-  await cluster.settled()
+  await cluster.ready()
   t.equal((await leader.call(command)).code, OK)
   t.equal((await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted').length, 1)
   await cluster.close()
 })
 
 t.test('a write survives a partition of 1 s', async (t) => {
-  const cluster = await Cluster.of(3)
+  const cluster = await startCluster(3)
   const cutOff = cluster.leader
   isolate(cluster, cutOff, true)
   const write = cutOff.submit(acquire('a'))
-  await cluster.run(1_000)
+  await cluster.advance(1_000)
   cluster.network.heal()
   t.equal((await cluster.until(write.last)).code, OK)
   await cluster.close()

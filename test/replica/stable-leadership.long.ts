@@ -2,9 +2,10 @@
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import type { MemoryMember } from '../support/memory-member.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import t from '#tap'
 import { tokenOf } from '../support/replies.js'
-import { Cluster, type Member } from './support/cluster.js'
 import { acquire, renew } from './support/commands.js'
 
 type Fault = 'none' | 'damaged' | 'low' | `slow ${number}`
@@ -26,7 +27,7 @@ const CASES: readonly { readonly faults: readonly Fault[]; readonly down?: numbe
   { faults: ['slow 300', 'slow 200', 'slow 100'], changesMax: 2 },
 ]
 
-function inject(cluster: Cluster, member: Member, fault: Fault): void {
+function inject(cluster: Cluster, member: MemoryMember, fault: Fault): void {
   const { disk, store } = member
   if (fault === 'damaged') store.snapshot = () => Promise.reject(new Error('checksum mismatch'))
   else if (fault === 'low') store.freeBytes = async () => 0
@@ -39,14 +40,14 @@ function inject(cluster: Cluster, member: Member, fault: Fault): void {
 
 for (const { faults, down = 0, changesMax } of CASES) {
   t.test(`leadership stabilizes with disks that are: ${faults.join(', ')}; ${down} voters down`, async (t) => {
-    const cluster = await Cluster.of(faults.length + down, 1, { tailEntries: 8 })
+    const cluster = await startCluster(faults.length + down, 1, { tailEntries: 8 })
     const { leader, followers, clock } = cluster
     const token = tokenOf(await leader.call(acquire('held', 'h', { ttlMs: 600_000 })))
     for (let i = 0; i < 12; i++) {
       await leader.call(acquire(`filler/${i}`))
-      await cluster.run(100)
+      await cluster.advance(100)
     }
-    for (const member of followers.slice(faults.length - 1)) await member.kill()
+    for (const member of followers.slice(faults.length - 1)) member.kill()
     const { term } = leader.replica.status
     for (const [i, member] of [leader, ...followers].slice(0, faults.length).entries())
       inject(cluster, member, faults[i]!)
@@ -61,7 +62,7 @@ for (const { faults, down = 0, changesMax } of CASES) {
     let failed = 0
     while (clock.monotonicMs() < untilMs) {
       if ((await leader.call(renew('held', token))).code !== OK) failed++
-      await cluster.run(damaged ? 1_000 : 100)
+      await cluster.advance(damaged ? 1_000 : 100)
     }
     const changes = cluster.leader.replica.status.term - term
     t.ok(changes <= changesMax, `${changes} leader changes`)

@@ -1,7 +1,7 @@
 /** Crashes at every disk write, and corruption of every row, on an in-memory disk. */
 import { bootstrapDirectory, type DiskStep, directoryState, MemoryDisk, StorageError } from '@leasehold/server/storage'
+import { seededDraw } from '../support/random.js'
 import t from '#tap'
-import { seeded } from './support/damage.js'
 import { bootstrapped, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 import { checkRecovery, type Durable, Member } from './support/member.js'
 
@@ -109,7 +109,7 @@ async function checkDamaged(disk: MemoryDisk, durable: Durable): Promise<{ verdi
 
 t.test('a corrupt, missing or stale row is never served', async (t) => {
   const { disk, versions, durable } = await recordWorkload()
-  const random = seeded(7)
+  const random = seededDraw(7)
   const verdicts: Record<string, number> = {}
   const rows = disk.rows()
   for (const [key, value] of rows) {

@@ -3,9 +3,9 @@
  * and the batch in flight must be atomic.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
+import { seededDraw } from '../support/random.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
-import { seeded } from './support/damage.js'
 import { bootstrapped } from './support/fixtures.js'
 import { checkRecovery, Member } from './support/member.js'
 
@@ -70,7 +70,7 @@ async function runWorkload(member: Member, random: () => number): Promise<void> 
 t.test('under any disk fault, acknowledged writes survive and the batch in flight is atomic', async (t) => {
   const injected = { crash: 0, EIO: 0, ENOSPC: 0 }
   for (let seed = 1; seed <= SEEDS; seed += 1) {
-    const random = seeded(seed)
+    const random = seededDraw(seed)
     const faulty = new FaultyDisk(random)
     await bootstrapped(faulty.disk)
     const member = new Member(faulty.disk)

@@ -1,8 +1,8 @@
 /** MemoryDisk has exactly the faults that its caller injects. */
 import { logIndex, term } from '@leasehold/protocol'
 import { type DiskStep, diskError, MemoryDisk, openStore } from '@leasehold/server/storage'
+import { seededDraw } from '../support/random.js'
 import t from '#tap'
-import { seeded } from './support/damage.js'
 import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 const bytes = (text: string) => Buffer.from(text)
@@ -128,7 +128,7 @@ t.test('an injected EIO or ENOSPC fails the step with no effect', async (t) => {
 t.test('a scan returns rows in key order, forward or reverse, as of its start', async (t) => {
   const disk = new MemoryDisk()
   const volume = await disk.openVolume({ create: true })
-  const random = seeded(3)
+  const random = seededDraw(3)
   const names = new Set<string>()
   for (let round = 0; round < 40; round += 1) {
     const batch = volume.batch()
@@ -191,7 +191,7 @@ t.test('a flipped bit anywhere in a directory is either rejected or harmless', a
     await flush()
   }
   await store.close()
-  const random = seeded(11)
+  const random = seededDraw(11)
   let refused = 0
   for (let round = 0; round < 300; round += 1) {
     const copy = disk.copy({ unsynced: 'kept' })

@@ -3,6 +3,7 @@
  * monotonic and wall clocks move together unless a test sets them separately.
  */
 import { setImmediate as turn } from 'node:timers/promises'
+import { TestTime } from '@leasehold/client/testing'
 import type { Clock } from '@leasehold/server/ports'
 
 interface Timer {
@@ -119,23 +120,6 @@ export class VirtualClock implements Clock {
     }
   }
 
-  /** A much faster `run` for code whose only asynchrony is promises and this clock. */
-  async runPromises(ms: number): Promise<void> {
-    const endMs = this.#monotonicMs + ms
-    for (;;) {
-      do {
-        this.runSoon()
-        // A tick scheduled from a microtask runs after all microtasks.
-        await new Promise((resolve) => process.nextTick(resolve))
-      } while (this.#soon.length > 0)
-      const next = this.#next(endMs)
-      if (next === undefined) break
-      this.#moveTo(next.dueMs)
-      this.#fire(next)
-    }
-    this.#moveTo(endMs)
-  }
-
   #add(delayMs: number, everyMs: number, task: () => void): () => void {
     const timer: Timer = {
       task,
@@ -174,5 +158,23 @@ export class VirtualClock implements Clock {
     due.sort((a, b) => a.dueMs - b.dueMs || a.order - b.order)
     for (const timer of due) if (this.#timers.has(timer)) this.#fire(timer)
     this.runSoon()
+  }
+}
+
+/** Runs `TestMachine`s on a `VirtualClock`. */
+export class SharedTime extends TestTime {
+  readonly #clock: VirtualClock
+  constructor(clock: VirtualClock) {
+    super()
+    this.#clock = clock
+  }
+  override get nowMs(): number {
+    return this.#clock.monotonicMs()
+  }
+  override after(delayMs: number, run: () => void): () => void {
+    return this.#clock.after(delayMs, run)
+  }
+  override soon(task: () => void): void {
+    this.#clock.soon(task)
   }
 }

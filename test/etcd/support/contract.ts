@@ -1,5 +1,5 @@
 /** The contract of `ReplicatedLog`, as tests that every engine must pass. The listeners are real replicas. */
-import { OK } from '@leasehold/protocol'
+import { OK, type Reply } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import { openStore } from '@leasehold/server/storage'
 import type { Test } from 'tap'
@@ -26,9 +26,9 @@ async function assertHeldEverywhere(t: Test, cluster: Cluster, names: readonly s
 
 const CLAUSES: Record<string, Clause> = {
   async 'all members apply the same entries, in order and once'(t, cluster) {
-    const replies: ReturnType<Member['submit']>[] = []
+    const replies: Promise<Reply>[] = []
     for (let round = 0; round < 4; round++) {
-      for (const member of cluster.members) replies.push(member.submit(acquire(`${member.name}-${round}`)))
+      for (const member of cluster.members) replies.push(member.submit(acquire(`${member.name}-${round}`)).last)
       await cluster.advance(5)
     }
     const granted = await cluster.until(Promise.all(replies))
@@ -72,7 +72,7 @@ const CLAUSES: Record<string, Clause> = {
       for (const reader of cluster.members) {
         const name = `${writer.name}-${reader.name}`
         const readAfterReply = async (): Promise<unknown> => {
-          await writer.submit(acquire(name))
+          await writer.submit(acquire(name)).last
           await reader.replica.readBarrier()
           return reader.replica.state.lease(name)
         }
@@ -83,7 +83,7 @@ const CLAUSES: Record<string, Clause> = {
   async 'a leader that is cut off serves no read, commits nothing, and is replaced'(t, cluster, engine) {
     const old = cluster.leader
     engine.cutOff(cluster, old)
-    void old.submit(acquire('contested', 'first'))
+    old.submit(acquire('contested', 'first'))
     await t.rejects(old.held([]), { code: 'NO_QUORUM' })
     await cluster.waitFor('another member leads', () => cluster.leaders.length === 1 && cluster.leader !== old)
     t.notOk(old.log.quorumFresh)
@@ -116,7 +116,7 @@ const CLAUSES: Record<string, Clause> = {
       old.log.transferLeadership(null, () => false),
       'nobody is eligible',
     )
-    const reply = other.submit(acquire('during'))
+    const reply = other.submit(acquire('during')).last
     t.ok(old.log.transferLeadership(chosen.replica.status.self))
     await cluster.waitFor('the chosen member leads', () => chosen.log.leading)
     t.equal((await cluster.until(reply)).code, OK)

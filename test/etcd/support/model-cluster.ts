@@ -39,7 +39,7 @@ export class ModelCluster extends Cluster {
   }
 
   /** The etcd client of the member's current process. */
-  client(member: Member): ModelClient {
+  etcdClient(member: Member): ModelClient {
     return this.#clients.get(member)!
   }
 
@@ -53,7 +53,7 @@ export class ModelCluster extends Cluster {
   hold(member: Member, matches: (transaction: Transaction) => boolean): { count: number; release: () => void } {
     const held = { count: 0, release: () => {} }
     const released = new Promise<void>((resolve) => (held.release = resolve))
-    this.client(member).intercept = (transaction) => {
+    this.etcdClient(member).intercept = (transaction) => {
       if (!matches(transaction)) return 'normal'
       held.count++
       return released
@@ -61,8 +61,8 @@ export class ModelCluster extends Cluster {
     return held
   }
 
-  override close(): void {
-    super.close()
+  override async close(): Promise<void> {
+    await super.close()
     if (this.etcd.invalidRequests.length > 0) throw new Error(`invalid requests: ${this.etcd.invalidRequests}`)
   }
 }

@@ -45,7 +45,7 @@ export class Holder {
     const { name, cluster } = this.#member
     const sentMs = cluster.time.nowMs
     this.pending++
-    void this.#member.submit(renew(name, this.#token)).then(({ code, fields }) => {
+    void this.#member.submit(renew(name, this.#token)).last.then(({ code, fields }) => {
       this.pending--
       this.slowestMs = Math.max(this.slowestMs, cluster.time.nowMs - sentMs)
       if (code !== OK) this.failures.push(FAILURE.decode(fields).detail)

@@ -21,11 +21,12 @@ import { silent } from '@leasehold/server/ports'
 import { type DrawResult, REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward, encodeForward } from '#server/log/messages.js'
 import { DrawCoordinator } from '#server/replica/draws/draw-coordinator.js'
+import { THIS_VERSION } from '../../support/memory-member.js'
 import t, { type Test } from '#tap'
 import { VirtualClock } from '../../support/virtual-clock.js'
-import { Cluster } from '../support/cluster.js'
+import { startCluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
-import { formerVersion, THIS } from '../support/next-version.js'
+import { formerVersion } from '../support/next-version.js'
 
 const WANT = [{ quota: 'q', demands: [[5, 1, 1]] as const }]
 const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, demands: [[1, 1, 1]] as const }))
@@ -199,10 +200,10 @@ const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
 const quotaSet = (name: string): QuotaSet => ({ op: OP.quotaSet, principal: 'p', name, spec: SPEC, request: null })
 
 t.test('a draw executes once despite resends, a leader change and a snapshot', async (t) => {
-  const c = await Cluster.of(3, 1, { tailEntries: 8 })
+  const c = await startCluster(3, 1, { tailEntries: 8 })
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
-  await c.run(100)
-  const [drawer, other] = c.followers as [typeof c.leader, typeof c.leader]
+  await c.advance(100)
+  const [drawer, other] = c.followers
   const results: (DrawResult | null)[] = []
   drawer.replica.onDrawn((drawn) => results.push(drawn))
   // The leader's Raft messages are dropped for a while, so the draw is sent twice.
@@ -211,7 +212,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   c.network.swallow = ({ from, channel }) =>
     from === leader.peer && channel === 1 && c.clock.monotonicMs() < silentUntilMs
   drawer.replica.draw([], [{ quota: 'q', demands: [[4, 1, 1]] }])
-  await c.run(1_500)
+  await c.advance(1_500)
   t.match(results, [{ outcomes: [{ granted: 4 }] }], 'once')
   t.match(drawer.replica.state.quota('q'), { available: 6, outstanding: 4 })
 
@@ -223,19 +224,19 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   silentUntilMs = 0
   c.network.swallow = ({ channel }) => channel === 2
   second.replica.draw([], [{ quota: 'q', demands: [[3, 1, 1]] }])
-  await c.run(20)
+  await c.advance(20)
   const dead = c.leader
-  await dead.kill()
+  dead.kill()
   c.network.swallow = () => false
-  await c.settled()
-  await c.run(600)
+  await c.ready()
+  await c.advance(600)
   t.equal(from.length, received + 1)
   t.match(second.replica.state.quota('q'), { available: 3 })
   await dead.start({ tailEntries: 8 })
-  await c.settled()
+  await c.ready()
 
   // Partitioned for long enough to need a snapshot.
-  const [lagging] = c.followers as [typeof c.leader]
+  const [lagging] = c.followers
   const laggingResults: (DrawResult | null)[] = []
   lagging.replica.onDrawn((drawn) => laggingResults.push(drawn))
   c.network.swallow = ({ from, to }) => from === lagging.peer || to === lagging.peer
@@ -244,29 +245,29 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   c.network.swallow = () => false
   for (let ms = 0; lagging.replica.status.appliedIndex < logIndex(lastIndex); ms += 50) {
     if (ms > 20_000) throw new Error('the member did not catch up')
-    await c.run(50)
+    await c.advance(50)
   }
-  await c.settled()
+  await c.ready()
   t.ok(laggingResults.includes(null), 'a snapshot was installed')
   const seq = lagging.replica.draw([], [{ quota: 'q', demands: [[1, 1, 1]] }])
-  await c.run(500)
+  await c.advance(500)
   t.match(laggingResults.at(-1), { seq, outcomes: [{ granted: 1 }] })
   await c.close()
 })
 
 t.test('quotas are enabled once every member supports them, and older members receive no quota messages', async (t) => {
   const former = await formerVersion(t)
-  const c = await Cluster.of(3, 1, {}, former)
+  const c = await startCluster(3, 1, {}, { version: former })
   const members = [...c.members]
   t.equal(c.leader.replica.state.format, 1)
   let early = 0
   for (const member of members) {
     t.equal((await c.leader.call(quotaSet('q'))).code, ERRORS.UPGRADE_PENDING.wire)
-    await member.kill()
-    member.version = THIS
+    member.kill()
+    member.version = THIS_VERSION
     await member.start()
-    await c.settled()
-    if (c.living.some(({ version }) => version !== THIS)) {
+    await c.ready()
+    if (c.running.some(({ version }) => version !== THIS_VERSION)) {
       t.throws(() => member.replica.draw([], WANT), /before every member supports quotas/)
       t.equal((await member.call(quotaSet('q'))).code, ERRORS.UPGRADE_PENDING.wire)
       early += Number(member.replica.sendToPeer(c.leader.peer, new Uint8Array(3)))
@@ -275,16 +276,16 @@ t.test('quotas are enabled once every member supports them, and older members re
   t.equal(early, 0, 'no peer message is sent before the upgrade completes')
   for (let ms = 0; c.leader.replica.state.format < 2; ms += 50) {
     if (ms > 5_000) throw new Error('the format was not raised')
-    await c.run(50)
+    await c.advance(50)
   }
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
-  const [drawer] = c.followers as [typeof c.leader]
+  const [drawer] = c.followers
   drawer.replica.draw([], WANT)
-  await c.run(500)
+  await c.advance(500)
   t.match(drawer.replica.state.quota('q'), { available: 5, outstanding: 5 })
-  await drawer.kill()
+  drawer.kill()
   await drawer.start()
-  await c.settled()
+  await c.ready()
   t.match(drawer.replica.state.quota('q'), { outstanding: 5 }, 'the draw survives a restart')
   await c.close()
 })

@@ -1,8 +1,8 @@
 /** A learner is promoted only once it has the data, whatever the log's size, its entries' size and the link's speed. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
+import { type Cluster, startCluster } from '../support/cluster.js'
 import t from '#tap'
-import { Cluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 
 interface Case {
@@ -48,7 +48,7 @@ async function promote(cluster: Cluster): Promise<number> {
       if ((error as { code?: string }).code !== 'MEMBERSHIP_CONFLICT') throw error
     }
     await leader.call(acquire(`probe/${attempt}`))
-    await cluster.run(50)
+    await cluster.advance(50)
   }
   throw new Error('the learner was never promoted')
 }
@@ -56,13 +56,13 @@ async function promote(cluster: Cluster): Promise<number> {
 for (const { entries, leasesPerEntry, kilobytesPerSecond, snapshot } of CASES) {
   const title = `${entries} entries of ${leasesPerEntry} leases at ${kilobytesPerSecond} KB/s${snapshot ? ', by snapshot' : ''}`
   t.test(`promotion stalls no write: ${title}`, async (t) => {
-    const cluster = await Cluster.of(1, 1, snapshot ? { tailEntries: 8 } : {})
+    const cluster = await startCluster(1, 1, snapshot ? { tailEntries: 8 } : {})
     const { leader } = cluster
     for (let entry = 0; entry < entries; entry++) await write(cluster, `held/${entry}`, leasesPerEntry)
-    await cluster.run(400)
+    await cluster.advance(400)
     // The log is trimmed with the next checkpoint.
     await write(cluster, 'last', 1)
-    await cluster.run(400)
+    await cluster.advance(400)
     const { term, firstIndex, commitIndex } = leader.replica.status
     t.equal(firstIndex > 1, snapshot)
     await addLearner(cluster, kilobytesPerSecond)
@@ -76,13 +76,13 @@ for (const { entries, leasesPerEntry, kilobytesPerSecond, snapshot } of CASES) {
 }
 
 t.test('a learner that caught up and then fell behind by a few large entries cannot be promoted', async (t) => {
-  const cluster = await Cluster.of(1)
+  const cluster = await startCluster(1)
   await addLearner(cluster, 100)
-  await cluster.run(1_000)
+  await cluster.advance(1_000)
   const stateOf = () => cluster.leader.replica.status.peers.find(({ peer }) => peer === LEARNER)?.replication
   t.equal(stateOf(), 'caughtUp')
   for (let entry = 0; entry < 20; entry++) await write(cluster, `burst/${entry}`, 10)
-  await cluster.run(LOG_LIMITS.electionMsMin + LOG_LIMITS.tickMs)
+  await cluster.advance(LOG_LIMITS.electionMsMin + LOG_LIMITS.tickMs)
   t.equal(stateOf(), 'behind')
   await t.rejects(cluster.leader.replica.changeMembers({ kind: 'promote', member: 'n2' }), /log entries behind/)
   t.ok((await promote(cluster)) < LOG_LIMITS.electionMsMin)

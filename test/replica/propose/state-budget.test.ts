@@ -6,9 +6,10 @@ import { oldGenerationBytes } from '#server/member/heap-limit.js'
 import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import t from '#tap'
 import { reloaded } from '../../machine/driver.js'
+import type { MemoryMember } from '../../support/memory-member.js'
 import { RecordingTelemetry } from '../../support/real.js'
+import { type Cluster, startCluster } from '../support/cluster.js'
 import { detailOf, tokenOf } from '../../support/replies.js'
-import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request } from '../support/commands.js'
 import { GROWTH, idempotencyKey, poolSet, quotaSet, revoke, roleSet, workerJoin } from '../support/fill-state.js'
 
@@ -21,7 +22,11 @@ const leak = (n: number, ttlMs = 3_600_000): ClientCommand =>
   acquire(`leak/${n}`, 'h', { ttlMs, meta: 'm'.repeat(1_000) })
 
 /** Sends commands, ten at a time, until one is rejected for the budget. Returns the replies before that one. */
-async function fill(cluster: Cluster, member: Member, command: (n: number) => ClientCommand = leak): Promise<Reply[]> {
+async function fill(
+  cluster: Cluster,
+  member: MemoryMember,
+  command: (n: number) => ClientCommand = leak,
+): Promise<Reply[]> {
   const replies: Reply[] = []
   while (replies.length < 2_000) {
     const submitted = Array.from({ length: 10 }, (_, at) => member.submit(command(replies.length + at)).first)
@@ -35,19 +40,19 @@ async function fill(cluster: Cluster, member: Member, command: (n: number) => Cl
 
 for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
   t.test(`${what}: growth stops at the budget, also after a restart`, async (t) => {
-    const cluster = await Cluster.of(1)
+    const cluster = await startCluster(1)
     const member = cluster.leader
     await cluster.until(Promise.all(setup.map((one) => member.submit(one).first)))
-    await cluster.run(1_500)
+    await cluster.advance(1_500)
     const stateBytesMax = member.machine.stateBytes + BUDGET / 2
-    await member.kill()
+    member.kill()
     await member.start({ stateBytesMax })
     const { length } = await fill(cluster, member, command)
     const { stateBytes } = member.machine
     t.ok(stateBytes >= stateBytesMax, 'nothing is rejected below the budget')
     t.ok(stateBytes <= 1.125 * stateBytesMax + 10 * 30_000, 'it is exceeded only by what was in flight')
     t.equal(reloaded(member.machine).stateBytes, stateBytes, 'the estimate does not drift')
-    await member.kill()
+    member.kill()
     await member.start({ stateBytesMax })
     t.equal((await member.call(command(length + 100))).code, FULL)
   })
@@ -55,7 +60,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
 
 for (const count of [1, 3, 5]) {
   t.test(`${count} members: renewals, releases and reads continue, and releasing ends the rejections`, async (t) => {
-    const cluster = await Cluster.of(count, 1, { stateBytesMax: BUDGET })
+    const cluster = await startCluster(count, 1, { stateBytesMax: BUDGET })
     const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)
     await assertSameHistory(t, cluster)
     for (const member of cluster.members) {
@@ -66,23 +71,23 @@ for (const count of [1, 3, 5]) {
     }
     for (let n = 0; n < 20; n++) t.equal((await cluster.leader.call(release(`leak/${n}`, tokens[n]!))).code, OK)
     await assertSameHistory(t, cluster)
-    for (const member of cluster.members) t.equal((await member.call(acquire(member.id))).code, OK)
+    for (const member of cluster.members) t.equal((await member.call(acquire(member.name))).code, OK)
   })
 }
 
 t.test('rejections end when leases expire, or when idempotency records expire in an idle cluster', async (t) => {
-  const cluster = await Cluster.of(1, 1, { stateBytesMax: BUDGET })
+  const cluster = await startCluster(1, 1, { stateBytesMax: BUDGET })
   await fill(cluster, cluster.leader, (n) => leak(n, 5_000))
-  await cluster.run(7_000)
+  await cluster.advance(7_000)
   t.equal(cluster.leader.machine.leaseCount, 0)
   await fill(cluster, cluster.leader, GROWTH['records of revocations']!.command)
   t.equal((await cluster.leader.call(acquire('new'))).code, FULL)
-  await cluster.run(LIMITS.retentionMs + 5_000)
+  await cluster.advance(LIMITS.retentionMs + 5_000)
   t.equal((await cluster.leader.call(acquire('new'))).code, OK)
 })
 
 t.test('past the budget, operators can still change and remove what exists', async (t) => {
-  const cluster = await Cluster.of(1, 1, { stateBytesMax: BUDGET })
+  const cluster = await startCluster(1, 1, { stateBytesMax: BUDGET })
   const { leader } = cluster
   const setup = [quotaSet('api'), poolSet('p'), workerJoin('p', 'w'), ...GROWTH.roles!.setup!, roleSet('r', ['a', 'b'])]
   for (const command of setup) t.equal((await leader.call(command)).code, OK)
@@ -112,9 +117,9 @@ const retries: [string, object, attempt: number][] = [
 for (const [what, token, attempt] of retries) {
   for (const limit of ['budget', 'disk'] as const) {
     t.test(`${limit}: ${what} gets its grant, even from a member that has not applied it yet`, async (t) => {
-      const cluster = await Cluster.of(3, 1, { stateBytesMax: BUDGET })
+      const cluster = await startCluster(3, 1, { stateBytesMax: BUDGET })
       const { leader } = cluster
-      const behind = cluster.followers[0]!
+      const behind = cluster.followers[0]
       const wanted = acquire('wanted', 'h', { request: token })
       const tokens = limit === 'budget' ? (await fill(cluster, leader)).map(tokenOf) : []
       await assertSameHistory(t, cluster)
@@ -122,7 +127,7 @@ for (const [what, token, attempt] of retries) {
         // Only the member that receives the retry knows that the disks are low.
         cluster.network.swallow = ({ to, channel }) => to === leader.peer && channel === CHANNEL.forward
         for (const member of cluster.followers) member.disk.capacityBytes = 900_000
-        await cluster.run(ANNOUNCED_MS)
+        await cluster.advance(ANNOUNCED_MS)
         t.equal((await behind.call(acquire('new'))).code, ERRORS.OVERLOADED.wire)
       }
       cluster.network.swallow = ({ to }) => to === behind.peer
@@ -135,39 +140,39 @@ for (const [what, token, attempt] of retries) {
       const { first } = behind.submit(wanted, attempt)
       cluster.network.swallow = () => false
       t.match(await cluster.until(first), { code: OK, fields: { 0: tokenOf(granted) } })
-      await cluster.run(ANNOUNCED_MS)
+      await cluster.advance(ANNOUNCED_MS)
       t.match(await cluster.until(leader.submit(wanted, attempt).first), { code: OK, fields: { 0: tokenOf(granted) } })
     })
   }
 }
 
 t.test('the smallest budget applies on every member, until its member is removed', async (t) => {
-  const cluster = await Cluster.of(3, 1, { stateBytesMax: 100 * BUDGET })
-  const [small, other] = cluster.followers as [Member, Member]
+  const cluster = await startCluster(3, 1, { stateBytesMax: 100 * BUDGET })
+  const [small, other] = cluster.followers
   const telemetry = new RecordingTelemetry()
   other.telemetry = telemetry
   for (const [member, stateBytesMax] of [
     [small, BUDGET],
     [other, 100 * BUDGET],
   ] as const) {
-    await member.kill()
+    member.kill()
     await member.start({ stateBytesMax })
-    await cluster.settled()
+    await cluster.ready()
   }
-  await cluster.run(ANNOUNCED_MS)
+  await cluster.advance(ANNOUNCED_MS)
   await fill(cluster, other)
-  await cluster.run(ANNOUNCED_MS)
+  await cluster.advance(ANNOUNCED_MS)
   t.equal(telemetry.gauges.get('state_budget_bytes'), BUDGET)
   t.equal(telemetry.gauges.get('state_bytes'), other.machine.stateBytes)
   t.equal(telemetry.logs.filter(({ event }) => event === 'state budget reached').length, 1)
   t.equal((await cluster.leader.call(acquire('new'))).code, FULL)
-  await cluster.until(cluster.leader.replica.changeMembers({ kind: 'remove', member: small.id }))
-  await cluster.run(100)
+  await cluster.until(cluster.leader.replica.changeMembers({ kind: 'remove', member: small.name }))
+  await cluster.advance(100)
   t.equal((await other.call(acquire('new'))).code, OK)
 })
 
 t.test('tombstones never fill the budget: the oldest are dropped on every member alike', async (t) => {
-  const cluster = await Cluster.of(3, 1, { stateBytesMax: 2 * BUDGET })
+  const cluster = await startCluster(3, 1, { stateBytesMax: 2 * BUDGET })
   const { leader } = cluster
   const submit = (commands: ClientCommand[]) =>
     cluster.until(Promise.all(commands.map((one) => leader.submit(one).first)))
@@ -177,7 +182,7 @@ t.test('tombstones never fill the budget: the oldest are dropped on every member
     const grants = await submit(names.map((name) => acquire(name)))
     for (const { code } of [...grants, ...(await submit(names.map((name, n) => release(name, tokenOf(grants[n]!)))))])
       codes.add(code)
-    await cluster.run(50)
+    await cluster.advance(50)
   }
   t.same([...codes], [OK])
   await assertSameHistory(t, cluster)
@@ -200,7 +205,7 @@ t.test('the default budget follows the heap, from the smallest to the largest', 
 })
 
 t.test("the benchmark's million leases fit the default budget of a 2 GiB heap", async (t) => {
-  const cluster = await Cluster.of(1)
+  const cluster = await startCluster(1)
   const before = cluster.leader.machine.stateBytes
   await cluster.leader.call(acquire('x'.repeat(40), 'holder-999999', { principal: 'bench-million-63' }))
   t.ok(1_000_000 * (cluster.leader.machine.stateBytes - before) < 0.8 * defaultBudgetBytes(2_048 * MIB))

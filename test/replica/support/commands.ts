@@ -1,7 +1,8 @@
 /** Command builders for cluster tests, and a check that all members have the same history. */
 import { type ChainedEvent, type ClientCommand, fencingToken, historySeq, OP } from '@leasehold/protocol'
 import type { Test } from 'tap'
-import type { Cluster, Member } from './cluster.js'
+import type { MemoryMember } from '../../support/memory-member.js'
+import type { Cluster } from './cluster.js'
 
 export const acquire = (name: string, holder = 'h', over: Partial<Record<string, unknown>> = {}): ClientCommand =>
   ({
@@ -32,7 +33,7 @@ export const release = (name: string, token: number): ClientCommand => ({
 })
 export const request = (key: number) => ({ scope: 's:0123', key, lowest: 1, knownMs: 0 })
 
-export async function history(member: Pick<Member, 'replica'>): Promise<readonly ChainedEvent[]> {
+export async function history(member: Pick<MemoryMember, 'replica'>): Promise<readonly ChainedEvent[]> {
   const events: ChainedEvent[] = []
   for (let after = historySeq(0), more = true; more; ) {
     const page = await member.replica.readEvents({ after, limit: 1_000 })
@@ -45,9 +46,9 @@ export async function history(member: Pick<Member, 'replica'>): Promise<readonly
 
 /** Asserts that all running members have the same history, up to the last hash, and returns it. */
 export async function assertSameHistory(t: Test, cluster: Cluster): Promise<readonly ChainedEvent[]> {
-  for (const member of cluster.living) await cluster.until(member.replica.readBarrier())
-  await cluster.run(500)
-  const all = await Promise.all(cluster.living.map(history))
+  for (const member of cluster.running) await cluster.until(member.replica.readBarrier())
+  await cluster.advance(500)
+  const all = await Promise.all(cluster.running.map(history))
   for (const events of all.slice(1)) t.same(events.at(-1), all[0]!.at(-1), 'the histories end with the same event')
   for (const events of all.slice(1)) t.equal(events.length, all[0]!.length)
   return all[0]!

@@ -3,8 +3,7 @@
  * partition two members, which notice either immediately or after a timeout.
  */
 import { FORMATS, type Formats, type PeerId } from '@leasehold/protocol'
-import type { Channel, Transport, TransportListener } from '@leasehold/server/ports'
-import type { VirtualClock } from '../../support/virtual-clock.js'
+import type { Channel, Clock, Transport, TransportListener } from '@leasehold/server/ports'
 
 const LATENCY_MS = 0.5
 const SILENCE_MS = 500
@@ -25,7 +24,7 @@ export interface Sent {
 }
 
 export class Network {
-  readonly #clock: VirtualClock
+  readonly #clock: Clock
   readonly #nodes = new Map<PeerId, NetworkNode>()
   /** Links that are up, by pair. The object identifies a link, so that nothing arrives on it after it went down. */
   readonly #links = new Map<string, object>()
@@ -43,7 +42,7 @@ export class Network {
   /** When the last message queued for such a peer finishes transmitting. */
   readonly #busyUntilMs = new Map<PeerId, number>()
 
-  constructor(clock: VirtualClock) {
+  constructor(clock: Clock) {
     this.#clock = clock
   }
 
@@ -74,13 +73,13 @@ export class Network {
         }
       },
       async close() {
-        network.remove(name)
+        network.crash(name)
       },
     }
   }
 
   /** Closes the links of a dead process immediately. */
-  remove(name: PeerId): void {
+  crash(name: PeerId): void {
     this.#nodes.delete(name)
     for (const key of [...this.#links.keys()]) {
       const [a, b] = key.split('|') as [string, string]
@@ -98,6 +97,10 @@ export class Network {
         if (this.#links.get(pair(a, b)) === link) this.#failLink(a, b)
       })
     }
+  }
+
+  isolate(name: PeerId, others: readonly PeerId[]): void {
+    for (const other of others) if (other !== name) this.cut(name, other)
   }
 
   heal(): void {

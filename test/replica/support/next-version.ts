@@ -8,24 +8,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { FORMATS, type Formats } from '@leasehold/protocol'
-import { RaftLog } from '@leasehold/server/log'
-import { Machine } from '@leasehold/server/machine'
-import { createReplica } from '@leasehold/server/replica'
-import { Headroom, openStore } from '@leasehold/server/storage'
 import type { Test } from 'tap'
 import { Places } from '../../mutants/place.js'
-
-/** The constructors that a member is built from. */
-export interface Version {
-  readonly formats: Formats
-  readonly Machine: typeof Machine
-  readonly createReplica: typeof createReplica
-  readonly RaftLog: typeof RaftLog
-  readonly Headroom: typeof Headroom
-  readonly openStore: typeof openStore
-}
-
-export const THIS: Version = { formats: FORMATS, Machine, createReplica, RaftLog, Headroom, openStore }
+import type { Version } from '../../support/memory-member.js'
 
 /** The op code of the `tally` command. */
 export const TALLY = 72

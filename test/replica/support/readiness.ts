@@ -1,9 +1,10 @@
 /** Readiness of each role in each state, compared with whether the member can in fact renew a lease. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import type { Replica } from '@leasehold/server/replica'
+import type { MemoryMember } from '../../support/memory-member.js'
+import { type Cluster, startCluster } from './cluster.js'
 import t from '#tap'
 import { tokenOf } from '../../support/replies.js'
-import { Cluster, type Member } from './cluster.js'
 import { acquire, renew } from './commands.js'
 
 /** `replacement`: a learner on a new directory, whose old directory is gone and still has the vote. */
@@ -12,11 +13,11 @@ type Cause = Replica['unreadyCause']
 
 interface Scenario {
   readonly cluster: Cluster
-  readonly subject: Member
+  readonly subject: MemoryMember
   /** The other running voters, the leader first. */
-  readonly voters: readonly Member[]
+  readonly voters: readonly MemoryMember[]
   /** The smallest set of those voters whose loss breaks the majority, the leader last. */
-  readonly needed: readonly Member[]
+  readonly needed: readonly MemoryMember[]
   /** A majority is left without the subject's vote. */
   readonly dispensable: boolean
 }
@@ -33,10 +34,10 @@ interface State {
 const SETTLE_MS = 2_400
 
 const hung = new Set<() => void>()
-function hang({ disk }: Member): void {
+function hang({ disk }: MemoryMember): void {
   disk.before = () => new Promise<void>((resolve) => void hung.add(resolve))
 }
-function fill({ store }: Member): void {
+function fill({ store }: MemoryMember): void {
   store.freeBytes = async () => 0
 }
 const hasNeeded = ({ needed }: Scenario): boolean => needed.length > 0
@@ -81,7 +82,7 @@ const STATES: readonly State[] = [
   },
 ]
 
-async function repair(cluster: Cluster, members: readonly Member[]): Promise<void> {
+async function repair(cluster: Cluster, members: readonly MemoryMember[]): Promise<void> {
   cluster.network.heal()
   for (const member of members) {
     member.disk.before = () => {}
@@ -90,36 +91,36 @@ async function repair(cluster: Cluster, members: readonly Member[]): Promise<voi
   }
   for (const resolve of hung) resolve()
   hung.clear()
-  await cluster.run(1_100)
-  await cluster.settled()
+  await cluster.advance(1_100)
+  await cluster.ready()
 }
 
-async function addLearner(cluster: Cluster, id: string): Promise<Member> {
+async function addLearner(cluster: Cluster, id: string): Promise<MemoryMember> {
   const peer = peerIdOf(id, 'new')
   await cluster.until(cluster.leader.replica.changeMembers({ kind: 'add', peer, address: `${id}:2` }))
   const member = await cluster.join(id, {}, 'new')
-  await cluster.settled()
+  await cluster.ready()
   return member
 }
 
 export function testReadiness(size: number, role: Role): void {
   t.test(`readiness of a ${role} in a cluster of ${size}`, async (t) => {
-    const cluster = await Cluster.of(size)
+    const cluster = await startCluster(size)
     const token = tokenOf(await cluster.leader.call(acquire('held', 'h', { ttlMs: 3_600_000 })))
     const lost = role === 'replacement' ? cluster.followers[0] : undefined
     await lost?.kill()
-    const learner = role === 'learner' || lost !== undefined ? await addLearner(cluster, lost?.id ?? 'n9') : null
-    const members = cluster.living
+    const learner = role === 'learner' || lost !== undefined ? await addLearner(cluster, lost?.name ?? 'n9') : null
+    const members = cluster.running
     const quorum = Math.floor(size / 2) + 1
     const currentScenario = (): Scenario => {
       const { leader, followers } = cluster
-      const subject = learner ?? (role === 'leader' ? leader : followers[0]!)
+      const subject = learner ?? (role === 'leader' ? leader : followers[0])
       const voters = [leader, ...followers].filter((member) => member !== subject)
       const spare = voters.length + (learner === null ? 1 : 0) - quorum
       const needed = [...voters].reverse().slice(0, spare + 1)
       return { cluster, subject, voters, needed, dispensable: voters.length >= quorum }
     }
-    const check = async (subject: Member, expected: Cause, name: string): Promise<void> => {
+    const check = async (subject: MemoryMember, expected: Cause, name: string): Promise<void> => {
       t.equal(subject.replica.unreadyCause, expected, name)
       const renews = (await subject.call(renew('held', token))).code === OK
       t.equal(renews, expected === null || expected === 'diskLow' || expected === 'notPromoted', `${name}: renewal`)
@@ -129,7 +130,7 @@ export function testReadiness(size: number, role: Role): void {
       const scenario = currentScenario()
       if (state.applies?.(scenario) === false) continue
       await state.enter(scenario)
-      await cluster.run(SETTLE_MS)
+      await cluster.advance(SETTLE_MS)
       await check(scenario.subject, state.expected(scenario, role === 'replacement' ? 'notPromoted' : null), state.name)
       await repair(cluster, members)
     }
@@ -137,12 +138,12 @@ export function testReadiness(size: number, role: Role): void {
     const { subject, voters } = currentScenario()
     if (role === 'replacement') {
       await cluster.until(cluster.leader.replica.changeMembers({ kind: 'promote', member: subject.peer }))
-      await cluster.run(100)
+      await cluster.advance(100)
       await check(subject, null, 'promoted')
     }
     if (voters.length > 0) {
       await cluster.until(cluster.leader.replica.changeMembers({ kind: 'remove', member: subject.peer }))
-      await cluster.run(100)
+      await cluster.advance(100)
       await check(subject, 'removed', 'removed')
     }
     const closing = subject.replica.close()

@@ -6,7 +6,8 @@
 import { ERRORS, memberOf } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { checkChaos } from '../../chaos/checker.js'
-import { Cluster, type Member } from './cluster.js'
+import type { MemoryMember } from '../../support/memory-member.js'
+import { type Cluster, startCluster } from './cluster.js'
 import { acquire, assertSameHistory } from './commands.js'
 import { change, ResizedClients } from './resize-workload.js'
 
@@ -26,27 +27,21 @@ async function add(cluster: Cluster, id: string): Promise<void> {
 }
 
 /** Removes a member, checks that it notices, and stops it. */
-async function remove(t: Test, cluster: Cluster, member: Member): Promise<void> {
-  await change(cluster, { kind: 'remove', member: member.id })
-  await cluster.run(40)
+async function remove(t: Test, cluster: Cluster, member: MemoryMember): Promise<void> {
+  await change(cluster, { kind: 'remove', member: member.name })
+  await cluster.advance(40)
   const { code, fields } = await cluster.until(member.submit(acquire('late')).last, 5)
   t.equal(code, ERRORS.NO_QUORUM.wire)
-  t.match(fields.join(), /was removed from its cluster/, `${member.id} rejects commands at once`)
-  await stop(cluster, member)
-}
-
-async function stop(cluster: Cluster, member: Member): Promise<void> {
-  member.up = false
-  await cluster.until(member.replica.close())
-  member.clock.dead = true
+  t.match(fields.join(), /was removed from its cluster/, `${member.name} rejects commands at once`)
+  await member.stop()
 }
 
 /** Asserts that every member acknowledges writes again within a second. */
 async function assertServing(t: Test, cluster: Cluster, clients: ResizedClients, when: string): Promise<void> {
-  await cluster.settled(3_000)
+  await cluster.ready(3_000)
   clients.served.clear()
-  const all = () => cluster.living.every((member) => (clients.served.get(member) ?? 0) >= 3)
-  for (let ms = 0; ms < 1_000 && !all(); ms += 20) await cluster.run(20)
+  const all = () => cluster.running.every((member) => (clients.served.get(member) ?? 0) >= 3)
+  for (let ms = 0; ms < 1_000 && !all(); ms += 20) await cluster.advance(20)
   t.ok(all(), `${when}: every member serves`)
 }
 
@@ -63,17 +58,17 @@ async function checkHistory(t: Test, cluster: Cluster, clients: ResizedClients):
 
 /** Asserts that the last remaining member has all leases on its disk. */
 async function assertRestarts(t: Test, cluster: Cluster): Promise<void> {
-  const [last] = cluster.living
+  const [last] = cluster.running
   const { leases } = last!.replica.status
-  await last!.kill()
+  last!.kill()
   await last!.start(SHORT)
-  await cluster.settled()
+  await cluster.ready()
   t.equal(last!.replica.status.leases, leases, 'the leases survive a restart')
 }
 
 export function resize(seed: number): void {
   t.test(`a cluster grows from one member to five and back without a pause in service (seed ${seed})`, async (t) => {
-    const cluster = await Cluster.of(1, seed, SHORT)
+    const cluster = await startCluster(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
     await assertServing(t, cluster, clients, 'alone')
     for (const id of ['n2', 'n3', 'n4', 'n5']) {
@@ -86,7 +81,7 @@ export function resize(seed: number): void {
       // Alternates between the leader and a follower. Of the last two members, the leader is removed.
       const leaving = left % 2 === 0 || left === 1 ? leader : followers[seed % followers.length]!
       await remove(t, cluster, leaving)
-      await assertServing(t, cluster, clients, `without ${leaving.id}`)
+      await assertServing(t, cluster, clients, `without ${leaving.name}`)
       t.equal(voters(cluster).split(',').length, left)
     }
     t.not(voters(cluster), 'n1', 'the original member is gone')
@@ -99,15 +94,15 @@ export function resize(seed: number): void {
 
 export function killMidway(seed: number): void {
   t.test(`members are killed during membership changes (seed ${seed})`, async (t) => {
-    const cluster = await Cluster.of(1, seed, SHORT)
+    const cluster = await startCluster(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
     /** Each seed kills at a different moment: before the first step is written, between the steps, or after them. */
-    const moment = () => cluster.run(0.4 * seed)
+    const moment = () => cluster.advance(0.4 * seed)
     await add(cluster, 'n2')
     await change(cluster, adding('n3'))
     const learner = await cluster.join('n3', SHORT)
     await moment()
-    await learner.kill()
+    learner.kill()
     await assertServing(t, cluster, clients, 'while the learner is gone')
     await learner.start(SHORT)
     await change(cluster, { kind: 'promote', member: 'n3' })
@@ -118,7 +113,7 @@ export function killMidway(seed: number): void {
     const { leader } = cluster
     const promoted = change(cluster, { kind: 'promote', member: 'n4' })
     await moment()
-    await leader.kill()
+    leader.kill()
     await promoted
     await assertServing(t, cluster, clients, 'without the leader that began the change')
     t.equal(voters(cluster), 'n1,n2,n3,n4')
@@ -126,25 +121,25 @@ export function killMidway(seed: number): void {
     await add(cluster, 'n5')
     await assertServing(t, cluster, clients, 'with n5')
 
-    const [bystander, gone] = cluster.followers as [Member, Member]
-    const removed = change(cluster, { kind: 'remove', member: gone.id })
+    const [bystander, gone] = cluster.followers
+    const removed = change(cluster, { kind: 'remove', member: gone.name })
     await moment()
-    await bystander.kill()
+    bystander.kill()
     await removed
-    await cluster.run(50)
-    await stop(cluster, gone)
+    await cluster.advance(50)
+    await gone.stop()
     await assertServing(t, cluster, clients, 'without a follower, and one that was killed meanwhile')
     await bystander.start(SHORT)
 
-    await cluster.settled()
+    await cluster.ready()
     const last = cluster.leader
-    const leaves = change(cluster, { kind: 'remove', member: last.id })
+    const leaves = change(cluster, { kind: 'remove', member: last.name })
     await moment()
-    await last.kill()
+    last.kill()
     await leaves
     await assertServing(t, cluster, clients, 'without the leader, killed while it was removed')
-    t.same(voters(cluster).split(','), cluster.living.map(({ id }) => id).sort())
-    t.equal(cluster.living.length, 3)
+    t.same(voters(cluster).split(','), cluster.running.map(({ name }) => name).sort())
+    t.equal(cluster.running.length, 3)
     for (let left = 2; left >= 1; left--) {
       await remove(t, cluster, cluster.leader)
       await assertServing(t, cluster, clients, `${left} left`)
@@ -157,14 +152,14 @@ export function killMidway(seed: number): void {
 
 export const joinLate = (): unknown =>
   t.test('a new member replays a long log from a leader that is not in the early configurations', async (t) => {
-    const cluster = await Cluster.of(1)
+    const cluster = await startCluster(1)
     const clients = new ResizedClients(cluster)
-    await cluster.run(900)
+    await cluster.advance(900)
     for (const id of ['n2', 'n3']) {
       await change(cluster, adding(id))
       await cluster.join(id)
       await change(cluster, { kind: 'promote', member: id })
-      await cluster.run(900)
+      await cluster.advance(900)
     }
     const [original] = cluster.members
     await remove(t, cluster, original!)

@@ -8,8 +8,9 @@ import { type ChaosRead, PREFIX } from '../../chaos/history.js'
 import { ttlMsOf } from '../../chaos/load.js'
 import type { Outcome } from '../../kill/history.js'
 import { Recorder, type RequestSpec, type TrackedRequest } from '../../kill/recorder.js'
-import { seeded } from '../../kill/workload.js'
-import type { Cluster, Member } from './cluster.js'
+import type { MemoryMember } from '../../support/memory-member.js'
+import { seededDraw } from '../../support/random.js'
+import type { Cluster } from './cluster.js'
 import { acquire, release, renew } from './commands.js'
 
 /** The average delay between two requests of one client. */
@@ -24,7 +25,7 @@ export class ResizedClients {
   readonly recorder: Recorder
   readonly reads: ChaosRead[] = []
   /** The number of writes that each member has acknowledged. */
-  readonly served = new Map<Member, number>()
+  readonly served = new Map<MemoryMember, number>()
   /** The longest gap between two acknowledgements, over all clients. */
   gapMs = 0
   #lastMs: number
@@ -49,7 +50,7 @@ export class ResizedClients {
   }
 
   async #runClient(number: number): Promise<void> {
-    const random = seeded(this.#cluster.seed * 100 + number)
+    const random = seededDraw(this.#cluster.options.seed! * 100 + number)
     for (let turn = 1; !this.#stopped; turn++) {
       await this.#sleep(INTERVAL_MS * (0.5 + random()))
       const name =
@@ -84,7 +85,7 @@ export class ResizedClients {
   /** Sends a command to random members until one executes it. Returns null if the outcome stays unknown. */
   async #send(
     operation: RequestSpec,
-    command: Parameters<Member['submit']>[0],
+    command: Parameters<MemoryMember['submit']>[0],
     random: () => number,
   ): Promise<Outcome | null> {
     const one: TrackedRequest = this.recorder.recordSend(operation)
@@ -101,7 +102,7 @@ export class ResizedClients {
     }
   }
 
-  #acknowledged(member: Member, outcome: Outcome): Outcome {
+  #acknowledged(member: MemoryMember, outcome: Outcome): Outcome {
     if (outcome.kind === 'rejected' || outcome.kind === 'lost') return outcome
     const nowMs = this.recorder.now()
     this.gapMs = Math.max(this.gapMs, nowMs - this.#lastMs)
@@ -111,7 +112,7 @@ export class ResizedClients {
   }
 
   /** Resolves to null if the member's process dies first. */
-  async #reply(member: Member, last: Promise<Reply>): Promise<Reply | null> {
+  async #reply(member: MemoryMember, last: Promise<Reply>): Promise<Reply | null> {
     const { clock } = member
     const untilMs = this.recorder.now() + TIMEOUT_MS
     let reply: Reply | null = null
@@ -119,8 +120,8 @@ export class ResizedClients {
     for (;;) {
       await Promise.race([last, this.#sleep(50)])
       if (reply !== null) return reply
-      if (clock.dead || member.clock !== clock) return null
-      if (this.recorder.now() > untilMs) throw new Error(`${member.id} has not answered for ${TIMEOUT_MS} ms`)
+      if (!member.up || member.clock !== clock) return null
+      if (this.recorder.now() > untilMs) throw new Error(`${member.name} has not answered for ${TIMEOUT_MS} ms`)
     }
   }
 
@@ -141,9 +142,9 @@ export class ResizedClients {
     this.reads.push({ name, token: view?.token ?? null, holder: view?.holder ?? null, sentMs, answeredMs })
   }
 
-  #randomMember(random: () => number): Member {
-    const { living } = this.#cluster
-    return living[Math.floor(random() * living.length)]!
+  #randomMember(random: () => number): MemoryMember {
+    const { running } = this.#cluster
+    return running[Math.floor(random() * running.length)]!
   }
 
   #sleep(ms: number): Promise<void> {
@@ -167,13 +168,13 @@ export async function change(cluster: Cluster, wanted: MembershipChange): Promis
       },
     )
     request.catch(() => {})
-    for (let ms = 0; answer === null && !leader.clock.dead && ms < 20_000; ms++) await cluster.run(1)
+    for (let ms = 0; answer === null && leader.up && ms < 20_000; ms++) await cluster.advance(1)
     const code = (answer as { readonly code: string } | null)?.code
     if (code === 'OK') return
     if (code === 'MEMBER_NOT_FOUND' && wanted.kind === 'remove') return
-    await cluster.run(20)
-    for (let ms = 0; ms < 5_000 && !cluster.living.some(({ replica }) => replica.status.role === 'leader'); ms += 20)
-      await cluster.run(20)
+    await cluster.advance(20)
+    for (let ms = 0; ms < 5_000 && !cluster.running.some(({ replica }) => replica.status.role === 'leader'); ms += 20)
+      await cluster.advance(20)
   }
   throw new Error(`the change ${JSON.stringify(wanted)} did not complete`)
 }

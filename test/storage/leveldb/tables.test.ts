@@ -5,9 +5,10 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import { StorageError } from '@leasehold/server/storage'
 import { Level } from 'level'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
+import { seededDraw } from '../../support/random.js'
+import { copyDirectory, filesOf } from '../support/damage.js'
 import t, { containing } from '#tap'
 import { scaled } from '../../support/effort.js'
-import { copyDirectory, filesOf, seeded } from '../support/damage.js'
 import { checkDirectory, compact, writePristine } from '../support/pristine.js'
 
 const SEED = 20_261_122
@@ -53,7 +54,7 @@ t.test('a flipped byte anywhere in a table is rejected, and no file changes', as
   const [table, ...others] = tablesOf(path)
   t.same(others, [])
   const bytes = readFileSync(table!).length
-  const random = seeded(SEED)
+  const random = seededDraw(SEED)
   const before = filesOf(path)
   const missed: number[] = []
   let tried = 0
@@ -114,7 +115,7 @@ async function writeMany(path: string): Promise<void> {
   const options = { keyEncoding: 'view', valueEncoding: 'view', writeBufferSize: 65_536 } as const
   const level = new Level<Uint8Array, Uint8Array>(join(path, 'volume'), options)
   await level.open()
-  const random = seeded(SEED)
+  const random = seededDraw(SEED)
   const prefix = Buffer.alloc(4_000, 'long')
   for (let round = 0; round < scaled(60, 14); round += 1) {
     const batch = level.batch()

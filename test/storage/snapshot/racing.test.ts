@@ -5,10 +5,10 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
+import { seededDraw } from '../../support/random.js'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
 import { Peer, readChunks, same, sourcePeer } from '../support/copies.js'
-import { seeded } from '../support/damage.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'
 
 const SEEDS = scaled(40, 12)
@@ -55,7 +55,7 @@ t.test('votes acknowledged while a snapshot is received survive a crash at any p
   const { chunks, rows, events } = await createSnapshot()
   const counts = { old: 0, fresh: 0, installed: 0 }
   for (let seed = 1; seed <= SEEDS; seed += 1) {
-    const random = seeded(seed)
+    const random = seededDraw(seed)
     const disk = new MemoryDisk()
     const peer = await Peer.create(disk, 'n2')
     await peer.vote(1, 'n2')

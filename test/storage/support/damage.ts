@@ -13,23 +13,13 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { seededDraw } from '../../support/random.js'
 
 /** One corruption of one file. `file` is relative to the data directory. */
 export type Damage =
   | { readonly kind: 'flip'; readonly file: string; readonly at: number; readonly mask: number }
   | { readonly kind: 'truncate'; readonly file: string; readonly length: number }
   | { readonly kind: 'delete'; readonly file: string }
-
-/** Uniform in [0, 1) (mulberry32 by Tommy Ettinger, public domain). */
-export function seeded(seed: number): () => number {
-  let state = seed | 0
-  return () => {
-    state = (state + 0x6d2b79f5) | 0
-    let z = Math.imul(state ^ (state >>> 15), 1 | state)
-    z = (z + Math.imul(z ^ (z >>> 7), 61 | z)) ^ z
-    return ((z ^ (z >>> 14)) >>> 0) / 2 ** 32
-  }
-}
 
 /** All files under a directory with their sizes, sorted by path. */
 export function filesOf(path: string, below = ''): { file: string; bytes: number }[] {
@@ -44,7 +34,7 @@ export function filesOf(path: string, below = ''): { file: string; bytes: number
 
 /** About `count` byte flips, spread over the files by size, with at least 8 per file. */
 export function flips(path: string, count: number, seed: number): Damage[] {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   const files = filesOf(path).filter(({ bytes }) => bytes > 0)
   const total = files.reduce((sum, { bytes }) => sum + bytes, 0)
   return files.flatMap(({ file, bytes }) =>
@@ -58,14 +48,14 @@ function flip(file: string, at: number, random: () => number): Damage {
 
 /** One flip for every byte of the matching files. */
 export function everyByte(path: string, files: RegExp, seed: number): Damage[] {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   const matching = filesOf(path).filter(({ file }) => files.test(file))
   return matching.flatMap(({ file, bytes }) => Array.from({ length: bytes }, (_, at) => flip(file, at, random)))
 }
 
 /** Each file deleted, and truncated to several lengths. */
 export function cuts(path: string, seed: number): Damage[] {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   return filesOf(path).flatMap(({ file, bytes }): Damage[] => {
     const lengths = [0, 1, bytes - 1, bytes - 8, bytes >> 1, Math.floor(bytes * random()), Math.floor(bytes * random())]
     const fitting = [...new Set(lengths)].filter((length) => length >= 0 && length < bytes)

@@ -7,7 +7,7 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Entry } from '@leasehold/server/machine'
 import { StorageError, type Store } from '@leasehold/server/storage'
 import { Level } from 'level'
-import { seeded } from './damage.js'
+import { seededDraw } from '../../support/random.js'
 import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './fixtures.js'
 
 export interface Written {
@@ -28,7 +28,7 @@ function noise(random: () => number, length: number): string {
 
 /** Writes the directory over several reopens, so that it has both sorted tables and a write-ahead log. */
 export async function writePristine(path: string, seed: number, { rounds, flushes } = FULL): Promise<Written> {
-  const random = seeded(seed)
+  const random = seededDraw(seed)
   await bootstrapped(new LevelDisk(path)).then((disk) => disk.close())
   const entries: Entry[] = []
   const events: ChainedEvent[] = []

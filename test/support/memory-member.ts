@@ -1,0 +1,217 @@
+/** A member of a `MemoryCluster`: the real state machine, log, store and replica, with its own disk and clock. */
+import { TestMachine, TestNetwork } from '@leasehold/client/testing'
+import { type ClientCommand, FORMATS, type PeerId, peerIdOf, type Reply } from '@leasehold/protocol'
+import { createIntake, type Intake } from '@leasehold/server/intake'
+import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
+import { bootstrapEntry, Machine } from '@leasehold/server/machine'
+import { type Disk, type Random, silent, type Telemetry, type Transport } from '@leasehold/server/ports'
+import { ReplicaLifecycle, type ReplicaOptions } from '@leasehold/server/replica'
+import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
+import {
+  bootstrapDirectory,
+  directoryState,
+  Headroom,
+  MemoryDisk,
+  openStore,
+  type Store,
+} from '@leasehold/server/storage'
+import { Authenticator } from '#server/access/index.js'
+import { Inbox } from './inbox.js'
+import type { MemoryCluster, PeerNetwork } from './memory-cluster.js'
+
+/** The constructors that a member is built from. Upgrade tests load others. */
+export const THIS_VERSION = { formats: FORMATS, Machine, ReplicaLifecycle, RaftLog, Headroom, openStore }
+export type Version = typeof THIS_VERSION
+
+/** What one process gives to its engine. */
+export interface ProcessPorts {
+  readonly memberId: string
+  readonly address: string
+  readonly disk: Disk
+  readonly clock: TestMachine
+  readonly random: Random
+  readonly telemetry: Telemetry
+  readonly fatal: (error: Error) => void
+}
+
+/** The engine of one process. */
+export interface TestEngine {
+  /** Prepares an empty directory. */
+  initialize(): Promise<void>
+  createLog(store: Store, machine: Machine, transport: Transport): Promise<ReplicatedLog>
+  /** The process has ended. */
+  release?(): void
+}
+
+/** Built-in Raft with the voters n1 to n`count`. With none, a server has no peers and stays at format 1. */
+export function raftEngine(ports: ProcessPorts, member: MemoryMember, count: number): TestEngine {
+  const { directoryId, seedPeers, version } = member
+  const names = Array.from({ length: count }, (_, at) => `n${at + 1}`)
+  const addresses = Object.fromEntries(names.map((name) => [peerIdOf(name, `d-${name}`), `${name}:1`]))
+  const configuration = { voters: Object.keys(addresses), outgoing: [], learners: [], addresses }
+  const first = count === 0 || seedPeers !== null ? null : bootstrapEntry(configuration)
+  const identity = { clusterId: 'cluster', memberId: member.name, directoryId }
+  return {
+    initialize: () => bootstrapDirectory(ports.disk, identity, first),
+    createLog: async (store, _machine, transport) =>
+      new version.RaftLog({
+        ...ports,
+        store,
+        transport: count === 0 ? null : transport,
+        ...(seedPeers && { seedPeers }),
+      }),
+  }
+}
+
+export class MemoryMember {
+  readonly name: string
+  readonly cluster: MemoryCluster<PeerNetwork>
+  readonly inbox = new Inbox()
+  /** The network between this member and its clients. */
+  readonly clients: TestNetwork
+
+  // A test may change these before a start.
+  network: PeerNetwork
+  disk = new MemoryDisk()
+  version = THIS_VERSION
+  telemetry: Telemetry = silent
+  directoryId: string
+  /** For a member that joins on Raft: the peer addresses that it was given. */
+  seedPeers: Readonly<Record<string, string>> | null = null
+
+  // These describe the current process, or the last one.
+  state: 'stopped' | 'starting' | 'running' = 'stopped'
+  starts = 0
+  peer: PeerId
+  clock!: TestMachine
+  machine!: Machine
+  store!: Store
+  log!: ReplicatedLog
+  replica!: ReplicaLifecycle
+  /** Null unless the cluster serves clients. */
+  front: { readonly intake: Intake; readonly sessions: Sessions; accept(socket: Socket): SocketHandle } | null = null
+  #engine: TestEngine | null = null
+
+  constructor(name: string, cluster: MemoryCluster<PeerNetwork>) {
+    this.name = name
+    this.cluster = cluster
+    this.network = cluster.network
+    this.clients = new TestNetwork(cluster.time)
+    this.directoryId = `d-${name}`
+    this.peer = peerIdOf(name, this.directoryId)
+  }
+
+  get url(): string {
+    return `http://${this.name}.test`
+  }
+  get up(): boolean {
+    return this.state === 'running'
+  }
+
+  /** Starts a process, and runs the cluster until its replica has started. `options` apply to this process only. */
+  async start(options: Partial<ReplicaOptions> = {}): Promise<void> {
+    await this.cluster.time.settle()
+    await this.cluster.time.until(this.open(options))
+  }
+
+  /** SIGKILL: unsynced writes are lost, and links break. With `silent`, peers notice only by timeout. */
+  kill(silent = false): void {
+    this.clock.kill()
+    this.#ended(silent)
+    this.disk.crash()
+  }
+
+  /** SIGTERM: drains the sessions, finishes accepted requests and shuts down. */
+  async stop(): Promise<void> {
+    const { front, cluster } = this
+    if (front !== null) {
+      front.intake.drain()
+      front.sessions.drain()
+      for (let tries = 0; front.intake.inFlight > 0 && tries < 100; tries++) await cluster.advance(5)
+      front.sessions.close()
+      front.intake.close()
+    }
+    await cluster.until(this.replica.close())
+    this.#ended()
+  }
+
+  /** Kills the process and replaces its disk with an empty one. */
+  wipe(): this {
+    this.kill()
+    this.disk = new MemoryDisk()
+    return this
+  }
+
+  /** Partitions this member from its peers, but not from its clients. */
+  isolate(): void {
+    const peers = this.cluster.members.map(({ peer }) => peer)
+    this.network.isolate(this.peer, peers)
+  }
+
+  submit(command: ClientCommand, attempt = 1, deadlineMs?: number): ReturnType<Inbox['submit']> {
+    return this.inbox.submit(this.replica, command, attempt, deadlineMs)
+  }
+
+  /** Submits a command, and runs the cluster until its final reply arrives. */
+  call(command: ClientCommand): Promise<Reply> {
+    return this.cluster.until(this.submit(command).last)
+  }
+
+  /** Called when the current process reports a fatal error. */
+  protected onFatal(error: Error): void {
+    this.cluster.fatals.push(error)
+  }
+
+  /** Creates the process, and resolves once its replica has started. */
+  protected async open(options: Partial<ReplicaOptions> = {}): Promise<void> {
+    const { name: memberId, cluster, telemetry, version } = this
+    const clock = new TestMachine(cluster.time)
+    const isCurrent = (): boolean => this.clock === clock && this.state !== 'stopped'
+    const fatal = (error: Error): void => void (isCurrent() && this.onFatal(error))
+    const random = cluster.options.random?.(this) ?? cluster.random
+    const ports = { memberId, address: `${memberId}:1`, disk: this.disk.mount(), clock, random, telemetry, fatal }
+    this.clock = clock
+    this.state = 'starting'
+    this.starts++
+    const engine = cluster.options.engine(ports, this)
+    this.#engine = engine
+    if ((await directoryState(ports.disk)) === 'empty') await engine.initialize()
+    const freshMachine = (): Machine => (this.machine = new version.Machine())
+    const machine = freshMachine()
+    const store = await version.openStore(ports.disk, { ...ports, tables: machine.tables })
+    this.store = store
+    this.peer = peerIdOf(memberId, store.recovered.identity.directoryId)
+    const log = await engine.createLog(store, machine, this.network.transport(this.peer, version.formats))
+    this.log = log
+    const headroom = new version.Headroom(() => store.freeBytes(), { lowBytes: 1_000_000, enoughBytes: 2_000_000 })
+    const parts = { log, store, machine, headroom, freshMachine, ...(cluster.options.serve && { url: this.url }) }
+    this.replica = new version.ReplicaLifecycle({ ...ports, ...parts, ...cluster.options.replica, ...options })
+    await this.replica.start()
+    if (!isCurrent()) return
+    if (cluster.options.serve) this.#serve(ports)
+    this.state = 'running'
+  }
+
+  #serve(ports: ProcessPorts): void {
+    const { replica } = this
+    const intake = createIntake({ ...ports, replica })
+    const authenticator = new Authenticator({ ...ports, replica })
+    const info = {
+      get leaderUrl() {
+        return replica.state.members.find(({ id }) => id === replica.status.leader)?.url ?? null
+      },
+    }
+    const sessions = createSessions({ ...ports, replica, intake, info })
+    const accept = (socket: Socket): SocketHandle =>
+      sessions.accept(socket, (key, name) => authenticator.identify({ address: 'test', tlsPeer: null }, key, name))
+    this.front = { intake, sessions, accept }
+  }
+
+  #ended(silent = false): void {
+    this.state = 'stopped'
+    this.front = null
+    this.#engine?.release?.()
+    this.network.crash(this.peer, { silent })
+    this.clients.cut('the member is gone')
+  }
+}
