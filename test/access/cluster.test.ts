@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
 import { hashKey, newKey } from '#server/access/index.js'
 import t, { type Test } from '#tap'
-import { scratch } from '../cli/support/process.js'
 import { pause, startServing } from '../support/memory-cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'
+import { scratch } from '../support/process.js'
 
 const [FIRST, SECOND] = [newKey(), newKey()]
 const INIT = { kind: 'init', hash: hashKey(FIRST) } as const

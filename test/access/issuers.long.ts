@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { newKey } from '#server/access/index.js'
 import { ACCESS_LIMITS } from '#server/access/limits.js'
+import { inProcess, scratch } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
-import { inProcess, scratch } from '../cli/support/process.js'
 import { AccessFixture, eventually } from './fixture.js'
 import { MockIssuer, signingKey } from './mock-issuer.js'
 
@@ -21,16 +21,16 @@ t.test('a JWT client keeps its lease while a member has no keys, and while the k
   const admin = newKey()
   const corp = { name: 'corp', issuer: mock.issuer, audience: 'corp', keys: 'discover', groupsClaim: 'groups' }
   let path = 'keys'
-  const cluster = new TestCluster(t, () => [
-    ...['--access-init-file', file('admin', admin), '--jwt-issuers', file('issuers', JSON.stringify([corp]))],
-    ...['--jwt-keys', `${mock.origin}/${path}`, '--jwt-issuer', mock.issuer, '--jwt-audience', 'leasehold'],
-    ...['--jwt-groups-claim', 'groups'],
-  ])
+  const cluster = new ProcessCluster(t, {
+    flags: () => [
+      ...['--access-init-file', file('admin', admin), '--jwt-issuers', file('issuers', JSON.stringify([corp]))],
+      ...['--jwt-keys', `${mock.origin}/${path}`, '--jwt-issuer', mock.issuer, '--jwt-audience', 'leasehold'],
+      ...['--jwt-groups-claim', 'groups'],
+    ],
+  })
   cluster.headers = { authorization: `Bearer ${admin}` }
   const names = ['n1', 'n2', 'n3']
-  await cluster.plan(...names)
-  for (const name of names) cluster.start(name)
-  const leader = await cluster.settled(...names)
+  const leader = await cluster.serve(...names)
   const [restarted, follower] = names.filter((name) => name !== leader) as [string, string]
   const cli = (line: string) =>
     inProcess(line.split(' '), { LEASEHOLD_URL: cluster.url(leader), LEASEHOLD_CREDENTIAL: admin })

@@ -29,4 +29,10 @@ t.test('a port in use is skipped', async (t) => {
   t.notOk(next.includes(first + 3), `${next}`)
 })
 
+t.test('a process that would start at the same range gets another one', async (t) => {
+  const other = await import(`${import.meta.resolve('#bench/system/ports.js')}?same-pid`)
+  const [ours, theirs] = [await freePorts(40), await other.freePorts(40)]
+  t.equal(new Set([...ours, ...theirs]).size, 80)
+})
+
 t.test('a request for more ports than the per-process range is rejected', (t) => t.rejects(freePorts(41), RangeError))

@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { MAIN } from '../support/server-process.js'
+import { MAIN } from '../support/process.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { killAtExit } from './exit-hooks.js'
 

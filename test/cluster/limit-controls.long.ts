@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { createClient, type Quota } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
+import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const FOREVER = Number.POSITIVE_INFINITY
@@ -37,16 +37,14 @@ t.test('an aborted unlimited wait does not keep the process alive during an outa
     const options = { timeout: Infinity, signal: AbortSignal.timeout(200) }
     for (const take of await Promise.allSettled([{}, { key: 'k' }].map((key) => client.quota('q').take(1, { ...options, ...key }))))
       console.log(take.reason.code)`
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan('stopped')
   t.equal(await program(cluster.url('stopped'), body), 'ABORTED\nABORTED')
 })
 
 t.test('three members', async (t) => {
-  const cluster = new TestCluster(t)
-  await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  const leader = await cluster.settled(...NAMES)
+  const cluster = new ProcessCluster(t)
+  const leader = await cluster.serve(...NAMES)
   const followers = NAMES.filter((name) => name !== leader)
   const [onLeader, onFollower, onOther] = [leader, ...followers].map((first) => {
     const endpoints = [first, ...NAMES.filter((name) => name !== first)].map((name) => cluster.url(name))

@@ -1,8 +1,8 @@
 /** Failover test with three server processes on LevelDB and real clients: SIGKILL and SIGTERM under load. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
+import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
@@ -80,10 +80,8 @@ async function readHistory(client: Client): Promise<number[]> {
 t.test(
   'leases, waiters and watches survive SIGKILL of the leader and SIGTERM of its successor under load',
   async (t) => {
-    const cluster = new TestCluster(t)
-    await cluster.plan(...NAMES)
-    for (const name of NAMES) cluster.start(name)
-    const first = await cluster.settled(...NAMES)
+    const cluster = new ProcessCluster(t)
+    const first = await cluster.serve(...NAMES)
     const endpoints = NAMES.map((name) => cluster.url(name))
     const clients: Client[] = []
     // The long timeout keeps requests from failing on a busy machine.

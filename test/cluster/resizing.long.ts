@@ -6,7 +6,7 @@ import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from '#tap'
 import { checkChaos } from '../chaos/checker.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
-import { TestCluster } from '../cli/support/cluster.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import { RecordedLoad } from './recorded-load.js'
 
 // Process startup is slow on a busy machine.
@@ -17,31 +17,31 @@ const CLIENTS = 4
 /** Writes that must be acknowledged between two membership changes. */
 const PROGRESS = 40
 
-const waitForVoters = (cluster: TestCluster, at: string, names: readonly string[]) =>
+const waitForVoters = (cluster: ProcessCluster, at: string, names: readonly string[]) =>
   cluster.until(at, ({ members, leader }) => {
     return leader !== null && members.every(({ voter }) => voter) && members.map(({ id }) => id).join() === names.join()
   })
 
 /** Starts a new member, adds it as a learner and promotes it to voter. */
-async function grow(cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
+async function grow(cluster: ProcessCluster, members: readonly string[], name: string): Promise<void> {
   const asked = members[members.length - 1]!
-  await cluster.start(name, [...members, name]).waitForOutput(/waiting to form/)
+  await cluster.start(name, { listed: [...members, name] }).waitForOutput(/waiting to form/)
   await cluster.change(asked, 'add', `${name}=${cluster.peerAddress(name)}`)
   await cluster.change(asked, 'promote', name)
 }
 
 /** Removes a member, waits until it notices, and stops it. */
-async function shrink(t: Test, cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
+async function shrink(t: Test, cluster: ProcessCluster, members: readonly string[], name: string): Promise<void> {
   await cluster.change(members.find((one) => one !== name)!, 'remove', name)
-  await cluster.running.get(name)!.waitForOutput('removed from the cluster')
-  const { child, done } = cluster.running.get(name)!
+  await cluster.process(name).waitForOutput('removed from the cluster')
+  const { child, done } = cluster.process(name)
   child.kill('SIGTERM')
   t.equal((await done).code, 0, `${name} exits cleanly`)
   cluster.running.delete(name)
 }
 
 t.test('a cluster grows from one member to five and shrinks back to one under load', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan(...NAMES)
   await cluster.startAlone('n1').waitForOutput('"event":"serving"')
   const endpoints = NAMES.map((name) => cluster.url(name))

@@ -8,7 +8,7 @@ import { type Rule, VERBS } from '@leasehold/protocol'
 import { SignJWT } from 'jose'
 import type { Page } from 'playwright-core'
 import type { Test } from 'tap'
-import { TestCluster } from '../cli/support/cluster.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import { accessibilityFindings, launchBrowser, painted, recordFaults } from './browser.js'
 
 export const MEMBERS = ['n1', 'n2', 'n3'] as const
@@ -39,7 +39,7 @@ export interface OpenOptions {
 }
 
 export class ConsoleFixture {
-  readonly cluster: TestCluster
+  readonly cluster: ProcessCluster
   readonly adminKey = randomBytes(32).toString('hex')
   readonly #page: Page
   readonly #issuerKeys = generateKeyPairSync('ec', { namedCurve: 'P-256' })
@@ -50,7 +50,7 @@ export class ConsoleFixture {
   private constructor(t: Test, page: Page) {
     this.#page = page
     const flags = ['--jwt-issuer', JWT.issuer, '--jwt-audience', JWT.audience]
-    this.cluster = new TestCluster(t, () => flags)
+    this.cluster = new ProcessCluster(t, { flags: () => flags })
     this.cluster.headers = { authorization: `Bearer ${this.adminKey}` }
     const publicKey = this.#issuerKeys.publicKey.export({ type: 'spki', format: 'pem' })
     for (const [flag, content] of Object.entries({ 'access-init-file': this.adminKey, 'jwt-keys': publicKey })) {
@@ -67,9 +67,7 @@ export class ConsoleFixture {
     const context = await browser.newContext({ viewport: DESKTOP, locale: 'en-US', timezoneId: 'UTC' })
     context.setDefaultTimeout(WAIT_MS)
     const fixture = new ConsoleFixture(t, await context.newPage())
-    await fixture.cluster.plan(...MEMBERS)
-    for (const name of MEMBERS) fixture.cluster.start(name)
-    await fixture.cluster.settled(...MEMBERS)
+    await fixture.cluster.serve(...MEMBERS)
     return fixture
   }
 

@@ -1,6 +1,7 @@
-/** Runs the lease contract against three server processes. Connections and reconnections go round-robin. */
+/** Runs the lease contract against one server process, and three. Connections and reconnections go round-robin. */
+import { scratch, serving } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'
 
@@ -8,11 +9,14 @@ const NAMES = ['n1', 'n2', 'n3'] as const
 
 t.setTimeout(180_000)
 
+t.test('one real server satisfies the lease contract', async (t) => {
+  const { url, end } = await serving(t, scratch(t))
+  await leaseContract(t, () => WireTarget.open([url], () => end('SIGTERM')), 32)
+})
+
 t.test('three real servers satisfy the lease contract', async (t) => {
-  const cluster = new TestCluster(t)
-  await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  await cluster.settled(...NAMES)
+  const cluster = new ProcessCluster(t)
+  await cluster.serve(...NAMES)
   const urls = NAMES.map((name) => cluster.url(name))
   const open = () => WireTarget.open(urls, () => Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM'))))
   await leaseContract(t, open, 32)

@@ -9,9 +9,9 @@ import { createClient } from '@leasehold/client'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
-import { inProcess, leasehold } from '../cli/support/process.js'
 import { CertificateFiles } from '../support/certificate-files.js'
+import { inProcess, leasehold } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
@@ -20,15 +20,17 @@ t.setTimeout(300_000)
 t.test('three members with mutual TLS serve clients and survive the loss of the leader', async (t) => {
   const files = new CertificateFiles(t)
   const [members, clients] = [new CertificateAuthority('members'), new CertificateAuthority('clients')]
-  const cluster = new TestCluster(t, (name) => {
-    const { cert, key, ca } = files.write(name, members.issue(name), [clients])
-    const own = files.write(`${name}-peers`, members.issue(name, { names: [`${name}.example`] }), [members])
-    const peers = ['--peer-tls-cert', own.cert, '--peer-tls-key', own.key, '--peer-tls-ca', own.ca]
-    return ['--tls-cert', cert, '--tls-key', key, '--tls-ca', ca, ...peers]
+  const cluster = new ProcessCluster(t, {
+    flags: (name) => {
+      const { cert, key, ca } = files.write(name, members.issue(name), [clients])
+      const own = files.write(`${name}-peers`, members.issue(name, { names: [`${name}.example`] }), [members])
+      const peers = ['--peer-tls-cert', own.cert, '--peer-tls-key', own.key, '--peer-tls-ca', own.ca]
+      return ['--tls-cert', cert, '--tls-key', key, '--tls-ca', ca, ...peers]
+    },
   })
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)
-  await Promise.all(NAMES.map((name) => cluster.running.get(name)!.waitForOutput('"event":"serving"')))
+  await Promise.all(NAMES.map((name) => cluster.process(name).waitForOutput('"event":"serving"')))
   const { cert, key, ca } = files.write('client', clients.issue('billing'), [members])
   const endpoints = NAMES.map((name) => cluster.url(name).replace('http', 'https'))
   const client = createClient({ endpoints, tls: { cert, key, ca }, timeout: '30s' })
@@ -56,7 +58,7 @@ for (const engine of ['raft', 'etcd']) {
     )
     const peers = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca, '--peer-tls-wildcard', WILDCARD]
     const flags = ['--tls-cert', cert, '--tls-key', key, ...peers]
-    const cluster = new TestCluster(t, flags)
+    const cluster = new ProcessCluster(t, { flags })
     const etcd = engine === 'etcd' ? await EtcdCluster.start() : null
     t.teardown(() => etcd?.close())
     await cluster.plan(...NAMES)

@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
-import { inProcess, scratch, startLeasehold } from '../cli/support/process.js'
 import { send } from '../gateway/send.js'
+import { inProcess, scratch, startLeasehold } from '../support/process.js'
 import { eventually } from './shipped-file.js'
 
 export const SECRET = 's'.repeat(32)

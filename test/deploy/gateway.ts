@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import type { Test } from 'tap'
 import { nginxTempPaths } from '#bench/system/nginx.js'
 import { freePorts } from '#bench/system/ports.js'
-import { scratch } from '../cli/support/process.js'
 import { send } from '../gateway/send.js'
+import { scratch } from '../support/process.js'
 import { eventually, shippedFile } from './shipped-file.js'
 
 export const GATEWAYS = ['nginx', 'traefik', 'caddy'] as const

@@ -9,7 +9,7 @@ import type { Test } from 'tap'
 import { nginxTempPaths } from '#bench/system/nginx.js'
 import { freePorts } from '#bench/system/ports.js'
 import type { CertificateAuthority } from '#server/tls/certificate-authority.js'
-import { scratch } from '../cli/support/process.js'
+import { scratch } from '../support/process.js'
 import { eventually, shippedFile } from './shipped-file.js'
 
 export type ProxyName = 'nginx' | 'haproxy'

@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from '#tap'
-import { MAIN } from '../support/server-process.js'
 import { ACKNOWLEDGED_MIN } from './define-kill-test.js'
 import { runKillRounds } from './rounds.js'
 
@@ -14,7 +13,7 @@ t.test('a mutant that replies before it writes loses its log tail and refuses to
   const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
   t.teardown(() => rm(dataPath, { recursive: true, force: true }))
   const late = fileURLToPath(new URL('../../kill/late.mjs', import.meta.url))
-  const program = ['--import', late, MAIN]
-  const killed = runKillRounds({ rounds: 3, seed: 1, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, program })
+  const nodeFlags = ['--import', late]
+  const killed = runKillRounds({ rounds: 3, seed: 1, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, nodeFlags })
   await t.rejects(killed, /before it served/)
 })

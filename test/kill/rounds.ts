@@ -4,9 +4,9 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type ChainedEvent, chainedFromFields, ERRORS, OK, OP, OPERATIONS } from '@leasehold/protocol'
+import { type Server, startServer } from '../support/process.js'
 import { seededDraw } from '../support/random.js'
 import { RawSession } from '../support/raw-session.js'
-import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
 import { Recorder } from './recorder.js'
 import { KillClient, LeaseWorker, runContender, runUncontendedWorker, StoppedError } from './workload.js'
@@ -23,7 +23,8 @@ export interface RoundsOptions {
   readonly seed: number
   readonly dataPath: string
   readonly acknowledgedMin: number
-  readonly program?: readonly string[]
+  /** For the server. Tests use them to inject a bug. */
+  readonly nodeFlags?: readonly string[]
 }
 
 export interface Round {
@@ -45,12 +46,11 @@ export async function runKillRounds(options: RoundsOptions): Promise<KillResult>
   const clients = Array.from({ length: CLIENTS }, (_, i) => new KillClient(`client-${i}`, i + 1))
   const workers = runWorkers(clients, recorder, random)
   const rounds: Round[] = []
-  const program = options.program === undefined ? {} : { program: options.program }
-  let server: ServerProcess | null = null
+  let server: Server | null = null
   try {
     for (let number = 0; number < options.rounds; number++) {
       const startedMs = recorder.now()
-      server = await ServerProcess.start({ dataPath: options.dataPath, ...program })
+      server = await startServer(options.dataPath, [], options)
       const startMs = recorder.now() - startedMs
       if (number > 0) await readRecentLeases(server.url, recorder)
       const before = recorder.acknowledged
@@ -60,7 +60,7 @@ export async function runKillRounds(options: RoundsOptions): Promise<KillResult>
     }
     for (const client of clients) client.stop()
     await workers
-    server = await ServerProcess.start({ dataPath: options.dataPath, ...program })
+    server = await startServer(options.dataPath, [], options)
     await readRecentLeases(server.url, recorder)
     const history = recorder.history(await fetchHistory(server.url))
     await server.end('SIGTERM')
@@ -101,7 +101,7 @@ async function runWorkers(clients: readonly KillClient[], recorder: Recorder, ra
 
 /** Waits for enough acknowledgements, then kills the server at a random time. Returns the requests in flight. */
 async function killUnderLoad(
-  server: ServerProcess,
+  server: Server,
   clients: readonly KillClient[],
   recorder: Recorder,
   enough: number,
@@ -117,7 +117,7 @@ async function killUnderLoad(
   while (inFlight() === 0) await sleep(0)
   const unanswered = inFlight()
   process.kill(server.pid, 'SIGKILL')
-  await server.exited
+  await server.done
   return unanswered
 }
 

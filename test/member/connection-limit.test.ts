@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
+import { startServer } from '../support/process.js'
 import t from '#tap'
-import { ServerProcess } from '../support/server-process.js'
 
 t.test('the connection limit reserves descriptors for storage', async (t) => {
   for (const [files, connectionsMax, connectionsOverMax] of [
@@ -22,7 +22,7 @@ t.test(
   async (t) => {
     t.ok(openFilesMax()! > 0)
     const under = ['sh', '-c', 'ulimit -n 200; exec "$@"', 'sh']
-    const server = await ServerProcess.start({ dataPath: t.testdir(), wrapper: under })
+    const server = await startServer(t.testdir(), [], { wrapper: under })
     t.teardown(() => server.end('SIGKILL'))
     const port = Number(new URL(server.url).port)
     const sockets: Socket[] = []
@@ -45,6 +45,7 @@ t.test(
     let answer = await put()
     while (answer.status === 503) answer = await put()
     t.equal(answer.status, 200)
-    t.same(await server.end('SIGTERM'), { code: 0, signal: null })
+    const { code, signal } = await server.end('SIGTERM')
+    t.same({ code, signal }, { code: 0, signal: null })
   },
 )

@@ -7,8 +7,8 @@ import { finished } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { createClient, type Pool, type PoolShard, type ShardOptions } from '@leasehold/client'
+import { startServer } from '../support/process.js'
 import t, { type Test } from '#tap'
-import { ServerProcess } from '../support/server-process.js'
 import { pythonMissing, startPython } from './python.js'
 
 interface MapBody {
@@ -64,7 +64,7 @@ async function compare(t: Test, stage: string, pool: Pool, map: MapBody, tenants
 t.setTimeout(180_000)
 
 t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? false, timeout: 180_000 }, async (t) => {
-  const server = await ServerProcess.start({ dataPath: t.testdir() })
+  const server = await startServer(t.testdir())
   const client = createClient({ endpoints: [server.url] })
   t.teardown(async () => {
     await client.close()

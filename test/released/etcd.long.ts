@@ -25,26 +25,24 @@ async function onReleasedEtcd(t: Test): Promise<Deployment> {
   rmSync(node.dataPath, { recursive: true })
   released.unpack(node.name, etcd.folder)
   await node.start()
-  const deployment = await Deployment.plan(t, etcd, '--bootstrap', 'never')
-  await deployment.members.plan(...NAMES)
-  deployment.members.headers = { authorization: `Bearer ${ADMIN_KEY}` }
+  const deployment = new Deployment(t, etcd, '--bootstrap', 'never')
+  deployment.headers = { authorization: `Bearer ${ADMIN_KEY}` }
   return deployment
 }
 
 t.test('members that were killed together with etcd', WITH_ETCD, async (t) => {
   const deployment = await onReleasedEtcd(t)
-  const { members } = deployment
-  for (const name of NAMES) released.unpack(name, members.folder)
+  for (const name of NAMES) released.unpack(name, deployment.folder)
   await deployment.serve(...NAMES)
-  await assertSameState(t, members.url('m1'), seen)
-  await assertSameFormat4State(t, members.url('m2'), seen)
-  await assertUsable(t, members.url('m2'), seen)
+  await assertSameState(t, deployment.url('m1'), seen)
+  await assertSameFormat4State(t, deployment.url('m2'), seen)
+  await assertUsable(t, deployment.url('m2'), seen)
 })
 
 t.test('a member with an empty directory loads the snapshot and the log in etcd', WITH_ETCD, async (t) => {
   const deployment = await onReleasedEtcd(t)
   await deployment.serve('m1')
-  const url = deployment.members.url('m1')
+  const url = deployment.url('m1')
   await assertSameFormat4State(t, url, { ...seen, remaining: UNUSED_KEYS })
   await assertUsable(t, url, seen)
 })

@@ -3,9 +3,9 @@ import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
 import { backupChunks } from '#server/storage/restore/backup.js'
 import { CHUNK, ChunkReader } from '#server/storage/snapshot/chunks.js'
+import { inProcess, scratch, serving } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
 import t, { type Test } from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
-import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { enableAccess, runPools, useKeys } from './format3-workload.js'
 import { useControls } from './format4-workload.js'
 import { assertSameState, ReleasedData } from './released-data.js'
@@ -70,14 +70,13 @@ t.test("a new server that holds format 4 stores the release's workload as the re
 t.test('members of 0.2.0 that are upgraded with a hold write nothing new until it is removed', async (t) => {
   const released = new ReleasedData(3)
   let flags = ['--hold-format', '3']
-  const cluster = new TestCluster(t, () => flags)
+  const cluster = new ProcessCluster(t, { flags: () => flags })
   cluster.headers = { authorization: `Bearer ${ADMIN_KEY}` }
   await cluster.plan(...NAMES)
   const directories = NAMES.map((name) => released.unpack(name, cluster.folder))
   const url = cluster.url('n2')
   const run = async (work: () => Promise<void>): Promise<string[]> => {
-    for (const name of NAMES) cluster.start(name)
-    await cluster.settled(...NAMES)
+    await cluster.serve(...NAMES)
     await work()
     await Promise.all(NAMES.map((name) => cluster.kill(name, 'SIGTERM')))
     return unreleasedShapes(t, released, directories)

@@ -1,6 +1,6 @@
 /** Three members whose data a release wrote restart as one cluster, at new addresses. */
+import { ProcessCluster } from '../support/process-cluster.js'
 import t, { type Test } from '#tap'
-import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
 import {
   assertSameFormat3State,
@@ -15,13 +15,12 @@ import { ADMIN_KEY, type State } from './workload.js'
 t.setTimeout(300_000)
 
 async function restart(t: Test, released: ReleasedData): Promise<string> {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   cluster.headers = { authorization: `Bearer ${ADMIN_KEY}` }
   const names = ['n1', 'n2', 'n3']
   await cluster.plan(...names)
   for (const name of names) released.unpack(name, cluster.folder)
-  for (const name of names) cluster.start(name)
-  await cluster.settled(...names)
+  await cluster.serve(...names)
   for (const name of names) await assertSameState(t, cluster.url(name), released.seen.members)
   return cluster.url('n2')
 }

@@ -1,6 +1,5 @@
 import { fileURLToPath } from 'node:url'
 import t from '#tap'
-import { MAIN } from '../support/server-process.js'
 import { CONNECTIONS, skip, TURNS, traceServer } from './trace-server.js'
 
 const mutantPath = (name: string): string => fileURLToPath(new URL(`../../strace/${name}.mjs`, import.meta.url))
@@ -10,7 +9,7 @@ for (const [defect, name] of [
   ['does not wait for its syncs', 'nowait'],
 ] as const) {
   t.test(`detects a server that ${defect}`, { skip }, async (t) => {
-    const { replies, violations } = await traceServer(['--import', mutantPath(name), MAIN])
+    const { replies, violations } = await traceServer(['--import', mutantPath(name)])
     t.equal(replies, CONNECTIONS * TURNS * 3)
     t.ok(violations.length > 0, `${violations.length} of ${replies} replies without a sync of their own`)
   })

@@ -7,9 +7,9 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { OK, OP } from '@leasehold/protocol'
+import { startServer } from '../support/process.js'
 import { RawSession } from '../support/raw-session.js'
 import { tokenOf } from '../support/replies.js'
-import { ServerProcess } from '../support/server-process.js'
 import { checkTrace, type TraceResult } from './trace.js'
 
 export const CONNECTIONS = 6
@@ -24,13 +24,13 @@ export const skip = straceWorks
   : 'strace does not work here, so syncs are not checked (see scripts/install-test-tools.sh)'
 
 /** Runs a server under strace, with one request in flight on each of several connections, and checks the trace. */
-export async function traceServer(program: readonly string[]): Promise<TraceResult> {
+export async function traceServer(nodeFlags: readonly string[]): Promise<TraceResult> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-strace-'))
   const trace = join(folder, 'trace')
   const dataPath = join(folder, 'data')
   try {
     const under = ['strace', '-f', '-yy', '-s', '0', '-e', CALLS, '-o', trace]
-    const server = await ServerProcess.start({ dataPath, wrapper: under, program })
+    const server = await startServer(dataPath, [], { wrapper: under, nodeFlags })
     try {
       await Promise.all(Array.from({ length: CONNECTIONS }, (_, i) => runClient(server.url, i)))
     } finally {

@@ -3,9 +3,9 @@ import { join } from 'node:path'
 import t from '#tap'
 import { copyDirectory, type Damage, flips } from '../../storage/support/damage.js'
 import { compact } from '../../storage/support/pristine.js'
+import type { Server } from '../../support/process.js'
 import { SEED } from '../../support/seed.js'
 import { assertSurvivesDamages, populate, root, start, stop } from '../support/damaged.js'
-import type { Server } from '../support/process.js'
 
 const EACH = 30
 /** About half a MiB of data. */

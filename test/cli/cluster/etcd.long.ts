@@ -9,8 +9,8 @@ import { WireTarget } from '../../contract/wire.js'
 import { BILLING_KEY, type Format3State, format3StateAt } from '../../released/format3-workload.js'
 import { ReleasedData } from '../../released/released-data.js'
 import { ADMIN_KEY, DAY_MS, request, type State, stateAt } from '../../released/workload.js'
-import { TestCluster } from '../support/cluster.js'
-import { inProcess, leasehold, scratch, serving } from '../support/process.js'
+import { inProcess, leasehold, scratch, serving } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const skip = etcdMissing()
@@ -31,7 +31,7 @@ async function eventually(read: () => Promise<string>, pattern: RegExp): Promise
 }
 
 async function startEtcd(t: Test) {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   const etcd = await EtcdCluster.start()
   t.teardown(() => etcd.close())
   await cluster.plan(...NAMES)

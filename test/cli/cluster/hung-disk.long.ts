@@ -2,7 +2,7 @@
 import { createClient } from '@leasehold/client'
 import t from '#tap'
 import { injectSyncFault, straceMissing } from '../../chaos/strace.js'
-import { TestCluster } from '../support/cluster.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 t.setTimeout(300_000)
 
@@ -13,7 +13,7 @@ const WITHIN_MS = 3_000
 const missing = straceMissing()
 
 t.test('a leader or follower with a hung disk responds in time', { skip: missing ?? false }, async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)
   for (const role of ['leader', 'follower']) {
@@ -23,7 +23,7 @@ t.test('a leader or follower with a hung disk responds in time', { skip: missing
       endpoints: [stuck, ...NAMES.filter((name) => name !== stuck)].map((name) => cluster.url(name)),
     })
     await client.acquire(`${role}-before`)
-    const injection = await injectSyncFault(cluster.running.get(stuck)!.pid, 'delay_enter=12000000')
+    const injection = await injectSyncFault(cluster.process(stuck).pid, 'delay_enter=12000000')
     const timedRequest = async (method: string, name: string) => {
       const startedMs = performance.now()
       const body = method === 'PUT' ? { body: '{"holder":"h","ttlMs":60000}' } : {}

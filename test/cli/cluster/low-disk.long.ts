@@ -7,8 +7,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from '#tap'
 import { smallDiskMissing } from '../../chaos/small-disk.js'
-import { TestCluster } from '../support/cluster.js'
-import { mount } from '../support/process.js'
+import { mount } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 t.setTimeout(120_000)
 const skip = smallDiskMissing() ?? false
@@ -44,11 +44,9 @@ const isLow = ({ body }: Reply) => body.code === 'OVERLOADED' && body.detail?.in
 const isDone = ({ status }: Reply) => status === 200
 
 t.test('on a nearly full disk, a cluster rejects acquires but still renews and releases', { skip }, async (t) => {
-  const cluster = new TestCluster(t, ['--disk-low-bytes', `${LOW_BYTES}`])
+  const cluster = new ProcessCluster(t, { flags: ['--disk-low-bytes', `${LOW_BYTES}`] })
   mount(t, '-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', cluster.folder)
-  await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  const leader = await cluster.settled(...NAMES)
+  const leader = await cluster.serve(...NAMES)
   const acquire = (name: string, lease: string) =>
     request(cluster.url(name), 'PUT', lease, { holder: 'h', ttlMs: 600_000, meta: META })
   const kept = await until(isDone, () => acquire(leader, 'kept'))
@@ -56,7 +54,7 @@ t.test('on a nearly full disk, a cluster rejects acquires but still renews and r
   const { bavail, bsize } = statfsSync(cluster.folder)
   writeFileSync(ballast, Buffer.alloc(bavail * bsize - LOW_BYTES / 2))
   for (const name of NAMES) await until(isLow, () => acquire(name, 'no'))
-  for (const name of NAMES) await cluster.running.get(name)!.waitForOutput('"event":"disk nearly full"')
+  for (const name of NAMES) await cluster.process(name).waitForOutput('"event":"disk nearly full"')
   for (let n = 0; n < 30; n++) {
     const name = NAMES[n % 3]!
     const responses = await Promise.all(Array.from({ length: 20 }, (_, i) => acquire(name, `no-${n}-${i}`)))
@@ -66,10 +64,10 @@ t.test('on a nearly full disk, a cluster rejects acquires but still renews and r
   for (const name of NAMES) {
     await until(isDone, () => request(cluster.url(name), 'POST', 'kept/renew', { token: kept.body.token }))
     t.equal((await fetch(`${cluster.url(name)}/readyz`)).status, 200, `${name} stays ready for renewals`)
-    t.equal(cluster.running.get(name)!.child.exitCode, null, `${name} runs`)
+    t.equal(cluster.process(name).child.exitCode, null, `${name} runs`)
   }
   await until(isDone, () => request(cluster.url(NAMES[0]), 'POST', 'kept/release', { token: kept.body.token }))
   rmSync(ballast)
   for (const name of NAMES) await until(isDone, () => acquire(name, `of-${name}`))
-  for (const name of NAMES) t.equal(cluster.running.get(name)!.child.exitCode, null, `${name} runs`)
+  for (const name of NAMES) t.equal(cluster.process(name).child.exitCode, null, `${name} runs`)
 })

@@ -1,16 +1,16 @@
 /** Black-box tests of a cluster of real server processes. */
+import { inProcess, leasehold } from '../../support/process.js'
+import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { type ClusterBody, TestCluster } from '../support/cluster.js'
-import { inProcess, leasehold } from '../support/process.js'
 
 t.setTimeout(600_000)
 
 t.test('three servers bootstrap a cluster, and a lease survives the loss of the leader', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan('n1', 'n2', 'n3')
   cluster.start('n1')
   cluster.start('n2')
-  await cluster.running.get('n2')!.waitForOutput(/waiting to form.*n3/)
+  await cluster.process('n2').waitForOutput(/waiting to form.*n3/)
   cluster.start('n3')
   const first = await cluster.settled('n1', 'n2', 'n3')
   const seen = await cluster.until(
@@ -55,18 +55,15 @@ t.test('three servers bootstrap a cluster, and a lease survives the loss of the 
 })
 
 t.test('a cluster member refuses to start as a standalone server', async (t) => {
-  const cluster = new TestCluster(t)
-  await cluster.plan('n1', 'n2')
-  cluster.start('n1')
-  cluster.start('n2')
-  await cluster.settled('n1', 'n2')
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('n1', 'n2')
   await cluster.kill('n1', 'SIGTERM')
   const alone = await leasehold(['serve', '--name', 'n1', '--data', cluster.data('n1'), '--listen', '127.0.0.1:0'])
   t.match(alone, { code: 1, err: /belongs to a cluster with n2.*--peer-listen/ })
 })
 
 t.test('during bootstrap a member reports what it is waiting for, and then serves at the same address', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan('n1', 'n2')
   const first = cluster.start('n1')
   await first.waitForOutput('waiting to form')
@@ -95,15 +92,15 @@ t.test('during bootstrap a member reports what it is waiting for, and then serve
 })
 
 t.test('a member that listens on port 0 advertises its actual port', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan('n1', 'n2')
-  const first = cluster.start('n1', ['n1', 'n2'], '127.0.0.1:0')
+  const first = cluster.start('n1', { listed: ['n1', 'n2'], listen: '127.0.0.1:0' })
   cluster.start('n2')
   const [, url] = await first.waitForOutput(/"event":"serving","url":"([^"]+)"/)
   const advertisedUrl = ({ members }: ClusterBody) => members.find(({ id }) => id === 'n1')?.url
   await cluster.until('n2', (body) => advertisedUrl(body) === url)
   await cluster.kill('n1')
-  const again = cluster.start('n1', ['n1', 'n2'], '127.0.0.1:0')
+  const again = cluster.start('n1', { listed: ['n1', 'n2'], listen: '127.0.0.1:0' })
   const [, next] = await again.waitForOutput(/"event":"serving","url":"([^"]+)"/)
   await cluster.until('n2', (body) => advertisedUrl(body) === next)
   t.equal((await fetch(`${next}/healthz`)).status, 200)

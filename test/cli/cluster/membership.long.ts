@@ -1,18 +1,18 @@
 /** Membership changes through the CLI, on a running cluster of real servers. */
 import { rmSync } from 'node:fs'
+import { inProcess as leasehold } from '../../support/process.js'
+import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 import t, { type Test } from '#tap'
-import { type ClusterBody, TestCluster } from '../support/cluster.js'
-import { inProcess as leasehold } from '../support/process.js'
 
 t.setTimeout(180_000)
 
 const FIRST = ['n1', 'n2', 'n3']
 
 /** Bootstraps a cluster of three, and reserves ports for n4. */
-async function startThree(t: Test): Promise<TestCluster> {
-  const cluster = new TestCluster(t)
+async function startThree(t: Test): Promise<ProcessCluster> {
+  const cluster = new ProcessCluster(t)
   await cluster.plan(...FIRST, 'n4')
-  for (const name of FIRST) cluster.start(name, FIRST)
+  for (const name of FIRST) cluster.start(name, { listed: FIRST })
   await cluster.settled(...FIRST)
   return cluster
 }
@@ -41,10 +41,10 @@ t.test('a member is added, promoted and made leader, and another is removed', as
 t.test('a removed member that restarts waits until it is added again', async (t) => {
   const cluster = await startThree(t)
   await cluster.change('n1', 'remove', 'n3')
-  await cluster.running.get('n3')!.waitForOutput('removed from the cluster')
+  await cluster.process('n3').waitForOutput('removed from the cluster')
   await cluster.kill('n3', 'SIGTERM')
   // Its stored state does not say where the others are now.
-  cluster.start('n3', FIRST)
+  cluster.start('n3', { listed: FIRST })
   const readyzText = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
   const waits = /joining: waiting for a member whose configuration includes this directory/
   while (!waits.test(await readyzText().catch(() => ''))) await new Promise((resolve) => setTimeout(resolve, 25))
@@ -57,7 +57,7 @@ t.test('a dead member whose directory is lost is replaced under its old name', a
   const cluster = await startThree(t)
   await cluster.kill('n3')
   rmSync(cluster.data('n3'), { recursive: true })
-  const again = cluster.start('n3', FIRST)
+  const again = cluster.start('n3', { listed: FIRST })
   await again.waitForOutput(/waiting to form.*leasehold cluster add/)
   const body = await cluster.change('n1', 'add', `n3=${cluster.peerAddress('n3')}`)
   t.same(ids(body).split(',').sort(), ['n1', 'n2', 'n3', 'n3?'], 'the wiped member is a learner next to its old entry')

@@ -1,25 +1,22 @@
 /** Real members that restart on their existing directories at new addresses: all of them, or just one. */
 import { createClient } from '@leasehold/client'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../support/cluster.js'
 
 t.setTimeout(300_000)
 
 const NAMES = ['n1', 'n2', 'n3']
 
 t.test('members that have all moved find each other through --cluster, and the new addresses are stored', async (t) => {
-  const cluster = new TestCluster(t)
-  await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  await cluster.settled(...NAMES)
+  const cluster = new ProcessCluster(t)
+  await cluster.serve(...NAMES)
   const before = createClient({ endpoints: NAMES.map((name) => cluster.url(name)) })
   const { token } = await before.acquire('kept', { ttl: '10m', holder: 'h' })
   await before.close()
   for (const name of NAMES) await cluster.kill(name, 'SIGTERM')
 
   await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  await cluster.settled(...NAMES)
+  await cluster.serve(...NAMES)
   const moved = await cluster.until('n1', ({ members }) =>
     members.every(({ id, url, peerUrl }) => url === cluster.url(id) && peerUrl === cluster.peerAddress(id)),
   )

@@ -1,16 +1,13 @@
 import { join } from 'node:path'
+import { inProcess, scratch, serving } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../support/cluster.js'
-import { inProcess, scratch, serving } from '../support/process.js'
 
 t.setTimeout(120_000)
 
 t.test('recover quorum creates a new cluster from the surviving directory', async (t) => {
-  const cluster = new TestCluster(t)
-  await cluster.plan('n1', 'n2')
-  cluster.start('n1')
-  cluster.start('n2')
-  await cluster.settled('n1', 'n2')
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('n1', 'n2')
   const granted = await inProcess([
     'lease',
     'acquire',

@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import { inProcess } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../support/cluster.js'
-import { inProcess } from '../support/process.js'
 
 t.setTimeout(600_000)
 
@@ -39,7 +39,7 @@ async function work(url: string): Promise<void> {
 }
 
 t.test('the history and per-key usage outlast every member', { skip, timeout: 600_000 }, async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   const etcd = await EtcdCluster.start()
   t.teardown(() => etcd.close())
   await cluster.plan('n1', 'n2')
@@ -54,7 +54,7 @@ t.test('the history and per-key usage outlast every member', { skip, timeout: 60
   const take = () => inProcess(['quota', 'take', 'daily', '--key', 'k', '--json', ...at])
   t.equal((await take()).code, 0)
   await start('n2', 'second')
-  t.ok(cluster.running.get('n2')!.out().includes('"event":"fetching history"'))
+  t.ok(cluster.process('n2').out().includes('"event":"fetching history"'))
   await cluster.kill('n1')
   await start('n1', 'third')
   await cluster.kill('n2')

@@ -7,8 +7,8 @@ import { newKey } from '#server/access/index.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
-import { type ClusterBody, TestCluster } from '../support/cluster.js'
-import { inProcess as leasehold } from '../support/process.js'
+import { inProcess as leasehold } from '../../support/process.js'
+import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 
 t.setTimeout(240_000)
 
@@ -16,7 +16,7 @@ const NAMES = ['n1', 'n2', 'n3']
 const voters = ({ members }: ClusterBody): string => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 
 t.test('the wiped first server of a grown cluster waits, and one command at a follower replaces it', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   await cluster.plan(...NAMES)
   const startFirst = () => cluster.startAlone('n1', '--peer-listen', cluster.peerAddress('n1'))
   await startFirst().waitForOutput('"event":"serving"')
@@ -46,7 +46,7 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   const replaced = await leasehold(replace)
   t.match(replaced, { code: 0, err: /^replacing n1: added n1@\w+ as a learner\n/ })
   t.equal(voters(JSON.parse(replaced.out)), 'n1,n2,n3')
-  await cluster.running.get(leader!)!.waitForOutput('cluster change forwarded')
+  await cluster.process(leader!).waitForOutput('cluster change forwarded')
   t.match(await leasehold(replace), { code: 0, err: /n1 is up to date/ }, 'repeating it changes nothing')
   await cluster.settled(...NAMES)
   t.match(await acquire('b'), { code: 1, err: /held by a/ })
@@ -60,10 +60,12 @@ t.test(
     const keyFile = files.path('admin.key')
     const admin = { LEASEHOLD_CREDENTIAL: newKey() }
     writeFileSync(keyFile, admin.LEASEHOLD_CREDENTIAL, { mode: 0o600 })
-    const cluster = new TestCluster(t, (name) => {
-      const { cert, key, ca } = files.write(name, authority.issue(name, { names: [name] }), [authority])
-      const tls = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca]
-      return [...tls, '--access-init-file', keyFile, '--auto-replace']
+    const cluster = new ProcessCluster(t, {
+      flags: (name) => {
+        const { cert, key, ca } = files.write(name, authority.issue(name, { names: [name] }), [authority])
+        const tls = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca]
+        return [...tls, '--access-init-file', keyFile, '--auto-replace']
+      },
     })
     const cli = async (at: string, args: string[], env: Record<string, string> = admin) => {
       for (;;) {
@@ -86,7 +88,7 @@ t.test(
     cluster.start('n3')
     const leader = await Promise.any(
       ['n1', 'n2'].map(
-        async (name) => (await cluster.running.get(name)!.waitForOutput('"event":"member replaced"')) && name,
+        async (name) => (await cluster.process(name).waitForOutput('"event":"member replaced"')) && name,
       ),
     )
     const body = JSON.parse((await cli(leader, ['cluster', 'status'])).out) as ClusterBody

@@ -1,15 +1,15 @@
 /** `cluster resize` on real members: interrupted, repeated, overtaken by another resize, and with members lost midway. */
 import { rmSync } from 'node:fs'
+import { inProcess as leasehold, startLeasehold } from '../../support/process.js'
+import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { type ClusterBody, TestCluster } from '../support/cluster.js'
-import { inProcess as leasehold, startLeasehold } from '../support/process.js'
 
 t.setTimeout(240_000)
 
 const voters = ({ members }: ClusterBody): string => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 
 t.test('one server grows to three, and is then replaced by the other two', async (t) => {
-  const cluster = new TestCluster(t, (name) => (name === 'n1' ? [] : ['--bootstrap', 'never']))
+  const cluster = new ProcessCluster(t, { flags: (name) => (name === 'n1' ? [] : ['--bootstrap', 'never']) })
   const names = ['n1', 'n2', 'n3']
   await cluster.plan(...names, 'n4')
   const args = (listed: readonly string[], ...flags: string[]): string[] => [
@@ -18,7 +18,7 @@ t.test('one server grows to three, and is then replaced by the other two', async
   ]
   const early = await leasehold(args(names, '--wait', '1ms'))
   t.match(early, { code: 3, err: /incomplete \(waiting for the cluster: nothing is listening/ })
-  cluster.start('n1', ['n1'])
+  cluster.start('n1', { listed: ['n1'] })
   await cluster.settled('n1')
   t.match(await leasehold(args(names, '--remove-only')), { code: 0, err: /^$/ }, 'nothing is added')
   t.match(await leasehold(args(['n2'], '--remove-only')), { code: 1, err: /none of the listed members is a voter/ })

@@ -3,16 +3,16 @@
  * report that.
  */
 import { join } from 'node:path'
+import { leasehold } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../support/cluster.js'
-import { leasehold } from '../support/process.js'
 
 t.setTimeout(300_000)
 
 t.test(
   'members restored separately report that they belong to different clusters, and have different fencing tokens',
   async (t) => {
-    const cluster = new TestCluster(t)
+    const cluster = new ProcessCluster(t)
     await cluster.plan('n1', 'n2')
     const first = cluster.startAlone('n1')
     await first.waitForOutput('"event":"serving"')
@@ -31,7 +31,7 @@ t.test(
     t.equal(floors.size, 2)
     await Promise.any(
       ['n1', 'n2'].map((name) =>
-        cluster.running.get(name)!.waitForOutput(/--cluster lists n[12], which belongs to the cluster/),
+        cluster.process(name).waitForOutput(/--cluster lists n[12], which belongs to the cluster/),
       ),
     )
   },

@@ -5,16 +5,14 @@
 import { renameSync, rmSync } from 'node:fs'
 import t from '#tap'
 import { copyDirectory } from '../../storage/support/damage.js'
-import { TestCluster } from '../support/cluster.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 t.setTimeout(120_000)
 
 t.test('a rolled-back data directory is rejected by the cluster, and then by its own server', async (t) => {
   const names = ['n1', 'n2', 'n3'] as const
-  const cluster = new TestCluster(t)
-  await cluster.plan(...names)
-  for (const name of names) cluster.start(name)
-  const leader = await cluster.settled(...names)
+  const cluster = new ProcessCluster(t)
+  const leader = await cluster.serve(...names)
   const name = names.find((one) => one !== leader)!
   const acquire = (lease: string) =>
     fetch(`${cluster.url(leader)}/v1/leases/${lease}`, {

@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK } from '@leasehold/protocol'
 import { fill } from '#bench/load/fill.js'
 import { RawSession } from '#bench/raw/session.js'
+import { inProcess, startLeasehold } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
-import { TestCluster } from '../support/cluster.js'
-import { inProcess, startLeasehold } from '../support/process.js'
 
 const NAMES = ['n1', 'n2', 'n3']
 const ROUND = 6_000
@@ -15,11 +15,8 @@ const nameOf = (n: number): string => `${n}-`.padEnd(255, 'x')
 
 t.setTimeout(600_000)
 t.test('leaked leases end in rejections, and the members keep working at the budget', async (t) => {
-  const cluster = new TestCluster(t)
-  cluster.nodeFlags = ['--max-old-space-size=96']
-  await cluster.plan(...NAMES)
-  for (const name of NAMES) cluster.start(name)
-  const leader = await cluster.settled(...NAMES)
+  const cluster = new ProcessCluster(t, { nodeFlags: ['--max-old-space-size=96'] })
+  const leader = await cluster.serve(...NAMES)
   const follower = NAMES.find((name) => name !== leader)!
   const session = await RawSession.open(cluster.url(leader), 'leaker', 60_000)
   t.teardown(() => session.close())
@@ -57,6 +54,6 @@ t.test('leaked leases end in rejections, and the members keep working at the bud
   const file = join(cluster.folder, 'backup')
   t.match(await inProcess(['backup', file, '--timeout', '60s', ...at]), { code: 0 })
   const restore = ['restore', file, '--data', cluster.data('restored')]
-  t.match(await startLeasehold(restore, {}, undefined, cluster.nodeFlags).done, { code: 0 })
+  t.match(await startLeasehold(restore, {}, cluster.options).done, { code: 0 })
   for (const [name, { child }] of cluster.running) t.same([child.exitCode, child.signalCode], [null, null], name)
 })

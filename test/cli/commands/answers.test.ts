@@ -2,8 +2,8 @@
 import { EventEmitter, once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { inProcess, startLeasehold } from '../../support/process.js'
 import t, { type Test } from '#tap'
-import { inProcess, startLeasehold } from '../support/process.js'
 
 async function mockServer(t: Test, listener: RequestListener): Promise<string> {
   // The probe that precedes some writes is answered here: failover.test.ts covers it.

@@ -1,9 +1,9 @@
 /** `leasehold apply`: directories, reordered lists, plans that keys are assigned to, and quotas that are in use. */
 import { mkdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { scratch } from '../../support/process.js'
 import t from '#tap'
 import { applyCluster } from '../support/apply-cluster.js'
-import { scratch } from '../support/process.js'
 
 t.setTimeout(120_000)
 

@@ -6,9 +6,9 @@ import type { AddressInfo } from 'node:net'
 import type { QuotaPlan, QuotaSpec } from '@leasehold/protocol'
 import t, { containing } from '#tap'
 import fc from '../../support/fast-check.js'
+import { inProcess, MAIN } from '../../support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import { applyCluster, quotaSets, states } from '../support/apply-cluster.js'
-import { TestCluster } from '../support/cluster.js'
-import { inProcess, MAIN } from '../support/process.js'
 
 t.setTimeout(300_000)
 
@@ -156,11 +156,9 @@ t.test('a change between the plan and the write is not overwritten', async (t) =
 })
 
 t.test('more than a page of quotas from standard input, through a follower', async (t) => {
-  const cluster = new TestCluster(t)
+  const cluster = new ProcessCluster(t)
   const names = ['n1', 'n2', 'n3']
-  await cluster.plan(...names)
-  for (const name of names) cluster.start(name)
-  const leader = await cluster.settled(...names)
+  const leader = await cluster.serve(...names)
   const url = cluster.url(names.find((name) => name !== leader)!)
   const children = Array.from({ length: 120 }, (_, at) => `  c/${at}: {rate: 1/s, parent: top}\n`)
   const piped = (input: string) =>

@@ -14,8 +14,8 @@ import { expiredBackups } from '#server/cli/commands/backup/rotation.js'
 import t, { type Test } from '#tap'
 import { runProgram } from '../../deploy/programs.js'
 import { Peer } from '../../storage/support/copies.js'
+import { inProcess, MAIN, scratch, startLeasehold } from '../../support/process.js'
 import { until } from '../../support/until.js'
-import { inProcess, MAIN, scratch, startLeasehold } from '../support/process.js'
 
 t.setTimeout(300_000)
 

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import t from '#tap'
 import { programsMissing } from '../../deploy/programs.js'
-import { MAIN } from '../support/process.js'
+import { MAIN } from '../../support/process.js'
 
 const TYPED = `
   zmodload zsh/zpty

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { inProcess, MAIN } from '../../support/process.js'
 import t, { type Test } from '#tap'
-import { inProcess, MAIN } from '../support/process.js'
 
 /** Starts a mock server with a few names to complete. */
 async function mockServer(t: Test): Promise<string> {

@@ -14,7 +14,7 @@ import {
   scratch,
   serving,
   startLeasehold,
-} from '../support/process.js'
+} from '../../support/process.js'
 
 t.setTimeout(600_000)
 let server: Server

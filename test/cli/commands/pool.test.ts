@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { dispatch } from '@leasehold/server/cli'
 import t, { type Test } from '#tap'
 import { memoryReplica, serve } from '../../support/member.js'
-import { inProcess, MAIN, scratch } from '../support/process.js'
+import { inProcess, MAIN, scratch } from '../../support/process.js'
 
 async function setup(t: Test) {
   const served = await serve({ replica: await memoryReplica({ bootstrapped: true }) })

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
+import { inProcess, scratch, serving } from '../../support/process.js'
 import t from '#tap'
-import { inProcess, scratch, serving } from '../support/process.js'
 
 const IDLE_MS = 800
 

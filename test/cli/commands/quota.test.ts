@@ -17,7 +17,7 @@ import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../../http/support/fake-quota-service.js'
 import { FakeReplica } from '../../http/support/fake-replica.js'
 import { serve } from '../../support/member.js'
-import { inProcess, startLeasehold } from '../support/process.js'
+import { inProcess, startLeasehold } from '../../support/process.js'
 
 async function setup(t: Test) {
   const replica = new FakeReplica()

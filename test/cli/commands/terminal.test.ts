@@ -4,7 +4,7 @@ import { printableOutput } from '#server/cli/io/output.js'
 import { prettyLogLine } from '#server/cli/process/pretty-log.js'
 import t from '#tap'
 import { AccessFixture, QUOTA } from '../../access/fixture.js'
-import { inProcess } from '../support/process.js'
+import { inProcess } from '../../support/process.js'
 
 const HOSTILE = 'a\nforged\r\x1b[31m\x07\x7f\x9b\u2028\u202ez'
 const UNSAFE = /(?!\n)[\p{Cc}\u2028\u202e]|^forged/mu

@@ -4,9 +4,9 @@ import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { inProcess, leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
 import t, { type Test } from '#tap'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
-import { inProcess, leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../support/process.js'
 import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server

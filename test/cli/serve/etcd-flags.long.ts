@@ -8,8 +8,8 @@ import { toEtcdSettings } from '#server/cli/flags/etcd.js'
 import { checkEtcdCredentials } from '#server/member/etcd-credentials.js'
 import { parsePeering } from '#server/member/peering.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
+import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
 import t from '#tap'
-import { inProcess, leasehold, scratch, startLeasehold } from '../support/process.js'
 
 t.setTimeout(120_000)
 
@@ -164,7 +164,7 @@ const LIST_MODULES = `data:text/javascript,import { createRequire } from 'node:m
 t.test('the gRPC libraries are loaded only with --etcd', async (t) => {
   const modulesAfter = async (event: string, ...flags: string[]): Promise<string> => {
     const args = ['serve', '--data', scratch(t), '--listen', '127.0.0.1:0', ...flags]
-    const server = startLeasehold(args, {}, undefined, ['--import', LIST_MODULES])
+    const server = startLeasehold(args, {}, { nodeFlags: ['--import', LIST_MODULES] })
     t.teardown(() => server.child.kill('SIGKILL'))
     await server.waitForOutput(`"event":"${event}"`)
     server.child.kill('SIGTERM')

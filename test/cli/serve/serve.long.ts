@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from '#tap'
 import { smallDiskMissing } from '../../chaos/small-disk.js'
-import { mount, scratch, serving } from '../support/process.js'
+import { mount, scratch, serving } from '../../support/process.js'
 import { assertRefusesToStart } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 

@@ -6,8 +6,8 @@ import { createQuotas } from '@leasehold/server/quota'
 import type { Test } from 'tap'
 import fc from '../../support/fast-check.js'
 import { memoryReplica, type ReplicaSetup, serve } from '../../support/member.js'
+import { inProcess, type Outcome, scratch } from '../../support/process.js'
 import { RecordingTelemetry, realClock, realRandom } from '../../support/real.js'
-import { inProcess, type Outcome, scratch } from './process.js'
 
 export async function applyCluster(t: Test, setup: ReplicaSetup = {}) {
   const replica = await memoryReplica({ bootstrapped: true, ...setup })

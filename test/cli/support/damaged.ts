@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { copyDirectory, type Damage, damagedCopy, describeDamage } from '../../storage/support/damage.js'
-import { type Outcome, type Server, startLeasehold } from './process.js'
+import { type Outcome, type Server, startLeasehold, untilServing } from '../../support/process.js'
 
 /** Servers that run concurrently. */
 const AT_ONCE = 2
@@ -32,12 +32,7 @@ t.teardown(() => rmSync(root, { recursive: true, force: true }))
 /** Starts a server. Returns its outcome instead if it refuses to start. */
 export async function start(data: string): Promise<Server | Outcome> {
   const started = startLeasehold(['serve', '--data', data, '--listen', '127.0.0.1:0', '--log-level', 'info'])
-  try {
-    const [, url = ''] = await started.waitForOutput(/"event":"serving","url":"([^"]+)"/)
-    return { ...started, url, data }
-  } catch {
-    return started.done
-  }
+  return untilServing(started, data).catch(() => started.done)
 }
 
 export async function stop(server: Server, signal: NodeJS.Signals): Promise<void> {

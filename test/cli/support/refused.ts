@@ -1,6 +1,6 @@
 /** Asserts that a server refuses to start. */
 import type { Test } from 'tap'
-import { leasehold, type Outcome } from './process.js'
+import { leasehold, type Outcome } from '../../support/process.js'
 
 export const PORT = ['--listen', '127.0.0.1:0']
 

@@ -1,7 +1,7 @@
 /** Helpers for the tests of `leasehold run`: start runs against one server, and inspect leases and processes. */
 import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Server, type Started, startLeasehold } from './process.js'
+import { type Server, type Started, startLeasehold } from '../../support/process.js'
 
 export interface LeaseInfo {
   readonly token: number

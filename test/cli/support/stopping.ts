@@ -4,7 +4,7 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
-import { scratch, serving } from './process.js'
+import { scratch, serving } from '../../support/process.js'
 
 export function acquire(url: string, name: string, more: object = {}): Promise<Response> {
   return fetch(`${url}/v1/leases/${encodeURIComponent(name)}`, {

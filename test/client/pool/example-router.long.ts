@@ -4,8 +4,8 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { startServer } from '../../support/process.js'
 import t from '#tap'
-import { ServerProcess } from '../../support/server-process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const EXAMPLE = fileURLToPath(new URL('../../../../examples/router.mjs', import.meta.url))
@@ -49,7 +49,7 @@ async function underLoad(routerUrl: string, tenants: readonly string[], step: Pr
 
 t.setTimeout(300_000)
 const dataPath = t.testdir()
-let server = await ServerProcess.start({ dataPath })
+let server = await startServer(dataPath)
 const [command, ...args] = [...WITHOUT_RUNNER, process.execPath, '--no-warnings', EXAMPLE]
 const env = { ...process.env, LEASEHOLD_URL: server.url, PORT: '0' }
 const router = spawn(command!, args, { env, stdio: ['ignore', 'pipe', 'inherit'] })
@@ -94,7 +94,7 @@ t.test('routing continues through a cluster outage, and the workers rejoin', asy
   const outage = async () => {
     await server.end('SIGKILL')
     await sleep(OUTAGE_MS)
-    server = await ServerProcess.start({ dataPath, flags: ['--listen', new URL(server.url).host] })
+    server = await startServer(dataPath, ['--listen', new URL(server.url).host])
     await untilRejoined(before)
   }
   const { requests, failed } = await underLoad(routerUrl, TENANTS, outage())

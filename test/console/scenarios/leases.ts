@@ -6,7 +6,7 @@ import type { Body } from '@leasehold/server/bodies'
 import type { Locator, Page } from 'playwright-core'
 import type { Test } from 'tap'
 import { RawSession } from '#bench/raw/session.js'
-import { TestCluster } from '../../cli/support/cluster.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import { type ConsoleFixture, confirmAction, pollNow } from '../fixture.js'
 
 const HOUR_MS = 3_600_000
@@ -173,10 +173,8 @@ export async function leaseHashChain(t: Test, fixture: ConsoleFixture): Promise<
 
 /** Uses its own server, so that the other scenarios keep a short history. */
 export async function leasesAtScale(t: Test, fixture: ConsoleFixture): Promise<void> {
-  const cluster = new TestCluster(t)
-  await cluster.plan('solo')
-  cluster.start('solo')
-  await cluster.settled('solo')
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('solo')
   const url = cluster.url('solo')
   const client = createClient({ endpoints: [url] })
   t.teardown(() => client.close())

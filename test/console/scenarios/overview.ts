@@ -1,8 +1,8 @@
 /** The overview on Raft, on a single server with etcd and no authentication, and for roles with fewer permissions. */
 import type { Locator, Page } from 'playwright-core'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 import { containing, type Test } from '#tap'
-import { TestCluster } from '../../cli/support/cluster.js'
 import { type ConsoleFixture, confirmAction, MEMBERS, pollNow } from '../fixture.js'
 
 const HOSTILE = `<img src=x onerror=alert(1)><script>alert(2)</script>\u202eשלום`.padEnd(249, 'W')
@@ -69,10 +69,8 @@ export async function onEtcd(t: Test, fixture: ConsoleFixture): Promise<void> {
   await t.test('an outage of etcd is named', { skip, timeout: 300_000 }, async (t) => {
     const etcd = await EtcdCluster.start({ nodes: 1 })
     t.teardown(() => etcd.close())
-    const members = new TestCluster(t)
-    await members.plan('e1')
-    members.startAlone('e1', '--etcd', etcd.endpoints.join(), '--peer-listen', members.peerAddress('e1'))
-    await members.settled('e1')
+    const members = new ProcessCluster(t, { etcd: etcd.endpoints })
+    await members.serve('e1')
     const page = await fixture.open('', { url: members.url('e1') })
     await page.getByText('e1 is serving as the only member').waitFor()
     await page.getByText('No recent events').waitFor()

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { Keys } from '#server/etcd/keys.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
+import { scratch } from '../../support/process.js'
 import t from '#tap'
-import { scratch } from '../../cli/support/process.js'
 import {
   connect,
   Deployment,
@@ -45,7 +45,7 @@ async function watchDelivers(client: GrpcEtcd): Promise<boolean> {
 t.test('members need only their prefix, and follow changes of authentication', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { flags: FAST_HASH })
   const passwordFile = writeFile(etcd.folder, 'password', `${PASSWORD}\n`)
-  const deployment = await Deployment.plan(t, etcd, '--etcd-user', USER, '--etcd-password-file', passwordFile)
+  const deployment = new Deployment(t, etcd, '--etcd-user', USER, '--etcd-password-file', passwordFile)
   await deployment.serve('n1')
   const first = await deployment.grant('n1', 'while authentication is disabled')
   await enableAuth(etcd)

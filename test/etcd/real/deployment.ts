@@ -1,14 +1,12 @@
 /** A real etcd and real members on it, which end with the test. It checks that fencing tokens only ever grow. */
 import { execFile } from 'node:child_process'
-import { rmSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import type { Test } from 'tap'
 import { EtcdCluster, type EtcdClusterOptions, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { GrpcEtcd, type GrpcEtcdOptions } from '#server/etcd-client/index.js'
 import type { TransactionResult } from '#server/ports/index.js'
-import { TestCluster } from '../../cli/support/cluster.js'
-import type { Started } from '../../cli/support/process.js'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 const POLL_MS = 50
 const WAIT_MS_MAX = 60_000
@@ -90,48 +88,18 @@ export async function eventually<T>(
   }
 }
 
-export class Deployment {
-  readonly members: TestCluster
+export class Deployment extends ProcessCluster {
   readonly #t: Test
-  readonly #flags: readonly string[]
   #lastToken = 0
   #grants = 0
 
-  private constructor(t: Test, flags: readonly string[]) {
+  constructor(t: Test, { endpoints }: EtcdCluster, ...flags: string[]) {
+    super(t, { etcd: endpoints, flags })
     this.#t = t
-    this.#flags = flags
-    this.members = new TestCluster(t)
-  }
-
-  /** Reserves ports for the members n1 to n3, and starts none of them. */
-  static async plan(t: Test, etcd: EtcdCluster, ...flags: string[]): Promise<Deployment> {
-    const deployment = new Deployment(t, ['--etcd', etcd.endpoints.join(), ...flags])
-    await deployment.members.plan('n1', 'n2', 'n3')
-    return deployment
-  }
-
-  start(name: string, data = this.members.data(name)): Started {
-    return this.members.startRestored(name, data, '--peer-listen', this.members.peerAddress(name), ...this.#flags)
-  }
-
-  /** Starts these members, and resolves with their leader. */
-  serve(...names: string[]): Promise<string> {
-    for (const name of names) this.start(name)
-    return this.members.settled(...names)
-  }
-
-  process(name: string): Started {
-    return this.members.running.get(name)!
-  }
-
-  /** Kills a member, and deletes its data directory. */
-  async wipe(name: string): Promise<void> {
-    await this.members.kill(name)
-    rmSync(this.members.data(name), { recursive: true })
   }
 
   async request(name: string, method: string, path: string, body?: object, key?: string): Promise<Reply> {
-    const response = await fetch(`${this.members.url(name)}${path}`, {
+    const response = await fetch(`${this.url(name)}${path}`, {
       method,
       headers: { 'content-type': 'application/json', ...(key !== undefined && { 'idempotency-key': key }) },
       body: body === undefined ? null : JSON.stringify(body),

@@ -6,7 +6,7 @@ t.setTimeout(0)
 
 t.test('members work around one etcd node, and wait for a quorum', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { nodes: 3 })
-  const deployment = await Deployment.plan(t, etcd)
+  const deployment = new Deployment(t, etcd)
   await deployment.serve('n1', 'n2')
   const first = await deployment.grant('n1', 'at first')
   // Members start on the first endpoint and move on in order, so each fault hits the one in use.

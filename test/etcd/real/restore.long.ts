@@ -2,8 +2,8 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import { inProcess } from '../../support/process.js'
 import t, { type Test } from '#tap'
-import { inProcess } from '../../cli/support/process.js'
 import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)
@@ -29,7 +29,7 @@ async function restore(etcd: EtcdCluster, clusterToken: string): Promise<void> {
 /** Two members, with one grant that etcd's snapshot has and one that it lacks. */
 async function prepare(t: Test) {
   const etcd = await startEtcd(t)
-  const deployment = await Deployment.plan(t, etcd)
+  const deployment = new Deployment(t, etcd)
   await deployment.serve('n1', 'n2')
   const saved = await deployment.grant('n1', 'before the snapshot')
   await etcdctl(etcd, 'snapshot', 'save', snapshotPath(etcd))
@@ -39,21 +39,20 @@ async function prepare(t: Test) {
 
 /** Follows the instructions in the members' message, taking n1 as the most complete one. */
 async function resume(t: Test, deployment: Deployment): Promise<void> {
-  const { members } = deployment
-  const into = members.data('recovered')
+  const into = deployment.data('recovered')
   const recovered = await inProcess([
     'recover',
     'quorum',
     '--data',
-    members.data('n1'),
+    deployment.data('n1'),
     '--into',
     into,
     '--accept-loss',
   ])
   t.equal(recovered.code, 0, `recover quorum succeeds ${recovered.err}`)
   await deployment.wipe('n2')
-  deployment.start('n1', into)
-  await members.settled('n1')
+  deployment.start('n1', { data: into })
+  await deployment.settled('n1')
 }
 
 t.test('if etcd is restored with its old id, members exit, and resuming keeps every grant', WITH_ETCD, async (t) => {

@@ -16,8 +16,8 @@ t.test(
     const etcd = await startEtcd(t)
     const other = connect(t, { endpoints: etcd.endpoints })
     for (const key of FOREIGN_KEYS) await put(other, key)
-    const ours = await Deployment.plan(t, etcd)
-    const neighbor = await Deployment.plan(t, etcd, '--etcd-prefix', '/leasehold-2')
+    const ours = new Deployment(t, etcd)
+    const neighbor = new Deployment(t, etcd, '--etcd-prefix', '/leasehold-2')
     const [leader] = await Promise.all([ours.serve('n1', 'n2'), neighbor.serve('n1')])
     const follower = leader === 'n1' ? 'n2' : 'n1'
     const [first, neighbors] = [

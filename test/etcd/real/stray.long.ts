@@ -5,8 +5,8 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { join } from 'node:path'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
 import { ForeignEtcdError } from '#server/ports/index.js'
+import { inProcess } from '../../support/process.js'
 import t, { type Test } from '#tap'
-import { inProcess } from '../../cli/support/process.js'
 import {
   connect,
   Deployment,
@@ -128,7 +128,7 @@ t.test('a wrong password is rarely sent, and does not keep a client from other e
 
 t.test('after a lossless move of etcd, one command resumes the cluster with its leases', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t)
-  const deployment = await Deployment.plan(t, etcd)
+  const deployment = new Deployment(t, etcd)
   await deployment.serve('n1', 'n2')
   const { lease, token } = await deployment.grant('n1', 'before the move')
   for (const name of ['n1', 'n2']) {

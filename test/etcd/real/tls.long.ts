@@ -86,7 +86,7 @@ t.test('a member recovers by itself when an expired certificate is replaced', WI
   const files = new CertificateFiles(t)
   const etcd = await startSecureEtcd(t, files)
   const { ca, cert, key } = files.write('member', authority.issue('member'), [authority])
-  const deployment = await Deployment.plan(t, etcd, '--etcd-ca', ca, '--etcd-cert', cert, '--etcd-key', key)
+  const deployment = new Deployment(t, etcd, '--etcd-ca', ca, '--etcd-cert', cert, '--etcd-key', key)
   await deployment.serve('n1')
   await deployment.grant('n1', 'at first')
   // Certificates are read again only after a failure, and checked only when a connection is made.

@@ -3,15 +3,15 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { createConfig, lintFromString } from '@redocly/openapi-core'
+import { startServer } from '../../support/process.js'
 import t from '#tap'
-import { ServerProcess } from '../../support/server-process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const fromRoot = (path: string): string => fileURLToPath(new URL(`../../../../${path}`, import.meta.url))
 
 t.setTimeout(300_000)
 const folder = t.testdir()
-const start = () => ServerProcess.start({ dataPath: `${folder}/data` })
+const start = () => startServer(`${folder}/data`)
 let server = await start()
 t.teardown(() => server.end('SIGKILL'))
 const document = await (await fetch(`${server.url}/openapi.json`)).text()

@@ -7,9 +7,9 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dispatch } from '@leasehold/server/cli'
 import type { Test } from 'tap'
-import { WITHOUT_RUNNER } from '../../support/without-runner.js'
+import { WITHOUT_RUNNER } from './without-runner.js'
 
-export const MAIN = fileURLToPath(new URL('../../../../server/dist/cli/main.js', import.meta.url))
+export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
 
 type Env = Readonly<Record<string, string | undefined>>
 
@@ -31,6 +31,12 @@ export interface Started {
   readonly done: Promise<Outcome>
 }
 
+export interface Launch {
+  /** A wrapper command, such as a tracer. */
+  readonly wrapper?: readonly string[]
+  readonly nodeFlags?: readonly string[] | undefined
+}
+
 /** The test's environment without variables that change defaults. That includes `_`, which makes `run` detect nohup. */
 function environment(extra: Env): NodeJS.ProcessEnv {
   const clean = Object.entries(process.env).filter(
@@ -39,43 +45,24 @@ function environment(extra: Env): NodeJS.ProcessEnv {
   return { ...Object.fromEntries(clean), ...extra }
 }
 
-export function startLeasehold(
-  args: readonly string[],
-  env: Env = {},
-  cwd?: string,
-  nodeFlags: readonly string[] = [],
-): Started {
-  const [program, ...before] = WITHOUT_RUNNER
-  const child = spawn(program, [...before, process.execPath, ...nodeFlags, MAIN, ...args], {
-    env: environment(env),
-    stdio: ['ignore', 'pipe', 'pipe'],
-    ...(cwd !== undefined && { cwd }),
-  })
-  let out = ''
-  let err = ''
+export function startLeasehold(args: readonly string[], env: Env = {}, launch: Launch = {}): Started {
+  const { wrapper = [], nodeFlags = [] } = launch
+  const [program, ...rest] = [...wrapper, ...WITHOUT_RUNNER, process.execPath, ...nodeFlags, MAIN, ...args]
+  const child = spawn(program!, rest, { env: environment(env), stdio: ['ignore', 'pipe', 'pipe'] })
+  const output = { stdout: '', stderr: '' }
   const changed = new Set<() => void>()
-  const add = (take: (text: string) => void) => (text: string) => {
-    take(text)
-    for (const listener of changed) listener()
-  }
-  child.stdout.setEncoding('utf8').on(
-    'data',
-    add((text) => {
-      out += text
-    }),
-  )
-  child.stderr.setEncoding('utf8').on(
-    'data',
-    add((text) => {
-      err += text
-    }),
-  )
-  const done = once(child, 'close').then(([code, signal]) => ({ code, signal, out, err }) as Outcome)
+  for (const stream of ['stdout', 'stderr'] as const)
+    child[stream].setEncoding('utf8').on('data', (text: string) => {
+      output[stream] += text
+      for (const listener of changed) listener()
+    })
+  const [out, err] = [() => output.stdout, () => output.stderr]
+  const done = once(child, 'close').then(([code, signal]) => ({ code, signal, out: out(), err: err() }) as Outcome)
   const waitForOutput = (text: string | RegExp) => {
     const pattern = typeof text === 'string' ? new RegExp(text.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')) : text
     return new Promise<RegExpExecArray>((resolve, reject) => {
       const check = () => {
-        const found = pattern.exec(out) ?? pattern.exec(err)
+        const found = pattern.exec(out()) ?? pattern.exec(err())
         if (found !== null) {
           changed.delete(check)
           resolve(found)
@@ -84,12 +71,12 @@ export function startLeasehold(
       changed.add(check)
       void done.then(() => {
         changed.delete(check)
-        reject(new Error(`exited without printing ${pattern}: ${out}${err}`))
+        reject(new Error(`exited without printing ${pattern}: ${out()}${err()}`))
       })
       check()
     })
   }
-  return { child, pid: child.pid ?? 0, out: () => out, err: () => err, waitForOutput, done }
+  return { child, pid: child.pid ?? 0, out, err, waitForOutput, done }
 }
 
 /** Runs a command to completion in a child process. */
@@ -118,11 +105,13 @@ export async function inProcess(args: readonly string[], env: Env = {}): Promise
 export interface Server extends Started {
   readonly url: string
   readonly data: string
+  /** Signals the server, not its wrapper, and waits for it to exit. */
+  end(signal: NodeJS.Signals): Promise<Outcome>
 }
 
 /** A temporary directory that is removed when the test ends. */
 export function scratch(t: Test): string {
-  const folder = mkdtempSync(join(tmpdir(), 'leasehold-cli-'))
+  const folder = mkdtempSync(join(tmpdir(), 'leasehold-test-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   return folder
 }
@@ -133,13 +122,30 @@ export function mount(t: Test, ...args: string[]): void {
   t.teardown(() => execFileSync('umount', ['-l', args.at(-1) ?? '']))
 }
 
-/** Starts a server on a free port, and kills it when the test ends. Resolves once it is serving. */
-export async function serving(t: Test, data: string, args: readonly string[] = [], env: Env = {}): Promise<Server> {
-  const server = startLeasehold(['serve', '--data', data, '--listen', '127.0.0.1:0', ...args], env)
+/** Rejects if the process exits first. */
+export async function untilServing(started: Started, data: string): Promise<Server> {
+  const [line] = await started.waitForOutput(/\{.*"event":"serving".*\n/)
+  const { url, pid } = JSON.parse(line) as { url: string; pid: number }
+  const end = (signal: NodeJS.Signals): Promise<Outcome> => {
+    if (started.child.exitCode === null && started.child.signalCode === null) process.kill(pid, signal)
+    return started.done
+  }
+  return { ...started, pid, url, data, end }
+}
+
+const serveArgs = (data: string): string[] => ['serve', '--data', data, '--listen', '127.0.0.1:0']
+
+/** Starts a server on a free port, and resolves once it is serving. The caller must end it. */
+export function startServer(data: string, args: readonly string[] = [], launch: Launch = {}): Promise<Server> {
+  return untilServing(startLeasehold([...serveArgs(data), ...args], {}, launch), data)
+}
+
+/** Like `startServer`, and kills the server when the test ends. */
+export function serving(t: Test, data: string, args: readonly string[] = [], env: Env = {}): Promise<Server> {
+  const server = startLeasehold([...serveArgs(data), ...args], env)
   t.teardown(async () => {
     server.child.kill('SIGKILL')
     await server.done
   })
-  const [, url = ''] = await server.waitForOutput(/"event":"serving","url":"([^"]+)"/)
-  return { ...server, url, data }
+  return untilServing(server, data)
 }

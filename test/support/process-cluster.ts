@@ -1,5 +1,7 @@
-/** A cluster of real server processes on free ports, killed when the test ends. */
+/** A cluster of real server processes, of any size and on either engine. They are killed when the test ends. */
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
 import { inProcess, type Started, scratch, startLeasehold } from './process.js'
@@ -19,20 +21,31 @@ export interface ClusterBody {
   }[]
 }
 
-export class TestCluster {
+export interface ProcessClusterOptions {
+  /** More flags for the members that `start` starts. */
+  readonly flags?: readonly string[] | ((name: string) => readonly string[])
+  readonly nodeFlags?: readonly string[]
+  /** The endpoints of etcd. Without them, members use built-in Raft. */
+  readonly etcd?: readonly string[]
+}
+
+interface StartOptions {
+  readonly listed?: readonly string[]
+  readonly listen?: string
+  readonly data?: string
+}
+
+export class ProcessCluster {
   readonly folder: string
-  readonly #flags: readonly string[] | ((name: string) => readonly string[])
+  readonly options: ProcessClusterOptions
   readonly #ports = new Map<string, { readonly client: number; readonly peer: number }>()
   readonly running = new Map<string, Started>()
   /** Sent with requests for the cluster's status. */
   headers: Record<string, string> = {}
-  /** For the members that `start` starts. */
-  nodeFlags: readonly string[] = []
 
-  /** `flags` are extra flags for every member. */
-  constructor(t: Test, flags: readonly string[] | ((name: string) => readonly string[]) = []) {
+  constructor(t: Test, options: ProcessClusterOptions = {}) {
     this.folder = scratch(t)
-    this.#flags = flags
+    this.options = options
     t.teardown(async () => {
       for (const { child } of this.running.values()) child.kill('SIGKILL')
       await Promise.all([...this.running.values()].map(({ done }) => done))
@@ -56,40 +69,56 @@ export class TestCluster {
   data(name: string): string {
     return join(this.folder, name)
   }
+  process(name: string): Started {
+    return this.running.get(name)!
+  }
 
-  /** Starts a member as a standalone server, without `--cluster`. */
+  /** Starts a member without `--cluster`, `--etcd` or the cluster's flags. */
   startAlone(name: string, ...more: string[]): Started {
     return this.startRestored(name, this.data(name), ...more)
   }
 
   /** Like `startAlone`, on an existing directory. */
   startRestored(name: string, data: string, ...more: string[]): Started {
-    const listen = this.url(name).slice('http://'.length)
-    const started = startLeasehold(['serve', '--name', name, '--data', data, '--listen', listen, ...more])
-    this.running.set(name, started)
-    return started
+    return this.#spawn(name, ['--data', data, '--listen', new URL(this.url(name)).host, ...more])
   }
 
   /** Starts a member. By default, `--cluster` lists all planned members and it listens on its planned port. */
-  start(
-    name: string,
-    listed: readonly string[] = [...this.#ports.keys()],
-    listen = this.url(name).slice('http://'.length),
-  ): Started {
-    const cluster = listed.map((one) => `${one}=${this.peerAddress(one)}`).join()
-    const flags = { name, data: this.data(name), listen, 'peer-listen': this.peerAddress(name), cluster }
-    const args = Object.entries(flags).flatMap(([flag, value]) => (value === '' ? [] : [`--${flag}`, value]))
-    const more = typeof this.#flags === 'function' ? this.#flags(name) : this.#flags
-    const started = startLeasehold(['serve', ...args, ...more], {}, undefined, this.nodeFlags)
-    this.running.set(name, started)
-    return started
+  start(name: string, { listed = [...this.#ports.keys()], listen, data }: StartOptions = {}): Started {
+    const { etcd, flags = [] } = this.options
+    const peers = listed.map((one) => `${one}=${this.peerAddress(one)}`)
+    return this.#spawn(name, [
+      ...['--data', data ?? this.data(name), '--listen', listen ?? new URL(this.url(name)).host],
+      ...['--peer-listen', this.peerAddress(name)],
+      ...(etcd === undefined ? ['--cluster', peers.join()] : ['--etcd', etcd.join()]),
+      ...(typeof flags === 'function' ? flags(name) : flags),
+    ])
+  }
+
+  /** Starts these members, on new ports unless they have some. Resolves with their leader once they are ready. */
+  async serve(...names: string[]): Promise<string> {
+    await this.plan(...names.filter((name) => !this.#ports.has(name)))
+    for (const name of names) this.start(name)
+    return this.settled(...names)
   }
 
   async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    const { child, done } = this.running.get(name)!
+    const { child, done } = this.process(name)
     child.kill(signal)
     await done
     this.running.delete(name)
+  }
+
+  /** Kills a member, and deletes its data directory. */
+  async wipe(name: string): Promise<void> {
+    await this.kill(name)
+    rmSync(this.data(name), { recursive: true })
+  }
+
+  #spawn(name: string, args: readonly string[]): Started {
+    const started = startLeasehold(['serve', '--name', name, ...args], {}, this.options)
+    this.running.set(name, started)
+    return started
   }
 
   async body(name: string): Promise<ClusterBody> {
@@ -104,7 +133,7 @@ export class TestCluster {
       const { code, out, err } = await inProcess(['cluster', ...args, '--url', this.url(at), '--json'])
       if (code === 0) return JSON.parse(out) as ClusterBody
       if (!out.includes('MEMBERSHIP_CONFLICT')) throw new Error(`cluster ${args.join(' ')}: ${err}`)
-      await new Promise((resolve) => setTimeout(resolve, 100))
+      await sleep(100)
     }
   }
 
@@ -113,17 +142,17 @@ export class TestCluster {
     for (;;) {
       const body = await this.body(name).catch(() => null)
       if (body !== null && matches(body)) return body
-      await new Promise((resolve) => setTimeout(resolve, 25))
+      await sleep(25)
     }
   }
 
   async #ready(name: string): Promise<void> {
-    while (!(await fetch(`${this.url(name)}/readyz`)).ok) await new Promise((resolve) => setTimeout(resolve, 25))
+    while (!(await fetch(`${this.url(name)}/readyz`)).ok) await sleep(25)
   }
 
   /** Waits until all of these members are ready and agree on the leader. Returns the leader. */
   async settled(...names: string[]): Promise<string> {
-    await Promise.all(names.map((name) => this.running.get(name)!.waitForOutput('"event":"serving"')))
+    await Promise.all(names.map((name) => this.process(name).waitForOutput('"event":"serving"')))
     const [first] = await Promise.all(names.map((name) => this.until(name, ({ leader }) => leader !== null)))
     const { leader } = first!
     await Promise.all(names.map((name) => this.until(name, (body) => body.leader === leader)))
