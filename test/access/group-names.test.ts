@@ -1,6 +1,6 @@
 import type { ServerConfig } from '#server/member/server.js'
-import { inProcess } from '../support/process.js'
 import t, { type Test } from '#tap'
+import { inProcess } from '../support/process.js'
 import { AccessFixture } from './fixture.js'
 import { MockIssuer } from './mock-issuer.js'
 

@@ -1,14 +1,14 @@
 /** API keys: creation, rotation and rescue, and that they never leak. */
 import { existsSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import { LIMITS } from '@leasehold/protocol'
 import { AuthFailureLog } from '#server/access/auth-failure-log.js'
 import { hashKey, newKey } from '#server/access/index.js'
-import { inProcess } from '../support/process.js'
 import t, { containing } from '#tap'
+import { listenOnFreePort } from '../support/listen.js'
+import { inProcess } from '../support/process.js'
 import { RawSession } from '../support/raw-session.js'
 import { RecordingTelemetry, realClock } from '../support/real.js'
 import { AccessFixture, eventually } from './fixture.js'
@@ -109,9 +109,8 @@ t.test('a server that does not know about expiry is reported as too old', async 
     if (request.url === '/healthz') response.end('{"ok":true}')
     else response.writeHead(400).end(JSON.stringify({ code: 'INVALID_ARGUMENT', detail: 'unknown field: "ttlMs"' }))
   })
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  t.teardown(() => void server.close())
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const port = await listenOnFreePort(t, server)
+  const url = `http://127.0.0.1:${port}`
   const outcome = await inProcess(['access', 'key', 'create', 'one', '--expires', '1d', '--url', url])
   t.match(outcome, { code: 1, out: /^$/, err: /does not support --expires: upgrade/ })
 })
@@ -120,8 +119,8 @@ t.test('access init prints the admin key even if the response is lost', async (t
   const server = createServer((request, response) =>
     request.url === '/healthz' ? response.end('{"ok":true}') : request.socket.destroy(),
   )
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  const init = ['access', 'init', '--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
+  const port = await listenOnFreePort(t, server)
+  const init = ['access', 'init', '--url', `http://127.0.0.1:${port}`]
   t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it was registered/ })
   await new Promise((resolve) => server.close(resolve))
   t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing is listening/ })

@@ -1,12 +1,11 @@
 /** An OpenID Connect issuer on loopback, whose keys and responses a test controls. */
 import { generateKeyPairSync, type KeyObject } from 'node:crypto'
-import { once } from 'node:events'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { createServer as createSecureServer } from 'node:https'
-import type { AddressInfo } from 'node:net'
 import { SignJWT } from 'jose'
 import type { Test } from 'tap'
 import type { IssuerOptions } from '#server/access/index.js'
+import { listenOnFreePort } from '../support/listen.js'
 
 export interface SigningKey {
   readonly kid: string
@@ -33,9 +32,8 @@ export class MockIssuer {
       else response.end(JSON.stringify({ issuer: mock.issuer, jwks_uri: `${mock.origin}/keys` }))
     }
     const server = tls === undefined ? createServer(listener) : createSecureServer(tls, listener)
-    await once(server.listen(0, '127.0.0.1'), 'listening')
-    t.teardown(() => server.close().closeAllConnections())
-    mock.origin = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${(server.address() as AddressInfo).port}`
+    const port = await listenOnFreePort(t, server)
+    mock.origin = `${tls === undefined ? 'http' : 'https'}://127.0.0.1:${port}`
     mock.issuer = mock.origin
     return mock
   }

@@ -1,8 +1,8 @@
 /** Failover tests with real clients and three in-memory members: leases, queues and watches survive member failures. */
 import type { Client, ClientOptions, LeaseholdError } from '@leasehold/client'
+import t, { type Test } from '#tap'
 import { type MemoryCluster, pause, startServing } from '../support/memory-cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'
-import t, { type Test } from '#tap'
 
 function testWithCluster(name: string, check: (t: Test, cluster: MemoryCluster) => Promise<void>): void {
   t.test(name, async (t) => check(t, await startServing(t)))

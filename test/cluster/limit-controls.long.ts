@@ -5,8 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { createClient, type Quota } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
-import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
+import { ProcessCluster } from '../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const FOREVER = Number.POSITIVE_INFINITY

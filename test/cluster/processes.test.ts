@@ -1,8 +1,8 @@
 /** Failover test with three server processes on LevelDB and real clients: SIGKILL and SIGTERM under load. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
-import { ProcessCluster } from '../support/process-cluster.js'
 import t from '#tap'
+import { ProcessCluster } from '../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 

@@ -1,7 +1,7 @@
 /** What users of the client library see when their only member loses its majority. */
 import type { LeaseholdError } from '@leasehold/client'
-import { startServing } from '../support/memory-cluster.js'
 import t from '#tap'
+import { startServing } from '../support/memory-cluster.js'
 
 for (const role of ['leader', 'follower']) {
   t.test(`a session at a partitioned ${role} learns within 2 s that an outcome is unknown`, async (t) => {

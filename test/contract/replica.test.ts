@@ -1,9 +1,9 @@
 /** Runs the lease contract against in-memory members. Connections and reconnections go round-robin. */
 import { type ClientCommand, historySeq, type LeaseView, parseRequest } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import t from '#tap'
 import { Inbox } from '../support/inbox.js'
 import { type MemoryCluster, type PeerNetwork, startServing, startStandalone } from '../support/memory-cluster.js'
-import t from '#tap'
 import { leaseContract } from './leases.js'
 import type { Connection, ContractTarget } from './target.js'
 

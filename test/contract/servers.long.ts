@@ -1,7 +1,8 @@
 /** Runs the lease contract against one server process, and three. Connections and reconnections go round-robin. */
+
+import t from '#tap'
 import { scratch, serving } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
-import t from '#tap'
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'
 

@@ -1,8 +1,6 @@
 /** End-to-end tests of TLS between server processes and with clients: own and shared certificates, and server names. */
-import { once } from 'node:events'
 import type { RequestListener } from 'node:http'
 import { createServer } from 'node:https'
-import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TLSSocket } from 'node:tls'
 import { createClient } from '@leasehold/client'
@@ -10,6 +8,7 @@ import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t from '#tap'
 import { CertificateFiles } from '../support/certificate-files.js'
+import { listenOnFreePort } from '../support/listen.js'
 import { inProcess, leasehold } from '../support/process.js'
 import { ProcessCluster } from '../support/process-cluster.js'
 
@@ -90,9 +89,8 @@ t.test('the CLI sends and verifies the server name on every connection, also aft
       seen.add(`${title} ${(request.socket as TLSSocket).servername}`)
       respond(request, response)
     })
-    t.teardown(() => void server.close())
-    await once(server.listen(0, '127.0.0.1'), 'listening')
-    return `https://127.0.0.1:${(server.address() as AddressInfo).port}`
+    const port = await listenOnFreePort(t, server)
+    return `https://127.0.0.1:${port}`
   }
   const empty: RequestListener = (_, response) => response.end('{"keys":[]}')
   const stranger = await listen('stranger', 'other.svc', empty)

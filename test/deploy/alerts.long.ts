@@ -5,8 +5,8 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { scratch } from '../support/process.js'
 import t from '#tap'
+import { scratch } from '../support/process.js'
 import { programsMissing, runProgram } from './programs.js'
 
 const RULES = fileURLToPath(new URL('../../../docs/monitoring/alerts.yaml', import.meta.url))

@@ -5,13 +5,13 @@
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer, type OutgoingHttpHeaders } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { WebSocket, WebSocketServer } from 'ws'
 import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
 import { chromiumMissing, launchBrowser } from '../console/browser.js'
 import { type Received, send } from '../gateway/send.js'
+import { listenOnFreePort } from '../support/listen.js'
 import { GATEWAYS, type GatewayName, PATIENT, startGateway, type Upstreams } from './gateway.js'
 import { BALANCER, SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
@@ -105,11 +105,9 @@ async function startBackend(t: Test): Promise<number> {
     }
     response.writeHead(Number(/status=(\d+)/.exec(request.url!)?.[1] ?? 200), { 'content-type': 'text/plain', ...cors })
     response.end(request.url === '/error-page' ? 'own page' : `backend ${length}`)
-  }).listen(0, '127.0.0.1')
+  })
   new WebSocketServer({ server }).on('connection', (socket) => socket.on('message', (data) => socket.send(data)))
-  t.teardown(() => void server.close().closeAllConnections())
-  await once(server, 'listening')
-  return (server.address() as AddressInfo).port
+  return listenOnFreePort(t, server)
 }
 
 let users = 0

@@ -1,12 +1,11 @@
 /** Enforces limits through the shipped nginx, Traefik and Caddy configurations, while the cluster loses its members. */
 import { randomUUID } from 'node:crypto'
-import { once } from 'node:events'
 import { Agent, createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { containing, type Test } from '#tap'
 import { type Received, send } from '../gateway/send.js'
+import { listenOnFreePort } from '../support/listen.js'
 import { GATEWAYS, type GatewayName, PATIENT, startGateway } from './gateway.js'
 import { SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
@@ -19,10 +18,8 @@ t.setTimeout(600_000)
 async function startEcho(t: Test, status: number): Promise<number> {
   const server = createServer(async (request, response) => {
     response.writeHead(status).end(JSON.stringify({ headers: request.headers, body: await text(request) }))
-  }).listen(0, '127.0.0.1')
-  t.teardown(() => void server.close().closeAllConnections())
-  await once(server, 'listening')
-  return (server.address() as AddressInfo).port
+  })
+  return listenOnFreePort(t, server)
 }
 
 let users = 1

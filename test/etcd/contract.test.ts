@@ -1,6 +1,7 @@
 /** The `ReplicatedLog` contract, on built-in Raft and on the etcd engine with a model of etcd. */
-import { raftEngine } from '../support/memory-member.js'
+
 import t from '#tap'
+import { raftEngine } from '../support/memory-member.js'
 import { Cluster } from './support/cluster.js'
 import { SHORT_TAIL, testContract } from './support/contract.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'

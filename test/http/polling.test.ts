@@ -4,9 +4,9 @@ import type { Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import { silent } from '@leasehold/server/ports'
 import type { FastifyRequest } from 'fastify'
+import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
 import { seeded } from '../support/random.js'
-import t from '#tap'
 
 const STILL_WAITING = { status: 409, code: 'STILL_WAITING', retryable: true }
 

@@ -1,11 +1,12 @@
 /** TLS on the client port: parity with plain HTTP, client certificates, and reloading with connections open. */
 import { once } from 'node:events'
 import { Agent, get } from 'node:https'
-import { type AddressInfo, connect as connectPlain, createConnection, createServer } from 'node:net'
+import { connect as connectPlain, createConnection, createServer } from 'node:net'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../support/listen.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
 import { TlsFixture } from './support/tls-fixture.js'
@@ -171,10 +172,7 @@ async function startStallingProxy(t: Test, port: number): Promise<{ port: number
       }
     })
   })
-  proxy.listen(0, '127.0.0.1')
-  await once(proxy, 'listening')
-  t.teardown(() => proxy.close())
-  return { port: (proxy.address() as AddressInfo).port, release: () => release() }
+  return { port: await listenOnFreePort(t, proxy), release: () => release() }
 }
 
 async function openConnection(fixture: TlsFixture, options: ConnectionOptions): Promise<TLSSocket> {

@@ -2,8 +2,8 @@
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
-import { type Cluster, startCluster } from '../replica/support/cluster.js'
 import t from '#tap'
+import { type Cluster, startCluster } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 import type { MemoryMember } from '../support/memory-member.js'
 

@@ -1,7 +1,7 @@
 /** A member whose data directory has lost acknowledged writes learns this from its leader, and stops participating. */
 import { ERRORS, OK } from '@leasehold/protocol'
-import { type Cluster, startCluster } from '../replica/support/cluster.js'
 import t from '#tap'
+import { type Cluster, startCluster } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
 /** A cluster with a stopped follower, and a copy of that follower's directory from before the last write. */

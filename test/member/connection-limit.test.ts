@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
-import { startServer } from '../support/process.js'
 import t from '#tap'
+import { startServer } from '../support/process.js'
 
 t.test('the connection limit reserves descriptors for storage', async (t) => {
   for (const [files, connectionsMax, connectionsOverMax] of [

@@ -7,8 +7,8 @@ import { finished } from 'node:stream/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { createClient, type Pool, type PoolShard, type ShardOptions } from '@leasehold/client'
-import { startServer } from '../support/process.js'
 import t, { type Test } from '#tap'
+import { startServer } from '../support/process.js'
 import { pythonMissing, startPython } from './python.js'
 
 interface MapBody {

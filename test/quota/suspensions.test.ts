@@ -18,10 +18,10 @@ import {
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
+import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'
 import { seeded } from '../support/random.js'
-import t from '#tap'
 
 const FAST = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1_000, perMs: 1_000, burst: 1_000 }] }
 const SLOW = { ...QUOTA_DEFAULTS, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 2 }] }

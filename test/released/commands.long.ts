@@ -1,8 +1,8 @@
 /** Backward compatibility of the CLI: the commands, flags, exit codes and JSON output that a release documented. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { inProcess, leasehold, type Server, scratch, serving } from '../support/process.js'
 import t, { type Test } from '#tap'
+import { inProcess, leasehold, type Server, scratch, serving } from '../support/process.js'
 
 t.setTimeout(300_000)
 

@@ -1,7 +1,7 @@
 /** Data that 0.1.0 wrote (write.ts) opens with every lease, quota and event intact, and remains usable. */
 import { join } from 'node:path'
-import { inProcess, scratch, serving } from '../support/process.js'
 import t from '#tap'
+import { inProcess, scratch, serving } from '../support/process.js'
 import { assertAuthCanBeEnabled, assertSameState, assertUsable, ReleasedData } from './released-data.js'
 import { stateAt } from './workload.js'
 

@@ -5,8 +5,8 @@ import { createTestCluster } from '@leasehold/client/testing'
 import { decodeMap, decodeStates } from '@leasehold/protocol'
 import { PUBLISH_LIMITS } from '@leasehold/server/publish'
 import { encodeCurrentStates, encodeIfChanged } from '#server/publish/encoded-map.js'
-import { inProcess, scratch, serving } from '../support/process.js'
 import t from '#tap'
+import { inProcess, scratch, serving } from '../support/process.js'
 import { type Format3State, format3StateAt } from './format3-workload.js'
 import {
   assertSameFormat3State,

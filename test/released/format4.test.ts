@@ -1,7 +1,7 @@
 /** Data that 0.3.0 wrote (write.ts) opens intact, including its slots, pauses, blocks, cordons and expiring keys. */
 import { join } from 'node:path'
-import { inProcess, scratch, serving } from '../support/process.js'
 import t from '#tap'
+import { inProcess, scratch, serving } from '../support/process.js'
 import { assertSameFormat4State, assertUsable, type Format4Data, ReleasedData, UNUSED_KEYS } from './released-data.js'
 import { request } from './workload.js'
 

@@ -1,6 +1,7 @@
 /** Backward compatibility of the HTTP API: the routes, fields and codes that a release documented. */
-import { scratch, serving } from '../support/process.js'
+
 import t, { containing, type Test } from '#tap'
+import { scratch, serving } from '../support/process.js'
 
 t.setTimeout(300_000)
 

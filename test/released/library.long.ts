@@ -20,8 +20,8 @@ import {
 } from '@leasehold/client/fence'
 import { rateLimitHeaders, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import { createTestCluster } from '@leasehold/client/testing'
-import { scratch, serving } from '../support/process.js'
 import t from '#tap'
+import { scratch, serving } from '../support/process.js'
 
 t.setTimeout(300_000)
 

@@ -1,6 +1,7 @@
 /** Three members whose data a release wrote restart as one cluster, at new addresses. */
-import { ProcessCluster } from '../support/process-cluster.js'
+
 import t, { type Test } from '#tap'
+import { ProcessCluster } from '../support/process-cluster.js'
 import type { Format3State } from './format3-workload.js'
 import {
   assertSameFormat3State,

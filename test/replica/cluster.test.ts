@@ -4,10 +4,10 @@ import { FORWARD } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { decodeForward } from '#server/log/messages.js'
-import { startCluster } from './support/cluster.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
 import { tokenOf } from '../support/replies.js'
+import { startCluster } from './support/cluster.js'
 import { acquire, assertSameHistory, release, renew, request } from './support/commands.js'
 
 t.test('a command sent to any member is executed and visible on all members', async (t) => {

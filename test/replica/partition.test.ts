@@ -1,9 +1,9 @@
 /** A member that cannot commit answers its writes within 2 s, and a retry on another member takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
-import type { MemoryMember } from '../support/memory-member.js'
-import { type Cluster, startCluster } from './support/cluster.js'
 import t from '#tap'
+import type { MemoryMember } from '../support/memory-member.js'
 import { tokenOf } from '../support/replies.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import { acquire, assertSameHistory, release, request } from './support/commands.js'
 
 const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire

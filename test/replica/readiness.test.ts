@@ -1,6 +1,7 @@
 /** The quick part of the readiness table, and a member that is catching up. */
-import { startCluster } from './support/cluster.js'
+
 import t from '#tap'
+import { startCluster } from './support/cluster.js'
 import { acquire } from './support/commands.js'
 import { testReadiness } from './support/readiness.js'
 

@@ -2,10 +2,10 @@
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
-import type { MemoryMember } from '../support/memory-member.js'
-import { type Cluster, startCluster } from './support/cluster.js'
 import t from '#tap'
+import type { MemoryMember } from '../support/memory-member.js'
 import { tokenOf } from '../support/replies.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import { acquire, renew } from './support/commands.js'
 
 type Fault = 'none' | 'damaged' | 'low' | `slow ${number}`

@@ -9,12 +9,12 @@ import { CHANNEL } from '@leasehold/server/ports'
 import { MESSAGE } from '@leasehold/server/raft'
 import { toReplicaEntry } from '#server/log/log-entry.js'
 import { encodeMessage } from '#server/log/messages.js'
-import { type MemoryMember, THIS_VERSION, type Version } from '../support/memory-member.js'
-import { type Cluster, startCluster } from './support/cluster.js'
 import t, { type Test } from '#tap'
-import { nextVersion, TALLY } from './support/next-version.js'
+import { type MemoryMember, THIS_VERSION, type Version } from '../support/memory-member.js'
 import { tokenOf } from '../support/replies.js'
+import { type Cluster, startCluster } from './support/cluster.js'
 import { acquire, assertSameHistory, renew } from './support/commands.js'
+import { nextVersion, TALLY } from './support/next-version.js'
 
 const NEXT = await nextVersion(t)
 /** The newest formats of this version and of the next one. */

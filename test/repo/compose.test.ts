@@ -1,8 +1,8 @@
 /** Checks compose.yaml: each member's settings are valid and consistent, and no port is published beyond loopback. */
 import { readFileSync } from 'node:fs'
 import { commands, resolveSettings } from '@leasehold/server/cli'
-import { inProcess, scratch } from '../support/process.js'
 import t from '#tap'
+import { inProcess, scratch } from '../support/process.js'
 
 const text = readFileSync(new URL('../../../compose.yaml', import.meta.url), 'utf8')
 const serve = commands.find(({ name }) => name === 'serve')!

@@ -1,7 +1,7 @@
 /** Crashes at every disk write, and corruption of every row, on an in-memory disk. */
 import { bootstrapDirectory, type DiskStep, directoryState, MemoryDisk, StorageError } from '@leasehold/server/storage'
-import { seededDraw } from '../support/random.js'
 import t from '#tap'
+import { seededDraw } from '../support/random.js'
 import { bootstrapped, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 import { checkRecovery, type Durable, Member } from './support/member.js'
 

@@ -3,9 +3,9 @@
  * and the batch in flight must be atomic.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
-import { seededDraw } from '../support/random.js'
 import t from '#tap'
 import { scaled } from '../support/effort.js'
+import { seededDraw } from '../support/random.js'
 import { bootstrapped } from './support/fixtures.js'
 import { checkRecovery, Member } from './support/member.js'
 

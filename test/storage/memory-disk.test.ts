@@ -1,8 +1,8 @@
 /** MemoryDisk has exactly the faults that its caller injects. */
 import { logIndex, term } from '@leasehold/protocol'
 import { type DiskStep, diskError, MemoryDisk, openStore } from '@leasehold/server/storage'
-import { seededDraw } from '../support/random.js'
 import t from '#tap'
+import { seededDraw } from '../support/random.js'
 import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 const bytes = (text: string) => Buffer.from(text)

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { rateLimitMiddleware } from '@leasehold/client/ratelimit'
-import { scratch, serving } from '../../support/process.js'
 import t from '#tap'
+import { scratch, serving } from '../../support/process.js'
 
 t.setTimeout(120_000)
 const PAUSED_MS = 30_000

@@ -1,7 +1,8 @@
 /** Black-box tests of a cluster of real server processes. */
+
+import t from '#tap'
 import { inProcess, leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 t.setTimeout(600_000)
 

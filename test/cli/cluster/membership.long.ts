@@ -1,8 +1,8 @@
 /** Membership changes through the CLI, on a running cluster of real servers. */
 import { rmSync } from 'node:fs'
+import t, { type Test } from '#tap'
 import { inProcess as leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
-import t, { type Test } from '#tap'
 
 t.setTimeout(180_000)
 

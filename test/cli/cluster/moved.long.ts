@@ -1,7 +1,7 @@
 /** Real members that restart on their existing directories at new addresses: all of them, or just one. */
 import { createClient } from '@leasehold/client'
-import { ProcessCluster } from '../../support/process-cluster.js'
 import t from '#tap'
+import { ProcessCluster } from '../../support/process-cluster.js'
 
 t.setTimeout(300_000)
 

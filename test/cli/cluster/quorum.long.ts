@@ -1,7 +1,7 @@
 import { join } from 'node:path'
+import t from '#tap'
 import { inProcess, scratch, serving } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 t.setTimeout(120_000)
 

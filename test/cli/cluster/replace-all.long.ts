@@ -3,9 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import { ETCD_LIMITS } from '@leasehold/server/etcd'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
+import t from '#tap'
 import { inProcess } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 t.setTimeout(600_000)
 

@@ -1,8 +1,8 @@
 /** `cluster resize` on real members: interrupted, repeated, overtaken by another resize, and with members lost midway. */
 import { rmSync } from 'node:fs'
+import t from '#tap'
 import { inProcess as leasehold, startLeasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 t.setTimeout(240_000)
 

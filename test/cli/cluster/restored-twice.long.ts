@@ -3,9 +3,9 @@
  * report that.
  */
 import { join } from 'node:path'
+import t from '#tap'
 import { leasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 t.setTimeout(300_000)
 

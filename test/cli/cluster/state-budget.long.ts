@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK } from '@leasehold/protocol'
 import { fill } from '#bench/load/fill.js'
 import { RawSession } from '#bench/raw/session.js'
+import t from '#tap'
 import { inProcess, startLeasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
-import t from '#tap'
 
 const NAMES = ['n1', 'n2', 'n3']
 const ROUND = 6_000

@@ -1,21 +1,17 @@
 /** How commands handle server responses, tested against a scripted mock server. */
 import { EventEmitter, once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
-import type { AddressInfo } from 'node:net'
-import { inProcess, startLeasehold } from '../../support/process.js'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
+import { inProcess, startLeasehold } from '../../support/process.js'
 
 async function mockServer(t: Test, listener: RequestListener): Promise<string> {
   // The probe that precedes some writes is answered here: failover.test.ts covers it.
   const server = createServer((request, response) =>
     request.url === '/healthz' ? response.end('{"ok":true}') : listener(request, response),
   )
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  t.teardown(() => {
-    server.closeAllConnections()
-    server.close()
-  })
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const port = await listenOnFreePort(t, server)
+  return `http://127.0.0.1:${port}`
 }
 
 /** Returns the same response to every request. */

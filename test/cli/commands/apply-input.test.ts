@@ -1,8 +1,8 @@
 /** `leasehold apply`: directories, reordered lists, plans that keys are assigned to, and quotas that are in use. */
 import { mkdirSync, renameSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { scratch } from '../../support/process.js'
 import t from '#tap'
+import { scratch } from '../../support/process.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
 t.setTimeout(120_000)

@@ -1,11 +1,10 @@
 /** `leasehold apply` and `export`: generated states, permissions, concurrent changes, and real processes. */
 import { spawnSync } from 'node:child_process'
-import { once } from 'node:events'
 import { createServer, request } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import type { QuotaPlan, QuotaSpec } from '@leasehold/protocol'
 import t, { containing } from '#tap'
 import fc from '../../support/fast-check.js'
+import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { applyCluster, quotaSets, states } from '../support/apply-cluster.js'
@@ -124,19 +123,13 @@ t.test('a change between the plan and the write is not overwritten', async (t) =
         : response.pipe(outgoing.writeHead(response.statusCode!, response.headers)),
     )
     incoming.pipe(forwarded)
-  }).listen(0, '127.0.0.1')
-  await once(proxy, 'listening')
-  t.teardown(() => void proxy.close())
+  })
+  const proxyPort = await listenOnFreePort(t, proxy)
   /** Runs the command `line` just before the first write reaches the member. */
   const race = async (content: string, line: string, flags: string[] = []) => {
     let raced: Promise<unknown> | undefined
     beforeWrite = () => (raced ??= ok(line))
-    const { out, err } = await apply(
-      content,
-      '--url',
-      `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
-      ...flags,
-    )
+    const { out, err } = await apply(content, '--url', `http://127.0.0.1:${proxyPort}`, ...flags)
     return err + out
   }
   const report =

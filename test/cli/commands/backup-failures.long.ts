@@ -6,7 +6,6 @@ import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { backupBytes, MemoryDisk } from '@leasehold/server/storage'
@@ -14,6 +13,7 @@ import { expiredBackups } from '#server/cli/commands/backup/rotation.js'
 import t, { type Test } from '#tap'
 import { runProgram } from '../../deploy/programs.js'
 import { Peer } from '../../storage/support/copies.js'
+import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../../support/process.js'
 import { until } from '../../support/until.js'
 
@@ -38,9 +38,8 @@ async function serving(t: Test, respond: (response: ServerResponse) => void): Pr
     if (request.url === '/v1/cluster/backup') respond(response)
     else response.end('{}')
   })
-  t.teardown(() => void server.close().closeAllConnections())
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  return ['--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
+  const port = await listenOnFreePort(t, server)
+  return ['--url', `http://127.0.0.1:${port}`]
 }
 
 const FREEZES = ['--timeout', '200ms']

@@ -3,8 +3,8 @@ import { createReadStream, existsSync, readdirSync, readFileSync, utimesSync, wr
 import { join } from 'node:path'
 import { FORMATS } from '@leasehold/protocol'
 import { backupChunks } from '#server/storage/restore/backup.js'
-import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../../support/process.js'
 import t from '#tap'
+import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../../support/process.js'
 
 t.setTimeout(600_000)
 let server: Server

@@ -2,9 +2,9 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
-import { inProcess, MAIN } from '../../support/process.js'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
+import { inProcess, MAIN } from '../../support/process.js'
 
 /** Starts a mock server with a few names to complete. */
 async function mockServer(t: Test): Promise<string> {
@@ -18,9 +18,8 @@ async function mockServer(t: Test): Promise<string> {
   const server = createServer((request, response) => {
     response.end(JSON.stringify(bodies[new URL(request.url ?? '', 'http://x').pathname]))
   })
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  t.teardown(() => server.close())
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const port = await listenOnFreePort(t, server)
+  return `http://127.0.0.1:${port}`
 }
 
 t.test('each position in a command line has the right candidates', async (t) => {

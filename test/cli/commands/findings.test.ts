@@ -4,8 +4,8 @@ import { ServerTelemetry } from '@leasehold/server/http'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { startServer } from '@leasehold/server/member'
 import { pino } from 'pino'
-import { scratch } from '../../support/process.js'
 import t, { type Test } from '#tap'
+import { scratch } from '../../support/process.js'
 
 /** Key prefixes of log entries and of history segments in a new directory. */
 const ENTRIES = [1, 0x65] as const

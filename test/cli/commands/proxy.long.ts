@@ -1,10 +1,11 @@
 /** Waits and watches against a real server, behind a proxy that closes idle connections. */
 import { once } from 'node:events'
-import { type AddressInfo, connect, createServer } from 'node:net'
+import { connect, createServer } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
-import { inProcess, scratch, serving } from '../../support/process.js'
 import t from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
+import { inProcess, scratch, serving } from '../../support/process.js'
 
 const IDLE_MS = 800
 
@@ -26,9 +27,8 @@ t.test('waiters keep their places, and a watch misses nothing', async (t) => {
       client.destroy()
     })
   })
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => proxy.close())
-  const proxied = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`
+  const proxyPort = await listenOnFreePort(t, proxy)
+  const proxied = `http://127.0.0.1:${proxyPort}`
   const json = async (url: string, ...args: string[]) =>
     JSON.parse((await inProcess([...args, '--json', '--url', url])).out)
   const queued = async (count: number) => {

@@ -1,11 +1,10 @@
 /**
  * `cluster resize --dry-run` and its confirmation, against a mock of the membership routes. See also resize.long.ts.
  */
-import { once } from 'node:events'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { dispatch } from '@leasehold/server/cli'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
 
 t.setTimeout(60_000)
 
@@ -28,10 +27,9 @@ async function mockCluster(t: Test, ...members: ReturnType<typeof member>[]) {
     const removed = method === 'DELETE' ? members.findIndex(({ id }) => url.includes(id)) : -1
     if (removed >= 0) members.splice(removed, 1)
     response.end(JSON.stringify({ members }))
-  }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => void server.close())
-  const env = { LEASEHOLD_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }
+  })
+  const port = await listenOnFreePort(t, server)
+  const env = { LEASEHOLD_URL: `http://127.0.0.1:${port}` }
   const resize = async (names: string, flags: string[], readConsent?: () => Promise<boolean>) => {
     const out: unknown[] = []
     const err: string[] = []

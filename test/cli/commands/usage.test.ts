@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
 import { parseTime } from '#server/cli/framework/value-parsers.js'
-import { inProcess, leasehold } from '../../support/process.js'
 import t from '#tap'
+import { inProcess, leasehold } from '../../support/process.js'
 
 const sample = command({
   name: 'sample',

@@ -2,8 +2,8 @@
 import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { newKey } from '#server/access/index.js'
-import { inProcess, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
 import t from '#tap'
+import { inProcess, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
 import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server

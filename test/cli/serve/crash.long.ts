@@ -1,7 +1,7 @@
 /** A crashed server must exit at once, so that a supervisor can restart it and clients do not wait on it. */
 import { join } from 'node:path'
-import { leasehold, scratch, serving } from '../../support/process.js'
 import t from '#tap'
+import { leasehold, scratch, serving } from '../../support/process.js'
 
 t.setTimeout(120_000)
 

@@ -1,8 +1,8 @@
 import { join } from 'node:path'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
-import { leasehold, scratch, startLeasehold } from '../../support/process.js'
 import t from '#tap'
+import { leasehold, scratch, startLeasehold } from '../../support/process.js'
 
 t.setTimeout(600_000)
 const skip = etcdMissing()

@@ -8,8 +8,8 @@ import { toEtcdSettings } from '#server/cli/flags/etcd.js'
 import { checkEtcdCredentials } from '#server/member/etcd-credentials.js'
 import { parsePeering } from '#server/member/peering.js'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
-import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
 import t from '#tap'
+import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
 
 t.setTimeout(120_000)
 

@@ -1,7 +1,7 @@
 /** The alert rules and the dashboard use only metrics that exist, and link to a runbook section that exists. */
 import { readFileSync } from 'node:fs'
-import { scratch, serving } from '../../support/process.js'
 import t from '#tap'
+import { scratch, serving } from '../../support/process.js'
 
 const read = (path: string) => readFileSync(new URL(`../../../../docs/${path}`, import.meta.url), 'utf8')
 const alerts = read('monitoring/alerts.yaml')

@@ -1,10 +1,10 @@
 /** Starting, stopping and restarting real server processes. Read-only and full disks are in serve.long.ts. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import type { AddressInfo } from 'node:net'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
-import { inProcess, scratch, serving, startLeasehold } from '../../support/process.js'
 import t from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
+import { inProcess, scratch, serving, startLeasehold } from '../../support/process.js'
 import { assertRefusesToStart, PORT } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
@@ -13,10 +13,8 @@ t.setTimeout(600_000)
 
 t.test('a server refuses to start on an address that is in use or not local', async (t) => {
   const data = join(scratch(t), 'data')
-  const other = createServer().listen(0, '127.0.0.1')
-  await new Promise((resolve) => other.once('listening', resolve))
-  t.teardown(() => other.close())
-  const { port } = other.address() as AddressInfo
+  const other = createServer()
+  const port = await listenOnFreePort(t, other)
   await assertRefusesToStart(t, data, /127\.0\.0\.1:\d+ is in use: end the process .* \(--listen\)/, [
     '--listen',
     `127.0.0.1:${port}`,

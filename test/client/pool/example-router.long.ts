@@ -4,8 +4,8 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { startServer } from '../../support/process.js'
 import t from '#tap'
+import { startServer } from '../../support/process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const EXAMPLE = fileURLToPath(new URL('../../../../examples/router.mjs', import.meta.url))

@@ -1,6 +1,5 @@
 /** HTTP rate limiting: the Fastify hook, the node:http middleware, and the header and key helpers. */
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { type Admission, LeaseholdError, type QuotaInput } from '@leasehold/client'
 import {
   addressKey,
@@ -15,6 +14,7 @@ import {
 import type { TestCluster } from '@leasehold/client/testing'
 import fastify, { type FastifyRequest } from 'fastify'
 import t, { containing, type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
 import { captureWarnings, claim } from '../support/assertions.js'
 
 const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
@@ -369,9 +369,8 @@ t.test('the middleware on node:http continues, responds, or passes an error to n
       response.end(error?.message ?? 'handled')
     })
   })
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  t.teardown(() => server.close())
-  const get = () => fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/me`)
+  const port = await listenOnFreePort(t, server)
+  const get = () => fetch(`http://127.0.0.1:${port}/me`)
 
   const passed = await get()
   t.equal(await passed.text(), 'handled')

@@ -1,12 +1,11 @@
 /** The middleware's `wait` and `count` options over real connections, and what is particular to the fetch adapter. */
-import { once } from 'node:events'
 import { createServer, get, type Server } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import type { Client } from '@leasehold/client'
 import { type RateLimitOptions, rateLimitFetch, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
 import fastify from 'fastify'
 import type { Test } from 'tap'
+import { listenOnFreePort } from '../../support/listen.js'
 import { claim } from '../support/assertions.js'
 
 const FOREVER = Number.POSITIVE_INFINITY
@@ -20,9 +19,7 @@ type Handler = (path: string) => Promise<number>
 type Send = (path: string, signal?: AbortSignal) => Promise<number>
 
 async function listen(t: Test, server: Server): Promise<Send> {
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => server.close().closeAllConnections())
-  const { port } = server.address() as AddressInfo
+  const port = await listenOnFreePort(t, server)
   return (path, signal) =>
     new Promise((resolve) => {
       const options = { host: '127.0.0.1', port, path, agent: false, ...(signal && { signal }) }

@@ -6,8 +6,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import { Keys } from '#server/etcd/keys.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
-import { scratch } from '../../support/process.js'
 import t from '#tap'
+import { scratch } from '../../support/process.js'
 import {
   connect,
   Deployment,

@@ -1,7 +1,7 @@
 /** One URL that leads to several etcd nodes, of which one freezes. A frozen node keeps its sockets open. */
-import { once } from 'node:events'
-import { type AddressInfo, createServer, connect as dial } from 'node:net'
+import { createServer, connect as dial } from 'node:net'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
 import { connect, put, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)
@@ -19,9 +19,8 @@ async function startProxy(t: Test, target: string) {
     if (!proxy.freezesNew) back.pipe(front)
     connections.push({ freeze: () => back.unpipe(front), thaw: () => back.pipe(front), closed })
   })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => void server.close())
-  proxy.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const proxyPort = await listenOnFreePort(t, server)
+  proxy.url = `http://127.0.0.1:${proxyPort}`
   return proxy
 }
 

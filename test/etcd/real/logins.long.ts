@@ -1,12 +1,13 @@
 /** Logins with a password, where surveys, new channels and one URL for several nodes meet. */
 import { once } from 'node:events'
 import { rmSync, writeFileSync } from 'node:fs'
-import { type AddressInfo, createServer, connect as dial } from 'node:net'
+import { createServer, connect as dial } from 'node:net'
 import { join } from 'node:path'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
 import { ForeignEtcdError, type SurveyAnswer } from '#server/ports/index.js'
 import t, { type Test } from '#tap'
+import { listenOnFreePort } from '../../support/listen.js'
 import { connect, enableAuth, eventually, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)
@@ -34,9 +35,8 @@ async function startProxy(t: Test, target: EtcdCluster) {
     back.once('close', () => front.destroy())
     front.pipe(back).pipe(front)
   })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => void server.close())
-  proxy.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const proxyPort = await listenOnFreePort(t, server)
+  proxy.url = `http://127.0.0.1:${proxyPort}`
   return proxy
 }
 

@@ -2,8 +2,8 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
-import { inProcess } from '../../support/process.js'
 import t, { type Test } from '#tap'
+import { inProcess } from '../../support/process.js'
 import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
 
 t.setTimeout(0)

@@ -5,8 +5,8 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { join } from 'node:path'
 import type { GrpcEtcd } from '#server/etcd-client/index.js'
 import { ForeignEtcdError } from '#server/ports/index.js'
-import { inProcess } from '../../support/process.js'
 import t, { type Test } from '#tap'
+import { inProcess } from '../../support/process.js'
 import {
   connect,
   Deployment,

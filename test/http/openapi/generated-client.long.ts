@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { createConfig, lintFromString } from '@redocly/openapi-core'
-import { startServer } from '../../support/process.js'
 import t from '#tap'
+import { startServer } from '../../support/process.js'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const fromRoot = (path: string): string => fileURLToPath(new URL(`../../../../${path}`, import.meta.url))

@@ -1,11 +1,11 @@
 /** A member whose disk hangs answers every request within two seconds, so that clients can move to another member. */
 import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protocol'
 import type { MemoryDisk } from '@leasehold/server/storage'
+import t from '#tap'
 import { startStandalone } from '../../support/memory-cluster.js'
 import type { MemoryMember } from '../../support/memory-member.js'
-import { startCluster } from '../support/cluster.js'
-import t from '#tap'
 import { tokenOf } from '../../support/replies.js'
+import { startCluster } from '../support/cluster.js'
 import { acquire, request } from '../support/commands.js'
 
 /** Hangs the disk until the returned function is called. */

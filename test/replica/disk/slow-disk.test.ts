@@ -1,9 +1,9 @@
 /** A leader with a slow disk transfers leadership, but only if that makes the cluster faster. */
 import { OK } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import t from '#tap'
 import type { MemoryMember } from '../../support/memory-member.js'
 import { type Cluster, startCluster } from '../support/cluster.js'
-import t from '#tap'
 import { acquire } from '../support/commands.js'
 
 /** Delays each of the member's writes by `byMs` from now on. */

@@ -1,8 +1,8 @@
 /** A learner is promoted only once it has the data, whatever the log's size, its entries' size and the link's speed. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
-import { type Cluster, startCluster } from '../support/cluster.js'
 import t from '#tap'
+import { type Cluster, startCluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 
 interface Case {

@@ -3,8 +3,8 @@ import { type ClientCommand, checkQuotaSpec, clusterMs, encodeCommands, LIMITS, 
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
 import { REPLICA_LIMITS } from '#server/replica/limits.js'
 import { BatchQueue } from '#server/replica/propose/batch-queue.js'
-import { Inbox } from '../../support/inbox.js'
 import t from '#tap'
+import { Inbox } from '../../support/inbox.js'
 import { acquire, renew } from '../support/commands.js'
 
 t.test('renewals join the first batch that has room, ahead of other queued commands', async (t) => {

@@ -1,7 +1,7 @@
 /** The cluster-wide limit on idempotency records, which each member enforces on submission. */
 import { ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
-import { startStandalone } from '../../support/memory-cluster.js'
 import t from '#tap'
+import { startStandalone } from '../../support/memory-cluster.js'
 import { tokenOf } from '../../support/replies.js'
 import { acquire, release, renew } from '../support/commands.js'
 

@@ -1,10 +1,10 @@
 /** Readiness of each role in each state, compared with whether the member can in fact renew a lease. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import type { Replica } from '@leasehold/server/replica'
-import type { MemoryMember } from '../../support/memory-member.js'
-import { type Cluster, startCluster } from './cluster.js'
 import t from '#tap'
+import type { MemoryMember } from '../../support/memory-member.js'
 import { tokenOf } from '../../support/replies.js'
+import { type Cluster, startCluster } from './cluster.js'
 import { acquire, renew } from './commands.js'
 
 /** `replacement`: a learner on a new directory, whose old directory is gone and still has the vote. */

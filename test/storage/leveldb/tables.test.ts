@@ -5,10 +5,10 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import { StorageError } from '@leasehold/server/storage'
 import { Level } from 'level'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
-import { seededDraw } from '../../support/random.js'
-import { copyDirectory, filesOf } from '../support/damage.js'
 import t, { containing } from '#tap'
 import { scaled } from '../../support/effort.js'
+import { seededDraw } from '../../support/random.js'
+import { copyDirectory, filesOf } from '../support/damage.js'
 import { checkDirectory, compact, writePristine } from '../support/pristine.js'
 
 const SEED = 20_261_122

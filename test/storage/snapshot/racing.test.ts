@@ -5,9 +5,9 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
-import { seededDraw } from '../../support/random.js'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
+import { seededDraw } from '../../support/random.js'
 import { Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'
 

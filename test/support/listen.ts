@@ -1,0 +1,10 @@
+import { once } from 'node:events'
+import type { AddressInfo, Server } from 'node:net'
+import type { Test } from 'tap'
+
+/** Listens on a free port of 127.0.0.1 until the test ends, and resolves with the port. */
+export async function listenOnFreePort(t: Test, server: Server & { closeAllConnections?(): void }): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.teardown(() => server.close().closeAllConnections?.())
+  return (server.address() as AddressInfo).port
+}
