@@ -1,4 +1,4 @@
-/** The decoder fuzz test with more rounds, maximum-size inputs, and a seed that changes with each commit. */
+/** No input makes a decoder crash, hang or throw anything but its own error. */
 import t from '#tap'
 import { fuzzDecoders } from './fuzz-decoders.js'
 

@@ -44,7 +44,7 @@ export const checkerMutants: readonly Mutant[] = [
     violates: 'the holders never outnumber the smallest slots among them',
     find: 'holders.size < Math.min(slots, holders.slotsMin)',
     replace: 'holders.size < Math.min(slots, holders.slotsMin + 1)',
-    tests: ['test/simulation/simulation.test.ts'],
+    tests: ['test/simulation/checkers.long.ts'],
   },
   {
     name: 'simulation: a vote is sent before its sync',

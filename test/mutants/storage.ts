@@ -14,7 +14,7 @@ export const storageMutants: readonly Mutant[] = [
     violates: 'every reply follows a sync that began after its request',
     find: 'const WRITE = { sync: true } as const',
     replace: 'const WRITE = { sync: false } as const',
-    tests: ['test/strace/strace.test.ts'],
+    tests: ['test/strace/syncs.long.ts'],
   },
   {
     name: 'storage: a failed write is acknowledged',

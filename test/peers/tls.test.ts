@@ -87,8 +87,8 @@ t.test('with a wildcard, no other certificate from the same CA is a member, or m
     const other = await credentialsOf(files, 'n2', authority.issue('', { names: [name] }))
     const { fixture, logged, linked } = await startPair(t, good, tlsSockets(other, realClock, WILDCARD))
     await fixture.until(() => logged('peer refused').length > 0)
-    const reason = containing(`was issued for ${name}, not ${WILDCARD}, which --peer-tls-wildcard requires`)
-    t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason })
+    const reason = `was issued for ${name}, not ${WILDCARD}, which --peer-tls-wildcard requires`
+    t.match(logged('peer refused')[0], { code: 'UNTRUSTED', reason: containing(reason) })
     t.notOk(linked())
     t.equal(memberMismatch([name], null, WILDCARD), reason)
   }

@@ -41,6 +41,7 @@ const LONG: readonly (readonly [weight: number, ...prefixes: string[]])[] = [
     'cluster/limit-controls',
     'deploy/pods',
     'etcd/real/',
+    'strace/',
   ],
 ]
 export const RULES = LONG.flatMap(([weight, ...prefixes]) =>

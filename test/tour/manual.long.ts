@@ -1,5 +1,5 @@
-/** Runs the examples of every page that the quick suite does not run, or of the pages listed in ONLY. */
-import { FIRST_PAGES, manualPages } from './pages.js'
+/** Runs the examples of every page, or of the pages listed in ONLY. */
+import { manualPages } from './pages.js'
 import { walkAll } from './walk.js'
 
-walkAll(process.env.ONLY?.split(',') ?? manualPages().filter((page) => !FIRST_PAGES.includes(page)))
+walkAll(process.env.ONLY?.split(',') ?? manualPages())

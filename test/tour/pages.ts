@@ -6,9 +6,6 @@ import { type Step, stepsOf } from './steps.js'
 
 export const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 
-/** The pages whose examples run in the quick suite. */
-export const FIRST_PAGES: readonly string[] = ['README.md', 'docs/getting-started.md']
-
 export function manualPages(): string[] {
   const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })
   return ['README.md', 'client/README.md', ...docs.filter((path) => path.endsWith('.md')).map((path) => `docs/${path}`)]

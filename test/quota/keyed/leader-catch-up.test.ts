@@ -1,6 +1,6 @@
 /** A new leader continues from the newest copy of the buckets, even if it was partitioned or has just restarted. */
 import assert from 'node:assert/strict'
-import { OK, TAKE } from '@leasehold/protocol'
+import { EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import fc from '../../support/fast-check.js'
@@ -27,7 +27,7 @@ async function setup() {
   const left = (key: string) => {
     const leader = cluster.replicas.findIndex(({ leads }) => leads)
     const { code, fields } = cluster.take(leader, [['q', key]], { mode: TAKE.peek }).outcome!
-    return fields[code === OK ? 1 : 2]
+    return (code === OK ? TAKEN : EXCEEDED).decode(fields).remaining
   }
   return { cluster, restart, wait, left }
 }
@@ -96,11 +96,11 @@ t.test('a restarted leader fetches the fast-refilling buckets that its files omi
 })
 
 t.test('a leader that shuts down replicates its last changes', async (t) => {
-  const { cluster, wait, left } = await setup()
+  const { cluster, restart, wait, left } = await setup()
   cluster.admits(0, 'k', 1)
   await wait(1)
   cluster.admits(0, 'k', 40)
-  cluster.restart(0)
+  await restart(0, new MemoryFiles())
   cluster.clock.advance(2)
   cluster.elect(1)
   t.equal(left('k'), 59)

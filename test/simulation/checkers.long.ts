@@ -1,4 +1,4 @@
-/** Tests of the simulator's own checkers and summary. The long tests run the simulations. */
+/** Tests of the simulator's own checkers and summary. */
 import t from '#tap'
 import { ExpiryChecker } from './checkers/expiry.js'
 import { checkHistory } from './checkers/history.js'

@@ -1,5 +1,0 @@
-/** No input makes a decoder crash, hang or throw anything but its own error. */
-import t from '#tap'
-import { fuzzDecoders } from './fuzz-decoders.js'
-
-fuzzDecoders(t, 100, 65_536)
