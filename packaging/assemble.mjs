@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join, relative } from 'node:path'
-import { entriesOf, gather, indentWithTabs, pathTo, ROOT, typesOf, write } from './gather.mjs'
+import { entriesOf, gather, pathTo, ROOT, reindent, typesOf, write } from './gather.mjs'
 
 const CLIENT = { client: '.', protocol: 'protocol', server: 'server' }
 const SERVER = { server: '.', client: 'client', protocol: 'protocol' }
@@ -68,7 +68,7 @@ function toCommonJs(from, into) {
   const { status } = spawnSync(process.execPath, [tsc, '-p', from], { stdio: 'inherit' })
   if (status !== 0) throw new Error(`tsc exited with status ${status}`)
   for (const path of readdirSync(into, { recursive: true }).filter((path) => path.endsWith('.js')))
-    writeFileSync(join(into, path), indentWithTabs(readFileSync(join(into, path), 'utf8')))
+    writeFileSync(join(into, path), reindent(readFileSync(join(into, path), 'utf8'), /^server\b/.test(path)))
 }
 
 /** Assembles the `dist` folder of a workspace's tarball. */

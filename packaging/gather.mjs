@@ -12,6 +12,8 @@ const SIBLING = /^@leasehold\/(\w+)(\/\w+)?$/
 
 /** Matches comments on their own lines. */
 const COMMENTS = /^[ \t]*(?:\/\*\*[\s\S]*?\*\/[ \t]*|\/\/ .*)\n/gm
+/** The server, and the parts of the protocol whose types the client does not export. */
+const INTERNAL = /^(?:server|protocol\/dist\/(?!(?:pool|quota)\/spec\.|errors\.|history\/|validate\/))/
 
 export const readJson = (...path) => JSON.parse(readFileSync(join(ROOT, ...path), 'utf8'))
 export const typesOf = (module) => module.replace(/\.js$/, '.d.ts')
@@ -38,22 +40,25 @@ export function gather(into, files, places) {
   const isOwn = (file) => places[workspaceOf(file)] === '.'
   for (const [file, compiled] of reachable(files, resolve, isOwn)) {
     const source = compiled.replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-    // Declarations keep their comments for editors, except those of a server that is only embedded for `testing`.
-    const isEmbeddedServer = workspaceOf(file) === 'server' && !isOwn(file)
-    const text = file.endsWith('.d.ts') && !isEmbeddedServer ? source : source.replace(COMMENTS, '')
+    // Declarations keep their comments for editors, except internal ones that are only embedded in this package.
+    const isInternal = !isOwn(file) && INTERNAL.test(relative(ROOT, file).split(sep).join('/'))
+    const text = file.endsWith('.d.ts') && !isInternal ? source : source.replace(COMMENTS, '')
     const rewritten = text.replace(SPECIFIER, (found, before, quote, name, at) => {
       // Examples in comments keep the package names that users write.
       const module = isComment(text.slice(text.lastIndexOf('\n', at) + 1, at)) ? null : moduleOf(name, file)
       return module === null ? found : `${before}${quote}${pathTo(placeOf(module), placeOf(file))}${quote}`
     })
-    write(placeOf(file), indentWithTabs(rewritten))
+    write(placeOf(file), reindent(rewritten, !isOwn(file) && workspaceOf(file) === 'server'))
   }
 }
 
-/** Replaces the compiler's four-space indents, which compress worse, unless a template literal may span lines. */
-export function indentWithTabs(code) {
+/**
+ * Replaces the compiler's four-space indents with tabs, which compress better, unless a template literal may span
+ * lines. The server that `testing` embeds is not indented at all.
+ */
+export function reindent(code, isEmbeddedServer) {
   if (code.split('\n').some((line) => !isComment(line) && line.split('`').length % 2 === 0)) return code
-  return code.replace(/^(?: {4})+/gm, (indent) => '\t'.repeat(indent.length / 4))
+  return code.replace(/^(?: {4})+/gm, (indent) => (isEmbeddedServer ? '' : '\t'.repeat(indent.length / 4)))
 }
 
 const workspaceOf = (file) => relative(ROOT, file).split(sep)[0]

@@ -63,11 +63,13 @@ function parse(file, resolve) {
     if (isComment(line)) continue
     const declared = DECLARATION.exec(line)?.[1]
     if (declared !== undefined) module.declared.add(declared)
-    for (const [, , , specifier] of line.matchAll(SPECIFIER)) {
+    for (const { 0: found, 3: specifier, index } of line.matchAll(SPECIFIER)) {
       const target = resolve(specifier, file)
       if (target === null) continue
       const links = REEXPORT.test(line) ? module.reexports : module.imports
-      links.push({ line, target, names: namesOf(line) })
+      // An inferred type is written as `import('…').Name`.
+      const name = file.endsWith('.d.ts') ? /^\)\.(\w+)/.exec(line.slice(index + found.length))?.[1] : undefined
+      links.push({ line, target, names: name === undefined ? namesOf(line) : [{ name, alias: name }] })
     }
   }
   return module

@@ -1,7 +1,7 @@
 /** Operation numbers, work classes and criticality, as used on the wire and in the log. */
-import { CHANGES, INTERNAL_OP, OP, WORK_CLASSES } from './operations/generated.js'
+import { CHANGES, OP, WORK_CLASSES } from './operations/generated.js'
 
-export { INTERNAL_OP, OP }
+export { INTERNAL_OP, OP } from './operations/generated.js'
 export type Op = (typeof OP)[keyof typeof OP]
 
 const NAMES = new Map<number, string>(Object.entries(OP).map(([name, op]) => [op, name]))

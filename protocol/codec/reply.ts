@@ -76,7 +76,7 @@ export const oneOf = <const T extends string>(values: readonly T[], description:
 export const optional = <T>(field: ReplyField<T>) => ({ ...field, omission: {} })
 
 /** A field that is not sent if it has the value `absent`, unless a later field is, or the one that it is `joined` to. */
-export const omittedIf = <T>(field: Field<T> | ReplyField<T>, absent: NoInfer<T>, presence?: 'joined') => ({
+export const omittedIf = <T>(field: Field<T> | ReplyField<T>, absent: T, presence?: 'joined') => ({
   ...(field as ReplyField<T>),
   omission: { absent, ...(presence && { presence }) },
 })

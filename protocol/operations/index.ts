@@ -12,7 +12,16 @@ import { QUOTA_OPS } from './quotas.js'
 import { WATCH_OPS } from './watches.js'
 import { WORKER_OPS } from './workers.js'
 
-export const OPERATIONS = {
+/** Written out, or the compiler would repeat the type of every field in this module's declaration file. */
+type Operations = typeof LEASE_OPS &
+  typeof QUOTA_OPS &
+  typeof POOL_OPS &
+  typeof WORKER_OPS &
+  typeof WATCH_OPS &
+  typeof CLUSTER_OPS &
+  typeof INTERNAL_OPS
+
+export const OPERATIONS: Operations = {
   ...LEASE_OPS,
   ...QUOTA_OPS,
   ...POOL_OPS,

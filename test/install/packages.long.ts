@@ -24,8 +24,6 @@ interface Manifest {
 
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-install-'))
 t.teardown(() => rmSync(scratch, { recursive: true, force: true }))
-// These tests take seconds alone, but much longer on a busy machine.
-t.setTimeout(600_000)
 
 /** Installs one package into its own folder, with only its declared dependencies. */
 function install(name: string, source: string, assemble: (dist: string) => void) {
@@ -53,11 +51,10 @@ const USE = `
   require(NAME + '/lease')
   const { createFence } = require(NAME + '/fence')
   const { rateLimitHook } = require(NAME + '/ratelimit')
-  const { createTestCluster } = require(NAME + '/testing')
   const use = async () => {
     const imported = await import(NAME)
-    for (const entry of ['/lease', '/fence', '/ratelimit', '/testing']) await import(NAME + entry)
-    const cluster = await createTestCluster()
+    for (const entry of ['/lease', '/fence', '/ratelimit']) await import(NAME + entry)
+    const cluster = await (LOAD(NAME + '/testing')).createTestCluster()
     const [first, second] = [cluster.client({ name: 'first' }), cluster.client({ name: 'second' })]
     const { token } = await first.acquire('jobs', { ttl: '10s' })
     const error = await second.acquire('jobs', { ttl: '10s' }).catch((error) => error)
@@ -73,8 +70,8 @@ const USE = `
   })))
 `
 
-async function runSmokeTest(folder: string, name: string): Promise<unknown> {
-  const program = USE.replaceAll('NAME', JSON.stringify(name))
+async function runSmokeTest(folder: string, name: string, load = 'require'): Promise<unknown> {
+  const program = USE.replaceAll('NAME', JSON.stringify(name)).replace('LOAD', load)
   // Behave like older Node versions and jest, which cannot require ES modules.
   const flags = process.allowedNodeEnvironmentFlags.has('--experimental-require-module')
     ? ['--no-experimental-require-module']
@@ -92,6 +89,7 @@ const EXPECTED = {
 
 t.test('the client runs with three small dependencies', async (t) => {
   t.match(await runSmokeTest(client.folder, '@leasehold/client'), EXPECTED)
+  t.match(await runSmokeTest(client.folder, '@leasehold/client', 'await import'), EXPECTED)
 })
 
 t.test('the leasehold package provides both the client and the CLI', async (t) => {
