@@ -14,12 +14,11 @@ export interface ScenarioRequest {
 /** Length of the stderr tail included in an error. */
 const STDERR_TAIL_CHARS = 4_000
 
-/** `commandPrefix` wraps the child's command. Rejects, with the child's stderr, if it exits without a report. */
-export function runIsolated(request: ScenarioRequest, commandPrefix: readonly string[] = []): Promise<ScenarioReport> {
+/** Rejects, with the child's stderr, if it exits without a report. */
+export function runIsolated(request: ScenarioRequest): Promise<ScenarioReport> {
   return new Promise((resolve, reject) => {
-    const [execPath, ...execArgv] = [...commandPrefix, process.execPath]
     const stdio = ['inherit', 'inherit', 'pipe', 'ipc'] satisfies StdioOptions
-    const options = { execPath, execArgv, serialization: 'advanced', stdio } as const
+    const options = { execArgv: [], serialization: 'advanced' as const, stdio }
     const child = fork(fileURLToPath(new URL('./isolate.child.js', import.meta.url)), options)
     let report: ScenarioReport | null = null
     let stderr = ''

@@ -1,20 +1,15 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { readdir } from 'node:fs/promises'
 import { COMPETITORS } from '#bench/competitors/index.js'
 import { closedLoop } from '#bench/load/driver.js'
 import t from '#tap'
-
-// A service starts up to three processes, and ZooKeeper's are JVMs.
-t.setTimeout(600_000)
+import { scratch } from '../support/process.js'
 
 for (const competitor of COMPETITORS) {
   t.test(
     `${competitor.name} runs the workload and leaves no files behind`,
     { skip: competitor.unavailableReason() ?? false },
     async (t) => {
-      const parent = await mkdtemp(join(tmpdir(), 'leasehold-competitors-'))
-      t.teardown(() => rm(parent, { recursive: true, force: true }))
+      const parent = scratch(t)
       const cluster = await competitor.start(parent, 2)
       try {
         const cycles = await closedLoop({ unit: cluster.cycles('test'), inFlight: 8, seconds: 0.3 })

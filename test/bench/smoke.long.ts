@@ -4,9 +4,6 @@ import { slowFsyncUnavailable } from '#bench/system/slow-fsync.js'
 import t from '#tap'
 import { assertHasTargets, runTiny } from './tiny.js'
 
-// Over a dozen scenarios start servers, one after another.
-t.setTimeout(900_000)
-
 for (const { name } of SCENARIOS.filter(({ optIn }) => optIn !== true)) {
   t.test(`${name} runs, and produces a figure for each target`, async (t) =>
     assertHasTargets(t, await runTiny(t, name)),

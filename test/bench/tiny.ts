@@ -1,18 +1,16 @@
 /** Runs a scenario end to end against real servers, at sizes and durations too small for its targets to apply. */
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+
+import { readdir } from 'node:fs/promises'
 import type { Test } from 'tap'
 import type { ScenarioReport } from '#bench/report/report.js'
 import { runIsolated } from '#bench/system/isolate.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
+import { scratch } from '../support/process.js'
 
 export const TINY = { seconds: 0.1, repeats: 1, shrink: 1_000, members: 1, baselineSamples: 10, profile: undefined }
 
 export async function runTiny(t: Test, scenario: string, options: Partial<typeof TINY> = {}): Promise<ScenarioReport> {
-  const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-test-'))
-  t.teardown(() => rm(parent, { recursive: true, force: true }))
-  const report = await runIsolated({ scenario, options: { ...TINY, ...options }, parent }, WITHOUT_RUNNER)
+  const parent = scratch(t)
+  const report = await runIsolated({ scenario, options: { ...TINY, ...options }, parent })
   for (const skip of report.notes.filter((note) => /^skipped|was skipped/i.test(note))) t.pass(scenario, { skip })
   t.not(report.findings.length, 0, 'it has figures')
   for (const { name, value, target } of report.findings) {

@@ -5,19 +5,16 @@ import { fileURLToPath } from 'node:url'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import t, { type Test } from '#tap'
 import { SEED } from '../support/seed.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 /** Each selected scenario runs once, however short the time is. */
 const ONE_ROUND = ['--minutes', '0.01']
 const skip = etcdMissing()
-t.setTimeout(1_200_000)
 
 async function assertChaosPasses(t: Test, flags: readonly string[]): Promise<void> {
   t.setTimeout(900_000)
   const run = fileURLToPath(new URL('./run.js', import.meta.url))
-  const [command, ...prefixArgs] = WITHOUT_RUNNER
-  const args = [...prefixArgs, process.execPath, '--enable-source-maps', run, ...flags, '--seed', String(SEED)]
-  const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+  const args = ['--enable-source-maps', run, ...flags, '--seed', String(SEED)]
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   t.teardown(() => child.kill('SIGTERM'))
   let output = ''
   for (const stream of [child.stdout, child.stderr]) {

@@ -12,7 +12,6 @@ import { EtcdCluster, type EtcdNode } from '#bench/system/etcd-cluster.js'
 import { memberAddress, type Network } from '#bench/system/network.js'
 import { freePorts } from '#bench/system/ports.js'
 import { GrpcEtcd } from '#server/etcd-client/index.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { atExit, killAtExit } from './exit-hooks.js'
 
 export const ETCD_NODES = 3
@@ -28,15 +27,7 @@ interface Relay {
 
 async function startRelay(node: EtcdNode, port: number, commandPrefix: readonly string[]): Promise<Relay> {
   const { hostname, port: etcdPort } = new URL(node.url)
-  const [command, ...args] = [
-    ...commandPrefix,
-    ...WITHOUT_RUNNER,
-    process.execPath,
-    RELAY,
-    hostname,
-    `${port}`,
-    etcdPort,
-  ]
+  const [command, ...args] = [...commandPrefix, process.execPath, RELAY, hostname, `${port}`, etcdPort]
   const child = spawn(command!, args, { stdio: ['pipe', 'pipe', 'inherit'] })
   killAtExit(child)
   await once(child.stdout, 'readable')

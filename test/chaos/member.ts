@@ -4,7 +4,6 @@ import { once } from 'node:events'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MAIN } from '../support/process.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { killAtExit } from './exit-hooks.js'
 
 const READY_MS_MAX = 90_000
@@ -58,7 +57,7 @@ export class ChaosMember {
   start(): void {
     const { flags, commandPrefix, dataPath, logPath } = this.#options
     const program = [process.execPath, MAIN, 'serve', '--name', this.name, '--data', dataPath, ...flags]
-    const [command, ...args] = [...commandPrefix, ...WITHOUT_RUNNER, ...program]
+    const [command, ...args] = [...commandPrefix, ...program]
     const child = spawn(command!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
     this.#child = child
     killAtExit(child)

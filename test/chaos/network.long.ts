@@ -10,7 +10,6 @@ import {
 } from '#bench/system/network.js'
 import t, { type Test } from '#tap'
 import { until } from '../support/until.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const PORT = 7_420
 const skipReason = networkUnavailable()
@@ -28,9 +27,8 @@ socket.send(text, ${PORT}, address, () => socket.close())`
 
 /** Runs a Node script in a network namespace. */
 function spawnInNamespace(namespace: string, code: string, ...args: string[]): ChildProcess {
-  const [command, ...prefixArgs] = WITHOUT_RUNNER
-  const node = [...prefixArgs, 'ip', 'netns', 'exec', namespace, process.execPath, '-e', code, ...args]
-  return spawn(command, node, { stdio: ['ignore', 'pipe', 'inherit'] })
+  const node = ['netns', 'exec', namespace, process.execPath, '-e', code, ...args]
+  return spawn('ip', node, { stdio: ['ignore', 'pipe', 'inherit'] })
 }
 
 /** Listens in a network namespace. The returned function lists the datagrams received so far. */

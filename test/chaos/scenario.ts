@@ -8,7 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
 import { seededDraw } from '../support/random.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { checkChaos } from './checker.js'
 import { ChaosCluster, type ChaosEngine } from './cluster.js'
 import { killAtExit } from './exit-hooks.js'
@@ -167,9 +166,7 @@ class LoadProcess {
 
   constructor(config: LoadConfig) {
     this.#file = config.file
-    const [command, ...before] = WITHOUT_RUNNER
-    const args = [...before, process.execPath, LOAD, JSON.stringify(config)]
-    this.#child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+    this.#child = spawn(process.execPath, [LOAD, JSON.stringify(config)], { stdio: ['ignore', 'pipe', 'pipe'] })
     killAtExit(this.#child)
     this.#child.stderr!.on('data', (data) => {
       this.#stderr = (this.#stderr + data).slice(-4_096)

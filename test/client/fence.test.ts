@@ -1,8 +1,5 @@
 /** Fences: a resource rejects every fencing token lower than the highest it has seen. */
 
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { LeaseLostError } from '@leasehold/client'
 import {
   createFence,
@@ -18,6 +15,7 @@ import fastify, { type FastifyRequest } from 'fastify'
 import { Level } from 'level'
 import t from '#tap'
 import fc from '../support/fast-check.js'
+import { scratch } from '../support/process.js'
 
 t.test('a fencing token is rejected if and only if a higher one came before it', async () => {
   const checks = fc.array(fc.record({ resource: fc.constantFrom('a', 'b'), token: fc.integer({ min: 1, max: 30 }) }))
@@ -221,8 +219,7 @@ t.test('the hook fails closed if the store throws', async (t) => {
 })
 
 t.test('a Level store writes token and data atomically, under concurrency and across restarts', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'fence-'))
-  t.teardown(() => rm(directory, { recursive: true, force: true }))
+  const directory = scratch(t)
   const open = async () => {
     const level = new Level<string, string>(directory)
     await level.open()

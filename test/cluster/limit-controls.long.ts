@@ -1,4 +1,5 @@
 /** Pauses, blocks, per-key waits and refunds, with real clients of three server processes. */
+
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,12 +8,11 @@ import { createClient, type Quota } from '@leasehold/client'
 import { rateLimitFetch } from '@leasehold/client/ratelimit'
 import t from '#tap'
 import { ProcessCluster } from '../support/process-cluster.js'
+import { until } from '../support/until.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const FOREVER = Number.POSITIVE_INFINITY
 const PLENTY = { bandwidths: [{ tokens: 1_000, perMs: 1_000 }] }
-
-t.setTimeout(180_000)
 
 /** Runs `body` in a process that never closes its client, and resolves with its output once it has exited by itself. */
 async function program(url: string, body: string): Promise<string> {
@@ -22,10 +22,6 @@ async function program(url: string, body: string): Promise<string> {
     ${body}`
   const options = { cwd: join(import.meta.dirname, '../../..'), timeout: 60_000 }
   return (await promisify(execFile)(process.execPath, ['--input-type=module', '-e', text], options)).stdout.trim()
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await sleep(5)
 }
 
 /** Makes each handle hold prefetched tokens. */

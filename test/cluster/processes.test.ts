@@ -35,9 +35,6 @@ class Load {
   }
 }
 
-// Process startup and elections are slow on a busy machine.
-t.setTimeout(180_000)
-
 /** Queues six waiters, in order, behind `owner`. Each records its turn and releases immediately. */
 async function queueWaiters(owner: Client, client: (name: string) => Client) {
   const order: number[] = []

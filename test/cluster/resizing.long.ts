@@ -9,9 +9,6 @@ import { fetchHistories } from '../chaos/fetch-histories.js'
 import { ProcessCluster } from '../support/process-cluster.js'
 import { RecordedLoad } from './recorded-load.js'
 
-// Process startup is slow on a busy machine.
-t.setTimeout(180_000)
-
 const NAMES = ['n1', 'n2', 'n3', 'n4', 'n5'] as const
 const CLIENTS = 4
 /** Writes that must be acknowledged between two membership changes. */

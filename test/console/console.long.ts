@@ -22,7 +22,6 @@ for (const file of readdirSync(FOLDER).filter((name) => name.endsWith('.js'))) {
 }
 if (scenarios.length === 0) throw new Error(`ONLY=${only} matches no scenario`)
 
-t.setTimeout(TIMEOUT_MS)
 t.test('the console in Chromium', { skip, timeout: TIMEOUT_MS }, async (t) => {
   const fixture = await ConsoleFixture.start(t)
   for (const [name, run] of scenarios) {

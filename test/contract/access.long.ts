@@ -15,8 +15,6 @@ import { inProcess, leasehold, MAIN, scratch, startLeasehold } from '../support/
 import { leaseContract } from './leases.js'
 import { WireTarget } from './wire.js'
 
-t.setTimeout(300_000)
-
 const read = (path: string) => readFileSync(path, 'utf8')
 
 async function devSecure(t: Test) {

@@ -8,8 +8,6 @@ import { WireTarget } from './wire.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
-t.setTimeout(180_000)
-
 t.test('one real server satisfies the lease contract', async (t) => {
   const { url, end } = await serving(t, scratch(t))
   await leaseContract(t, () => WireTarget.open([url], () => end('SIGTERM')), 32)

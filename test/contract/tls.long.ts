@@ -14,8 +14,6 @@ import { ProcessCluster } from '../support/process-cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 
-t.setTimeout(300_000)
-
 t.test('three members with mutual TLS serve clients and survive the loss of the leader', async (t) => {
   const files = new CertificateFiles(t)
   const [members, clients] = [new CertificateAuthority('members'), new CertificateAuthority('clients')]

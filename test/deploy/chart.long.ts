@@ -12,7 +12,6 @@ import { OPTIONAL_FEATURES, SHAPES } from './shapes.js'
 type Fields = KubeObject['spec']
 
 const skip = programsMissing('helm', 'promtool')
-t.setTimeout(300_000)
 const ETCD = { mode: 'etcd', etcd: { endpoints: ['http://etcd:2379'] } }
 
 const INVALID: readonly (readonly [values: object, cause: RegExp])[] = [

@@ -16,7 +16,6 @@ import { GATEWAYS, type GatewayName, PATIENT, startGateway, type Upstreams } fro
 import { BALANCER, SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 
-t.setTimeout(600_000)
 const LIMITED = [200, 200, 429, 429]
 const PASSWORD = { authorization: `Basic ${btoa('staff:pw')}` }
 const PREFLIGHT = { origin: 'https://app.test', 'access-control-request-method': 'PUT' }

@@ -12,7 +12,6 @@ import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
 
 const LIMIT = ['--per-key', '--rate', '2/day', '--plan', 'pro=1000/day']
-t.setTimeout(600_000)
 
 /** Responds with the headers and body that it received. */
 async function startEcho(t: Test, status: number): Promise<number> {

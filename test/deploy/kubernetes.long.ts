@@ -335,7 +335,6 @@ async function checkCredentials(t: Test): Promise<void> {
 }
 
 const skip = controlPlaneMissing()
-t.setTimeout(600_000)
 
 t.test('a real control plane', { skip, timeout: 600_000 }, async (t) => {
   scratch = mkdtempSync(join(tmpdir(), 'leasehold-kubernetes-'))

@@ -13,7 +13,6 @@ const PLAYS = join(import.meta.dirname, 'pods', 'plays.child.js')
 const noHelm = programsMissing('helm')
 const missing = noHelm || programsMissing('unshare', 'nsenter', 'setpriv') || (networkUnavailable() ?? false)
 
-t.setTimeout(TIMEOUT_MS)
 t.jobs = 4
 
 t.test('the runner rejects what it does not implement', { skip: noHelm === false ? false : noHelm }, async (t) => {

@@ -32,7 +32,6 @@ const options = (...names: ProxyName[]) => {
 const statusOf = async (response: Promise<IncomingMessage>) => (await response).resume().statusCode
 const cli = (url: string, ...args: string[]) =>
   inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CA: certificate.ca, LEASEHOLD_CREDENTIAL: KEY })
-t.setTimeout(900_000)
 
 async function secureCluster(t: Test) {
   const folder = scratch(t)

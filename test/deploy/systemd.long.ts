@@ -21,7 +21,6 @@ const needs = (...programs: string[]) => {
   const skip = programsMissing(...programs)
   return { skip, timeout: 400_000 }
 }
-t.setTimeout(600_000)
 
 /** A folder with `node` and `leasehold`, as a global install has them. */
 function binFolder(t: Test): string {

@@ -14,8 +14,6 @@ import { acquireMany, type Member } from './support/cluster.js'
 import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 
-t.setTimeout(600_000)
-
 const start = (t: Test, count: number) => onModel(t, count, { limits: { ...FREQUENT_SNAPSHOTS, snapshotEvents: 5 } })
 
 let rounds = 0

@@ -11,8 +11,6 @@ import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 import { recoverQuorum } from './support/restore.js'
 
-t.setTimeout(180_000)
-
 const WAIT_MS = 3_500
 
 function recoverEtcd(

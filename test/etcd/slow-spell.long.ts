@@ -14,8 +14,6 @@ import type { Member } from './support/cluster.js'
 import { ModelCluster, onModel } from './support/model-cluster.js'
 import { Holder, inSpell, isReplaced, LATENCY_MS, slowDown, termOf, timeUntil } from './support/slow.js'
 
-t.setTimeout(0)
-
 t.test('a leader is replaced within a second again once a spell has passed', async (t) => {
   const cluster = await onModel(t, 3)
   await inSpell(cluster)

@@ -3,8 +3,6 @@ import t from '#tap'
 import { onModel } from './support/model-cluster.js'
 import { Holder, SLOWNESS, slowDown, termOf } from './support/slow.js'
 
-t.setTimeout(0)
-
 const STEP_MS = 200
 const SPELL_MS = 12_000
 

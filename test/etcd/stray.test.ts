@@ -6,8 +6,6 @@ import { FREQUENT_SNAPSHOTS } from './support/engines.js'
 import { KEYS, type ModelCluster, onModel } from './support/model-cluster.js'
 import { restoredFrom } from './support/restore.js'
 
-t.setTimeout(180_000)
-
 /** Longer than all endpoints must agree before a member gives up. */
 const LONG_MS = 8_000
 

@@ -4,6 +4,7 @@ import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@
 import { countMoved, explain, poolWarnings, ShardStats } from '@leasehold/server/forecast'
 import t from '#tap'
 import fc from '../support/fast-check.js'
+import { EMPTY_POOL } from '../support/pool-maps.js'
 
 const worker = (id: string, zone = 'a', state: PoolWorker['state'] = WORKER.up, weight = 1): PoolWorker => ({
   id,
@@ -57,15 +58,7 @@ const view = (over: Partial<PoolView> = {}, spec: object = {}): PoolView => ({
   epoch: 1,
   version: 1,
   spec: checkPoolSpec(spec),
-  up: 0,
-  down: 0,
-  waiting: 0,
-  forgotten: 0,
-  frozen: false,
-  tenants: 0,
-  cordoned: 0,
-  sizedTenants: 0,
-  largestShardSize: 4,
+  ...EMPTY_POOL,
   ...over,
 })
 const kinds = (...args: Parameters<typeof poolWarnings>) => poolWarnings(...args).map(({ kind }) => kind)

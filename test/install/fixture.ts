@@ -10,7 +10,6 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import t, { type Test } from '#tap'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-installs-'))
@@ -26,8 +25,7 @@ export const emptyFolder = (): string => mkdtempSync(join(scratch, 'folder-'))
 
 /** Runs a command and returns its stdout. If it fails, the error includes its output. */
 export async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
-  const [program, ...prefixArgs] = WITHOUT_RUNNER
-  const { stdout } = await promisify(execFile)(program, [...prefixArgs, command, ...args], {
+  const { stdout } = await promisify(execFile)(command, args, {
     cwd,
     env,
     maxBuffer: 2 ** 26,
@@ -93,8 +91,8 @@ export async function serveWith(
   more: readonly string[],
 ): Promise<Server> {
   const flags = ['serve', '--listen', '127.0.0.1:0', '--data', join(emptyFolder(), 'data'), '--log-format', 'json']
-  const [program, ...prefixArgs] = WITHOUT_RUNNER
-  const child = spawn(program, [...prefixArgs, ...command, ...flags, ...more], {
+  const [program, ...args] = [...command, ...flags, ...more]
+  const child = spawn(program!, args, {
     cwd,
     env,
     stdio: ['ignore', 'pipe', 'inherit'],

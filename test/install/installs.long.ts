@@ -5,7 +5,6 @@ import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
 import t from '#tap'
 import { assertInstallWorks, emptyFolder, pack, repository, run, serve, serveWith, tools } from './fixture.js'
 
-t.setTimeout(1_400_000)
 const skip = etcdMissing()
 const source = await repository()
 const leasehold = await pack(source)

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import t, { containing } from '#tap'
 import { assertInstallWorks, emptyFolder, pack, repository, run, serve, type Tools, tools } from './fixture.js'
 
-t.setTimeout(1_400_000)
 const source = await repository()
 const leasehold = await pack(source)
 const client = await pack(source, '--workspace', 'client')

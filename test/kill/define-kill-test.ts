@@ -1,8 +1,7 @@
 /** Defines the test that a server loses no acknowledged write across repeated SIGKILLs. */
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+
 import t from '#tap'
+import { scratch } from '../support/process.js'
 import { checkKillHistory } from './checker.js'
 import { runKillRounds } from './rounds.js'
 
@@ -11,8 +10,7 @@ export const ACKNOWLEDGED_MIN = 200
 export function defineKillTest(rounds: number, seed: number): void {
   const title = 'kill -9 under load: no acknowledged write is lost, fencing tokens increase, no lease ends early'
   t.test(title, { timeout: 600_000 }, async (t) => {
-    const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
-    t.teardown(() => rm(dataPath, { recursive: true, force: true }))
+    const dataPath = scratch(t)
     const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
     t.equal(result.rounds.length, rounds)
     for (const { acknowledged, unanswered } of result.rounds) {

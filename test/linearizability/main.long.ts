@@ -1,12 +1,10 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { mkdtemp } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from '#tap'
+import { scratch } from '../support/process.js'
 import { seededDraw } from '../support/random.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { blocksOf } from '../tour/blocks.js'
 import { randomRegisterRequest, referenceRegister, simulateHistory } from './generate.js'
 
@@ -15,14 +13,10 @@ const PAGE = fileURLToPath(new URL('../../../docs/internals/check-history.md', i
 
 /** Runs the checker on `history`, or on a missing file if it is null. */
 async function run(t: Test, args: string[], history: string | null) {
-  const folder = await mkdtemp(join(tmpdir(), 'leasehold-history-'))
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }))
+  const folder = scratch(t)
   const file = join(folder, 'history.jsonl')
   if (history !== null) writeFileSync(file, history)
-  const [program, ...prefixArgs] = WITHOUT_RUNNER
-  const { status, stdout, stderr } = spawnSync(program, [...prefixArgs, process.execPath, MAIN, ...args, file], {
-    encoding: 'utf8',
-  })
+  const { status, stdout, stderr } = spawnSync(process.execPath, [MAIN, ...args, file], { encoding: 'utf8' })
   return { status, stdout, stderr }
 }
 t.test('the example in the documentation prints the documented output', async (t) => {

@@ -1,8 +1,6 @@
 import t from '#tap'
 import { checkHistories } from './model/trial.js'
 
-t.setTimeout(900_000)
-
 t.test('the machine matches the naive model across reloads and replays', { timeout: 900_000 }, async (t) =>
   checkHistories(t, 10_000),
 )

@@ -2,8 +2,6 @@
 import t from '#tap'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
-t.setTimeout(300_000)
-
 t.test('auto-replace waits for 30 s of silence, and replaces one member at a time', async (t) => {
   const sim = await OperatedCluster.listed(5, { autoReplace: true })
   sim.clientRuns = false

@@ -2,6 +2,4 @@
 import t from '#tap'
 import { sweep } from './procedures.js'
 
-t.setTimeout(900_000)
-
 sweep(t, { sizes: [1, 3, 5], mistakes: true })

@@ -58,8 +58,8 @@ t.test('replies', async (t) => {
     INVALID_ARGUMENT: protocol.FAILURE,
   }
   for (const { reply, hex, values } of golden.replies) {
-    // JSON drops the optional fields that are undefined.
-    t.strictSame(JSON.parse(JSON.stringify(codecs[reply]!.decode(arrayOf(hex)))), values, reply)
+    // A later release may add fields, which these vectors lack.
+    t.match(codecs[reply]!.decode(arrayOf(hex)), values, reply)
     t.equal(hexOf(pack(codecs[reply]!.encode(values))), hex, reply)
   }
 })

@@ -193,17 +193,10 @@ t.test('a setting that is undefined has its default', async (t) => {
   t.same(checkPoolSpec({ shardSize: undefined, overlapMax: undefined }), SPEC)
 })
 
+const one: PoolWorker = { id: 'w1', zone: 'a', weight: 1, state: WORKER.up, place: -1, sinceMs: 0, weightBefore: 0 }
+const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
+
 t.test('the digest covers everything except the time and worker states', async (t) => {
-  const one: PoolWorker = {
-    id: 'w1',
-    zone: 'a',
-    weight: 1,
-    state: WORKER.up,
-    place: -1,
-    sinceMs: 0,
-    weightBefore: 0,
-  }
-  const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
   const digest = (more: Partial<PoolMap>) => decodeMap(encodeMap({ ...map, ...more }, 1)).digest
   t.equal(digest({ clusterMs: 9_999 }), digest({}))
   t.equal(digest({ workers: [{ ...one, state: WORKER.down }] }), digest({}))
@@ -219,16 +212,6 @@ t.test('the digest covers everything except the time and worker states', async (
 })
 
 t.test('a truncated, corrupt or oversized map is rejected', async (t) => {
-  const one: PoolWorker = {
-    id: 'w1',
-    zone: 'a',
-    weight: 1,
-    state: WORKER.up,
-    place: -1,
-    sinceMs: 0,
-    weightBefore: 0,
-  }
-  const map: PoolMap = { name: 'p', epoch: 1, version: 2, spec: SPEC, clusterMs: 3, workers: [one] }
   const frame = encodeMap(map, 1)
   const bad = (bytes: Uint8Array, message: RegExp) =>
     assertRejected(t, () => decodeMap(bytes), 'INVALID_ARGUMENT', message)

@@ -12,7 +12,6 @@ import t, { type Test } from '#tap'
 import { ChaosCluster } from '../chaos/cluster.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { checkCalls, type HolderReport, LEASES, nowMs, overlaps, TTL_MS } from './contention-history.js'
 import { type Child, pythonMissing, startPython } from './python.js'
 
@@ -23,8 +22,7 @@ const WAIT_MS_MAX = 60_000
 
 function startNode(config: string): Child {
   const script = fileURLToPath(new URL('contender.child.js', import.meta.url))
-  const [command, ...args] = [...WITHOUT_RUNNER, process.execPath, script, config]
-  const child = spawn(command!, args, { stdio: ['pipe', 'pipe', 'inherit'] })
+  const child = spawn(process.execPath, [script, config], { stdio: ['pipe', 'pipe', 'inherit'] })
   killAtExit(child)
   return child
 }
@@ -99,8 +97,6 @@ class Contenders {
 }
 
 const missing = process.platform === 'linux' ? pythonMissing() : 'needs Linux, where all processes share one clock'
-
-t.setTimeout(400_000)
 
 t.test('Python and Node contend for the same leases', { skip: missing ?? false, timeout: 400_000 }, async (t) => {
   const options = { engine: 'raft', members: 3, folder: t.testdir(), network: null, smallDisks: false } as const

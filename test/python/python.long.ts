@@ -1,10 +1,11 @@
 /** Runs the Python client's tests, ruff and mypy, and installs the package from a wheel and from a Git URL. */
+
 import { execFile, spawnSync } from 'node:child_process'
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { cpSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from '#tap'
+import { scratch } from '../support/process.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PROJECT = join(ROOT, 'python')
@@ -34,7 +35,6 @@ const noSetuptools = missing(
   'import setuptools, pip; assert int(setuptools.__version__.split(".")[0]) >= 77',
 )
 const timeout = 300_000
-t.setTimeout(3 * timeout)
 
 let skip = noPython
 await t.test('the unit tests pass against real members', { skip, timeout }, async (t) => {
@@ -59,8 +59,7 @@ await t.test('mypy', { skip, timeout }, async (t) => {
 
 skip = noPython || noSetuptools
 await t.test('pip installs a wheel and a Git URL, offline', { skip, timeout }, async (t) => {
-  const work = mkdtempSync(join(tmpdir(), 'leasehold-python-'))
-  t.teardown(() => rmSync(work, { recursive: true, force: true }))
+  const work = scratch(t)
   // A repository of the working tree, so that uncommitted changes are tested too.
   const repository = join(work, 'repository')
   cpSync(PROJECT, join(repository, 'python'), { recursive: true, filter: (path) => !/_cache|__pycache__/.test(path) })

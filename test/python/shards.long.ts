@@ -61,8 +61,6 @@ async function compare(t: Test, stage: string, pool: Pool, map: MapBody, tenants
   return shards
 }
 
-t.setTimeout(180_000)
-
 t.test('Python and Node compute the same shards', { skip: pythonMissing() ?? false, timeout: 180_000 }, async (t) => {
   const server = await startServer(t.testdir())
   const client = createClient({ endpoints: [server.url] })

@@ -2,6 +2,7 @@
 import { DRAWN, ERRORS, EXCEEDED, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
+import { takenOf } from '../support/replies.js'
 import { FakeCluster, isDenied } from './keyed/fixture.js'
 
 const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }] }
@@ -36,14 +37,8 @@ t.test('waiting takes share one draw fairly, and an all-or-nothing take never ge
   ])
   replica.completeDraw({ q: 40 }, 300)
   const [ten, two, upTo, thirty] = calls.map(({ outcome }) => outcome!)
-  t.match(
-    [ten, two],
-    [
-      { code: OK, fields: { 0: 10 } },
-      { code: OK, fields: { 0: 2 } },
-    ],
-  )
-  t.match(upTo, { code: OK, fields: { 0: 14 } }, 'its fair share of 40 equals that of the take of 30')
+  t.match([ten, two].map(takenOf), [{ taken: 10 }, { taken: 2 }])
+  t.match(takenOf(upTo), { taken: 14 }, 'its fair share of 40 equals that of the take of 30')
   t.ok(isDenied(thirty!), 'a part is of no use to it')
   t.match(replica.wants, [{ quota: 'q' }], 'one draw')
   t.equal(cluster.draws, 1)
@@ -58,7 +53,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
   t.ok(isDenied(later.outcome!), 'at once')
   const { retryAfterMs } = EXCEEDED.decode(later.outcome!.fields)
   t.ok(retryAfterMs > 600 && retryAfterMs <= 700 * (1 + QUOTA_LIMITS.jitterRatio), `${retryAfterMs}`)
-  t.match(take(15).outcome, { code: OK, fields: { 0: 15 } }, 'the granted tokens are still free')
+  t.match(takenOf(take(15).outcome), { taken: 15 }, 'the granted tokens are still free')
   t.equal(cluster.draws, 1)
   cluster.clock.advance(750)
   take(1)
@@ -84,7 +79,7 @@ t.test('a smaller take is not denied because a larger one was, and free tokens a
   cluster.clock.advance(QUOTA_LIMITS.cycleMsMax)
   t.match(replica.wants, [{ quota: 'q', demands: [[16, 1, 16]] }])
   replica.completeDraw({ q: 16 })
-  t.match(calls[1]!.outcome, { code: OK, fields: { 0: 20 } })
+  t.match(takenOf(calls[1]!.outcome), { taken: 20 })
 })
 
 t.test('returned tokens are available before the predicted retry time', async (t) => {
@@ -133,7 +128,7 @@ t.test('after a snapshot hides the outcome of a draw, waiting takes are claimed 
   t.equal(cluster.draws, 2)
   t.same(replica.wants, [{ quota: 'q', demands: [[5, 1, 5]] }])
   replica.completeDraw({ q: 5 })
-  t.match(calls.outcome, { code: OK, fields: { 0: 5 } })
+  t.match(takenOf(calls.outcome), { taken: 5 })
 })
 
 t.test('tokens are not spent after their allotment expires', async (t) => {

@@ -1,6 +1,7 @@
 /** Pauses and blocks on three members in simulated time, as their quota services enforce them. */
 import {
   CONTROLS_REVISION,
+  DRAWN,
   ERRORS,
   EXCEEDED,
   FIRST_REVISION,
@@ -121,15 +122,12 @@ t.test('clients with tokens are notified of a pause, its extension and its end, 
   await suspend('parent', 2_000)
   holder.draw(1)
   queued.draw(1, 600_000)
-  t.match(
-    holder.replies,
-    [
-      { 1: 2, length: 10 },
-      { 1: 2, 2: 0, length: 11 },
-    ],
-    'an old client sees its tokens expire',
-  )
-  t.match(queued.replies.at(-1), { 1: 0, length: 11 })
+  const [before, during] = [
+    { granted: 2, pausedMs: undefined },
+    { granted: 2, validMs: 0, pausedMs: Number },
+  ]
+  t.match(holder.replies.map(DRAWN.decode), [before, during], 'an old client sees its tokens expire')
+  t.match(DRAWN.decode(queued.replies.at(-1)!), { granted: 0, pausedMs: Number })
   await suspend('parent', 9_000)
   await suspend('parent', 0)
   for (const { pushes } of [holder, queued])

@@ -4,7 +4,6 @@ import t, { type Test } from '#tap'
 import { Fleet, LATENCY_MS, perSecond } from './fleet.js'
 
 const TIMEOUT_MS = 600_000
-t.setTimeout(TIMEOUT_MS)
 
 const sum = (counts: readonly { tokens: number }[]): number => counts.reduce((all, { tokens }) => all + tokens, 0)
 

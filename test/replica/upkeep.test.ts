@@ -12,10 +12,8 @@ import {
   POOL_FORMAT,
   ProtocolError,
   QUEUED,
-  term,
   type Verb,
   waiterId,
-  wallMs,
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
@@ -28,29 +26,14 @@ import { LogRetention } from '#server/replica/apply/log-retention.js'
 import { assertReplicaLimits } from '#server/replica/limits.js'
 import t from '#tap'
 import { cordon, join, keepPlace, setPool, setSize } from '../machine/pools/fixture.js'
+import { event as anEvent } from '../support/event.js'
 import { detailOf } from '../support/replies.js'
 import { acquire } from './support/commands.js'
 import { Recorder, renewal, startFakeReplica, waitingFor } from './support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
-const event = (seq: number, over: Partial<HistoryEvent> = {}): HistoryEvent => ({
-  seq: historySeq(seq),
-  type: 'granted',
-  name: 'a',
-  holder: 'h',
-  token: fencingToken(seq),
-  reason: null,
-  cause: 'acquire',
-  principal: 'p',
-  wallMs: wallMs(0),
-  clusterMs: clusterMs(seq),
-  member: 'm',
-  term: term(1),
-  renewals: 0,
-  vacant: false,
-  ...over,
-})
+const event = (seq: number, over: Partial<HistoryEvent> = {}): HistoryEvent => ({ ...anEvent(seq, 'a'), ...over })
 
 t.test('worker meta, takeover, cordons and stored sizes are rejected until every member supports them', async (t) => {
   const { clock, replica, machine } = await startFakeReplica()

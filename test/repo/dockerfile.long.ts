@@ -1,13 +1,13 @@
 /** Runs the Dockerfile in a scratch folder, and checks that the server in its last stage starts, serves and stops. */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { EtcdCluster, etcdMissing } from '#bench/system/etcd-cluster.js'
-import t, { type Test } from '#tap'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
+import t from '#tap'
+import { scratch } from '../support/process.js'
 import { build, type Image, ignored, parseDockerfile } from './dockerfile.js'
 
 const root = join(import.meta.dirname, '..', '..', '..')
@@ -15,20 +15,12 @@ const instructions = parseDockerfile(readFileSync(join(root, 'Dockerfile'), 'utf
 const dockerignore = readFileSync(join(root, '.dockerignore'), 'utf8')
 const CLOSE_LIMIT_MS = 10_000
 
-/** Outside the repository: inside it, Node would find a package that the image lacks in a parent folder. */
-function scratchFolder(t: Test): string {
-  const folder = mkdtempSync(join(tmpdir(), 'leasehold-image-'))
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }))
-  return folder
-}
-
 /** Starts the image's command with its data in the scratch folder, on a free loopback port. */
 function start(image: Image, data: string, ...flags: string[]): ChildProcess {
   const [program, ...args] = [...image.entrypoint, ...image.cmd, ...flags].map((word) => {
     return word === '/data' ? data : word.replace(/^0\.0\.0\.0:\d+$/, '127.0.0.1:0')
   })
-  const [bare, ...before] = WITHOUT_RUNNER
-  return spawn(bare, [...before, program === 'node' ? process.execPath : program!, ...args], {
+  return spawn(program === 'node' ? process.execPath : program!, args, {
     cwd: join(image.root, image.workdir),
     env: { ...process.env, ...image.env },
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -50,16 +42,15 @@ function healthOf(image: Image, url: string): number | null {
   return spawnSync(program === 'node' ? process.execPath : program!, args, { timeout: CLOSE_LIMIT_MS }).status
 }
 
-// The build installs packages twice, which is slow while other tests run.
-t.setTimeout(900_000)
 const skip = etcdMissing()
 
 t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { timeout: 900_000 }, async (t) => {
-  const scratch = scratchFolder(t)
+  // Outside the repository: inside it, Node would find a package that the image lacks in a parent folder.
+  const folder = scratch(t)
   const image = build(instructions, {
     context: root,
     dockerignore,
-    scratch,
+    scratch: folder,
     // Reuses the packages that `npm ci` has just cached.
     env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
   })
@@ -69,7 +60,7 @@ t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { 
   t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')
   t.notOk(existsSync(join(image.root, 'app/test')), 'the image has no tests')
 
-  const server = start(image, join(scratch, 'state'))
+  const server = start(image, join(folder, 'state'))
   t.teardown(() => server.kill('SIGKILL'))
   const url = await urlOf(server)
   t.equal(healthOf(image, url), 0, 'healthy')
@@ -83,14 +74,14 @@ t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { 
   await t.test('it also runs on etcd', { skip }, async (t) => {
     const etcd = await EtcdCluster.start()
     t.teardown(() => etcd.close())
-    const member = start(image, join(scratch, 'on-etcd'), '--etcd', etcd.endpoints.join())
+    const member = start(image, join(folder, 'on-etcd'), '--etcd', etcd.endpoints.join())
     t.teardown(() => member.kill('SIGKILL'))
     t.match(await (await fetch(`${await urlOf(member)}/v1/cluster`)).json(), { engine: 'etcd', leader: 'n1' })
   })
 })
 
 t.test('unsupported and invalid instructions are rejected', async (t) => {
-  const options = { context: root, dockerignore, scratch: scratchFolder(t), env: {} }
+  const options = { context: root, dockerignore, scratch: scratch(t), env: {} }
   const buildText = (text: string) => build(parseDockerfile(text), options)
   t.throws(() => buildText('COPY a b'), /COPY comes before any FROM/)
   t.throws(() => buildText('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not supported/)

@@ -13,6 +13,8 @@ const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
 const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: LONG.timeout }
 /** After the timeout, tap has this long to report it. A process in an endless loop cannot. */
 const GRACE_MS = 60_000
+/** A larger young generation saves about a tenth of the CPU time. */
+const NODE_FLAGS = ['--enable-source-maps', '--max-semi-space-size=64']
 const NICEST = '19'
 
 const children = new Set<ChildProcess>()
@@ -34,7 +36,7 @@ async function lowerSessionPriority(pid: number): Promise<void> {
 export async function runJob({ files, weight }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
   const background = weight === WEIGHT.background
   const timeoutMs = TIMEOUT_MS[background ? 'background' : files.some(isLong) ? 'long' : 'quick']
-  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, '--enable-source-maps', LOAD]
+  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...NODE_FLAGS, LOAD]
   const child = spawn(command[0]!, [...command.slice(1), ...files], {
     env: { ...process.env, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -4,8 +4,8 @@ import { SEED } from '../support/seed.js'
 const MINUTES = Number(process.env.TEST_SIM_MINUTES ?? 0)
 if (!(MINUTES >= 0)) throw new Error(`TEST_SIM_MINUTES must be 0 or more, got "${process.env.TEST_SIM_MINUTES}"`)
 
-/** Test options that leave an hour for a starved simulation, or twice its budget. */
-export const LONG = { timeout: Math.max(60, 2 * MINUTES) * 60_000 }
+/** Test options that leave 80 minutes for a starved simulation, or twice its budget. */
+export const LONG = { timeout: Math.max(80, 2 * MINUTES) * 60_000 }
 
 /**
  * Yields consecutive seeds from TEST_SEED: `countMin` of them however long they take, and then more until `share` of the

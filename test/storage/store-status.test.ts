@@ -1,10 +1,10 @@
 /** The store's free space, and the flush number that exposes a rolled-back directory. */
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from '#tap'
+import { scratch } from '../support/process.js'
 import { bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 t.test('reports the free space of its disk', async (t) => {
@@ -17,8 +17,7 @@ t.test('reports the free space of its disk', async (t) => {
   const after = await store.freeBytes()
   t.ok(before < 100_000 && after < before - 400, `${before}, then ${after}`)
   await store.close()
-  const path = mkdtempSync(join(tmpdir(), 'leasehold-headroom-'))
-  t.teardown(() => rmSync(path, { recursive: true, force: true }))
+  const path = scratch(t)
   const real = await openOn(await bootstrapped(new LevelDisk(join(path, 'data'))))
   const free = await real.store.freeBytes()
   t.ok(free > 0 && Number.isFinite(free), `${free} bytes`)

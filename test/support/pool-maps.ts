@@ -29,3 +29,7 @@ export function poolMap(from: Partial<Omit<PoolMap, 'spec'>> & { readonly spec?:
     spec: checkPoolSpec(spec),
   }
 }
+
+const WORKER_COUNTS = { up: 0, down: 0, waiting: 0, forgotten: 0, cordoned: 0 }
+/** What a view of an empty pool has besides its map's name, epoch, version and spec. */
+export const EMPTY_POOL = { ...WORKER_COUNTS, frozen: false, tenants: 0, sizedTenants: 0, largestShardSize: 4 }

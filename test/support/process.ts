@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { dispatch } from '@leasehold/server/cli'
 import type { Test } from 'tap'
-import { WITHOUT_RUNNER } from './without-runner.js'
 
 export const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
 
@@ -47,7 +46,7 @@ function environment(extra: Env): NodeJS.ProcessEnv {
 
 export function startLeasehold(args: readonly string[], env: Env = {}, launch: Launch = {}): Started {
   const { wrapper = [], nodeFlags = [] } = launch
-  const [program, ...rest] = [...wrapper, ...WITHOUT_RUNNER, process.execPath, ...nodeFlags, MAIN, ...args]
+  const [program, ...rest] = [...wrapper, process.execPath, ...nodeFlags, MAIN, ...args]
   const child = spawn(program!, rest, { env: environment(env), stdio: ['ignore', 'pipe', 'pipe'] })
   const output = { stdout: '', stderr: '' }
   const changed = new Set<() => void>()

@@ -1,10 +1,12 @@
 /** Reads the values that tests most often need from raw replies and lease views. */
 import type { LeaseView, Reply } from '@leasehold/protocol'
-import { FAILURE, GRANTED, LOST, leaseInfoOf, OFFER, OFFERED } from '@leasehold/protocol'
+import { FAILURE, GRANTED, LOST, leaseInfoOf, OFFER, OFFERED, OK, TAKEN } from '@leasehold/protocol'
 
 /** The reply's code is OK or OFFERED. */
 export const grantOf = ({ code, fields }: Reply) => (code === OFFERED ? OFFER : GRANTED).decode(fields)
 export const tokenOf = (reply: Reply) => grantOf(reply).token
+/** Null unless the take was admitted. */
+export const takenOf = (reply: Reply | null | undefined) => (reply?.code === OK ? TAKEN.decode(reply.fields) : null)
 export const detailOf = ({ fields }: Reply) => FAILURE.decode(fields).detail
 export const reasonOf = ({ fields }: Reply) => LOST.decode(fields).reason
 

@@ -2,7 +2,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 /** Far longer than any block takes on a busy machine, and shorter than the timeout of a whole section. */
 const BLOCK_MS_MAX = 60_000
@@ -13,8 +12,7 @@ export class Terminal {
   #arrived: () => void = () => undefined
 
   constructor(cwd: string, env: NodeJS.ProcessEnv) {
-    const [program, ...before] = WITHOUT_RUNNER
-    this.#shell = spawn(program, [...before, 'bash', '--noprofile', '--norc'], {
+    this.#shell = spawn('bash', ['--noprofile', '--norc'], {
       cwd,
       env,
       stdio: ['pipe', 'pipe', 'inherit'],

@@ -7,7 +7,6 @@ import { join } from 'node:path'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { freePorts } from '#bench/system/ports.js'
 import t, { type Test } from '#tap'
-import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { normalize } from './blocks.js'
 import { ROOT, stepsOfPage } from './pages.js'
 import type { Step } from './steps.js'
@@ -43,13 +42,7 @@ async function kill(running: Running): Promise<void> {
 
 /** Runs `npm start` or `leasehold dev`, and resolves once every member serves. */
 async function startServer(text: string, cwd: string, env: NodeJS.ProcessEnv): Promise<Running> {
-  const [program, ...before] = WITHOUT_RUNNER
-  const server = spawn(program, [...before, 'bash', '-c', text], {
-    cwd,
-    env,
-    stdio: ['ignore', 'pipe', 'pipe'],
-    detached: true,
-  })
+  const server = spawn('bash', ['-c', text], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
   let output = ''
   const serving = new Promise<void>((resolve, reject) => {
     const take = (some: string) => {

@@ -18,8 +18,6 @@ const options = { skip, timeout: 180_000 }
 const AS_ADMIN = { authorization: `Bearer ${ADMIN_KEY}` }
 const SLOW = { bandwidths: [{ tokens: 1, perMs: 31 * DAY_MS, burst: 10 }] }
 
-t.setTimeout(600_000)
-
 const cli = (url: string, ...args: string[]) => inProcess(args, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: ADMIN_KEY })
 const textAt = async (url: string, headers = {}): Promise<string> => (await fetch(url, { headers })).text()
 

@@ -4,8 +4,6 @@ import t from '#tap'
 import { injectSyncFault, straceMissing } from '../../chaos/strace.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(300_000)
-
 const NAMES = ['n1', 'n2', 'n3']
 /** The promised two seconds, plus slack for a busy machine. */
 const WITHIN_MS = 3_000

@@ -6,7 +6,6 @@ import { rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import t from '#tap'
 import { scratch, serving } from '../../support/process.js'
 
-t.setTimeout(120_000)
 const PAUSED_MS = 30_000
 const PER_S = 20
 

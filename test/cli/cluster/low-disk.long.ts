@@ -10,7 +10,6 @@ import { smallDiskMissing } from '../../chaos/small-disk.js'
 import { mount } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(120_000)
 const skip = smallDiskMissing() ?? false
 
 const MIB = 1_048_576

@@ -4,8 +4,6 @@ import t from '#tap'
 import { inProcess, leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(600_000)
-
 t.test('three servers bootstrap a cluster, and a lease survives the loss of the leader', async (t) => {
   const cluster = new ProcessCluster(t)
   await cluster.plan('n1', 'n2', 'n3')

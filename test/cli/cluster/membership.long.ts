@@ -4,8 +4,6 @@ import t, { type Test } from '#tap'
 import { inProcess as leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(180_000)
-
 const FIRST = ['n1', 'n2', 'n3']
 
 /** Bootstraps a cluster of three, and reserves ports for n4. */

@@ -3,8 +3,6 @@ import { createClient } from '@leasehold/client'
 import t from '#tap'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(300_000)
-
 const NAMES = ['n1', 'n2', 'n3']
 
 t.test('members that have all moved find each other through --cluster, and the new addresses are stored', async (t) => {

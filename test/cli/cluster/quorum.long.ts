@@ -3,8 +3,6 @@ import t from '#tap'
 import { inProcess, scratch, serving } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(120_000)
-
 t.test('recover quorum creates a new cluster from the surviving directory', async (t) => {
   const cluster = new ProcessCluster(t)
   await cluster.serve('n1', 'n2')

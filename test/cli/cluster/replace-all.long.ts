@@ -7,8 +7,6 @@ import t from '#tap'
 import { inProcess } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(600_000)
-
 const skip = etcdMissing()
 const bandwidths = [{ tokens: 1, perMs: 86_400_000 }]
 

@@ -10,8 +10,6 @@ import { CertificateFiles } from '../../support/certificate-files.js'
 import { inProcess as leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(240_000)
-
 const NAMES = ['n1', 'n2', 'n3']
 const voters = ({ members }: ClusterBody): string => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 

@@ -4,8 +4,6 @@ import t from '#tap'
 import { inProcess as leasehold, startLeasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(240_000)
-
 const voters = ({ members }: ClusterBody): string => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 
 t.test('one server grows to three, and is then replaced by the other two', async (t) => {

@@ -7,8 +7,6 @@ import t from '#tap'
 import { leasehold } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(300_000)
-
 t.test(
   'members restored separately report that they belong to different clusters, and have different fencing tokens',
   async (t) => {

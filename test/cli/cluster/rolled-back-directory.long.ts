@@ -7,8 +7,6 @@ import t from '#tap'
 import { copyDirectory } from '../../storage/support/damage.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 
-t.setTimeout(120_000)
-
 t.test('a rolled-back data directory is rejected by the cluster, and then by its own server', async (t) => {
   const names = ['n1', 'n2', 'n3'] as const
   const cluster = new ProcessCluster(t)

@@ -13,7 +13,6 @@ const ROUND = 6_000
 const IN_FLIGHT = 2_000
 const nameOf = (n: number): string => `${n}-`.padEnd(255, 'x')
 
-t.setTimeout(600_000)
 t.test('leaked leases end in rejections, and the members keep working at the budget', async (t) => {
   const cluster = new ProcessCluster(t, { nodeFlags: ['--max-old-space-size=96'] })
   const leader = await cluster.serve(...NAMES)

@@ -5,8 +5,6 @@ import t from '#tap'
 import { scratch } from '../../support/process.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
-t.setTimeout(120_000)
-
 const quota = (name: string): string => `quotas: {${name}: {rate: 1/s}}`
 
 function writeTree(root: string, files: Readonly<Record<string, string>>): string {

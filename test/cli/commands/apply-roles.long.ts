@@ -8,8 +8,6 @@ import fc from '../../support/fast-check.js'
 import type { ReplicaSetup } from '../../support/member.js'
 import { applyCluster } from '../support/apply-cluster.js'
 
-t.setTimeout(120_000)
-
 type Roles = Readonly<Record<string, RoleSpec>>
 
 const VERBS: readonly Verb[] = ['lease:read', 'lease:hold']

@@ -1,4 +1,5 @@
 /** `leasehold apply` and `export`: generated states, permissions, concurrent changes, and real processes. */
+import { deepStrictEqual } from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { createServer, request } from 'node:http'
 import type { QuotaPlan, QuotaSpec } from '@leasehold/protocol'
@@ -8,8 +9,6 @@ import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN } from '../../support/process.js'
 import { ProcessCluster } from '../../support/process-cluster.js'
 import { applyCluster, quotaSets, states } from '../support/apply-cluster.js'
-
-t.setTimeout(300_000)
 
 t.test('an export is a no-op where it came from, and recreates the same state elsewhere', async (t) => {
   const property = fc.asyncProperty(states, fc.boolean(), async (state, json) => {
@@ -28,7 +27,8 @@ t.test('an export is a no-op where it came from, and recreates the same state el
         state.access.roles().map(({ name, rules, principals }) => [name, rules, principals]),
       ]
     }
-    t.strictSame(contents(copy), contents(source))
+    // tap mistakes a plan named `constructor` for the class of the object.
+    deepStrictEqual(contents(copy), contents(source))
   })
   await fc.assert(property, { numRuns: 8, endOnFailure: true })
 })

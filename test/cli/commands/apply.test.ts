@@ -2,8 +2,6 @@
 import t from '#tap'
 import { applyCluster } from '../support/apply-cluster.js'
 
-t.setTimeout(120_000)
-
 const FILE = `quotas:
   api/search: {rate: 10/d, parent: api, guaranteed: 30%, no-borrow: yes}
   users: {rate: 10/d, per-key: on, keys: {b: api, a: api/search}, plans: {pro: [1_000/d, 5/s:9]}}

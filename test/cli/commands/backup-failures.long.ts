@@ -17,8 +17,6 @@ import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../../support/process.js'
 import { until } from '../../support/until.js'
 
-t.setTimeout(300_000)
-
 const peer = await Peer.create(new MemoryDisk(), 'n1')
 await peer.vote(1, 'n1')
 // More than a pipe holds.

@@ -6,7 +6,6 @@ import { backupChunks } from '#server/storage/restore/backup.js'
 import t from '#tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../../support/process.js'
 
-t.setTimeout(600_000)
 let server: Server
 t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))

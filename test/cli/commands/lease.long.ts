@@ -16,7 +16,6 @@ import {
   startLeasehold,
 } from '../../support/process.js'
 
-t.setTimeout(600_000)
 let server: Server
 t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))

@@ -9,8 +9,6 @@ import { inProcess, scratch, serving } from '../../support/process.js'
 
 const IDLE_MS = 800
 
-t.setTimeout(120_000)
-
 t.test('waiters keep their places, and a watch misses nothing', async (t) => {
   const server = await serving(t, scratch(t))
   let cuts = 0

@@ -6,8 +6,6 @@ import { dispatch } from '@leasehold/server/cli'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 
-t.setTimeout(60_000)
-
 const member = (id: string, voter = true) => ({
   id,
   role: id === 'n1' ? 'leader' : 'follower',

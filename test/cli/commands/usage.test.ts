@@ -1,10 +1,9 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
 import { parseTime } from '#server/cli/framework/value-parsers.js'
 import t from '#tap'
-import { inProcess, leasehold } from '../../support/process.js'
+import { inProcess, leasehold, scratch } from '../../support/process.js'
 
 const sample = command({
   name: 'sample',
@@ -43,8 +42,7 @@ t.test('a time without a date means its most recent occurrence', async (t) => {
 })
 
 t.test('precedence is flag, environment, config file, default', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
-  t.teardown(() => rmSync(directory, { recursive: true }))
+  const directory = scratch(t)
   const file = join(directory, 'c.json')
   writeFileSync(file, JSON.stringify({ keep: '1h', count: 2, level: 'debug' }))
   const env = { LEASEHOLD_CONFIG: file, LEASEHOLD_COUNT: '3', LEASEHOLD_KEEP: '2h' }
@@ -66,8 +64,7 @@ t.test('precedence is flag, environment, config file, default', async (t) => {
 })
 
 t.test('a config file is read in common encodings, or rejected with its name and the cause', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
-  t.teardown(() => rmSync(directory, { recursive: true }))
+  const directory = scratch(t)
   const file = join(directory, 'c.json')
   const text = '{\r\n  "keep": "1h",\r\n  "level": "debug"\r\n}\r\n'
   const utf16 = Buffer.from(`\ufeff${text}`, 'utf16le')

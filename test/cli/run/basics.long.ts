@@ -7,7 +7,6 @@ import { inProcess, type Server, scratch, serving, startLeasehold } from '../../
 import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server
-t.setTimeout(600_000)
 // The tests mostly wait for processes to start.
 t.jobs = 4
 t.before(async () => {

@@ -6,11 +6,9 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from '#tap'
 import { inProcess, leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../../support/process.js'
-import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server
-t.setTimeout(1_200_000)
 t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
@@ -22,9 +20,8 @@ async function clusterMs(): Promise<number> {
 
 /** Starts `run` in its own process group, as a shell with job control does. */
 function asJob(name: string, flags: string[], ...cmd: string[]): { child: ChildProcess; out: () => string } {
-  const [env, ...before] = WITHOUT_RUNNER
-  const args = [...before, process.execPath, MAIN, 'run', name, '--url', server.url, ...flags, '--', ...cmd]
-  const child = spawn(env, args, { detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
+  const args = [MAIN, 'run', name, '--url', server.url, ...flags, '--', ...cmd]
+  const child = spawn(process.execPath, args, { detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
   let out = ''
   child.stdout.on('data', (text) => {
     out += text
@@ -126,11 +123,11 @@ t.test('a terminal hangup ends the command, unless run was started by nohup', as
   process.kill(-left.child.pid!, 'SIGHUP')
   t.same(await once(left.child, 'close'), [null, 'SIGHUP'])
 
-  const kept = spawn(
-    'nohup',
-    [...WITHOUT_RUNNER, process.execPath, MAIN, 'run', 'nohup', '--url', server.url, '--', 'sh', '-c', script],
-    { detached: true, stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, _: '/usr/bin/nohup' } },
-  )
+  const kept = spawn('nohup', [process.execPath, MAIN, 'run', 'nohup', '--url', server.url, '--', 'sh', '-c', script], {
+    detached: true,
+    stdio: ['ignore', 'pipe', 'inherit'],
+    env: { ...process.env, _: '/usr/bin/nohup' },
+  })
   const [first] = await once(kept.stdout!, 'data')
   t.equal(String(first), 'ready\n')
   process.kill(-kept.pid!, 'SIGHUP')
@@ -182,7 +179,7 @@ t.test('--at-least keeps one slot, whether or not another is free', async (t) =>
 t.test('after Ctrl-Z the command resumes if the lease is still valid, and is killed otherwise', async (t) => {
   const folder = scratch(t)
   const run = (ttl: string, script: string) =>
-    `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run z --ttl ${ttl} --url ${server.url} -- sh -c '${script}'`
+    `'${process.execPath}' ${MAIN} run z --ttl ${ttl} --url ${server.url} -- sh -c '${script}'`
   const typed = `set -m
     ${run('20s', 'echo 1; sleep 1; echo 2; sleep 1; echo 3')} &
     read line; kill -TSTP %1; sleep 3; echo woken; fg; echo "code $?"
@@ -205,7 +202,7 @@ t.test('after Ctrl-Z the command resumes if the lease is still valid, and is kil
 
 t.test('inherited files and service manager sockets are passed to the command', async (t) => {
   const folder = scratch(t)
-  const run = `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run files --url ${server.url} --`
+  const run = `'${process.execPath}' ${MAIN} run files --url ${server.url} --`
   const script = `cd ${folder}; echo three > in
     ${run} sh -c 'cat <&3; echo nine >&9' 3<in 9>out; cat out
     ${run} cat <(echo substituted)

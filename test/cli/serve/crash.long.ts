@@ -3,8 +3,6 @@ import { join } from 'node:path'
 import t from '#tap'
 import { leasehold, scratch, serving } from '../../support/process.js'
 
-t.setTimeout(120_000)
-
 for (const signal of ['SIGABRT', 'SIGBUS', 'SIGFPE', 'SIGILL', 'SIGSEGV', 'SIGTRAP'] as const) {
   t.test(`${signal} kills a server at once, and it can be restarted`, async (t) => {
     const data = join(scratch(t), 'data')

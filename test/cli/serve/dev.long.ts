@@ -4,7 +4,6 @@ import { freePorts } from '#bench/system/ports.js'
 import t from '#tap'
 import { leasehold, scratch, startLeasehold } from '../../support/process.js'
 
-t.setTimeout(600_000)
 const skip = etcdMissing()
 
 /** The first of six free ports, enough for three members. */

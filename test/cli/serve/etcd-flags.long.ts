@@ -11,8 +11,6 @@ import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t from '#tap'
 import { inProcess, leasehold, scratch, startLeasehold } from '../../support/process.js'
 
-t.setTimeout(120_000)
-
 const serve = commands.find(({ name }) => name === 'serve')!
 const settingsOf = (argv: readonly string[], env = {}) => resolveSettings(serve, argv, env).settings as never
 const etcdOf = (argv: readonly string[], env = {}) => toEtcdSettings(settingsOf(argv, env)).etcd

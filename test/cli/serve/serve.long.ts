@@ -8,7 +8,6 @@ import { mount, scratch, serving } from '../../support/process.js'
 import { assertRefusesToStart } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
-t.setTimeout(600_000)
 const skip = smallDiskMissing() ?? false
 
 t.test('a server refuses to start on a read-only directory', { skip }, async (t) => {

@@ -8,9 +8,6 @@ import { inProcess, scratch, serving, startLeasehold } from '../../support/proce
 import { assertRefusesToStart, PORT } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
-// Nearly every test here starts processes one after the other.
-t.setTimeout(600_000)
-
 t.test('a server refuses to start on an address that is in use or not local', async (t) => {
   const data = join(scratch(t), 'data')
   const other = createServer()

@@ -1,8 +1,6 @@
 import t from '#tap'
 import { stopUnderLoad } from '../support/stopping.js'
 
-t.setTimeout(300_000)
-
 t.test('a server under load exits within 5 s of SIGTERM', async (t) => {
   const tookMs = await stopUnderLoad(t)
   t.ok(tookMs < 5_000, `${tookMs} ms`)

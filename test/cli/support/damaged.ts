@@ -26,7 +26,6 @@ export interface Content {
 }
 
 export const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'leasehold-cli-damage-'))
-t.setTimeout(600_000)
 t.teardown(() => rmSync(root, { recursive: true, force: true }))
 
 /** Starts a server. Returns its outcome instead if it refuses to start. */

@@ -6,7 +6,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import t from '#tap'
 import { startServer } from '../../support/process.js'
-import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const EXAMPLE = fileURLToPath(new URL('../../../../examples/router.mjs', import.meta.url))
 const TENANTS = Array.from({ length: 30 }, (_, i) => `tenant-${i}`)
@@ -47,12 +46,10 @@ async function underLoad(routerUrl: string, tenants: readonly string[], step: Pr
   return { ...counts, servedBy }
 }
 
-t.setTimeout(300_000)
 const dataPath = t.testdir()
 let server = await startServer(dataPath)
-const [command, ...args] = [...WITHOUT_RUNNER, process.execPath, '--no-warnings', EXAMPLE]
 const env = { ...process.env, LEASEHOLD_URL: server.url, PORT: '0' }
-const router = spawn(command!, args, { env, stdio: ['ignore', 'pipe', 'inherit'] })
+const router = spawn(process.execPath, ['--no-warnings', EXAMPLE], { env, stdio: ['ignore', 'pipe', 'inherit'] })
 // The workers share the router's stdout, so it closes once all of them have exited too.
 const closed = once(router, 'close')
 const lines = createInterface({ input: router.stdout })[Symbol.asyncIterator]()

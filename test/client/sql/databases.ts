@@ -1,15 +1,16 @@
 /** Throwaway databases behind one interface. Each server listens only on a Unix socket in its own temporary folder. */
+
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { chownSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { chownSync, existsSync, readdirSync } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
-import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SqlFenceOptions, SqlValue } from '@leasehold/client/fence'
 import type { ResultSetHeader, RowDataPacket } from 'mysql2'
 import type { Test } from 'tap'
 import { killAtExit } from '../../chaos/exit-hooks.js'
+import { scratch } from '../../support/process.js'
 
 export interface Connection {
   /** Runs a statement, and returns the driver's count of affected rows. */
@@ -54,8 +55,7 @@ export const serverMissing = (program: string): string | null =>
   pathOf(program) === undefined ? `needs ${program}: run scripts/install-test-tools.sh` : null
 
 function createFolder(t: Test): string {
-  const folder = mkdtempSync(join(tmpdir(), 'leasehold-sql-'))
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }))
+  const folder = scratch(t)
   if (USER !== null) chownSync(folder, USER.uid, USER.gid)
   return folder
 }

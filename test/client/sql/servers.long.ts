@@ -4,7 +4,6 @@ import { createSqlite, serverMissing, startMariaDb, startPostgres } from './data
 import { checkSqlFence } from './suite.js'
 
 const timeout = 300_000
-t.setTimeout(3 * timeout)
 
 t.test('PostgreSQL', { skip: serverMissing('initdb') ?? false, timeout }, async (t) => {
   const database = await startPostgres(t)

@@ -21,8 +21,6 @@ import {
   WITH_ETCD,
 } from './deployment.js'
 
-t.setTimeout(0)
-
 const KEYS = new Keys('/leasehold/')
 const AS_ROOT = ['--user', 'root:root']
 const FAST_HASH = ['--bcrypt-cost', '4']

@@ -4,8 +4,6 @@ import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { connect, put, startEtcd, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 /** A TCP proxy to one etcd, whose connections can stop passing data as if their node had frozen. */
 async function startProxy(t: Test, target: string) {
   const { hostname, port } = new URL(target)

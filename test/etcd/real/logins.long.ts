@@ -10,8 +10,6 @@ import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { connect, enableAuth, eventually, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 const KEY = '/leasehold/key'
 /** No call reaches its deadline, so a test that depends on one hangs. */
 const PATIENT = { timeoutMs: 600_000 }

@@ -2,8 +2,6 @@
 import t from '#tap'
 import { Deployment, eventually, startEtcd, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 t.test('members work around one etcd node, and wait for a quorum', WITH_ETCD, async (t) => {
   const etcd = await startEtcd(t, { nodes: 3 })
   const deployment = new Deployment(t, etcd)

@@ -6,8 +6,6 @@ import t, { type Test } from '#tap'
 import { inProcess } from '../../support/process.js'
 import { Deployment, etcdctl, startEtcd, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 /** etcd derives its cluster id from the peer URLs and this token, so the default keeps the id. */
 const DEFAULT_TOKEN = 'etcd-cluster'
 

@@ -4,8 +4,6 @@ import { Keys } from '#server/etcd/keys.js'
 import t from '#tap'
 import { connect, Deployment, etcdctl, put, startEtcd, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 /** Next to the prefix, under it, and inside the range that followers watch. */
 const FOREIGN_KEYS = ['/leasehold', '/leasehold0', '/leasehold/a', '/leasehold/lock', '/leasehold/z']
 

@@ -15,8 +15,6 @@ import {
   WITH_ETCD,
 } from './deployment.js'
 
-t.setTimeout(0)
-
 const QUOTA_BYTES = 32 * MIB
 /** etcd commits its database, and so updates its size, every 100 ms. */
 const COMMIT_INTERVAL_MS = 120

@@ -21,8 +21,6 @@ import {
   WITH_ETCD,
 } from './deployment.js'
 
-t.setTimeout(0)
-
 const KEY = '/leasehold/key'
 const read = (client: GrpcEtcd) => client.transact({ success: [{ kind: 'get', key: KEY }] })
 

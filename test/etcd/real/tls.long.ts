@@ -7,8 +7,6 @@ import t, { type Test } from '#tap'
 import { CertificateFiles } from '../../support/certificate-files.js'
 import { connect, Deployment, enableAuth, failureOf, PASSWORD, put, startEtcd, USER, WITH_ETCD } from './deployment.js'
 
-t.setTimeout(0)
-
 const EXPIRED = { fromMs: Date.now() - 7_200_000, toMs: Date.now() - 3_600_000 }
 const authority = new CertificateAuthority('etcd CA')
 const stranger = new CertificateAuthority('another CA')

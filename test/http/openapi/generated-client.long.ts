@@ -5,11 +5,9 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { createConfig, lintFromString } from '@redocly/openapi-core'
 import t from '#tap'
 import { startServer } from '../../support/process.js'
-import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 
 const fromRoot = (path: string): string => fileURLToPath(new URL(`../../../../${path}`, import.meta.url))
 
-t.setTimeout(300_000)
 const folder = t.testdir()
 const start = () => startServer(`${folder}/data`)
 let server = await start()
@@ -17,8 +15,7 @@ t.teardown(() => server.end('SIGKILL'))
 const document = await (await fetch(`${server.url}/openapi.json`)).text()
 
 function node(...args: string[]): { status: number | null; output: string } {
-  const [command, ...rest] = [...WITHOUT_RUNNER, process.execPath, ...args]
-  const { status, stdout, stderr } = spawnSync(command!, rest, { cwd: folder, encoding: 'utf8' })
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd: folder, encoding: 'utf8' })
   return { status, output: stdout + stderr }
 }
 

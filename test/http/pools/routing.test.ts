@@ -3,7 +3,7 @@ import { ShardTable } from '@leasehold/client/internals'
 import { type PoolMap, type PoolView, WORKER, type WorkerState } from '@leasehold/protocol'
 import t from '#tap'
 import { serve } from '../../support/member.js'
-import { poolMap, worker, workers } from '../../support/pool-maps.js'
+import { EMPTY_POOL, poolMap, worker, workers } from '../../support/pool-maps.js'
 import { FakeReplica } from '../support/fake-replica.js'
 import { createApiClient } from '../support/request.js'
 
@@ -25,18 +25,7 @@ t.test('the HTTP route and the client library return the same shard', async (t) 
   let map: PoolMap = poolMap()
   const replica = new FakeReplica()
   replica.state.poolMap = () => map
-  replica.state.pool = (): PoolView => ({
-    ...map,
-    up: 0,
-    down: 0,
-    waiting: 0,
-    forgotten: 0,
-    frozen: false,
-    tenants: 0,
-    cordoned: 0,
-    sizedTenants: 0,
-    largestShardSize: 4,
-  })
+  replica.state.pool = (): PoolView => ({ ...map, ...EMPTY_POOL })
   const served = await serve({ replica })
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)

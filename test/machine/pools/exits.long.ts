@@ -3,7 +3,5 @@ import t from '#tap'
 import fc from '../../support/fast-check.js'
 import { containment, isolatedRollout, scaleDown } from './exit-properties.js'
 
-t.setTimeout(600_000)
-
 for (const [name, property] of Object.entries({ scaleDown, containment, isolatedRollout }))
   t.test(name, async (t) => t.doesNotThrow(() => fc.assert<unknown>(property, { numRuns: 300 })))

@@ -5,8 +5,6 @@
 import t from '#tap'
 import { MINUTE_MS, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
-t.setTimeout(600_000)
-
 const SHAPES = [
   ...shapes(
     [4, 6, 12, 20],

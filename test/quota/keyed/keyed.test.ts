@@ -3,7 +3,7 @@ import { ERRORS, EXCEEDED, OK, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { scaled } from '../../support/effort.js'
-import { detailOf } from '../../support/replies.js'
+import { detailOf, takenOf } from '../../support/replies.js'
 import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */
@@ -202,15 +202,11 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
   }
   const peek = (at: number) => until(cluster.take(at, [['q', 'k']], { mode: TAKE.peek })).fields
   t.match(peek(1), [0, 100, 100, 0, 'key', 10, 1_000])
-  t.match(until(cluster.take(1, [['q', 'k', 80]])), { code: OK, fields: { 0: 80 } })
-  t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: { 0: 20 } })
+  t.match(takenOf(until(cluster.take(1, [['q', 'k', 80]]))), { taken: 80 })
+  t.match(takenOf(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo }))), { taken: 20 })
   t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
   t.match(peek(2), [/used up/, Number, 0, 100, 992, 'q', 1_000], 'as a take would be answered')
-  t.match(
-    until(cluster.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })),
-    { code: OK, fields: { 0: 100 } },
-    'above the burst',
-  )
+  t.equal(takenOf(until(cluster.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })))?.taken, 100, 'above the burst')
 
   const both = until(
     cluster.take(1, [
@@ -220,7 +216,7 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
       ['r', 'a', 5],
     ]),
   )
-  t.match(both, { code: OK, fields: { 0: 5 } })
+  t.match(takenOf(both), { taken: 5 })
   t.match(
     until(
       cluster.take(2, [

@@ -2,7 +2,7 @@
 import { ERRORS, EXCEEDED, OK, OPERATIONS, TAKE, TAKEN } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
-import { detailOf } from '../../support/replies.js'
+import { detailOf, takenOf } from '../../support/replies.js'
 import { FakeCluster, type Options, PER_KEY } from './fixture.js'
 
 const HOUR_MS = 3_600_000
@@ -36,9 +36,9 @@ function setup() {
 t.test('usage carries over a change of plan, at any member and to the next leader', async (t) => {
   for (const at of [0, 1]) {
     const { made: cluster, take, left } = setup()
-    t.match(take(at, 10), { code: OK, fields: { 0: 10, 1: 0, 2: 10 } })
+    t.match(takenOf(take(at, 10)), { taken: 10, remaining: 0, limit: 10 })
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
-    t.match(take(at, 60, 'pro'), { code: OK, fields: { 0: 60, 1: 30, 2: 100 } }, 'ten were used before')
+    t.match(takenOf(take(at, 60, 'pro')), { taken: 60, remaining: 30, limit: 100 }, 'ten were used before')
     t.same(
       [left(2), left(2, 'pro'), left(1, 'burst')],
       [
@@ -108,7 +108,7 @@ t.test('a plan assigned to a key overrides the plan that a take names', async (t
       [100, 100],
     ],
   )
-  t.match(take(1, 90), { code: OK, fields: { 0: 90, 1: 10, 2: 100 } })
+  t.match(takenOf(take(1, 90)), { taken: 90, remaining: 10, limit: 100 })
   cluster.keyPlans.clear()
   t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
 })

@@ -139,9 +139,10 @@ for (const [what, token, attempt] of retries) {
       t.equal(behind.machine.lease('wanted'), null)
       const { first } = behind.submit(wanted, attempt)
       cluster.network.swallow = () => false
-      t.match(await cluster.until(first), { code: OK, fields: { 0: tokenOf(granted) } })
+      const assertReplayed = (reply: Reply) => t.same([reply.code, tokenOf(reply)], [OK, tokenOf(granted)])
+      assertReplayed(await cluster.until(first))
       await cluster.advance(ANNOUNCED_MS)
-      t.match(await cluster.until(leader.submit(wanted, attempt).first), { code: OK, fields: { 0: tokenOf(granted) } })
+      assertReplayed(await cluster.until(leader.submit(wanted, attempt).first))
     })
   }
 }

@@ -3,17 +3,18 @@
  * version in one process. It supports one more format, with a `tally` command that increments a new field in lease
  * rows. Its heartbeats have an extra field in every format. The patches quote compiled code, and must follow it.
  */
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+
+import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { FORMATS, type Formats } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { Places } from '../../mutants/place.js'
 import type { Version } from '../../support/memory-member.js'
+import { scratch } from '../../support/process.js'
 
 /** The op code of the `tally` command. */
-export const TALLY = 72
+export const TALLY = 99
 
 const root = join(import.meta.dirname, '..', '..', '..', '..')
 
@@ -31,14 +32,11 @@ const KNOWN = `min: 1, max: ${FORMATS.max}`
 
 const CHANGES: readonly Change[] = [
   { find: KNOWN, replace: `min: 1, max: ${NEXT}` },
+  { find: 'noop: 64,', replace: `noop: 64, tally: ${TALLY},` },
   {
-    find: 'case INTERNAL_OP.waiterLost:\n            return',
-    inFileWith: 'function encodeCommands',
-    replace: `case ${TALLY}:\n            return [c.op, c.name]\n        case INTERNAL_OP.waiterLost:\n            return`,
-  },
-  {
-    find: 'case INTERNAL_OP.waiterLost:\n            checkCount',
-    replace: `case ${TALLY}:\n            return { op, name: f[1] }\n        case INTERNAL_OP.waiterLost:\n            checkCount`,
+    find: 'noop: internalCommand(',
+    replace: `tally: internalCommand({ number: ${TALLY}, format: ${NEXT}, fields: { name: text('') }, reply: EMPTY }),
+      noop: internalCommand(`,
   },
   {
     find: 'case INTERNAL_OP.waiterLost:',
@@ -84,8 +82,7 @@ export const formerVersion = (t: Test): Promise<Version> =>
 
 /** Copies and patches the compiled code, and imports it. The copy is deleted when the test ends. */
 async function buildVersion(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
-  const directory = mkdtempSync(join(tmpdir(), 'leasehold-next-'))
-  t.teardown(() => rmSync(directory, { recursive: true, force: true }))
+  const directory = scratch(t)
   const packages = join(directory, 'node_modules')
   mkdirSync(join(packages, '@leasehold'), { recursive: true })
   for (const name of readdirSync(join(root, 'node_modules'))) {

@@ -18,8 +18,6 @@ const END_BYTES = 1_024
 const STEP_BYTES = scaled(499, 4_999)
 const END_STEP_BYTES = scaled(5, 23)
 
-t.setTimeout(600_000)
-
 /** Opens the volume and returns `opened` or the error code. */
 async function tryOpen(path: string): Promise<string> {
   try {
