@@ -75,9 +75,12 @@ export class Election<E extends LogEntry> {
   }
 
   /** Shortens the election timeout to a few ticks. Called when the link to the leader closes. */
-  shortenTimeout(): void {
-    this.#fastTicksMax = this.#node.limits.fastElectionTicksMax
+  shortenTimeout(leader: PeerId): void {
+    const { id, limits, membership } = this.#node
+    this.#fastTicksMax = limits.fastElectionTicksMax
     this.#resetTimer()
+    // A removed leader's TimeoutNow can be lost with its link. The voters then campaign in turn, to avoid a split vote.
+    if (membership.isVoter(id) && !membership.isVoter(leader)) this.#timeout = 1 + membership.voters.indexOf(id)
   }
 
   campaign(): void {

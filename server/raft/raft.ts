@@ -105,7 +105,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     if (node.role === 'follower' && node.leader === peer) {
       node.leader = null
       this.#readRequests.leaderChanged()
-      this.#election.shortenTimeout()
+      this.#election.shortenTimeout(peer)
     } else if (node.role !== 'leader') this.#election.linkDown()
   }
 

@@ -66,7 +66,7 @@ async function assertRestarts(t: Test, cluster: Cluster): Promise<void> {
   t.equal(last!.replica.status.leases, leases, 'the leases survive a restart')
 }
 
-export function resize(seed: number, gapMsMax = GAP_MS_MAX): void {
+export function resize(seed: number): void {
   t.test(`a cluster grows from one member to five and back without a pause in service (seed ${seed})`, async (t) => {
     const cluster = await startCluster(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
@@ -85,7 +85,7 @@ export function resize(seed: number, gapMsMax = GAP_MS_MAX): void {
       t.equal(voters(cluster).split(',').length, left)
     }
     t.not(voters(cluster), 'n1', 'the original member is gone')
-    t.ok(clients.gapMs < gapMsMax, `${clients.gapMs} ms without an acknowledgement`)
+    t.ok(clients.gapMs < GAP_MS_MAX, `${clients.gapMs} ms without an acknowledgement`)
     await checkHistory(t, cluster, clients)
     await assertRestarts(t, cluster)
     await cluster.close()
