@@ -1,9 +1,9 @@
 /** One member of a chaos cluster: a real server process with its own data directory. */
-import { type ChildProcess, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { MAIN } from '../support/process.js'
+import { startLeasehold } from '../support/process.js'
 import { killAtExit } from './exit-hooks.js'
 
 const READY_MS_MAX = 90_000
@@ -56,13 +56,12 @@ export class ChaosMember {
 
   start(): void {
     const { flags, commandPrefix, dataPath, logPath } = this.#options
-    const program = [process.execPath, MAIN, 'serve', '--name', this.name, '--data', dataPath, ...flags]
-    const [command, ...args] = [...commandPrefix, ...program]
-    const child = spawn(command!, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+    const args = ['serve', '--name', this.name, '--data', dataPath, ...flags]
+    const { child } = startLeasehold(args, {}, { wrapper: commandPrefix })
     this.#child = child
     killAtExit(child)
     this.mayExit = false
-    const keep = (data: Buffer) => {
+    const keep = (data: string) => {
       appendFileSync(logPath, data)
       this.#output = (this.#output + data).slice(-OUTPUT_CHARS_MAX)
     }

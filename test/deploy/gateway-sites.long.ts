@@ -305,7 +305,7 @@ async function checkOwnRules(t: Test, upstreams: Upstreams, files: Record<string
 }
 
 t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
-  const { memberPorts, stop, cli } = await startCluster(t, 1)
+  const { cluster, memberPorts, cli } = await startCluster(t, 'n1')
   const setQuota = async (name: string) =>
     t.equal((await cli('quota', 'set', name, '--per-key', '--rate', '2/day')).code, 0)
   for (const name of ['api/by-key', 'api/by-address']) await setQuota(name)
@@ -393,6 +393,6 @@ t.test('sites', { skip: installed.length > 0 ? false : 'needs a gateway', timeou
     chromiumMissing(),
   )
 
-  await stop(0, 'SIGKILL')
+  await cluster.kill('n1')
   await each('an outage skips only the limit that fails open', checkOutage)
 })

@@ -11,6 +11,7 @@ import { SECRET, startCluster } from './gateway-cluster.js'
 import { programsMissing } from './programs.js'
 import { eventually } from './shipped-file.js'
 
+const NAMES = ['n1', 'n2', 'n3'] as const
 const LIMIT = ['--per-key', '--rate', '2/day', '--plan', 'pro=1000/day']
 
 /** Responds with the headers and body that it received. */
@@ -100,7 +101,8 @@ for (const name of GATEWAYS)
   t.test(`${name} is installed`, { skip: installed.includes(name) ? false : programsMissing(name) }, async () => {})
 
 t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', timeout: 600_000 }, async (t) => {
-  const { memberPorts, stop, restart, cli, leader } = await startCluster(t, 3)
+  const { cluster, memberPorts, cli } = await startCluster(t, ...NAMES)
+  const get = (member: string, path: string) => send(Number(new URL(cluster.url(member)).port), path)
   const upstreams = { memberPorts, backendPort: await startEcho(t, 200), secret: SECRET }
   const ports = new Map<GatewayName, number>()
   for (const name of installed) ports.set(name, await startGateway(t, name, upstreams))
@@ -108,7 +110,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
     for (const [name, port] of ports) await t.test(`${name}: ${title}`, { timeout: 120_000 }, (t) => run(t, name, port))
   }
   const failedOpen = async () => {
-    const pages = await Promise.all(memberPorts.map((port) => send(port - 6, '/metrics')))
+    const pages = await Promise.all(NAMES.map((member) => get(member, '/metrics')))
     return pages.reduce((sum, { body }) => sum + Number(/^leasehold_gateway_admitted\w+ (\d+)/m.exec(body)![1]), 0)
   }
 
@@ -155,30 +157,35 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
       agent.destroy()
     }
     const loads = targets.flatMap((target) => [load(target, '/api/'), load(target, '/')])
-    for (const at of [0, 1, 2]) t.equal(await restart(at), 0)
+    for (const member of NAMES) {
+      t.equal((await cluster.kill(member, 'SIGTERM')).code, 0)
+      cluster.start(member)
+      // Like an operator, wait only for `/readyz`.
+      await eventually(async () => (await get(member, '/readyz')).status === 200)
+    }
     isRestarting = false
     await Promise.all(loads)
     t.strictSame(failures, [])
   })
 
-  const first = await leader()
-  const [second, third] = [0, 1, 2].filter((at) => at !== first) as [number, number]
-  await stop(first, 'SIGKILL')
+  const { leader } = await cluster.body('n1')
+  const [second, third] = NAMES.filter((member) => member !== leader)
+  await cluster.kill(leader!)
   await each('the leader was killed', async (t, _, port) => {
     // A 502 would mean that the gateway did not try another member.
     const undecided = ({ status }: Received) => status === 503
     const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }), undecided)
     t.same(statuses(responses), LIMITED)
   })
-  t.match(await stop(second, 'SIGTERM'), { code: 0 }, 'a member stops while gateways keep connections to it')
+  t.match(await cluster.kill(second!, 'SIGTERM'), { code: 0 }, 'a member stops while gateways keep connections to it')
   // A leader decides from memory until it notices that it has lost its quorum.
   await eventually(async () => {
     const headers = { 'leasehold-gateway-secret': SECRET, k: newUser().key }
-    const { status } = await send(memberPorts[third]!, '/v1/check/api/by-key?header=k', headers)
-    return status === 503 && (await send(memberPorts[third]! - 6, '/readyz')).status === 503
+    const { status } = await send(memberPorts[NAMES.indexOf(third!)]!, '/v1/check/api/by-key?header=k', headers)
+    return status === 503 && (await get(third!, '/readyz')).status === 503
   })
   // Concurrent requests share Traefik's rotation, so all attempts of one can go to dead members.
   await each('no quorum', (t, name, port) => checkOutage(t, port, name === 'traefik' ? [502, 503] : [503]))
-  await stop(third, 'SIGKILL')
+  await cluster.kill(third!)
   await each('no member', (t, name, port) => checkOutage(t, port, [name === 'traefik' ? 502 : 503]))
 })

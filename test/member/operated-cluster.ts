@@ -9,21 +9,15 @@ import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf 
 import { isQuorum } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { PeerListener } from '@leasehold/server/peers'
-import { type ClusterChange, executeChange, ReplicaLifecycle } from '@leasehold/server/replica'
-import {
-  backupBytes,
-  MemoryDisk,
-  openStore,
-  recoverLostQuorum,
-  restoreBackup,
-  type Store,
-} from '@leasehold/server/storage'
+import { type ClusterChange, executeChange, type ReplicaLifecycle } from '@leasehold/server/replica'
+import { backupBytes, MemoryDisk, recoverLostQuorum, restoreBackup, type Store } from '@leasehold/server/storage'
 import { isEmpty } from '#server/member/bootstrap.js'
 import type { LifecycleSettings } from '#server/member/engine.js'
 import { PeeringError, parsePeering } from '#server/member/peering.js'
 import { RaftEngine } from '#server/member/raft-engine.js'
 import { acquire } from '../replica/support/commands.js'
 import { Inbox } from '../support/inbox.js'
+import { assembleReplica } from '../support/memory-member.js'
 import { seeded } from '../support/random.js'
 import { RecordingTelemetry } from '../support/real.js'
 import { tokenOf } from '../support/replies.js'
@@ -124,16 +118,16 @@ export class Host {
       this.status = status
     }
     const responder = { setStatus, open: async () => {} }
-    const deps = { disk, peerListener, memberId, peering, clock, random, telemetry, responder, fatal }
-    const engine = new RaftEngine({ authenticated: false, ...flags, ...deps })
+    const ports = { disk, memberId, clock, random, telemetry, fatal }
+    const engine = new RaftEngine({ authenticated: false, ...flags, ...ports, peerListener, peering, responder })
     if (await isEmpty(disk)) await engine.bootstrapOrJoin()
-    const machine = new Machine()
-    const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
-    const shared = { store, clock, random, telemetry, fatal }
-    const log = await engine.createLog(store, machine)
     const peerUrl = peerListener === null ? '' : peering.advertised
+    let store!: Store
     // The log is short, so that most new members need a snapshot.
-    const replica = new ReplicaLifecycle({ ...shared, log, machine, memberId, peerUrl, tailEntries: 8 })
+    const replica = await assembleReplica({ ...ports, peerUrl, tailEntries: 8 }, (opened, machine) => {
+      store = opened
+      return engine.createLog(store, machine)
+    })
     await engine.start(replica)
     process.serving = { replica, engine, store }
     this.status = ''

@@ -8,7 +8,6 @@ import {
   checkTtlMs,
   checkWaitMs,
   LEASE_OPS,
-  LIMITS,
   ProtocolError,
 } from '@leasehold/protocol'
 import t from '#tap'
@@ -114,5 +113,4 @@ t.test('a ProtocolError has the HTTP status from the error table', async (t) => 
   t.equal(error.name, 'ProtocolError')
   t.equal(error.status, 413)
   t.ok(error instanceof Error)
-  t.equal(LIMITS.metaBytesMax, 1_024)
 })

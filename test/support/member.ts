@@ -2,39 +2,33 @@
 import { createHttp, type HttpOptions } from '@leasehold/server/http'
 import { RaftLog } from '@leasehold/server/log'
 import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
-import type { Clock, Telemetry } from '@leasehold/server/ports'
-import { createReplica, type Replica } from '@leasehold/server/replica'
-import { bootstrapDirectory, MemoryDisk, openStore } from '@leasehold/server/storage'
+import type { Telemetry } from '@leasehold/server/ports'
+import type { Replica } from '@leasehold/server/replica'
+import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
+import { assembleReplica } from './memory-member.js'
 import { RecordingTelemetry, realClock, realRandom } from './real.js'
 
 export interface ReplicaSetup {
-  readonly clock?: Clock
   readonly telemetry?: Telemetry
-  readonly disk?: MemoryDisk
   readonly machine?: Partial<MachineLimits>
   /** Bootstraps a one-member cluster, which uses the newest format. By default there are no members and format 1. */
   readonly bootstrapped?: boolean
   readonly holdFormat?: number
 }
 
-/** Bootstraps a new disk unless one is given, and resolves once the replica is serving. */
-export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> {
-  const { clock = realClock, telemetry = new RecordingTelemetry() } = setup
-  const disk = setup.disk ?? new MemoryDisk()
-  const memberId = 'm1'
+/** Starts a member without peers on a new disk, in real time, and resolves once it is serving. */
+export async function memoryReplica({ machine, bootstrapped, ...settings }: ReplicaSetup = {}): Promise<Replica> {
   const fatal = (error: Error): void => {
     throw error
   }
-  const identity = { clusterId: 'c0ffee', memberId, directoryId: 'd1' }
+  const ports = { memberId: 'm1', disk: new MemoryDisk(), clock: realClock, random: realRandom, fatal }
+  const parts = { ...ports, telemetry: new RecordingTelemetry(), freshMachine: () => new Machine(machine), ...settings }
+  const identity = { clusterId: 'c0ffee', memberId: 'm1', directoryId: 'd1' }
   const alone = { voters: ['m1@d1'], outgoing: [], learners: [], addresses: { 'm1@d1': '127.0.0.1:7421' } }
-  if (setup.disk === undefined)
-    await bootstrapDirectory(disk, identity, setup.bootstrapped ? bootstrapEntry(alone) : null)
-  const machine = new Machine(setup.machine)
-  const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
-  const random = realRandom
-  const log = new RaftLog({ store, transport: null, clock, random, telemetry, fatal })
-  const hold = setup.holdFormat !== undefined && { holdFormat: setup.holdFormat }
-  return createReplica({ log, store, machine, clock, random, telemetry, memberId, fatal, ...hold })
+  await bootstrapDirectory(ports.disk, identity, bootstrapped ? bootstrapEntry(alone) : null)
+  const replica = await assembleReplica(parts, (store) => new RaftLog({ ...parts, store, transport: null }))
+  await replica.start()
+  return replica
 }
 
 export interface Served {

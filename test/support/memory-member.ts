@@ -34,6 +34,17 @@ export interface ProcessPorts {
   readonly fatal: (error: Error) => void
 }
 
+/** Assembles a replica with its state machine, store and log on a bootstrapped disk. The caller starts it. */
+export async function assembleReplica(
+  parts: { disk: Disk; freshMachine?: () => Machine } & Omit<ReplicaOptions, 'log' | 'store' | 'machine'>,
+  createLog: (store: Store, machine: Machine) => ReplicatedLog | Promise<ReplicatedLog>,
+  version = THIS_VERSION,
+): Promise<ReplicaLifecycle> {
+  const machine = parts.freshMachine?.() ?? new version.Machine()
+  const store = await version.openStore(parts.disk, { ...parts, tables: machine.tables })
+  return new version.ReplicaLifecycle({ ...parts, store, machine, log: await createLog(store, machine) })
+}
+
 /** The engine of one process. */
 export interface TestEngine {
   /** Prepares an empty directory. */
@@ -177,15 +188,15 @@ export class MemoryMember {
     this.#engine = engine
     if ((await directoryState(ports.disk)) === 'empty') await engine.initialize()
     const freshMachine = (): Machine => (this.machine = new version.Machine())
-    const machine = freshMachine()
-    const store = await version.openStore(ports.disk, { ...ports, tables: machine.tables })
-    this.store = store
-    this.peer = peerIdOf(memberId, store.recovered.identity.directoryId)
-    const log = await engine.createLog(store, machine, this.network.transport(this.peer, version.formats))
-    this.log = log
-    const headroom = new version.Headroom(() => store.freeBytes(), { lowBytes: 1_000_000, enoughBytes: 2_000_000 })
-    const parts = { log, store, machine, headroom, freshMachine, ...(cluster.options.serve && { url: this.url }) }
-    this.replica = new version.ReplicaLifecycle({ ...ports, ...parts, ...cluster.options.replica, ...options })
+    const headroom = new version.Headroom(() => this.store.freeBytes(), { lowBytes: 1_000_000, enoughBytes: 2_000_000 })
+    const settings = { ...(cluster.options.serve && { url: this.url }), ...cluster.options.replica, ...options }
+    const createLog = async (store: Store, machine: Machine): Promise<ReplicatedLog> => {
+      this.store = store
+      this.peer = peerIdOf(memberId, store.recovered.identity.directoryId)
+      this.log = await engine.createLog(store, machine, this.network.transport(this.peer, version.formats))
+      return this.log
+    }
+    this.replica = await assembleReplica({ ...ports, headroom, ...settings, freshMachine }, createLog, version)
     await this.replica.start()
     if (!isCurrent()) return
     if (cluster.options.serve) this.#serve(ports)

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
-import { inProcess, type Started, scratch, startLeasehold } from './process.js'
+import { inProcess, type Outcome, type Started, scratch, startLeasehold } from './process.js'
 
 export interface ClusterBody {
   readonly clusterId: string
@@ -25,6 +25,7 @@ export interface ProcessClusterOptions {
   /** More flags for the members that `start` starts. */
   readonly flags?: readonly string[] | ((name: string) => readonly string[])
   readonly nodeFlags?: readonly string[]
+  readonly env?: (name: string) => Record<string, string>
   /** The endpoints of etcd. Without them, members use built-in Raft. */
   readonly etcd?: readonly string[]
 }
@@ -102,11 +103,10 @@ export class ProcessCluster {
     return this.settled(...names)
   }
 
-  async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
+  kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<Outcome> {
     const { child, done } = this.process(name)
     child.kill(signal)
-    await done
-    this.running.delete(name)
+    return done.finally(() => this.running.delete(name))
   }
 
   /** Kills a member, and deletes its data directory. */
@@ -116,7 +116,7 @@ export class ProcessCluster {
   }
 
   #spawn(name: string, args: readonly string[]): Started {
-    const started = startLeasehold(['serve', '--name', name, ...args], {}, this.options)
+    const started = startLeasehold(['serve', '--name', name, ...args], this.options.env?.(name), this.options)
     this.running.set(name, started)
     return started
   }
