@@ -18,7 +18,7 @@ async function load(): Promise<void> {
   process.once('exit', cutShort)
   for (const file of files) {
     t.comment(FILE_COMMENT + file)
-    await import(pathToFileURL(compiled(file)).href)
+    await import(pathToFileURL(compiled(file)).href).catch((error) => t.error(error))
   }
   // The timeout that a quick file sets for itself would apply to all files of this process together.
   if (files.length > 1) t.setTimeout(Number(process.env.TAP_TIMEOUT) * 1_000)

@@ -7,15 +7,13 @@ import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { COVERAGE, checkCoverage } from '../repo/coverage.js'
 import { commitSeed } from '../support/seed.js'
-import { type Job, plan, schedule, select, testFiles } from './plan.js'
+import { COVERING, type Job, plan, schedule, select, testFiles } from './plan.js'
 import { runJob } from './process.js'
 import { formatCounts, formatProblems, type Tally, tallyOutput } from './tally.js'
 
 const USAGE = 'usage: npm test -- [--long] [--coverage] [--require-programs] [FILE | FOLDER]...'
 const FLAG = { type: 'boolean', default: false } as const
 const LOGS = '.tap/logs'
-/** The jobs that must cover the protocol and the state machine. */
-const COVERING = ['test/machine', 'test/protocol']
 /** Reasons to skip that no installation removes, and that `--require-programs` therefore accepts. */
 const MACHINE_LIMIT =
   /\b(?:root|Linux|Node \d+|namespaces?(?! need iproute2)|cannot (?:add|set|trace|be mounted))\b|\/proc/
@@ -38,7 +36,7 @@ const secondsSince = (startMs: number): string => `${((performance.now() - start
 
 async function run(job: Job): Promise<void> {
   const startMs = performance.now()
-  const covered = coverage && COVERING.includes(job.name)
+  const covered = coverage && job.name === COVERING
   const output = await runJob(job, { TEST_SEED: seed, ...(covered && { NODE_V8_COVERAGE: resolve(COVERAGE) }) })
   const log = `${LOGS}/${job.name.replaceAll('/', '-')}.log`
   writeFileSync(log, output.stdout + output.stderr)

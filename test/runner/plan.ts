@@ -50,10 +50,20 @@ export const RULES = LONG.flatMap(([weight, ...prefixes]) =>
 
 /** Quick tests that the long suite runs again, with the commit's seed. */
 const SEEDED = /^test\/(?:(?:machine|protocol|linearizability|raft)\/.*|http\/(?:.*\/)?fuzz)\.test\.ts$/
-/** The quick tests of a folder share a process, because imports cost more than most tests. These need their own. */
-const UNSHARED = /^test\/(?:cli|tour)\//
-/** Quick tests that mostly wait for other processes. They start first, so that the run does not end on idle cores. */
-const WAITING = /^test\/(?:tour|cli|cluster|kill|simulation)\b/
+/** The job that must cover the protocol and the state machine. */
+export const COVERING = 'machine'
+/**
+ * The folders whose quick tests share a process, because loading and compiling the code costs more than most tests. The
+ * jobs take about equally long, and start in this order. The folders that are not listed form the job `other`.
+ */
+const SHARED: Readonly<Record<string, readonly string[]>> = {
+  processes: ['cli', 'cluster', 'kill', 'released', 'tour'],
+  http: ['access', 'gateway', 'http', 'session'],
+  client: ['client', 'quota'],
+  storage: ['etcd', 'peers', 'storage', 'tls'],
+  other: [],
+  [COVERING]: ['machine', 'protocol'],
+}
 
 export const isLong = (file: string): boolean => file.endsWith('.long.ts')
 export const compiled = (file: string): string => file.replace(/^test\/(.*)\.ts$/, 'test/dist/$1.js')
@@ -85,15 +95,12 @@ export function select(all: readonly string[], paths: readonly string[], long: b
 
 /** Returns the jobs that run `files`, in the order in which they start. */
 export function plan(files: readonly string[]): Job[] {
-  const groups = new Map<string, string[]>()
-  for (const file of files.filter((file) => !isLong(file))) {
-    const name = UNSHARED.test(file) ? file : file.split('/', 2).join('/')
-    groups.set(name, [...(groups.get(name) ?? []), file])
-  }
-  const withLong = files.some(isLong)
-  const quick = [...groups]
-    .map(([name, files]) => ({ name, files, weight: withLong ? WEIGHT.normal : WEIGHT.light }))
-    .sort((a, b) => Number(WAITING.test(b.name)) - Number(WAITING.test(a.name)) || b.files.length - a.files.length)
+  const names = Object.keys(SHARED)
+  const jobOf = (file: string) => names.find((name) => SHARED[name]!.includes(file.split('/')[1]!)) ?? 'other'
+  const weight = files.some(isLong) ? WEIGHT.normal : WEIGHT.light
+  const quick = names
+    .map((name) => ({ name, files: files.filter((file) => !isLong(file) && jobOf(file) === name), weight }))
+    .filter(({ files }) => files.length > 0)
   const ruleOf = (file: string) =>
     RULES.filter(({ prefix }) => file.startsWith(prefix)).sort((a, b) => b.prefix.length - a.prefix.length)[0]
   return RULES.flatMap((rule) => [

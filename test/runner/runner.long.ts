@@ -79,6 +79,7 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
     'a/differs.test': "t.test('differs', async (t) => t.equal(1, 2))",
     'a/passes.test': PASSES,
     'b/empty.test': '',
+    'b/fails.test': "throw new Error('oops')",
     'b/program.test': skips('needs etcd'),
     'b/root.test': skips('network namespaces need root'),
     'c/exits.long': `await ${PASSES}\nprocess.exit(0)`,
@@ -91,9 +92,10 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
       'skipped: test/b/root.test.ts: inner (network namespaces need root)',
       ...failed('a/differs.test', '  differs', '    -2', '    +1'),
       ...failed('b/empty.test', '  the file has no tests'),
+      ...failed('b/fails.test', '  oops'),
       ...failed('b/program.test', '  inner: skipped: needs etcd'),
       ...failed('c/exits.long', '  the process ended with exit code 1', '  it exited before the end of a test file'),
-      'tests: 4 passed, 4 failed, 2 skipped',
+      'tests: 4 passed, 5 failed, 2 skipped',
     ],
   ])
 })

@@ -56,11 +56,14 @@ export function tallyOutput(files: readonly string[], { stdout, stderr, failure 
     if (failed) (current ?? tallies[0]!).failures.push(why)
     else if (current !== undefined && reason === undefined) current.passed++
   }
-  if (tallies.some(({ failures }) => failures.length > 0)) return tallies
-  const problem = failure ?? (/^1\.\.\d/m.test(stdout) ? null : 'ended before its last test')
+  const hasFailures = tallies.some(({ failures }) => failures.length > 0)
+  const isComplete = /^1\.\.\d/m.test(stdout)
   const lastLines = stderr.split('\n').filter(Boolean).slice(-WHY_LINES_MAX)
-  if (problem !== null) (current ?? tallies[0]!).failures.push([`the process ${problem}`, ...lastLines])
-  else for (const one of tallies) if (one.passed + one.skips.length === 0) one.failures.push(['the file has no tests'])
+  if (!hasFailures && (failure !== null || !isComplete))
+    (current ?? tallies[0]!).failures.push([`the process ${failure ?? 'ended before its last test'}`, ...lastLines])
+  else if (isComplete)
+    for (const { passed, skips, failures } of tallies)
+      if (passed + skips.length + failures.length === 0) failures.push(['the file has no tests'])
   return tallies
 }
 
