@@ -10,12 +10,15 @@ import re
 import socket
 import ssl
 import time
+from datetime import timedelta
 from typing import Any
 from urllib.parse import quote, urlsplit
 
 from ._runtime import Runtime
 from .errors import InvalidArgumentError
 
+Duration = float | timedelta
+"""Seconds, or a `timedelta`."""
 FilePath = str | os.PathLike[str]
 log = logging.getLogger("leasehold")
 
@@ -34,10 +37,14 @@ def check_name(value: str, what: str = "name") -> str:
     return value
 
 
-def check_seconds(value: float, what: str, low: float = 0.0, high: float = math.inf) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float) or not low <= value <= high:
-        raise InvalidArgumentError(f"{what} must be a number of seconds from {low:g} to {high:g}; got {value!r:.80}")
-    return value
+def check_seconds(value: Duration, what: str, low: float = 0.0, high: float = math.inf) -> float:
+    """Returns a duration in seconds."""
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not low <= seconds <= high:
+        raise InvalidArgumentError(
+            f"{what} must be a number of seconds from {low:g} to {high:g}, or such a timedelta; got {value!r:.80}"
+        )
+    return seconds
 
 
 def path_of(collection: str, name: str) -> str:

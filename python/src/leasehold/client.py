@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, NoReturn
 
 from ._clock import DRIFT_MIN, Clock
-from ._config import Endpoint, FilePath, Secrets, check_name, check_seconds
+from ._config import Duration, Endpoint, FilePath, Secrets, check_name, check_seconds
 from ._runtime import AsyncioRuntime, Runtime, run
 from ._transport import Transport
 from .errors import InvalidArgumentError
@@ -34,7 +34,7 @@ class _ClientBase:
         cert: FilePath | None = None,
         key: FilePath | None = None,
         server_name: str | None = None,
-        timeout: float = 5.0,
+        timeout: Duration = 5.0,
         drift: float = DRIFT_MIN,
     ) -> None:
         """Connects on first use.
@@ -57,7 +57,7 @@ class _ClientBase:
             raise InvalidArgumentError("endpoints must be one or more URLs, either all http:// or all https://")
         if not DRIFT_MIN <= drift < 0.5:
             raise InvalidArgumentError(f"drift must be at least {DRIFT_MIN} and below 0.5; got {drift!r}")
-        check_seconds(timeout, "timeout", 0.001, 3600)
+        timeout = check_seconds(timeout, "timeout", 0.001, 3600)
         secrets = Secrets(credential, credential_file, members[0].tls, (ca, cert, key))
         if self._runtime is Runtime:  # On an event loop, the first call loads them in a thread.
             secrets.load()
@@ -73,7 +73,7 @@ class _ClientBase:
 
 
 class Client(_ClientBase):
-    """A blocking client. Share one among threads, and keep using it after `fork`. Durations are in seconds."""
+    """A blocking client. Share one among threads, and keep using it after `fork`. Durations: seconds or timedelta."""
 
     _runtime = Runtime
 
@@ -92,7 +92,7 @@ class Client(_ClientBase):
         name: str,
         work: Callable[[Lease], Decision],
         *,
-        ensure: float | None = None,
+        ensure: Duration | None = None,
         **options: Unpack[LeaseOptions],
     ) -> None:
         """Campaigns for a lease, and calls `work` while it leads, until that returns "stop" or raises.
@@ -111,7 +111,7 @@ class Client(_ClientBase):
         """Returns a handle to an existing quota, without a request."""
         return Quota(self._transport, name)
 
-    def pool(self, name: str, *, max_age: float = 1.0) -> Pool:
+    def pool(self, name: str, *, max_age: Duration = 1.0) -> Pool:
         """Returns a handle that caches the map of a stateless pool for `max_age` seconds. Keep and reuse it."""
         return Pool(self._transport, name, max_age)
 
@@ -146,7 +146,7 @@ class AsyncClient(_ClientBase):
         name: str,
         work: Callable[[AsyncLease], Awaitable[Decision]],
         *,
-        ensure: float | None = None,
+        ensure: Duration | None = None,
         **options: Unpack[LeaseOptions],
     ) -> None:
         """See `Client.lead`."""
@@ -163,7 +163,7 @@ class AsyncClient(_ClientBase):
         """See `Client.quota`."""
         return AsyncQuota(self._transport, name)
 
-    def pool(self, name: str, *, max_age: float = 1.0) -> AsyncPool:
+    def pool(self, name: str, *, max_age: Duration = 1.0) -> AsyncPool:
         """See `Client.pool`."""
         return AsyncPool(self._transport, name, max_age)
 

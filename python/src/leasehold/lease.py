@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Literal, NoReturn, TypedDict
 
 from ._clock import DRIFT_MIN, validity_ms
-from ._config import check_name, check_seconds, log, path_of
+from ._config import Duration, check_name, check_seconds, log, path_of
 from ._runtime import lock, run
 from ._transport import CLEANUP_TIMEOUT, Call, Reply, Transport, jitter
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
@@ -26,13 +26,13 @@ _WAIT_MAX = 3600.0
 
 
 class LeaseOptions(TypedDict, total=False):
-    """The keyword arguments of `acquire`, `lease` and `lead`. Durations are in seconds."""
+    """The keyword arguments of `acquire`, `lease` and `lead`."""
 
-    ttl: float
-    wait: float
+    ttl: Duration
+    wait: Duration
     slots: int
     priority: int
-    lock_delay: float
+    lock_delay: Duration
     holder: str | None
     meta: str | None
 
@@ -42,11 +42,11 @@ class Request:
     """The arguments of an acquire, with their defaults."""
 
     name: str
-    ttl: float = 10.0
-    wait: float = 0.0
+    ttl: Duration = 10.0
+    wait: Duration = 0.0
     slots: int = 1
     priority: int = 0
-    lock_delay: float = 0.0
+    lock_delay: Duration = 0.0
     holder: str | None = None
     meta: str | None = None
 
@@ -121,8 +121,9 @@ class Grant:
         self.extend(reply)
         self.check()
 
-    async def ensure(self, seconds: float) -> None:
-        check_seconds(seconds, "the argument of ensure()", 0, validity_ms(round(self.ttl * 1000), DRIFT_MIN) / 1000)
+    async def ensure(self, duration: Duration) -> None:
+        longest = validity_ms(round(self.ttl * 1000), DRIFT_MIN) / 1000
+        seconds = check_seconds(duration, "the argument of ensure()", 0, longest)
         with lock():
             left = self.check()
             early = seconds < left < self.ttl / 2 and time.monotonic() >= self._early_renewal_at
@@ -240,7 +241,7 @@ async def _acquire_once(transport: Transport, name: str, call: Call, wait_end: f
 
 
 async def lead(
-    transport: Transport, request: Request, ensure: float | None, work: Callable[[Grant], Awaitable[Decision]]
+    transport: Transport, request: Request, ensure: Duration | None, work: Callable[[Grant], Awaitable[Decision]]
 ) -> None:
     ttl = check_seconds(request.ttl, "ttl", 0.1, 86400)
     needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
@@ -316,7 +317,7 @@ class _LeaseBase:
 class Lease(_LeaseBase):
     """A held lease. Nothing renews it in the background: call `ensure` before each step of the work."""
 
-    def ensure(self, seconds: float = 0.0) -> None:
+    def ensure(self, seconds: Duration = 0.0) -> None:
         """Returns once `seconds` of validity are left, renewing if necessary or if under half the TTL is left.
 
         Raises `LeaseLostError` if the lease has ended. A failed renewal raises only if less than `seconds` is left.
@@ -341,7 +342,7 @@ class Lease(_LeaseBase):
 class AsyncLease(_LeaseBase):
     """`Lease` for asyncio."""
 
-    async def ensure(self, seconds: float = 0.0) -> None:
+    async def ensure(self, seconds: Duration = 0.0) -> None:
         """See `Lease.ensure`."""
         await self._grant.ensure(seconds)
 

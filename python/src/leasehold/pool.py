@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 import time
 
-from ._config import check_seconds, log, path_of
+from ._config import Duration, check_seconds, log, path_of
 from ._runtime import lock, run
 from ._transport import Call, Transport
 from .errors import InvalidArgumentError, LeaseholdError
@@ -21,7 +21,7 @@ _REFRESH_TIMEOUT = 1.0
 class AsyncPool:
     """`Pool` for asyncio."""
 
-    def __init__(self, transport: Transport, name: str, max_age: float) -> None:
+    def __init__(self, transport: Transport, name: str, max_age: Duration) -> None:
         self._transport, self._path = transport, f"{path_of('pools', name)}/map"
         self._max_age = check_seconds(max_age, "max_age")
         self._map: PoolMap | None = None
@@ -84,7 +84,7 @@ class AsyncPool:
 class Pool:
     """A stateless pool. Once it has a map, it keeps working through any outage."""
 
-    def __init__(self, transport: Transport, name: str, max_age: float) -> None:
+    def __init__(self, transport: Transport, name: str, max_age: Duration) -> None:
         self._pool = AsyncPool(transport, name, max_age)
         self.name = name
 
