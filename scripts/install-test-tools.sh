@@ -32,13 +32,15 @@ fi
 
 tools=$HOME/.cache/leasehold-tools
 PATH=$tools/bin:$PATH
-if hash helm kubectl kube-apiserver kube-controller-manager traefik caddy python3 ruff mypy actionlint 2>/dev/null; then
+if hash helm kubectl kube-apiserver kube-controller-manager traefik caddy python3 ruff mypy actionlint 2>/dev/null &&
+  python3 -c 'import django, fastapi, gevent, gunicorn, uvicorn, websockets' 2>/dev/null; then
   exit 0
 elif command -v micromamba >/dev/null; then
+  action=$([ -d "$tools/conda-meta" ] && echo install || echo create)
   # Python 3.10 is the oldest version that the client supports.
-  micromamba create --quiet --yes --prefix "$tools" --channel conda-forge \
+  micromamba "$action" --quiet --yes --prefix "$tools" --override-channels --channel conda-forge \
     kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm traefik caddy python=3.10 pip 'setuptools>=77' ruff mypy \
-    actionlint
+    actionlint gunicorn gevent django fastapi uvicorn websockets
 else
-  echo 'micromamba is not installed: tests that need Helm, Traefik, Caddy, ruff or mypy will be skipped' >&2
+  echo 'micromamba is not installed: tests that need Helm, Traefik, Caddy or the Python tools will be skipped' >&2
 fi
