@@ -74,13 +74,22 @@ function toCommonJs(from, into) {
 /** Assembles the `dist` folder of a workspace's tarball. */
 export function assembleWorkspace(name, into) {
   if (name === 'client') {
-    gather(into, entriesOf('client'), CLIENT)
+    // The server that `testing` embeds is most of the package, so both module systems load its CommonJS build.
+    gather(into, entriesOf('client'), { ...CLIENT, server: 'cjs/server' }, ['server'])
     shareTypes(into, '.')
+    shimRequire(into, 'testing')
   } else {
     const entries = name === 'server' ? [...entriesOf('server'), MAIN] : entriesOf(name)
     gather(into, [...entries, ...entries.map(typesOf)], { ...SERVER, [name]: '.' })
     if (name === 'server') copyConsole(into)
   }
+}
+
+/** Lets the entry point in `folder` load CommonJS from an ES module bundle; see client/transport/require-shim.ts. */
+function shimRequire(into, folder) {
+  cpSync(join(into, 'transport/require-shim.js'), join(into, folder, 'require-shim.js'))
+  const entry = join(into, folder, 'index.js')
+  write(entry, `import { removeRequireShim } from './require-shim.js';\n${readFileSync(entry)}removeRequireShim();\n`)
 }
 
 /** Assembles the `leasehold` package: the CLI with the server, and the client. */

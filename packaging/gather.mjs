@@ -26,16 +26,18 @@ export function entriesOf(name) {
 
 /**
  * Copies `files` (modules or declarations) and everything they use into `into`. `places` maps each workspace to its
- * subfolder there, such as `{ client: '.', protocol: 'protocol' }`.
+ * subfolder there, such as `{ client: '.', protocol: 'protocol' }`. The workspaces in `provided` are imported from their
+ * subfolders, but not copied.
  */
-export function gather(into, files, places) {
+export function gather(into, files, places, provided = []) {
   const placeOf = (file) => {
     const [name, , ...rest] = relative(ROOT, file).split(sep)
     return join(into, places[name], ...rest)
   }
   const resolve = (name, from) => {
     const module = moduleOf(name, from)
-    return module !== null && from.endsWith('.d.ts') ? typesOf(module) : module
+    if (module === null || provided.includes(workspaceOf(module))) return null
+    return from.endsWith('.d.ts') ? typesOf(module) : module
   }
   const isOwn = (file) => places[workspaceOf(file)] === '.'
   for (const [file, compiled] of reachable(files, resolve, isOwn)) {
