@@ -9,6 +9,7 @@ from unittest import mock
 from support import GRANT, ROOT, Case
 
 from leasehold import LeaseholdError, _clock, _transport
+from leasehold._failures import NetworkError
 
 VALIDITY, RETRIES = (
     json.loads((ROOT / f"protocol/vectors/{name}.json").read_text()) for name in ("validity", "retries")
@@ -43,7 +44,7 @@ class SimulatedTest(Case):
         self.assertEqual("acquire" if method == "PUT" else path.split("/")[-1], step["request"])
         self.sleep(step.get("latencyMs", 0) / 1000)
         if step["status"] is None:
-            raise ConnectionResetError
+            raise NetworkError
         body = step["body"] and {"retryable": step["status"] > 500, **step["body"]}
         return step["status"], {}, json.dumps(body).encode()
 

@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import quote, urlsplit
 
+from ._failures import DeadlineError, is_io_failure
 from ._runtime import Runtime
 from .errors import InvalidArgumentError
 
@@ -81,8 +82,8 @@ class Endpoint:
             self._resolved_until = time.monotonic() + _DNS_CACHE
         try:
             await runtime.blocking(self._look_up, timeout)
-        except OSError:
-            if not self.addresses:
+        except OSError as error:
+            if not self.addresses or not is_io_failure(error):
                 raise
 
     def skip(self, address: tuple[socket.AddressFamily, Any]) -> None:
@@ -138,7 +139,7 @@ class Secrets:
         try:
             await runtime.blocking(self.load, timeout)
             self._warned = ""
-        except (InvalidArgumentError, TimeoutError) as error:
+        except (InvalidArgumentError, DeadlineError) as error:
             if not loaded:
                 raise
             if str(error) != self._warned:
@@ -166,6 +167,8 @@ class Secrets:
             self._loaded = True
             return
         except OSError as error:
+            if not is_io_failure(error):
+                raise
             reason = error.strerror
         raise InvalidArgumentError(f"cannot load {what}: {reason}; pass the path of a readable, valid file")
 

@@ -1,6 +1,7 @@
 """A minimal HTTP/1.1 client connection on a non-blocking socket, for both runtimes.
 
 One deadline bounds a whole exchange, and responses are bounded in size. It uses no proxy and follows no redirect.
+TLS runs on memory buffers, because gevent's TLS sockets differ from the standard ones and reject older contexts.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from ._config import Endpoint
+from ._failures import DeadlineError, NetworkError, is_io_failure
 from ._runtime import Runtime
 
 T = TypeVar("T")
@@ -41,10 +43,12 @@ class Connection:
     """Used by one call at a time. Every failure is an OSError, after which only `late_response` and `close` work."""
 
     def __init__(self, runtime: Runtime, address: tuple[socket.AddressFamily, Any]) -> None:
-        self._runtime = runtime
+        self.runtime = runtime
         self._socket = socket.socket(address[0])
         self._socket.setblocking(False)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._tls: ssl.SSLObject | None = None
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._buffer = bytearray()
         self._deadline = 0.0
         self._idle_until = 0.0
@@ -67,10 +71,12 @@ class Connection:
             except BaseException as error:
                 if connection is not None:
                     connection.close()
-                endpoint.skip(address)
-                if not isinstance(error, OSError) or index == len(addresses) - 1 or time.monotonic() >= deadline:
+                if not isinstance(error, OSError) or not is_io_failure(error):
                     raise
-        raise OSError("the name has no address")
+                endpoint.skip(address)
+                if index == len(addresses) - 1 or time.monotonic() >= deadline:
+                    raise
+        raise NetworkError("the name has no address")
 
     def close(self) -> None:
         self._idle_until = 0.0
@@ -79,17 +85,21 @@ class Connection:
     def reusable(self) -> bool:
         """Whether it was used recently, and the peer has neither closed it nor sent anything since."""
         try:
-            if time.monotonic() < self._idle_until:
+            if time.monotonic() < self._idle_until and not self._incoming.pending:
                 self._socket.recv(1)
         except OSError as error:
-            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+            if not is_io_failure(error):
+                raise
+            return isinstance(error, BlockingIOError)
         return False
 
     async def exchange(self, request: bytes, deadline: float) -> tuple[int, dict[str, str], bytes]:
         """Sends a request, and returns the status, headers (in lower case) and body of the response."""
         self._deadline, self._idle_until = deadline, 0.0
-        while request:
-            request = request[await self._when_ready(self._socket.send, request, write=True) :]
+        if self._tls is None:
+            await self._send(request)
+        else:
+            await self._through_tls(self._tls.write, request)
         await self._receive()
         return await self._response()
 
@@ -98,7 +108,7 @@ class Connection:
         self._deadline = 0.0
         try:
             await self._receive()
-        except TimeoutError:
+        except DeadlineError:
             return None
         self._deadline = time.monotonic() + _LATE_REST_MAX
         return await self._response()
@@ -128,37 +138,60 @@ class Connection:
 
         await self._when_ready(connect, self.address[1], write=True)
         if context is not None:
-            self._socket = context.wrap_socket(self._socket, server_hostname=name, do_handshake_on_connect=False)
-            await self._when_ready(self._socket.do_handshake, False)
+            self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+            await self._through_tls(self._tls.do_handshake)
+
+    async def _through_tls(self, operation: Callable[..., T], *arguments: object) -> T:
+        while True:
+            try:
+                result = operation(*arguments)
+                break
+            except ssl.SSLWantReadError:
+                pass
+            await self._send(self._outgoing.read())
+            if data := await self._when_ready(self._socket.recv, 65536):
+                self._incoming.write(data)
+            else:
+                self._incoming.write_eof()
+        await self._send(self._outgoing.read())
+        return result
+
+    async def _send(self, data: bytes) -> None:
+        while data:
+            data = data[await self._when_ready(self._socket.send, data, write=True) :]
 
     async def _when_ready(self, operation: Callable[..., T], argument: object, write: bool = False) -> T:
         """Tries before it checks the deadline, so a response that arrived while this process was stalled counts."""
         while True:
             try:
                 return operation(argument)
-            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
-                writing = write if isinstance(error, BlockingIOError) else isinstance(error, ssl.SSLWantWriteError)
+            except BlockingIOError as error:
+                if not is_io_failure(error):
+                    raise
             left = self._deadline - time.monotonic()
             if left <= 0:
-                raise TimeoutError("no response in time")
-            await self._runtime.ready(self._socket, writing, left)
+                raise DeadlineError("no response in time")
+            await self.runtime.ready(self._socket, write, left)
 
     async def _receive(self) -> None:
-        data = await self._when_ready(self._socket.recv, 65536)
+        if self._tls is None:
+            data = await self._when_ready(self._socket.recv, 65536)
+        else:
+            data = await self._through_tls(self._tls.read, 65536)
         if not data:
-            raise ConnectionError("the connection was closed before the response was complete")
+            raise NetworkError("the connection was closed before the response was complete")
         self._buffer += data
 
     async def _read_until(self, separator: bytes) -> str:
         while (end := self._buffer.find(separator)) < 0:
             if len(self._buffer) > _HEAD_MAX:
-                raise OSError("the response headers are too large")
+                raise NetworkError("the response headers are too large")
             await self._receive()
         return (await self._read(end + len(separator), _HEAD_MAX))[:end].decode("latin-1")
 
     async def _read(self, size: int, limit: int) -> bytearray:
         if size > limit:
-            raise OSError("the response is too large")
+            raise NetworkError("the response is too large")
         while len(self._buffer) < size:
             await self._receive()
         data = self._buffer[:size]
@@ -169,5 +202,5 @@ class Connection:
 def _match(pattern: str, text: str) -> str:
     match = re.fullmatch(pattern, text)
     if match is None:
-        raise OSError("the response is not HTTP/1.1 with a length; check the endpoint's scheme and port")
+        raise NetworkError("the response is not HTTP/1.1 with a length; check the endpoint's scheme and port")
     return match[1]

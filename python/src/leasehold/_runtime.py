@@ -2,13 +2,18 @@
 
 All logic is written once, as coroutines that wait only through a `Runtime`. Under the blocking runtime they never
 suspend, so `run` completes them in one step, without an event loop.
+
+gevent may patch the standard library after this module is imported, so whatever blocks is looked up on each use.
 """
 
 from __future__ import annotations
 
+import _thread
 import asyncio
+import contextlib
+import math
 import os
-import selectors
+import select
 import socket
 import threading
 import time
@@ -16,17 +21,21 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar, cast
 
+from ._failures import DeadlineError
+
 T = TypeVar("T")
 
-# `select` fails on descriptors above 1023, and epoll would need a descriptor of its own.
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
-_locks: dict[int, threading.RLock] = {}
+_WAIT_MAX = 86400.0  # Locks and timers reject infinity.
+_locks: dict[int, _thread.RLock] = {}
 
 
-def lock() -> threading.RLock:
-    """The lock for all shared state, never held while waiting. A forked child gets its own."""
+def lock() -> _thread.RLock:
+    """The lock for all shared state, never held while waiting. A forked child gets its own.
+
+    gevent replaces `threading.RLock` with Python code, which an exception from a signal handler can leave locked.
+    """
     pid = os.getpid()
-    return _locks.get(pid) or _locks.setdefault(pid, threading.RLock())
+    return _locks.get(pid) or _locks.setdefault(pid, _thread.RLock())
 
 
 def run(coroutine: Coroutine[Any, Any, T]) -> T:
@@ -38,17 +47,63 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("a blocking call was suspended")
 
 
+class Wakeup:
+    """Wakes one waiting thread or greenlet, from any thread. The waiter must check its condition again."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        with lock():
+            if self._lock.locked():
+                self._lock.release()
+
+    async def wait(self, timeout: float) -> None:
+        """Returns after the timeout, or once `set` has been called since the last return."""
+        self._lock.acquire(timeout=max(0.0, min(timeout, _WAIT_MAX)))
+
+
+class _TaskWakeup(Wakeup):
+    def __init__(self) -> None:
+        self._loop, self._event = asyncio.get_running_loop(), asyncio.Event()
+
+    def set(self) -> None:
+        call_on_loop(self._loop, self._event.set)
+
+    async def wait(self, timeout: float) -> None:
+        timer = self._loop.call_later(min(timeout, _WAIT_MAX), self._event.set)
+        try:
+            await self._event.wait()
+        finally:
+            timer.cancel()
+            self._event.clear()
+
+
+def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
+    """Schedules a call from any thread, unless the loop is closed."""
+    with contextlib.suppress(RuntimeError):
+        loop.call_soon_threadsafe(function)
+
+
 class Runtime:
     """The blocking runtime."""
+
+    def wakeup(self) -> Wakeup:
+        return Wakeup()
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
     async def ready(self, sock: socket.socket, write: bool, timeout: float) -> None:
         """Returns when the socket is ready, or after the timeout."""
-        with _Selector() as selector:
-            selector.register(sock, selectors.EVENT_WRITE if write else selectors.EVENT_READ)
-            selector.select(timeout)
+        # `selectors` would swallow an InterruptedError from a signal handler.
+        if hasattr(select, "poll"):  # `select` fails on descriptors above 1023.
+            poll = select.poll()
+            poll.register(sock, select.POLLOUT if write else select.POLLIN)
+            poll.poll(math.ceil(timeout * 1000))
+        else:
+            select.select([] if write else [sock], [sock] if write else [], [sock], timeout)
 
     async def blocking(self, function: Callable[[], T], timeout: float) -> T:
         """Calls a function that reads files or resolves names."""
@@ -70,6 +125,9 @@ class AsyncioRuntime(Runtime):
         # The event loop references its tasks only weakly.
         self._cleanups: set[asyncio.Task[Any]] = set()
 
+    def wakeup(self) -> Wakeup:
+        return _TaskWakeup()
+
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
@@ -89,7 +147,7 @@ class AsyncioRuntime(Runtime):
             # Before Python 3.12, `wait_for` can swallow a cancellation.
             await asyncio.wait([future], timeout=timeout)
             if not future.done():
-                raise TimeoutError("timed out resolving a name or reading a file")
+                raise DeadlineError("timed out resolving a name or reading a file")
             return future.result()
         finally:
             future.cancel()

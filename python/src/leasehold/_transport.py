@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 import os
@@ -10,26 +9,28 @@ import random
 import socket
 import time
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any
 
 from ._clock import Clock
-from ._config import Endpoint, Secrets
+from ._config import Endpoint, Secrets, log
+from ._failures import DeadlineError, NetworkError, is_io_failure
 from ._http import Connection
-from ._runtime import Runtime, lock
+from ._lanes import Lane, Lanes
+from ._runtime import Runtime, Wakeup, lock
 from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
-_POLLS_PER_SECOND = 50
-_POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
+_WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
+_WARNING_INTERVAL = 60.0
 CLEANUP_TIMEOUT = 2.0
 _PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
 _PATIENCE_MAX = 10.0
 _IDLE_CONNECTIONS_MAX = 64
 _UNANSWERED_MAX = 3
-_CLEANUPS_MAX = 1024
+_CLEANUPS_MAX = 4096
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
 
 
@@ -54,8 +55,12 @@ class Call:
     """Retried until its deadline, whatever the budget, because giving up would lose a lease or a place in a queue."""
     patience: float = 1.0
     """How long the first attempt waits. It doubles after each round of the endpoints, up to 4 s."""
-    waiting: bool = False
-    """A queued acquire, which the member answers periodically to show that it is not frozen."""
+    renewal: bool = False
+    """A renewal or a claim, which queues behind no other kind of request."""
+    background: bool = False
+    """Sent by one of this library's threads, which blocks even if the client is for asyncio."""
+    not_after: float = math.inf
+    """Time queued for a connection extends the timeout, but not beyond this `time.monotonic()`."""
     logged: bool = False
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
     maybe_executed: bool = False
@@ -93,6 +98,44 @@ class _Unanswered:
     connection: Connection
     endpoint: Endpoint
     sent: float
+    place: Wakeup
+    """Its place in the lane for late responses."""
+
+
+@dataclass
+class _Wait:
+    """A call that waits at the member, which answers each poll in time to show that it is not frozen."""
+
+    waiter: Wakeup
+    end: float
+    polled: bool = False
+
+
+@dataclass
+class _Sending:
+    """What one `send` holds. Both methods are idempotent."""
+
+    call: Call
+    runtime: Runtime
+    lanes: Lanes
+    lane: Lane
+    caller: Wakeup
+    deadline: float
+    wait: _Wait | None
+    connection: Connection | None = None
+    unanswered: list[_Unanswered] = field(default_factory=list)
+
+    def end_attempt(self) -> None:
+        if self.connection is not None:
+            self.connection.close()
+            self.connection = None
+        self.lane.leave(self.caller)
+
+    def close(self) -> None:
+        self.end_attempt()
+        for one in self.unanswered:
+            one.connection.close()
+            self.lanes.late.leave(one.place)
 
 
 class _ProcessState:
@@ -104,7 +147,8 @@ class _ProcessState:
         self.endpoints = jitter.sample(endpoints, len(endpoints))  # The first is in use; failed ones go last.
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
         self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
-        self.waiting: set[int] = set()  # The IDs of the waiting calls in flight.
+        self.lanes = Lanes()
+        self.warned_at = -math.inf
         self.budget = 10.0
         self.last_retry = -math.inf
         self.write_patience = 0.0  # The least patience of a logged call. It follows how long the last one took.
@@ -149,39 +193,88 @@ class Transport:
 
     async def send(self, call: Call, timeout: float | None = None, cleanup: bool = False) -> Reply:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
-        state, started = self._state, time.monotonic()
-        unanswered: list[_Unanswered] = []
+        return await self._send(call, self.timeout if timeout is None else timeout, cleanup, None)
+
+    async def wait(self, call: Call, wait_end: float, target: Hashable) -> Reply:
+        """Long-polls an acquire or a take until `wait_end`, a `time.monotonic()` that may be infinite.
+
+        The call needs an Idempotency-Key. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
+        Calls with an equal `target` must be served in order of arrival. Returns STILL_WAITING only after `wait_end`.
+        """
+        lanes, wait = self._state.lanes, _Wait(self.runtime.wakeup(), wait_end)
+        call.persistent = True
         try:
-            reply = await self._send(
-                call, started + (self.timeout if timeout is None else timeout), cleanup, unanswered
-            )
-        except LeaseholdError:
-            if unanswered:
-                waited = time.monotonic() - started
+            try:
+                lanes.add_waiter(wait.waiter, target)
+                while not lanes.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
+                    await wait.waiter.wait(wait_end - time.monotonic())
+                while True:
+                    reply = await self._send(call, max(0.0, wait_end - time.monotonic()) + self.timeout, False, wait)
+                    if reply.code != "STILL_WAITING" or time.monotonic() >= wait_end:
+                        return reply
+                    wait.polled = True
+            finally:
+                lanes.remove_waiter(wait.waiter, target)
+        except BaseException:
+            lanes.remove_waiter(wait.waiter, target)  # A signal handler may have interrupted the first.
+            raise
+
+    async def _send(self, call: Call, timeout: float, cleanup: bool, wait: _Wait | None) -> Reply:
+        state, started = self._state, time.monotonic()
+        runtime, lanes = Runtime() if call.background else state.runtime, state.lanes
+        lane = lanes.cleanups if cleanup else lanes.renewals if call.renewal else lanes.calls
+        sending = _Sending(call, runtime, lanes, lane, runtime.wakeup(), started + timeout, wait)
+        try:
+            reply = await self._retry(sending, cleanup)
+            sending.close()
+        except BaseException as error:
+            sending.close()
+            if sending.unanswered and isinstance(error, LeaseholdError):
+                waited = time.monotonic() - (sending.deadline - timeout)
                 state.write_patience = min(_PATIENCE_MAX, max(state.write_patience, _PATIENCE_FACTOR * waited))
             raise
-        finally:
-            for one in unanswered:
-                one.connection.close()
         if call.logged:
             state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * (self.clock.now() - reply.sent))
         return reply
 
-    async def _send(self, call: Call, deadline: float, cleanup: bool, unanswered: list[_Unanswered]) -> Reply:
-        state = self._state
+    async def _admit(self, sending: _Sending) -> None:
+        """Waits for room in the call's lane. While members answer the calls ahead, the time does not count."""
+        lanes, wait, queued_at = sending.lanes, sending.wait, time.monotonic()
+        if wait is not None:
+            if wait.waiter in lanes.waiting.admitted:
+                sending.lane = lanes.waiting
+                return
+            sending.lane = lanes.rotating if wait.polled and queued_at < wait.end else lanes.joining
+        lane, deadline = sending.lane, sending.deadline
+        lane.enter(sending.caller)
+        while True:
+            sending.deadline = min(sending.call.not_after, deadline + max(0.0, lane.answered_at - queued_at))
+            if sending.caller in lane.admitted:
+                return
+            if (left := sending.deadline - time.monotonic()) <= 0:
+                code = "OVERLOADED" if sending.deadline == sending.call.not_after else "UNREACHABLE"
+                detail = f"all {lane.size} of this client's connections for such requests are waiting for a response"
+                raise LeaseholdError(code, detail, True, "unknown" if sending.call.maybe_executed else "no")
+            await sending.caller.wait(left)
+
+    async def _retry(self, sending: _Sending, cleanup: bool) -> Reply:
+        state, call, started = self._state, sending.call, time.monotonic()
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = 0
         while True:
+            await self._admit(sending)
             if self._closed and not cleanup:
                 raise LeaseholdError("CLOSED", "the client is closed; create a new one")
+            if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
+                raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
             attempt += 1
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             patience = max(patience, state.write_patience if call.logged else 0.0)
             try:
-                reply = await self._attempt(call, endpoint, attempt, patience, deadline, unanswered)
+                reply = await self._attempt(sending, endpoint, attempt, patience)
                 if reply.status == 401 and attempt == 1:
-                    await self._secrets.refresh(state.runtime, patience, force=True)
+                    await self._secrets.refresh(sending.runtime, patience, force=True)
                     if self._secrets.credential != credential:
                         continue
                 if reply.status == 401:
@@ -194,12 +287,14 @@ class Transport:
                 error = reply.error()
             except LeaseholdError as failure:
                 error = failure
-            if late := await self._late_success(call, unanswered):
+            if late := await self._late_success(sending):
                 return late
             if error.code in _FAILOVER:
                 failed[endpoint] = error.code
                 with lock():
                     state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
+                    while state.endpoints[0] is not endpoint and state.idle[endpoint]:
+                        state.idle[endpoint].pop().close()
             error.executed = "unknown" if call.maybe_executed else "no"
             some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
             retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours)
@@ -210,14 +305,23 @@ class Transport:
             if error.code not in _FAILOVER or state.endpoints[0] in failed:
                 backoffs += 1
                 delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
-            if time.monotonic() + delay >= deadline or not (delay == 0 or call.persistent or self._spend()):
+            if time.monotonic() + delay >= sending.deadline or not (delay == 0 or call.persistent or self._spend()):
                 raise error
-            await state.runtime.sleep(delay)
+            if sending.wait is not None and time.monotonic() - started >= min(self.timeout, _WARNING_INTERVAL):
+                self._warn_of_outage(call, error)
+            await sending.runtime.sleep(delay)
+
+    def _warn_of_outage(self, call: Call, error: LeaseholdError) -> None:
+        """A long wait raises nothing, so a wrong endpoint would otherwise look like a busy lease."""
+        state, now = self._state, time.monotonic()
+        if now - state.warned_at >= _WARNING_INTERVAL:
+            state.warned_at = now
+            log.warning("%s %s keeps failing, and is retried until its wait ends: %s", call.method, call.path, error)
 
     async def clean_up(self, call: Call, timeout: float = CLEANUP_TIMEOUT) -> Reply | LeaseholdError:
         """Sends a release or a cancel, even after task cancellation or `close`. `flush` repeats failures."""
 
-        async def send() -> Reply | LeaseholdError:
+        async def send(timeout: float) -> Reply | LeaseholdError:
             try:
                 return await self.send(call, timeout, cleanup=True)
             except LeaseholdError as error:
@@ -225,7 +329,15 @@ class Transport:
                     self._state.cleanups.append(call)
                 return error
 
-        return await self.runtime.shielded(send())
+        async def send_despite_interruption() -> Reply | LeaseholdError:
+            try:
+                return await send(timeout)
+            except BaseException as error:
+                if not isinstance(error, GeneratorExit):
+                    await send(min(timeout, CLEANUP_TIMEOUT))
+                raise
+
+        return await self.runtime.shielded(send_despite_interruption())
 
     async def flush(self, limit: int = _CLEANUPS_MAX) -> None:
         """Repeats the cleanups that failed, until one fails again."""
@@ -256,69 +368,82 @@ class Transport:
             state.budget, state.last_retry = max(0.0, state.budget - 1), now
             return True
 
-    async def _late_success(self, call: Call, unanswered: list[_Unanswered]) -> Reply | None:
+    async def _late_success(self, sending: _Sending) -> Reply | None:
         """The success of an earlier attempt, if one has arrived. Any other outcome is left to the later attempts."""
-        for one in list(unanswered):
-            with contextlib.suppress(OSError, LeaseholdError):
+        for one in list(sending.unanswered):
+            try:
                 response = await one.connection.late_response()
                 if response is None:
                     continue
                 if response[0] == 200:
-                    return self._reply(call, one.endpoint, response, one.sent, earlier=True)
-            unanswered.remove(one)
+                    return self._reply(sending.call, one.endpoint, response, one.sent, earlier=True)
+            except (OSError, LeaseholdError) as error:
+                if isinstance(error, OSError) and not is_io_failure(error):
+                    raise
             one.connection.close()
+            sending.lanes.late.leave(one.place)
+            sending.unanswered.remove(one)
         return None
 
-    async def _attempt(
-        self,
-        call: Call,
-        endpoint: Endpoint,
-        attempt: int,
-        patience: float,
-        deadline: float,
-        unanswered: list[_Unanswered],
-    ) -> Reply:
-        state, connection, reply = self._state, None, None
-        idle = state.idle[endpoint]
+    async def _attempt(self, sending: _Sending, endpoint: Endpoint, attempt: int, patience: float) -> Reply:
+        call, wait, deadline, sent = sending.call, sending.wait, sending.deadline, None
         try:
-            if call.waiting:
-                # At 1 s, a waiter leaves a frozen member in time to claim an offer. Many waiters poll less often,
-                # or they would overload the member, time out, and overload it further.
-                state.waiting.add(id(call))
-                poll = min(_POLL_MAX, max(1.0, len(state.waiting) / _POLLS_PER_SECOND))
+            if wait is not None:
+                poll = sending.lanes.poll_seconds(sending.lane)
                 call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
-                patience += 2 * poll - 1
-            await self._secrets.refresh(state.runtime, min(patience, deadline - time.monotonic()))
-            with lock():
-                # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
-                while len(idle) > int(call.waiting) and connection is None:
-                    connection = idle.pop()
-                    if not connection.reusable():
-                        connection.close()
-                        connection = None
-            if connection is None:
-                until = min(deadline, time.monotonic() + (max(1.0, patience - 1) if call.waiting else patience))
-                context = self._secrets.context
-                connection = await Connection.open(state.runtime, endpoint, context, self._server_name, until)
+                patience += max(poll, 2 * poll - 1)
+            connection = await self._connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
+            if wait is not None:
+                wait_ms = max(1, math.ceil(min(_WAIT_MAX, wait.end - time.monotonic()) * 1000))
+                call.body = {**(call.body or {}), "waitMs": wait_ms}
             # A call that cannot be repeated gains nothing by giving up early.
-            until = min(deadline, time.monotonic() + patience) if call.repeatable else deadline
+            until = min(deadline, time.monotonic() + patience) if call.repeatable or wait else deadline
             request = self._encode(endpoint, call, attempt, deadline if call.logged else until)
             earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
-            return (reply := self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier))
+            reply = self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier)
+            with lock():
+                if reply.status < 500:
+                    sending.lane.answered_at = time.monotonic()
+                idle = self._state.idle[endpoint]
+                room = len(idle) < _IDLE_CONNECTIONS_MAX or len(idle) < sending.lanes.queued
+                if room and not self._closed and endpoint is self._state.endpoints[0]:
+                    sending.connection = None
+                    idle.append(connection)
+            return reply
         except OSError as error:
-            if connection is not None:
-                endpoint.skip(connection.address)
-                if call.logged and isinstance(error, TimeoutError) and len(unanswered) < _UNANSWERED_MAX:
-                    unanswered.append(_Unanswered(connection, endpoint, sent))
-                    connection = None
+            if not is_io_failure(error):
+                raise
+            if sending.connection is not None and sent is not None:
+                endpoint.skip(sending.connection.address)
+                if call.logged and isinstance(error, DeadlineError):
+                    self._keep_for_late_response(sending, _Unanswered(sending.connection, endpoint, sent, Wakeup()))
             raise LeaseholdError("UNREACHABLE", f"{endpoint.url}: {error}", retryable=True) from None
         finally:
-            with lock():
-                state.waiting.discard(id(call))
-                if connection is not None and reply and not self._closed and len(idle) < _IDLE_CONNECTIONS_MAX:
-                    idle.append(connection)
-                elif connection is not None:
-                    connection.close()
+            sending.end_attempt()
+
+    async def _connect(self, sending: _Sending, endpoint: Endpoint, patience: float) -> Connection:
+        """Sets `sending.connection` to an idle connection or a new one."""
+        runtime, idle = sending.runtime, self._state.idle[endpoint]
+        await self._secrets.refresh(runtime, min(patience, sending.deadline - time.monotonic()))
+        with lock():
+            # Waiters leave one connection, so that a renewal does not queue behind their handshakes.
+            while len(idle) > int(sending.wait is not None):
+                connection = sending.connection = idle.pop()
+                if connection.reusable():
+                    connection.runtime = runtime
+                    return connection
+                connection.close()
+        until = min(sending.deadline, time.monotonic() + patience)
+        sending.connection = await Connection.open(runtime, endpoint, self._secrets.context, self._server_name, until)
+        return sending.connection
+
+    def _keep_for_late_response(self, sending: _Sending, one: _Unanswered) -> None:
+        late = sending.lanes.late
+        with lock():
+            if len(sending.unanswered) < _UNANSWERED_MAX and len(late.admitted) < late.size:
+                sending.unanswered.append(one)
+                sending.connection = None
+                late.enter(one.place)
 
     def _reply(
         self, call: Call, endpoint: Endpoint, response: tuple[int, dict[str, str], bytes], sent: float, earlier: bool
@@ -376,4 +501,4 @@ def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:
             return body
         if status == 200 and all(isinstance(body.get(name), int) for name in call.expect):
             return body
-    raise OSError(f"the response with status {status} is not from a Leasehold member")
+    raise NetworkError(f"the response with status {status} is not from a Leasehold member")

@@ -22,7 +22,6 @@ from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseL
 
 Decision = Literal["again", "stop"]
 _GRANT = ("token", "ttlMs", "remainingMs")
-_WAIT_MAX = 3600.0
 
 
 class LeaseOptions(TypedDict, total=False):
@@ -94,9 +93,12 @@ class Grant:
         path = f"{path_of('leases', self.name)}/{action}"
         return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
-    async def send_renewal(self, timeout: float) -> Reply:
+    async def send_renewal(self, within: float) -> Reply:
         """Renews the grant or claims the offer, leaving time to try other members if one is frozen."""
-        reply = await self.transport.send(self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3))), timeout)
+        timeout = min(within, self.transport.timeout)
+        call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
+        call.renewal, call.not_after = True, time.monotonic() + within
+        reply = await self.transport.send(call, timeout)
         if reply.code == "LEASE_LOST":
             self._end_on_cluster(reply)
             self.check()
@@ -112,7 +114,7 @@ class Grant:
     async def renew(self, timeout: float = math.inf) -> None:
         left = self.check()
         try:
-            reply = await self.send_renewal(min(timeout, left, self.transport.timeout))
+            reply = await self.send_renewal(min(timeout, left))
         except LeaseholdError as error:
             self.renewal_error = error
             self.check()
@@ -191,14 +193,11 @@ async def acquire(transport: Transport, request: Request) -> Grant:
     wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
     await transport.flush(limit=8)
     while True:
-        wait = max(0.0, min(_WAIT_MAX, wait_end - time.monotonic()))
         key = {"Idempotency-Key": uuid.uuid4().hex}
         cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
-        call = Call("PUT", path, {**body, "waitMs": math.ceil(wait * 1000)}, dict(key), _GRANT)
-        call.waiting = call.persistent = wait > 0
-        call.logged = not call.waiting
+        call = Call("PUT", path, {**body, "waitMs": 0}, dict(key), _GRANT)
         try:
-            return await _acquire_once(transport, request.name, call, time.monotonic() + wait)
+            return await _acquire_once(transport, request, call, wait_end)
         except BaseException as error:
             # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
             if call.maybe_executed and pid == os.getpid() and not isinstance(error, GeneratorExit):
@@ -211,13 +210,14 @@ async def acquire(transport: Transport, request: Request) -> Grant:
         await transport.runtime.sleep(max(0.0, min(pause, wait_end - time.monotonic())))
 
 
-async def _acquire_once(transport: Transport, name: str, call: Call, wait_end: float) -> Grant:
-    while True:
-        reply = await transport.send(call, max(0.0, wait_end - time.monotonic()) + transport.timeout)
-        if reply.code != "STILL_WAITING":
-            break
-        if time.monotonic() >= wait_end:  # The cluster's deadline is later if its time stood still.
-            raise LeaseHeldError(f"lease {name} was not granted within the wait")
+async def _acquire_once(transport: Transport, request: Request, call: Call, wait_end: float) -> Grant:
+    name, call.logged = request.name, time.monotonic() >= wait_end
+    if call.logged:
+        reply = await transport.send(call)
+    else:
+        reply = await transport.wait(call, wait_end, (call.path, repr(request.priority)))
+    if reply.code == "STILL_WAITING":  # The cluster's deadline is later if its time stood still.
+        raise LeaseHeldError(f"lease {name} was not granted within the wait")
     if reply.code == "LEASE_HELD":
         call.maybe_executed = False
         raise LeaseHeldError(
@@ -232,7 +232,7 @@ async def _acquire_once(transport: Transport, name: str, call: Call, wait_end: f
     if reply.status == 202 or not grant.extend(reply):
         within = reply.body["claimWithinMs"] / 1000 if reply.status == 202 else grant.ttl
         try:
-            grant.extend(await grant.send_renewal(min(within, transport.timeout)))
+            grant.extend(await grant.send_renewal(within))
         except LeaseLostError:
             call.maybe_executed = False  # The cluster has ended it, so there is nothing to cancel.
             raise

@@ -60,6 +60,8 @@ class AsyncPool:
     async def _refresh(self) -> None:
         headers = {"If-None-Match": self._etag} if self._etag else {}
         call = Call("GET", self._path, headers=headers, expect=("epoch", "version", "clusterMs"))
+        if self._map is not None:
+            call.not_after = time.monotonic() + _REFRESH_TIMEOUT
         reply = await self._transport.send(call, None if self._map is None else _REFRESH_TIMEOUT)
         if reply.code is not None:
             raise reply.error()
