@@ -25,5 +25,12 @@ export * from './validate/names.js'
 export * from './validate/text.js'
 export * from './wire/frame.js'
 export * from './wire/request-frames.js'
-export { CONTROLS_REVISION, FIRST_REVISION, negotiateRevision, REVISION, REVISION_HEADER } from './wire/revision.js'
+export {
+  CONTROLS_REVISION,
+  FIRST_REVISION,
+  negotiateRevision,
+  REVISION,
+  REVISION_HEADER,
+  WAITING_TAKES_REVISION,
+} from './wire/revision.js'
 export { LINE_FIRST_WORD_MS, LINE_HEADER, LINE_PROTOCOL, LINE_WORD_MS } from './wire/upgrade-queue.js'

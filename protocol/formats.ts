@@ -94,5 +94,8 @@ export const HISTORY_FETCH_FORMAT = 5
 /** Lets the leader extend the time to claim an offer while etcd is slow. */
 export const OFFER_EXTENSION_FORMAT = 5
 
+/** Lets takes wait for a key in a queue at the leader. */
+export const KEY_QUEUE_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -42,6 +42,7 @@ export const OP = {
   workerCordon: 38,
   shardSizeSet: 39,
   backupRecord: 40,
+  cancelTake: 41,
 } as const
 
 /** Operations that only members append to the log. */
@@ -124,6 +125,7 @@ export const WORK_CLASSES = {
   [OP.workerCordon]: 4,
   [OP.shardSizeSet]: 4,
   [OP.backupRecord]: 4,
+  [OP.cancelTake]: 2,
 } as const
 
 // biome-ignore format: one line for each function
@@ -219,6 +221,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'op floor': {
     toArray: (o) => [o.op, o.floor],
     toObject: (v) => ({ op: v[0], floor: v[1] }),
+  },
+  'op id': {
+    toArray: (o) => [o.op, o.id],
+    toObject: (v) => ({ op: v[0], id: v[1] }),
   },
   'op keepRows': {
     toArray: (o) => [o.op, o.keepRows],

@@ -2,6 +2,7 @@
 import { listOf, nested, oneOf, optional, type ReplyOf, reply, value } from '../codec/reply.js'
 import { CONDITION_FORMAT, KEY_FORMAT, QUOTA_CONTROL_FORMAT, QUOTA_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
+import { invalidArgument } from '../protocol-error.js'
 import {
   checkQuotaKey,
   checkQuotaSpec,
@@ -10,9 +11,9 @@ import {
   quotaOfFields,
   type WhenUnavailable,
 } from '../quota/spec.js'
-import { readTake, takeFields } from '../quota/take.js'
+import { readTake, TAKE, TAKE_WAIT_MS_MAX, takeFields } from '../quota/take.js'
 import { checkInteger, checkVisible } from '../validate/checks.js'
-import { CHANGED, DETAIL, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED, RETRY_AFTER_MS } from './common.js'
+import { CHANGED, DETAIL, EMPTY, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED, RETRY_AFTER_MS } from './common.js'
 import {
   composite,
   type Field,
@@ -21,6 +22,7 @@ import {
   NAME,
   natural,
   nullable,
+  tagged,
   text,
   trailing,
   withDefault,
@@ -199,12 +201,35 @@ export const QUOTA_OPS = {
     fields: { name: NAME, key: KEY, durationMs: DURATION_MS },
     growth: 'disk',
   }),
-  take: query({
+  /**
+   * `waitMs` and `ageMs` are those of TakeRequest, and require WAITING_TAKES_REVISION. A take that waits first gets a
+   * QUEUED reply without fields. A later attempt of the same request replaces it.
+   */
+  take: query(
+    {
+      ...USE,
+      number: 22,
+      fields: {
+        take: internal({ write: takeFields, read: readTake }),
+        waitMs: tagged(integer(0, TAKE_WAIT_MS_MAX, 'How long to wait for tokens'), { tag: 1, format: QUOTA_FORMAT }),
+        ageMs: tagged(natural('How long the take has already waited'), { tag: 2, format: QUOTA_FORMAT }),
+      },
+      reply: TAKEN,
+      permissions: ['quota:take', 'quota:read'],
+    },
+    ({ take, waitMs }) => {
+      if (waitMs && (take.items.length > 1 || take.mode > TAKE.upTo))
+        throw invalidArgument('waitMs must be 0 for a peek, or for a take from several quotas')
+    },
+  ),
+  /** Withdraws a waiting take of this connection. Unless its result precedes this reply, it gets none and takes nothing. */
+  cancelTake: query({
     ...USE,
-    number: 22,
-    fields: { take: internal({ write: takeFields, read: readTake }) },
-    reply: TAKEN,
-    permissions: ['quota:take', 'quota:read'],
+    number: 41,
+    fields: { id: natural("The ID of the take's request") },
+    reply: EMPTY,
+    workClass: 'release',
+    permissions: null,
   }),
   /** A client's prefetch of tokens from its member, with a cumulative usage report for its allotment. */
   draw: query(

@@ -32,7 +32,16 @@ export interface TakeItem {
 export interface TakeRequest {
   readonly mode: TakeMode
   readonly items: readonly TakeItem[]
+  /** How long the take may wait for its tokens. Only for one item, in the modes `all` and `upTo`. */
+  readonly waitMs?: number | undefined
+  /** With `waitMs`: how long it has already waited elsewhere. A key's queue is ordered by age. */
+  readonly ageMs?: number | undefined
 }
+
+/** The longest `waitMs` in a session, which is the longest delay of a timer. */
+export const TAKE_WAIT_MS_MAX = 2 ** 31 - 1
+/** A take with this `waitMs` is served if it is its turn, and otherwise denied. It gets no QUEUED reply. */
+export const TAKE_WAIT_MS_MIN = 1
 
 /** Added to the mode if the items include plans. */
 const WITH_PLANS = 4

@@ -14,8 +14,11 @@ export const FIRST_REVISION = 1
 /** Adds slots, quota pauses, key blocks, worker metadata, cordons and stored shard sizes. */
 export const CONTROLS_REVISION = 2
 
+/** Adds takes that wait at the member, and `cancelTake`. */
+export const WAITING_TAKES_REVISION = 3
+
 /** The newest revision that this release speaks. */
-export const REVISION = CONTROLS_REVISION
+export const REVISION = WAITING_TAKES_REVISION
 
 /** The revision of a session, given the header that the client sent. */
 export function negotiateRevision(offered: unknown): number {

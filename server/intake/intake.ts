@@ -75,12 +75,12 @@ export class Intake {
   }
 
   /**
-   * Checks a request's header against the member's fixed limits; null admits it. Two operations are admitted even while
+   * Checks a request's header against the member's fixed limits; null admits it. Two things are admitted even while
    * draining: canceling a wait, which only frees resources, and a draw, which may return quota tokens (the quota
    * service decides when to stop granting them).
    */
   check(op: Op, bytes: number, remainingMs: number): Rejection | null {
-    if (this.#draining && op !== OP.cancelWait && op !== OP.draw) return 'SHUTTING_DOWN'
+    if (this.#draining && op !== OP.cancelWait && op !== OP.cancelTake && op !== OP.draw) return 'SHUTTING_DOWN'
     if (remainingMs <= 0) return 'OVERLOADED'
     if (this.inFlight >= this.limits.inFlightMax) return 'OVERLOADED'
     if (this.inFlightBytes + bytes > this.limits.inFlightBytesMax) return 'OVERLOADED'

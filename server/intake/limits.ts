@@ -2,13 +2,13 @@
 import { assertRules, LIMITS } from '@leasehold/protocol'
 
 export const INTAKE_LIMITS = {
-  // Admitted and not yet answered. Waiting acquires are counted separately.
+  // Admitted and not yet answered. Waiting requests are counted separately.
   inFlightPerSessionMax: 4_096,
   inFlightBytesPerSessionMax: 4_194_304,
   inFlightMax: 32_768,
   inFlightBytesMax: 67_108_864,
 
-  // Acquires that wait in a lease's queue.
+  // Acquires and takes that wait in a queue.
   waitingPerSessionMax: 16_384,
   waitingMax: 200_000,
 

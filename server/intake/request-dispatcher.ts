@@ -13,6 +13,7 @@ import {
   FAILURE,
   isChange,
   type KeyChange,
+  type Message,
   type MessageWith,
   OK,
   OP,
@@ -25,6 +26,7 @@ import {
   type Query,
   REVISION,
   type Sender,
+  TAKE_WAIT_MS_MIN,
   type TakeRequest,
 } from '@leasehold/protocol'
 import type { RejectionCause } from '../ports/index.js'
@@ -94,7 +96,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     this.#sink = sink
     this.#quiet = options.quiet ?? false
     this.#revision = options.revision ?? REVISION
-    this.#table = new RequestTable(intake, sender.principal, (entry) => this.#countAbandoned(entry))
+    this.#table = new RequestTable(intake, sender.principal, (entry) => this.#abandoned(entry))
   }
 
   get waiting(): number {
@@ -136,7 +138,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
 
   #route(request: ClientCommand | Query, header: Header): void {
     if (isChange(request.op)) this.#submit(request as ClientCommand, header)
-    else if (request.op === OP.take) this.#submitTake(request.take, header)
+    else if (request.op === OP.take) this.#submitTake(takeOf(request), header)
+    else if (request.op === OP.cancelTake) this.#cancelTake(request.id, header)
     else if (request.op === OP.draw) this.#submitDraw(request, header)
     else if (request.op === OP.keyChange) this.#submitKeyChange(request, header)
     else this.#queueRead(request as ReadQuery, header)
@@ -225,7 +228,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
   #submit(command: ClientCommand, header: Header): void {
     authorizeCommand(this.#auth, command, this.#intake.replica.state)
     const key = waiterKey(command)
-    if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
+    if (command.op === OP.acquire && key !== null) this.#checkWaiters(OP.acquire, key)
     const entry = this.#table.occupy(command.op, header, this.#nowMs)
     entry.key = key
     // A long-delayed write is useless whatever its deadline, unless it renews or releases a lease.
@@ -249,10 +252,24 @@ export class RequestDispatcher implements Recipient, ClientSession {
 
   #submitTake(request: TakeRequest, header: Header): void {
     authorizeTake(this.#auth, request)
+    const key = (request.waitMs ?? 0) > TAKE_WAIT_MS_MIN ? takeKey(header.id) : null
+    if (key !== null) this.#checkWaiters(OP.take, key)
+    if (request.waitMs) this.#table.dequeue(takeKey(header.id))
     this.#usesQuotas = true
     const entry = this.#table.occupy(OP.take, header, this.#nowMs)
+    const ticket = ticketOf(entry)
     entry.take = request
-    this.#intake.quotas.take(request, this, ticketOf(entry), header.attempt, this.#nowMs + header.remainingMs)
+    entry.key = key
+    this.#intake.quotas.take(request, this, ticket, header.attempt, this.#nowMs + header.remainingMs)
+    if (key === null || this.#table.find(ticket) === undefined) return
+    // Only a session is sent QUEUED, so that its client does not resend the take.
+    if (this.#sink.notify === undefined) this.#table.queue(entry)
+    else this.reply(ticket, header.attempt, QUEUED, [])
+  }
+
+  #cancelTake(id: number, header: Header): void {
+    this.#table.dequeue(takeKey(id))
+    this.reply(ticketOf(this.#table.occupy(OP.cancelTake, header, this.#nowMs)), header.attempt, OK, [])
   }
 
   #submitKeyChange({ quota, key, tokens, request }: KeyChange, header: Header): void {
@@ -264,12 +281,12 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A retry that takes over its own place in a queue does not count as a new waiter. */
-  #checkWaiters(key: number | string): void {
+  #checkWaiters(op: Op, key: number | string): void {
     const { limits, waiting } = this.#intake
     if (this.#table.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
     if (this.#table.isQueued(key)) return
-    this.#intake.requestLog.countRejected(OP.acquire, 1, 'bound', this.#sender)
-    throw new ProtocolError('LIMIT_REACHED', 'too many acquires are waiting; nothing was executed')
+    this.#intake.requestLog.countRejected(op, 1, 'bound', this.#sender)
+    throw new ProtocolError('LIMIT_REACHED', `too many ${opName(op)}s are waiting; nothing was executed`)
   }
 
   #queueRead(query: ReadQuery, header: Header): void {
@@ -314,8 +331,9 @@ export class RequestDispatcher implements Recipient, ClientSession {
     return this.#nowMs >= dueMs ? 'deadline' : 'busy'
   }
 
-  /** Counts a request that will get no reply: its sender disconnected, retried it or canceled it. */
-  #countAbandoned(entry: Entry): void {
+  /** Ends a request that will get no reply: its sender disconnected, retried it or canceled it. */
+  #abandoned(entry: Entry): void {
+    if (entry.take !== null && !this.#closed) this.#intake.quotas.withdraw(this, ticketOf(entry))
     if (this.#quiet) return
     const nowMs = this.#nowMs === 0 ? this.#intake.clock.monotonicMs() : this.#nowMs
     const totalMs = nowMs - entry.startMs
@@ -359,6 +377,11 @@ function waiterKey(command: ClientCommand): number | string | null {
   if (command.op === OP.cancelWait) return command.key
   return command.op === OP.acquire && command.waitMs > 0 ? (command.request?.key ?? null) : null
 }
+
+const takeKey = (id: number): string => `take ${id}`
+
+/** A session sends `waitMs` and `ageMs` beside the take. */
+const takeOf = ({ take, waitMs, ageMs }: Message<'take'>): TakeRequest => (waitMs ? { ...take, waitMs, ageMs } : take)
 
 /** Only executed writes are latency samples: a rejection does not show how long the log takes. */
 const isExecuted = (code: number): boolean => code <= QUEUED || ERRORS[errorOfWire(code)].status < 500

@@ -27,7 +27,7 @@ export interface Header {
 }
 
 /**
- * An entry goes from free to in flight (admitted, not yet answered), possibly to waiting (an acquire in a lease's
+ * An entry goes from free to in flight (admitted, not yet answered), possibly to waiting (an acquire or a take in a
  * queue), and back to free.
  */
 export interface Entry {
@@ -49,7 +49,7 @@ export interface Entry {
   waiting: boolean
   /** Set while the limiter counts the request as an in-flight write; otherwise 0. */
   workClass: WorkClass | 0
-  /** An acquire's request token key, by which a retry takes over its place in the queue. */
+  /** An acquire's request token key or a waiting take's ID, by which a retry takes over its place in the queue. */
   key: number | string | null
   /** The request, if it is a take. */
   take: TakeRequest | null
@@ -61,7 +61,7 @@ export class RequestTable {
   readonly #onAbandoned: (entry: Entry) => void
   readonly #all: Entry[] = []
   readonly #free: Entry[] = []
-  /** Waiting acquires, by the key of their request token. */
+  /** Waiting requests, by their `key`. */
   readonly #queued = new Map<number | string, Entry>()
   inFlight = 0
   inFlightBytes = 0
@@ -122,7 +122,7 @@ export class RequestTable {
     this.#free.push(entry)
   }
 
-  /** Marks an acquire as waiting. An earlier attempt of the same request is dropped without a reply. */
+  /** Marks a request as waiting. An earlier attempt of the same request is dropped without a reply. */
   queue(entry: Entry): void {
     if (entry.waiting) return
     this.#leaveFlight(entry)

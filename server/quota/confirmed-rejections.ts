@@ -35,9 +35,9 @@ export class ConfirmedRejections {
     if (!this.#confirming) void this.#confirm()
   }
 
-  /** Drops the requests of a recipient that has disconnected. */
-  forget(to: Recipient): void {
-    this.#unconfirmed = this.#unconfirmed.filter(({ target }) => target.to !== to)
+  /** Drops the requests of a recipient that has disconnected, or only the one with this ID. */
+  forget(to: Recipient, id?: number): void {
+    this.#unconfirmed = this.#unconfirmed.filter(({ target }) => target.to !== to || target.id !== (id ?? target.id))
   }
 
   async #confirm(): Promise<void> {

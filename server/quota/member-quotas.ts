@@ -95,6 +95,7 @@ export class MemberQuotas implements QuotaService {
       this.#rejections.reject(target, rejection, retry)
       return
     }
+    if (request.waitMs && this.#enqueue({ ...request, items }, target, nowMs)) return
     if (this.#rejectIfSuspended(items, target, nowMs)) return
     if (mode === TAKE.peek || mode === TAKE.check) {
       this.#peek(items[0]!, mode === TAKE.check, target, nowMs)
@@ -165,6 +166,11 @@ export class MemberQuotas implements QuotaService {
     )
   }
 
+  withdraw(to: Recipient, id: number): void {
+    this.#pending.removeIf(({ target }) => target.to === to && target.id === id)
+    this.#rejections.forget(to, id)
+  }
+
   detach(to: Recipient): void {
     this.#pending.removeIf(({ target }) => target.to === to)
     this.#shared.queues.detach(to)
@@ -196,6 +202,16 @@ export class MemberQuotas implements QuotaService {
     await this.#shared.close(untilMs, nowMs)
     this.#stopTicking?.()
     await this.#keyed.close(this.#clock.monotonicMs())
+  }
+
+  /** Queues a valid take that has `waitMs`. Returns false if it cannot wait, and must be decided like any other. */
+  #enqueue(request: TakeRequest, _target: ReplyTarget, _nowMs: number): boolean {
+    const { quota, key } = resolveKeyOverride(this.#replica, request.items[0]!)
+    if (this.#replica.state.quota(quota)!.spec.shadow) return false
+    if (key !== null) return false
+
+    // A shared quota, or a key that is mapped to one.
+    return false
   }
 
   /** Rejects a take, and returns true, if one of its items is paused or blocked. */

@@ -15,6 +15,9 @@ export interface QuotaService {
    * QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a missing or unexpected key), NO_QUORUM or
    * OVERLOADED. After `deadlineMs`, on the monotonic clock, nothing is taken and the reply is OVERLOADED. The caller
    * must flush a reply that is given during the call.
+   *
+   * A take with `waitMs` ignores `deadlineMs`. It is answered once: when it is served, or with QUOTA_EXCEEDED when its
+   * wait ends or it cannot be served in time.
    */
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void
   /**
@@ -34,6 +37,8 @@ export interface QuotaService {
    * does, or with OUTCOME_UNKNOWN if the adjustment may have been executed.
    */
   change(change: KeyChange, to: Recipient, id: number, attempt: number): void
+  /** Drops one waiting take, which gets no reply and takes nothing. */
+  withdraw(to: Recipient, id: number): void
   /** Drops the waiting requests of a recipient that has disconnected. */
   detach(to: Recipient): void
   /**

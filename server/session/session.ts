@@ -68,7 +68,7 @@ export class Session implements SocketHandle, ReplySink {
     this.#rejectionBatcher = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
   }
 
-  /** Whether an acquire of this session is waiting in a lease's queue. */
+  /** Whether an acquire or a take of this session is waiting in a queue. */
   get hasWaiters(): boolean {
     return (this.#dispatcher?.waiting ?? 0) > 0
   }

@@ -160,6 +160,7 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   shardGet: [[['x', 't'], 'pool:read']],
   poolWatch: [[['x'], 'pool:read']],
   cancelWait: [[[9]]],
+  cancelTake: [[[9]]],
   unwatch: [[[1]]],
   poolUnwatch: [[[1]]],
   time: [[[]]],

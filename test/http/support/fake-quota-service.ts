@@ -45,6 +45,7 @@ export class FakeQuotaService implements QuotaService {
   draw(): void {
     throw new Error('unexpected draw: HTTP never prefetches tokens')
   }
+  withdraw(): void {}
   detach(to: Recipient): void {
     this.detached.push(to)
   }
