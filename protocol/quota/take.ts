@@ -36,6 +36,8 @@ export interface TakeRequest {
   readonly waitMs?: number | undefined
   /** With `waitMs`: how long it has already waited elsewhere. A key's queue is ordered by age. */
   readonly ageMs?: number | undefined
+  /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
+  readonly caller?: string
 }
 
 /** The longest `waitMs` in a session, which is the longest delay of a timer. */

@@ -142,7 +142,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     logger: false,
     bodyLimit: limits.bodyBytesMax,
     ...timeouts,
-    // No idle timeout: a waiting acquire is silent for up to an hour, and a stream stays open indefinitely.
+    // No idle timeout: a waiting request is silent for up to an hour, and a stream stays open indefinitely.
     connectionTimeout: 0,
     forceCloseConnections: 'idle',
     return503OnClosing: false,

@@ -37,7 +37,7 @@ export const HTTP_LIMITS = {
 
   /** Default and maximum time within which a request must start executing. */
   deadlineMs: 10_000,
-  /** Time after which a write fails with OUTCOME_UNKNOWN. It does not apply while waiting for a lease. */
+  /** Time after which a write fails with OUTCOME_UNKNOWN. It does not count time in a queue. */
   answerMs: 30_000,
 
   // Long polling of queued acquires
@@ -45,6 +45,14 @@ export const HTTP_LIMITS = {
   pollGapMs: 1_000,
   /** How often open polls check that their waiter is still attached to this member. */
   pollCheckMs: 250,
+
+  // Long polling of waiting takes
+  /** How long a take can still be served after a poll ends. */
+  takePollGapMs: 50,
+  /** How long after that a take can regain its place, or collect its result. */
+  takeKeptMs: 5_000,
+  /** Maximum number of takes with an Idempotency-Key, including those between two requests. */
+  polledTakesMax: 100_000,
 
   // Server-sent events
   heartbeatMs: 15_000,

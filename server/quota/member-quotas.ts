@@ -77,6 +77,7 @@ export class MemberQuotas implements QuotaService {
       validator: this.#validator,
       dispenser: this.#dispenser,
       startTicking: () => this.#startTicking(),
+      resubmit: (request, { to, id, attempt }) => this.take(request, to, id, attempt, Number.POSITIVE_INFINITY),
       wait: (request, nowMs) => this.#wait(request, nowMs),
       replyIfSuspended: (request, nowMs) => this.#replyIfSuspended(request, nowMs),
       dropSuspended: (nowMs) => this.#dropSuspended(nowMs),
@@ -168,12 +169,14 @@ export class MemberQuotas implements QuotaService {
 
   withdraw(to: Recipient, id: number): void {
     this.#pending.removeIf(({ target }) => target.to === to && target.id === id)
+    this.#shared.takes.withdraw(to, id)
     this.#rejections.forget(to, id)
   }
 
   detach(to: Recipient): void {
     this.#pending.removeIf(({ target }) => target.to === to)
     this.#shared.queues.detach(to)
+    this.#shared.takes.withdraw(to)
     this.#dispenser.allotments.forget(to)
     this.#rejections.forget(to)
     this.#replies.forget(to)
@@ -205,13 +208,15 @@ export class MemberQuotas implements QuotaService {
   }
 
   /** Queues a valid take that has `waitMs`. Returns false if it cannot wait, and must be decided like any other. */
-  #enqueue(request: TakeRequest, _target: ReplyTarget, _nowMs: number): boolean {
+  #enqueue(request: TakeRequest, target: ReplyTarget, nowMs: number): boolean {
     const { quota, key } = resolveKeyOverride(this.#replica, request.items[0]!)
     if (this.#replica.state.quota(quota)!.spec.shadow) return false
     if (key !== null) return false
 
     // A shared quota, or a key that is mapped to one.
-    return false
+    this.#startTicking()
+    this.#shared.takes.add(request, quota, target, nowMs)
+    return true
   }
 
   /** Rejects a take, and returns true, if one of its items is paused or blocked. */
@@ -350,6 +355,8 @@ export class MemberQuotas implements QuotaService {
       return true
     })
     if (unavailable) this.#shared.queues.clear((pending) => this.#dispenser.replyUnavailable(pending))
+    this.#shared.takes.review(nowMs)
+    if (unavailable) this.#shared.takes.replyUnavailable(nowMs)
     this.#shared.queues.tick(nowMs)
   }
 }

@@ -10,6 +10,20 @@ export const quotaMutants: readonly Mutant[] = [
     tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'],
   },
   {
+    name: 'quota: a waiting take is served during a pause',
+    violates: 'a member that has applied a pause admits nothing that it covers',
+    find: 'if (oldest === undefined || resumeMs > 0) {',
+    replace: 'if (oldest === undefined || resumeMs < 0) {',
+    tests: ['test/quota/waiting-takes.test.ts'],
+  },
+  {
+    name: 'quota: a take whose client stopped polling stays in the queue',
+    violates: 'a take that nobody awaits is charged nothing',
+    find: 'take.queued?.withdraw()',
+    replace: 'void take.queued',
+    tests: ['test/http/quotas/waiting.test.ts'],
+  },
+  {
     name: 'quota: a new parent is refunded tokens that it never paid',
     violates: 'moving a quota adds no tokens to its new ancestors',
     find: 'const unpaid = Math.min(allotment.unpaid, refund)',

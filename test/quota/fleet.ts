@@ -1,12 +1,16 @@
 /** Real clients and members in simulated time, with a record of every admission to check the rate bound against. */
 import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import { createIntake } from '@leasehold/server/intake'
+import { EXCEEDED, errorOfWire, OK, OP, TAKE, TAKEN } from '@leasehold/protocol'
+import { AuthContext, createIntake, type Intake } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createPublisher } from '@leasehold/server/publish'
 import { createQuotas } from '@leasehold/server/quota'
 import { createSessions, type Sessions } from '@leasehold/server/session'
 import type { Test } from 'tap'
+import { PendingRequests } from '#server/http/dispatch/pending-requests.js'
+import { HTTP_LIMITS } from '#server/http/limits.js'
+import { DEFAULT_LOAD_SHEDDING as loadShedding } from '#server/http/request/load-shedding-headers.js'
 import { type Cluster, startCluster } from '../replica/support/cluster.js'
 
 /** One-way latency between a client and its member. Members are 0.5 ms apart, and disks take no time. */
@@ -35,6 +39,20 @@ interface Admitted {
   tokens: number
 }
 
+export interface HttpTake {
+  readonly caller: string
+  /** The members that its requests reach, in turn. */
+  readonly members: readonly number[]
+  readonly cost?: number
+  readonly key?: string | undefined
+  readonly upTo?: boolean
+  readonly waitMs?: number
+  /** Polls with an Idempotency-Key, as the Python client does. Without it, there is one request, as from curl. */
+  readonly pollMs?: number | undefined
+  /** Closes the connection. */
+  readonly signal?: AbortSignal
+}
+
 export class Fleet {
   readonly cluster: Cluster
   readonly random = new SeededRandom(1)
@@ -45,9 +63,12 @@ export class Fleet {
   clockReads = 0
   readonly #network: TestNetwork
   readonly #sessions: readonly Sessions[]
+  readonly #intakes: Intake[] = []
+  readonly #http: PendingRequests[] = []
   readonly #specs = new Map<string, QuotaWish>()
   #admitted: Admitted[] = []
   #clients = 0
+  #httpTakes = 0
 
   private constructor(cluster: Cluster) {
     this.cluster = cluster
@@ -61,6 +82,7 @@ export class Fleet {
     this.#sessions = cluster.members.map(({ replica, clock }) => {
       const shared = { replica, clock, telemetry: silent }
       const intake = createIntake({ ...shared, random, quotas: createQuotas({ ...shared, random }) })
+      this.#intakes.push(intake)
       return createSessions({ ...shared, intake, publisher: createPublisher(shared), info: { leaderUrl: null } })
     })
     this.admin = this.client()
@@ -125,6 +147,39 @@ export class Fleet {
 
   async take(quota: Quota, cost = 1, options: Parameters<Quota['take']>[1] = { timeout: '1h' }): Promise<void> {
     this.record(quota.name, (await quota.take(cost, options)).taken)
+  }
+
+  /** A waiting take through the HTTP dispatcher, without sockets. Resolves to the tokens taken, or to why none were. */
+  async httpTake(quota: string, options: HttpTake): Promise<number | string> {
+    const { caller, members, cost = 1, key = null, upTo, waitMs = 3_600_000, pollMs, signal } = options
+    const [untilMs, idempotencyKey] = [this.nowMs + waitMs, `take-${++this.#httpTakes}`]
+    const onDisconnect = (listener: () => void) => {
+      signal?.addEventListener('abort', listener)
+      return () => signal?.removeEventListener('abort', listener)
+    }
+    for (let sent = 0; ; sent++) {
+      const leftMs = Math.max(0, Math.floor(untilMs - this.nowMs))
+      await this.sleep(2 * LATENCY_MS)
+      if (signal?.aborted) return 'ABORTED'
+      const member = members[sent % members.length]! % this.#intakes.length
+      const intake = this.#intakes[member]!
+      this.#http[member] ??= new PendingRequests(intake, this.random, HTTP_LIMITS)
+      const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [{ quota, cost, key }], waitMs: leftMs, caller }
+      const operation = { op: OP.take, principal: caller, take }
+      const requester = { auth: new AuthContext(intake.replica, caller), bytes: 0, loadShedding, onDisconnect }
+      const result = await (pollMs === undefined
+        ? this.#http[member].submit(operation, requester)
+        : this.#http[member].takePolls.poll(operation, requester, idempotencyKey, pollMs))
+      if (result === null) return 'ABORTED'
+      if (result.code === OK) {
+        const { taken, how } = TAKEN.decode(result.fields)
+        if (how === 'shadow' || how === 'unavailable') return how
+        this.record(quota, taken)
+        return taken
+      }
+      const code = errorOfWire(result.code)
+      if (code !== 'STILL_WAITING') return (code === 'QUOTA_EXCEEDED' && EXCEEDED.decode(result.fields).reason) || code
+    }
   }
 
   /** Starts a client with `loops` endless take loops that pause after each take. The result counts its tokens. */

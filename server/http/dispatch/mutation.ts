@@ -44,7 +44,7 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
-/** The Leasehold-Poll-Ms header of an acquire, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
+/** The Leasehold-Poll-Ms header of an acquire or a take, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
 function parsePollMs({ headers }: FastifyRequest): number | null {
   const header = headers['leasehold-poll-ms']
   if (header === undefined) return null
@@ -52,12 +52,20 @@ function parsePollMs({ headers }: FastifyRequest): number | null {
   throw new ProtocolError('INVALID_ARGUMENT', 'Leasehold-Poll-Ms: also send an Idempotency-Key, to keep your place')
 }
 
+function submit({ pending }: Context, request: FastifyRequest, operation: Operation): Promise<CommandResult | null> {
+  // A take without `waitMs` ignores both headers.
+  const isWaitingTake = operation.op === OP.take && operation.take.waitMs !== undefined
+  const pollMs = isWaitingTake || operation.op === OP.acquire ? parsePollMs(request) : null
+  const key = request.headers['idempotency-key']
+  if (!isWaitingTake || key === undefined) return pending.submit(operation, requesterOf(request), pollMs)
+  return pending.takePolls.poll(operation, requesterOf(request), checkIdempotencyKey(key), pollMs)
+}
+
 /** Submits an operation, and records its timing and outcome in the span. Resolves to null if the client disconnects. */
 export async function dispatch(context: Context, request: FastifyRequest, operation: Operation) {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
-  const pollMs = operation.op === OP.acquire ? parsePollMs(request) : null
-  const result = await context.pending.submit(operation, requesterOf(request), pollMs)
+  const result = await submit(context, request, operation)
   span.answeredMs = context.clock.monotonicMs()
   if (result === null) return null
   span.waited = result.waited

@@ -9,11 +9,10 @@
 import {
   type Acquire,
   ERRORS,
-  type ErrorCode,
-  FAILURE,
   OP,
   QUEUED,
   type Reply,
+  type TakeRequest,
   WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
@@ -29,10 +28,11 @@ import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { DEFAULT_LOAD_SHEDDING, type LoadSheddingHeaders } from '../request/load-shedding-headers.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
-import { Polls } from './polls.js'
+import { failure, Polls, STILL_WAITING } from './polls.js'
+import { TakePolls } from './take-polls.js'
 
 export interface CommandResult extends Reply {
-  /** The request waited in a lease's queue. */
+  /** The request waited in a lease's queue, or for tokens. */
   readonly waited: boolean
 }
 
@@ -46,10 +46,13 @@ export interface Requester {
 
 export type Operation = Submitted & { readonly principal: string }
 
+export type TakeOperation = { readonly op: typeof OP.take; readonly principal: string; readonly take: TakeRequest }
+
 type Resolve = (result: CommandResult | null) => void
 
 export class PendingRequests {
   readonly polls: Polls<PendingRequest>
+  readonly takePolls: TakePolls
   readonly #intake: Intake
   readonly #limits: HttpLimits
   readonly #open = new Set<PendingRequest>()
@@ -61,6 +64,7 @@ export class PendingRequests {
     this.#intake = intake
     this.#limits = limits
     this.polls = new Polls(intake.clock, limits)
+    this.takePolls = new TakePolls(intake.clock, limits, (take, requester) => this.submit(take, requester))
     this.#generatedIds = new GeneratedRequestIds(intake, random, limits.deadlineMs)
     this.#stopTimer = intake.clock.every(1_000, () => this.#tick())
   }
@@ -86,7 +90,7 @@ export class PendingRequests {
     })
   }
 
-  /** Ends all waiting acquires with an error. Called when the member starts to shut down. */
+  /** Ends all waiting acquires and takes with an error. Called when the member starts to shut down. */
   drain(): void {
     for (const pending of [...this.#open]) pending.abortForShutdown()
   }
@@ -94,6 +98,7 @@ export class PendingRequests {
   close(): void {
     this.#stopTimer()
     for (const pending of [...this.#open]) pending.failAsUnknown()
+    this.takePolls.close()
   }
 
   // The next four methods are called by PendingRequest.
@@ -157,6 +162,8 @@ class PendingRequest implements ReplySink {
   readonly #registry: PendingRequests
   readonly #intake: Intake
   readonly #operation: Operation
+  /** The request, if it is a take that may wait. */
+  readonly #waitingTake: TakeRequest | null
   /** The source of its request token, or null if the client supplied the token or there is none. */
   readonly #generatedIds: GeneratedRequestIds | null
   #resolve: Resolve
@@ -187,12 +194,13 @@ class PendingRequest implements ReplySink {
     this.#registry = registry
     this.#intake = intake
     this.#operation = operation
+    this.#waitingTake = operation.op === OP.take && operation.take.waitMs ? operation.take : null
     this.#generatedIds = generatedIds
     this.#resolve = resolve
   }
 
   begin(requester: Requester, timeoutAtMs: number, deadlineMs: number): void {
-    this.timeoutAtMs = timeoutAtMs
+    this.timeoutAtMs = timeoutAtMs + (this.#waitingTake?.waitMs ?? 0)
     const { bytes, loadShedding, auth } = requester
     this.#auth = auth
     this.#header = {
@@ -244,7 +252,7 @@ class PendingRequest implements ReplySink {
     this.#poll = 'over'
     if (this.#waiter === null) return
     this.#stopListening()
-    this.#resolve({ ...failure('STILL_WAITING', ''), waited: true })
+    this.#resolve(STILL_WAITING)
     if (this.#registry.isSuperseded(this, this.#waiter)) {
       this.#leave()
       return
@@ -302,22 +310,24 @@ class PendingRequest implements ReplySink {
     this.#settle(failure('OUTCOME_UNKNOWN', detail, this.#intake.retryAfterMs()))
   }
 
-  /** Fails a waiting acquire whose principal is no longer allowed to hold the lease. */
+  /** Fails a waiting acquire or take whose principal has lost the permission for it. */
   reauthorize(): void {
-    if (this.#waiter === null) return
+    const take = this.#waitingTake
+    if (this.#waiter === null && take === null) return
     const auth = this.#auth!
-    const { name } = this.#operation as Acquire
-    if (!auth.isInvalid() && auth.may('lease:hold', name)) return
-    const { code, message } = auth.deniedError('lease:hold', name)
+    const verb = take === null ? 'lease:hold' : 'quota:take'
+    const name = take?.items[0]?.quota ?? (this.#operation as Acquire).name
+    if (!auth.isInvalid() && auth.may(verb, name)) return
+    const { code, message } = auth.deniedError(verb, name)
     // Only this request fails: the others in its group have their own auth contexts.
     this.#finish({ ...failure(code, message), waited: true })
     this.#registry.leaveGroup(this, this.#waiter)
   }
 
-  /** Fails a waiting acquire at shutdown. It is canceled unless the client can resume it with its Idempotency-Key. */
+  /** Fails a wait at shutdown. It is canceled, unless it is an acquire that its Idempotency-Key can resume. */
   abortForShutdown(): void {
-    if (this.#waiter === null) return
-    if (this.#generatedIds === null) {
+    if (this.#waiter === null && this.#waitingTake === null) return
+    if (this.#waiter !== null && this.#generatedIds === null) {
       const detail = 'the member is shutting down; repeat the request on another member with the same Idempotency-Key'
       this.#settle(failure('OUTCOME_UNKNOWN', detail, this.#intake.retryAfterMs()))
       return
@@ -328,7 +338,7 @@ class PendingRequest implements ReplySink {
 
   #settle({ code, fields }: Reply): void {
     if (this.#done) return
-    this.#finish({ code, fields, waited: this.#waiter !== null })
+    this.#finish({ code, fields, waited: this.#waiter !== null || this.#waitingTake !== null })
     this.#registry.settleGroup(this, this.#waiter, code, fields)
   }
 
@@ -366,11 +376,6 @@ class PendingRequest implements ReplySink {
     else generatedIds.complete(principal, request!.key)
   }
 }
-
-const failure = (code: ErrorCode, detail: string, retryAfterMs = 0): Reply => ({
-  code: ERRORS[code].wire,
-  fields: FAILURE.encode({ detail, retryAfterMs }),
-})
 
 const INTERRUPTED_CODES = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
 

@@ -5,9 +5,16 @@
  * Parking is only an optimization. A poll that finds nothing to resume goes through the log, where its Idempotency-Key
  * replays the place in the queue or the outcome. A result that arrives between polls can therefore be dropped.
  */
-import type { Acquire } from '@leasehold/protocol'
+import { type Acquire, ERRORS, type ErrorCode, FAILURE, type Reply } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
+
+export const failure = (code: ErrorCode, detail: string, retryAfterMs = 0): Reply => ({
+  code: ERRORS[code].wire,
+  fields: FAILURE.encode({ detail, retryAfterMs }),
+})
+
+export const STILL_WAITING = { ...failure('STILL_WAITING', ''), waited: true }
 
 interface PolledRequest {
   /** Resubmits the request if its waiter is no longer attached to this member. */

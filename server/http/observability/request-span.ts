@@ -58,7 +58,7 @@ export class RequestSpan {
   readMs = 0
   /** When the result arrived, or 0 if it never did. */
   answeredMs = 0
-  /** It waited for a lease or streamed events, so its duration does not measure the service's latency. */
+  /** It waited in a queue or streamed events, so its duration does not measure the service's latency. */
   waited = false
   /** The connection closed before the response was sent. */
   disconnected = false

@@ -23,7 +23,7 @@ import type { App, Context } from '../context.js'
 import { dispatch, sendFailure } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
 import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
-import { BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { AcquireHeaders, BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
 const TAKE_ERRORS = [
@@ -49,15 +49,19 @@ export function takeRoutes(app: App, context: Context): void {
         description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
         params: NameParams,
         querystring: NoQuery,
-        headers: Headers,
+        headers: AcquireHeaders,
         body: TakeBody,
-        response: responses({ 200: Taken }, TAKE_ERRORS),
+        response: responses({ 200: Taken }, [...TAKE_ERRORS, 'STILL_WAITING']),
       },
     },
     (request, reply) => {
-      const { cost, key, plan, upTo = false, peek = false } = request.body
+      const { cost, key, plan, upTo = false, peek = false, waitMs } = request.body
       const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
-      return take(context, request, reply, { mode: takeMode(upTo, peek), items: [item] }, item.quota)
+      if (peek && waitMs) throw new ProtocolError('INVALID_ARGUMENT', 'waitMs and peek cannot be combined')
+      // Processes that share a credential take turns if their names differ.
+      const caller = `${request.span.principal} ${request.headers['leasehold-client']}`
+      const wait = waitMs !== undefined && !peek && { waitMs, caller }
+      return take(context, request, reply, { mode: takeMode(upTo, peek), items: [item], ...wait }, item.quota)
     },
   )
   app.post(

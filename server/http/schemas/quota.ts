@@ -94,6 +94,7 @@ export const TakeBody = Exact({
   plan: Type.Optional(Plan),
   upTo: Type.Optional(Flag(false, 'Take as many tokens as are available, up to cost')),
   peek: Type.Optional(Flag(false, 'Report what a take would return, without taking anything')),
+  waitMs: Type.Optional(IntegerField(0, LIMITS.waitMsMax, 0, 'How long to wait in the queue for the tokens')),
 })
 export const TakeManyBody = Exact({
   items: Type.Array(

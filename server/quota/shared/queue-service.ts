@@ -48,7 +48,7 @@ export class QueueService {
   /** After a draw, serves each waiter's oldest take in order. The rest is shared with the unqueued `others`. */
   serve(account: Account, others: readonly TokenRequest[], nowMs: number): void {
     account.queue.assignAfterDraw(nowMs)
-    const ready = [...account.queue.all()].filter(({ assigned, request }) => assigned > 0 && request !== null)
+    const ready = [...account.queue.all()].filter(({ assigned, request, spend }) => assigned > 0 && (request ?? spend))
     const wants = ready.map(({ tokens, cost }) => tokens - cost)
     if (ready.length > 0)
       for (const { needs } of others) for (const need of needs) if (need.account === account) wants.push(need.tokens)
@@ -72,11 +72,11 @@ export class QueueService {
     }
   }
 
-  /** Empties the queues of `accounts`, and calls `reject` for each held request. */
+  /** Removes the clients from the queues of `accounts`, and calls `reject` for each held request. */
   clear(reject: (request: TokenRequest) => void, accounts: Iterable<Account> = this.accounts): void {
     for (const { queue } of accounts) {
       for (const waiter of queue.all()) {
-        queue.leave(waiter)
+        if (waiter.spend === undefined) queue.leave(waiter)
         if (waiter.request !== null) reject(waiter.request)
       }
     }
@@ -86,6 +86,10 @@ export class QueueService {
     const { queue } = account
     const tokens = Math.min(waiter.tokens, waiter.cost + extra)
     queue.leave(waiter)
+    if (waiter.spend !== undefined) {
+      waiter.spend(tokens, nowMs)
+      return
+    }
     const scarce = account.available === 0 || account.isContended(nowMs)
     // The hint is capped, because the client's next take is decided by its own request.
     const retryAfterMs = scarce ? Math.min(L.cycleMsMax, this.#minWaitMs(account, 1 + tokens, 0, nowMs)) : 0

@@ -6,9 +6,7 @@
  * clock, allowing for drift. A token that a client may still spend is never reported as spent or returned.
  */
 import { DRAW_STOCK, type DrawRequest, LIMITS, QUOTA_FORMAT } from '@leasehold/protocol'
-import type { Clock } from '../../ports/index.js'
-import type { DrawResult, Replica } from '../../replica/index.js'
-import type { Dispenser } from '../dispenser.js'
+import type { DrawResult } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import {
   AWAITING,
@@ -18,31 +16,26 @@ import {
   type TokenRequest,
 } from '../pending-requests.js'
 import type { ClientSession } from '../quota-service.js'
-import { type QuotaReplies, type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
+import { type ReplyTarget, SHUTTING_DOWN } from '../replies.js'
 import { PauseNotifier } from '../suspensions.js'
-import type { QuotaValidator } from '../validation.js'
 import { Account } from './account.js'
 import { Accounts } from './accounts.js'
 import { collectDemands } from './demands.js'
 import { QueueService } from './queue-service.js'
+import { WaitingTakes, type WaitingTakesDeps } from './waiting-takes.js'
 
 /** The parts and methods of MemberQuotas that serve both kinds of quota. */
-interface SharedLimiterDeps {
-  readonly replica: Replica
-  readonly clock: Clock
+interface SharedLimiterDeps extends WaitingTakesDeps {
   readonly pending: PendingTokenRequests
-  readonly replies: QuotaReplies
-  readonly validator: QuotaValidator
-  readonly dispenser: Dispenser
   startTicking(): void
   wait(request: TokenRequest, nowMs: number): void
-  replyIfSuspended(request: TokenRequest, nowMs: number): boolean
   dropSuspended(nowMs: number): void
 }
 
 export class SharedLimiter {
   readonly accounts: Accounts
   readonly queues: QueueService
+  readonly takes: WaitingTakes
   draining = false
   closed = false
   readonly #deps: SharedLimiterDeps
@@ -62,6 +55,7 @@ export class SharedLimiter {
     this.#deps = deps
     this.accounts = new Accounts(deps.replica)
     this.queues = new QueueService(deps.dispenser, deps.validator)
+    this.takes = new WaitingTakes(deps, this)
     this.#pauseNotifier = new PauseNotifier(deps.replica)
     this.#unsubscribe = deps.replica.onDrawn((drawn) => this.#handleDrawn(drawn))
   }
@@ -153,6 +147,12 @@ export class SharedLimiter {
     this.#sendDraw(this.#deps.clock.monotonicMs())
   }
 
+  /** Call after a waiter has joined the account's queue. */
+  activateQueue(account: Account, nowMs: number): void {
+    this.queues.accounts.add(account)
+    this.#scheduleQueueDraw(account, nowMs)
+  }
+
   /** Arms the timer for the draw that this queue needs, unless it is armed for an earlier one. */
   #scheduleQueueDraw({ queue }: Account, nowMs: number): void {
     const gatherMs = queue.paceMs < L.cycleMsMin ? 0 : L.drawGatherMs
@@ -216,6 +216,7 @@ export class SharedLimiter {
       account.applyDraw(outcome, this.#deps.replica.state.flowsOf(outcome.quota), this.#drawSentMs, endMs, nowMs)
     }
     this.#deps.dropSuspended(nowMs)
+    this.takes.review(nowMs)
     const batch = this.#deps.pending.all.filter((pending) => pending.drawSeq === seq)
     for (const pending of batch) pending.awaiting &= ~AWAITING.draw
     for (const { quota } of outcomes) {
@@ -223,6 +224,7 @@ export class SharedLimiter {
       if (account !== undefined && this.queues.accounts.has(account)) this.queues.serve(account, batch, nowMs)
     }
     this.#deps.dispenser.distribute(this.#deps.pending, batch, nowMs)
+    this.takes.afterDraw(nowMs)
   }
 
   /**
@@ -241,7 +243,7 @@ export class SharedLimiter {
   /** Returns idle tokens and sends the draws that are due. Returns whether more ticks are needed. */
   tick(nowMs: number): boolean {
     this.#pauseNotifier.tick(nowMs)
-    let active = this.#drawSeq !== 0 || this.#pauseNotifier.isActive
+    let active = this.#drawSeq !== 0 || this.#pauseNotifier.isActive || this.takes.isActive
     for (const account of this.accounts.all()) {
       account.updateDemand(nowMs)
       const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
@@ -269,6 +271,7 @@ export class SharedLimiter {
   /** Rejects the queued draws, returns all free tokens, and waits until `untilMs` for the last reports to commit. */
   async close(untilMs: number, nowMs: number): Promise<void> {
     this.draining = true
+    this.#deps.replies.batch(() => this.takes.close(nowMs))
     this.queues.clear((pending) => this.#deps.replies.reject(pending.target, SHUTTING_DOWN))
     for (const account of this.accounts.all()) if (account.freeAt(nowMs) > 0) account.returnFree()
     const mustReport = () => this.#drawSeq !== 0 || [...this.accounts.all()].some((account) => account.unreported)

@@ -1,6 +1,7 @@
 /**
  * The clients of one member that wait for tokens of one quota, oldest first. Each client has one place, for its oldest
- * take, and keeps it between requests. The queue assigns free tokens to waiters, and computes when a draw is due.
+ * take, and keeps it between requests. So has each caller whose takes wait at the member (waiting-takes.ts). The queue
+ * assigns free tokens to waiters, and computes when a draw is due.
  */
 
 import type { Bandwidth } from '@leasehold/protocol'
@@ -39,11 +40,13 @@ export interface Waiter {
   position: number
   /** True if a draw has included it, so the leader may be setting tokens aside for it. */
   announced: boolean
+  /** Set if its takes wait at the member: spends free tokens on them. Such a waiter has no request. */
+  spend?: (tokens: number, nowMs: number) => void
 }
 
 export class WaitQueue {
   readonly #account: QueueAccount
-  readonly #waiters = new Map<object, Waiter>()
+  #waiters = new Map<object, Waiter>()
   /** True if an announced waiter has left without its tokens, and the leader does not know yet. */
   #withdrawn = false
   #announcedMs = Number.NEGATIVE_INFINITY
@@ -51,6 +54,8 @@ export class WaitQueue {
   #readyMs = Number.POSITIVE_INFINITY
   #smallestCost = 1
   #lastJoinMs = Number.NEGATIVE_INFINITY
+  /** True if a waiter has regained an earlier place, to which the next draw moves it. */
+  #unsorted = false
   /** True while the draw in flight has this queue's demands. */
   drawing = false
 
@@ -85,22 +90,30 @@ export class WaitQueue {
   /** Appends the request's client, or updates its place. Its previous request must have been answered. */
   join(request: TokenRequest, waitMs: number, nowMs: number): Waiter {
     const session = request.session!
-    const { tokens, least: cost } = request.needs[0]!
+    const { tokens, least } = request.needs[0]!
+    // Reply promptly to a first request, so the client learns of the exhaustion before a short timeout fires.
+    const untilMs = this.#waiters.has(session) ? nowMs + Math.min(L.holdMs, waitMs) : nowMs
+    const waiter = this.place(session, tokens, least, nowMs, nowMs)
+    Object.assign(waiter, { request, deadlineMs: nowMs + waitMs, untilMs })
+    if (this.#waiters.size === 1) this.#assign(waiter, nowMs)
+    return waiter
+  }
+
+  /** Adds a waiter that has waited since `sinceMs` and never times out, or updates what a known one needs. */
+  place(session: object, tokens: number, cost: number, sinceMs: number, nowMs: number): Waiter {
     const known = this.#waiters.get(session)
-    const fields = { tokens, cost, request, deadlineMs: nowMs + waitMs }
     const position = this.#waiters.size
-    const waiter = known ?? { session, sinceMs: nowMs, assigned: 0, untilMs: 0, position, announced: false, ...fields }
+    const idle = { request: null, deadlineMs: Number.POSITIVE_INFINITY, untilMs: Number.POSITIVE_INFINITY }
+    const waiter = known ?? { session, sinceMs, tokens, cost, assigned: 0, position, announced: false, ...idle }
+    this.#unsorted ||= known === undefined && sinceMs < nowMs
     if (known?.cost !== cost) {
       this.#unassign(waiter)
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
       this.#readyMs = Math.min(position === 0 ? Number.POSITIVE_INFINITY : this.#readyMs, this.#refillMs(cost))
     }
-    Object.assign(waiter, fields)
-    // Reply promptly to a first request, so the client learns of the exhaustion before a short timeout fires.
-    waiter.untilMs = known === undefined ? nowMs : nowMs + Math.min(L.holdMs, waitMs)
+    Object.assign(waiter, { tokens, cost })
     this.#waiters.set(session, waiter)
     this.#lastJoinMs = nowMs
-    if (this.#waiters.size === 1) this.#assign(waiter, nowMs)
     return waiter
   }
 
@@ -132,6 +145,8 @@ export class WaitQueue {
 
   /** Returns the waiters that a draw sent now includes, oldest first. */
   demand(nowMs: number): readonly Waiter[] {
+    if (this.#unsorted) this.#waiters = new Map([...this.#waiters].sort(([, a], [, b]) => a.sinceMs - b.sinceMs))
+    this.#unsorted = false
     const lacking = [...this.#waiters.values()].filter(({ assigned }) => assigned === 0)
     for (const waiter of lacking) waiter.announced = true
     this.#withdrawn = false

@@ -1,4 +1,6 @@
 /** `leasehold quota ...` against the real HTTP API, backed by a fake replica and a fake quota service. */
+import { createServer } from 'node:http'
+import { json as readJson } from 'node:stream/consumers'
 import {
   checkQuotaSpec,
   clusterMs,
@@ -16,6 +18,7 @@ import {
 import t, { type Test } from '#tap'
 import { FakeQuotaService } from '../../http/support/fake-quota-service.js'
 import { FakeReplica } from '../../http/support/fake-replica.js'
+import { listenOnFreePort } from '../../support/listen.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../../support/process.js'
 
@@ -138,6 +141,7 @@ t.test('invalid quota arguments are reported as usage errors, and nothing is sen
     [['take', 'api', '--cost', '0'], /--cost expects/],
     [['take', 'api', '--key', 'k'.repeat(256)], /--key "k+": it must be at most 255 bytes/],
     [['take', 'api', '--up-to', '--peek'], /--up-to and --peek cannot be combined/],
+    [['take', 'api', '--wait', '1s', '--peek'], /--wait and --peek cannot be combined/],
     [['top', 'api', '--limit', '0'], /--limit expects/],
     [['get', 'api', '--rate', '1/s'], /--rate: unknown flag/],
   ]
@@ -227,6 +231,33 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
   }
   t.match(await text('take', 'api'), { code: 3, err: /it ends \(SHUTTING_DOWN\)/ }, 'retried while there is no leader')
 })
+
+t.test(
+  'take --wait polls under one key, outlasts a lost connection, and retries at a member that cannot wait',
+  async (t) => {
+    const denied = (retryAfterMs: number) => ({ status: 429, code: 'QUOTA_EXCEEDED', detail: 'used up', retryAfterMs })
+    const old = { status: 400, code: 'INVALID_ARGUMENT', detail: 'unknown field: "waitMs"' }
+    const taken = { status: 200, taken: 1, remaining: 0, limit: 1, resetMs: 10 }
+    const script = [{ status: 409, code: 'STILL_WAITING' }, null, old, denied(1), old, taken, denied(3_600_000)]
+    const seen: { key: unknown; waits: boolean }[] = []
+    const member = createServer(async (request, response) => {
+      if (request.url === '/healthz') return response.end('{}')
+      const waits = 'waitMs' in ((await readJson(request)) as object)
+      seen.push({ key: request.headers['idempotency-key'], waits })
+      const next = script.shift()
+      return next ? response.writeHead(next.status).end(JSON.stringify(next)) : request.socket.destroy()
+    })
+    const url = `http://127.0.0.1:${await listenOnFreePort(t, member)}`
+    const take = () => inProcess(['quota', 'take', 'api', '--wait', '10m', '--url', url])
+    t.match(await take(), { code: 0, out: 'took 1; 0 of 1 left, full in 10 ms\n', err: '' })
+    const [poll, plain] = [
+      { key: String(seen[0]?.key), waits: true },
+      { key: undefined, waits: false },
+    ]
+    t.same(seen, [poll, poll, poll, plain, poll, plain])
+    t.match(await take(), { code: 1, err: /used up \(QUOTA_EXCEEDED\); try again in 1 h/ })
+  },
+)
 
 t.test('a key is shown, and given a plan', async (t) => {
   const { text, json, replica, service } = await setup(t)

@@ -3,15 +3,16 @@
 import { type Bandwidth, CONDITION_FORMAT, FIRST_FORMAT, LIMITS } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
-import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
+import { explainWithFlags, type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT, type Settings } from '../../framework/command.js'
-import { parseKeyOverride, parsePlan, parseRate } from '../../framework/value-parsers.js'
+import { parseDuration, parseKeyOverride, parsePlan, parseRate } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
 import { controlCommands } from './controls.js'
 import { describeQuota, quotaPath } from './format.js'
 import { get, listQuotas, top, watch } from './reads.js'
+import { takeWaiting } from './waiting-take.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -213,17 +214,27 @@ const take = command({
     plan: { type: 'string', format: 'name', value: 'PLAN', help: 'plan that sets the limit for --key' },
     'up-to': { type: 'boolean', help: 'take as many tokens as are available, up to --cost' },
     peek: { type: 'boolean', help: 'report whether the take would be admitted, without taking anything' },
+    wait: { type: 'string', format: 'wait', default: '0ms', help: 'how long to wait in the queue for the tokens' },
     ...clientFlags,
   },
-  validate: (settings) => (settings['up-to'] && settings.peek ? ['--up-to and --peek cannot be combined'] : []),
-  notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
+  validate: ({ peek, 'up-to': upTo, wait }) =>
+    failedChecks({
+      '--up-to and --peek cannot be combined': peek && upTo,
+      '--wait and --peek cannot be combined': peek && parseDuration(wait, 'wait') > 0,
+    }),
+  notes: [
+    'Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.',
+    'With --wait, it is denied as soon as the tokens cannot arrive in time. An interrupted wait takes nothing.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
-    const response = await connect(settings, io).request<Body<'Taken'>>({
-      method: 'POST',
-      path: quotaPath(name, '/take'),
-      body: { cost, key, upTo, peek, ...(plan !== undefined && { plan }) },
-    })
+    const http = connect(settings, io)
+    const body = { cost, key, upTo, peek, ...(plan !== undefined && { plan }) }
+    const query = { method: 'POST', path: quotaPath(name, '/take'), body } as const
+    const waitMs = parseDuration(settings.wait, 'wait')
+    const response = await (waitMs > 0
+      ? takeWaiting(http, query, waitMs, io.signal)
+      : http.request<Body<'Taken'>>(query))
     if (settings.json) return io.out(jsonLine(response))
     const { taken, how } = response.body
     const what = peek ? `${cost} would be admitted` : `took ${taken}`
