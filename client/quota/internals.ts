@@ -1,5 +1,6 @@
 /** What the rest of the library needs from a `Quota` handle. It is kept under a symbol, out of the public API. */
 
+import type { Clocks } from '../time/clocks.js'
 import type { KeyQueues } from './key-queues.js'
 import type { Reservation } from './reservation.js'
 import type { Admission } from './types.js'
@@ -16,4 +17,8 @@ export interface QuotaInternals {
   connectionLost(): void
   /** Turns an admission of `client.admit()` into a reservation, so that the middleware can refund it. */
   reservationOf(key: string, admission: Extract<Admission, { admitted: true }>): Reservation
+  /** The middleware's access to its markers. Clients before 0.4.0 lack these three. */
+  readonly clocks: Clocks
+  peek(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
+  adjust(key: string, tokens: number): Promise<unknown>
 }

@@ -1,13 +1,13 @@
 /** The public `Quota` handle. It validates arguments, and passes takes to local-quota.ts or, with a key, key-queues.ts. */
 
-import { checkCost, checkQuotaKey, type Duration } from '@leasehold/protocol'
+import { checkCost, checkQuotaKey, type Duration, TAKE } from '@leasehold/protocol'
 import { abortedError, checked, closedError, invalidArgument } from '../errors.js'
 import { parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS, type QuotaInternals } from './internals.js'
 import { KeyQueues } from './key-queues.js'
-import { chargedTokens } from './key-requests.js'
+import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
 import { LocalQuota } from './local-quota.js'
 import { type QuotaDeps, QuotaState } from './quota-state.js'
 import { Reservation, reserve } from './reservation.js'
@@ -46,6 +46,11 @@ export class Quota implements AsyncDisposable {
       paused: (pausedMs) => this.#local.paused(pausedMs),
       connectionLost: () => this.#local.connectionLost(),
       reservationOf: (key, admission) => new Reservation(deps, name, key, chargedTokens(admission)),
+      clocks: deps.clocks,
+      peek: async (key, cost, plan, timeoutMs) =>
+        sendTake(deps, TAKE.peek, [{ quota: name, key, cost, plan }], { timeoutMs }),
+      adjust: async (key, tokens) =>
+        adjustKey(deps, name, key, tokens, newAdjustmentId(deps), { timeoutMs: deps.timeoutMs }),
     }
   }
 

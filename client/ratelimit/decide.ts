@@ -19,6 +19,7 @@ import { describeRejection } from '../quota/results.js'
 import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
+import { admitInFlight, DEFAULT_WAIT_MS, type MarkedAdmission } from './in-flight.js'
 import {
   type Awaitable,
   callOrWarn,
@@ -55,10 +56,19 @@ export interface RateLimitOptions<Request, Response = { readonly statusCode: num
   /**
    * The statuses that count against the limit, or a function that returns whether a response does. Needs `key`. Every
    * request is charged before its handler runs and refunded afterward, so concurrent requests cannot exceed the limit.
-   * A request always counts if it was aborted, or if its handler threw or responded with 500.
+   * While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get `Retry-After: 1`.
+   *
+   * A thrown error is judged by the response that the framework makes of it. An aborted request always counts, and so
+   * does an error that leaves a handler wrapped by `rateLimitFetch`. For status 500, see `refund500`.
    * @defaultValue every response counts
    */
   readonly count?: readonly number[] | ((response: Response, request: Request) => Awaitable<boolean>) | undefined
+  /**
+   * Lets `count` decide about status 500, like any other. Set it only if callers cannot provoke a 500 that reveals
+   * whether a guess was right.
+   * @defaultValue `false`: a 500 always counts
+   */
+  readonly refund500?: boolean | undefined
   /**
    * What to do if the cluster does not decide in time: respond with 503 (`'deny'`) or allow the request (`'allow'`).
    * @defaultValue `'deny'`
@@ -99,7 +109,7 @@ export interface Problem {
 export type Headers = Readonly<Record<string, string>>
 
 export type Verdict =
-  | { readonly passes: true; readonly headers: Headers; readonly refund?: () => void }
+  | { readonly passes: true; readonly headers: Headers; readonly end?: (refund: boolean) => void }
   | { readonly passes: false; readonly status: number; readonly headers: Headers; readonly body: Problem }
 
 /** The options, for code that calls none of their callbacks. */
@@ -114,7 +124,7 @@ export interface SerializedResponse {
   readonly text: string
 }
 
-const DEFAULT_WAIT: Duration = '250ms'
+const DEFAULT_WAIT: Duration = `${DEFAULT_WAIT_MS}ms`
 const NO_HEADERS: Headers = Object.freeze({})
 const PASSES: Verdict = Object.freeze({ passes: true, headers: NO_HEADERS })
 const PROBLEM = { 'content-type': 'application/problem+json' } as const
@@ -135,6 +145,7 @@ const OPTIONS: KnownOptions<AnyOptions> = {
   withoutKey: true,
   wait: true,
   count: true,
+  refund500: true,
   whenUnavailable: true,
   whenMissing: true,
   body: true,
@@ -160,7 +171,10 @@ export function checkOptions(options: AnyOptions): void {
   checkCount(options)
 }
 
-function checkCount({ count, key }: AnyOptions): void {
+function checkCount({ count, key, refund500 = false }: AnyOptions): void {
+  if (typeof refund500 !== 'boolean')
+    throw invalidArgument(`refund500 must be true or false, not ${JSON.stringify(refund500)}`)
+  if (refund500 && count === undefined) throw invalidArgument('refund500 needs count, such as count: [401]')
   if (count === undefined) return
   const isStatus = (status: number) => Number.isInteger(status) && status >= 200 && status <= 599
   if (typeof count !== 'function' && !(Array.isArray(count) && count.length > 0 && count.every(isStatus)))
@@ -226,22 +240,26 @@ export function decide<Request>(
     : charge(limiter, name, options, keyAndCost, disconnected)
 }
 
-/** Refunds a request that passed, if `count` returns false for its response. Never rejects. */
-export async function refundUnlessCounted<Request, Response>(
-  { refund }: Extract<Verdict, { passes: true }>,
-  { count }: RateLimitOptions<Request, Response>,
-  status: number,
-  response: Response,
+/**
+ * Ends a request that passed, and refunds it if `count` returns false for its response. `sent` is undefined if there
+ * is no response to judge, and the request then counts. Call it once. Never rejects.
+ */
+export async function endRequest<Request, Response>(
+  { end }: Extract<Verdict, { passes: true }>,
+  { count, refund500 }: RateLimitOptions<Request, Response>,
   request: Request,
+  sent?: readonly [status: number, response: Response],
 ): Promise<void> {
-  // Frameworks turn a handler's exception into a 500 before middleware can see it.
-  if (refund === undefined || status === 500) return
+  if (end === undefined) return
+  let counts: boolean | undefined
   try {
-    const counts = typeof count === 'function' ? await count(response, request) : count?.includes(status)
-    if (counts === false) refund()
+    // Frameworks turn an unexpected exception into a 500 before middleware can see it.
+    if (sent !== undefined && (sent[0] !== 500 || refund500))
+      counts = typeof count === 'function' ? await count(sent[1], request) : count?.includes(sent[0])
   } catch (error) {
     warn('count', `throws: ${String(error)}`)
   }
+  end(counts === false)
 }
 
 function charge(
@@ -263,10 +281,14 @@ function charge(
     const bucket = key ?? NO_KEY
     const admit = (options: WaitingAdmitOptions) => limiter.admit(name, bucket, cost, options)
     const admitOptions = wait === undefined ? { timeout: DEFAULT_WAIT } : { wait, signal: disconnected() }
-    return admitKey(admit, name, plan, admitOptions).then((admission) => {
+    if (options.count === undefined)
+      return admitKey(admit, name, plan, admitOptions).then((admission) => toVerdict(name, admission), failed)
+    const quota = (limiter.quota(name) as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
+    if (quota === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
+    const tracked = (options: WaitingAdmitOptions) => admitInFlight(quota, { key: bucket, cost }, options, admit)
+    return admitKey(quota.clocks === undefined ? admit : tracked, name, plan, admitOptions).then((admission) => {
       const verdict = toVerdict(name, admission)
-      if (options.count === undefined || !admission.admitted) return verdict
-      return { ...verdict, refund: refundOf(limiter, name, bucket, admission) }
+      return admission.admitted ? { ...verdict, end: endOf(quota, name, bucket, admission) } : verdict
     }, failed)
   }
   // tryTake() does not distinguish a closed client from an outage.
@@ -300,16 +322,20 @@ async function admitKey(
   }
 }
 
-/** Returns a function that gives back what the admission cost. If that fails, the request stays counted. */
-function refundOf(limiter: Limiter, name: string, key: string, admission: Extract<Admission, { admitted: true }>) {
-  const internals = (limiter.quota(name) as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
-  const reservation = internals?.reservationOf(key, admission)
-  if (reservation === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
-  return (): void => {
-    if (reservation.tokens === 0) return
-    reservation.settle(0).catch((error: LeaseholdError) => {
-      if (error.code !== 'CLOSED') warn('refund', `failed in quota ${name}: ${error.code}`)
-    })
+/** Returns the function that ends an admitted request. If its refund fails, the request stays counted. */
+function endOf(
+  quota: QuotaInternals,
+  name: string,
+  key: string,
+  admission: Extract<MarkedAdmission, { admitted: true }>,
+) {
+  const reservation = quota.reservationOf(key, admission)
+  return (refund: boolean): void => {
+    if (refund && reservation.tokens > 0)
+      reservation.settle(0).catch((error: LeaseholdError) => {
+        if (error.code !== 'CLOSED') warn('refund', `failed in quota ${name}: ${error.code}`)
+      })
+    admission.unmark?.()
   }
 }
 

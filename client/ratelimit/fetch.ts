@@ -2,23 +2,27 @@
 import {
   checkOptions,
   decide,
+  endRequest,
   type Headers,
   type Limiter,
   type Problem,
   type RateLimitOptions,
-  refundUnlessCounted,
   serializeRejection,
 } from './decide.js'
 import type { Awaitable, Key } from './key-and-cost.js'
 import { mergeHeaders } from './merge-headers.js'
 
+// biome-ignore lint/suspicious/noExplicitAny: each framework has its own context, which a callback need not declare
+type AnyContext = any
+// biome-ignore lint/suspicious/noConfusingVoidType: Next.js middleware may return any of these
+type MaybeResponse = Response | null | undefined | void
 type Callback<In, Context, Result> = (request: In, context: Context) => Awaitable<Result>
 
 /**
  * Options of {@link rateLimitFetch}: those of {@link RateLimitOptions}, whose callbacks also receive a context. It is
  * the handler's second argument, or Hono's `c`.
  */
-export interface FetchRateLimitOptions<In = Request, Context = unknown>
+export interface FetchRateLimitOptions<In = Request, Context = AnyContext>
   extends Omit<RateLimitOptions<In>, 'key' | 'plan' | 'cost' | 'skip' | 'count' | 'body'> {
   readonly key?: Callback<In, Context, Key> | undefined
   readonly plan?: Callback<In, Context, string | undefined> | undefined
@@ -39,11 +43,11 @@ export interface HonoContextLike {
 }
 
 /** A rate limit for `Request`/`Response` handlers, as returned by {@link rateLimitFetch}. */
-export interface FetchRateLimit<In = Request, Context = unknown> {
-  /** Wraps a handler. All of its arguments are passed on. */
-  <Its extends In = In, Rest extends unknown[] = []>(
-    handler: (request: Its, ...rest: Rest) => Awaitable<Response>,
-  ): (request: Its, ...rest: Rest) => Promise<Response>
+export interface FetchRateLimit<In = Request, Context = AnyContext> {
+  /** Wraps a handler. All of its arguments are passed on, and so is an empty result. */
+  <Its extends In = In, Rest extends AnyContext[] = [], Result extends MaybeResponse = Response>(
+    handler: (request: Its, ...rest: Rest) => Awaitable<Result>,
+  ): (request: Its, ...rest: Rest) => Promise<Response | Exclude<Result, Response>>
   /** The same limit as Hono middleware. */
   readonly hono: (context: HonoContextLike & Context, next: () => Promise<void>) => Promise<Response | undefined>
 }
@@ -63,7 +67,7 @@ type Call = readonly [request: Request, context: unknown]
  * app.use(limit.hono) // Hono
  * ```
  */
-export function rateLimitFetch<In extends Request = Request, Context = unknown>(
+export function rateLimitFetch<In extends Request = Request, Context = AnyContext>(
   limiter: Limiter,
   name: string,
   options: FetchRateLimitOptions<In, Context> = {},
@@ -72,25 +76,31 @@ export function rateLimitFetch<In extends Request = Request, Context = unknown>(
   checkOptions(bound)
 
   /** Runs the handler if the request passes. Returns the response, and the headers that are still to be set on it. */
-  const run = async (call: Call, handler: () => Awaitable<Response>) => {
+  const run = async (call: Call, handler: () => Awaitable<MaybeResponse>) => {
     const [{ signal }] = call
     const verdict = await decide(limiter, name, bound, call, () => signal)
     if (!verdict.passes) {
       const { headers, text } = serializeRejection(verdict, bound, call)
       return { passed: false, response: new Response(text, { status: verdict.status, headers }), headers: [] }
     }
-    const response = await handler()
-    // Some frameworks let a handler return nothing. A status below 200 is an upgrade or a network error.
-    if (!(response?.status >= 200)) return { passed: true, response, headers: [] }
-    if (!signal.aborted) await refundUnlessCounted(verdict, bound, response.status, response, call)
-    return { passed: true, response, headers: headersFor(response, verdict.headers) }
+    let sent: [status: number, response: Response] | undefined
+    try {
+      // A thrown error counts, because its status is unknown: Next.js throws to redirect, and to respond with 401.
+      const response = await handler()
+      // Some frameworks let a handler return nothing. A status below 200 is an upgrade or a network error.
+      if (!response || !(response.status >= 200)) return { passed: true, response, headers: [] }
+      if (!signal.aborted) sent = [response.status, response]
+      return { passed: true, response, headers: headersFor(response, verdict.headers) }
+    } finally {
+      await endRequest(verdict, bound, call, sent)
+    }
   }
 
   const wrap =
-    <Its extends In, Rest extends unknown[]>(handler: (request: Its, ...rest: Rest) => Awaitable<Response>) =>
-    async (request: Its, ...rest: Rest) => {
+    (handler: (request: In, ...rest: unknown[]) => Awaitable<MaybeResponse>) =>
+    async (request: In, ...rest: unknown[]) => {
       const { response, headers } = await run([request, rest[0]], () => handler(request, ...rest))
-      if (headers.length === 0) return response
+      if (!response || headers.length === 0) return response
       // The original's headers may be immutable, or shared between requests. The body is passed on unread.
       const copy = new Response(response.body, response)
       for (const [header, value] of headers) copy.headers.set(header, value)
@@ -100,10 +110,10 @@ export function rateLimitFetch<In extends Request = Request, Context = unknown>(
   const hono = async (context: HonoContextLike, next: () => Promise<void>) => {
     const { passed, response, headers } = await run([context.req.raw, context], () => next().then(() => context.res))
     for (const [header, value] of headers) context.header(header, value)
-    return passed ? undefined : response
+    return passed ? undefined : (response as Response)
   }
 
-  return Object.assign(wrap, { hono })
+  return Object.assign(wrap, { hono }) as FetchRateLimit<In, Context>
 }
 
 /** Adapts the callbacks to the shared decision code, which passes one request value as their last argument. */

@@ -5,9 +5,9 @@
 import {
   checkOptions,
   decide,
+  endRequest,
   type Limiter,
   type RateLimitOptions,
-  refundUnlessCounted,
   serializeRejection,
   type Verdict,
 } from './decide.js'
@@ -91,9 +91,9 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
           reply.code(verdict.status).send(text)
           return
         }
-        if (verdict.refund !== undefined) {
+        if (verdict.end !== undefined) {
           const sent = reply as typeof reply & { readonly statusCode: number }
-          onceSent(reply.raw, (status) => refundUnlessCounted(verdict, options, status, sent, request))
+          onceEnded(reply.raw, (status) => endRequest(verdict, options, request, status ? [status, sent] : undefined))
         }
         done()
       },
@@ -132,8 +132,10 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
         const merged = mergeHeaders(headers, (header) => response.getHeader?.(header))
         for (const [header, value] of merged) response.setHeader(header, value)
         if (verdict.passes) {
-          if (verdict.refund !== undefined)
-            onceSent(response, (status) => refundUnlessCounted(verdict, options, status, response, request))
+          if (verdict.end !== undefined)
+            onceEnded(response, (status) =>
+              endRequest(verdict, options, request, status ? [status, response] : undefined),
+            )
           next()
           return
         }
@@ -154,16 +156,19 @@ function disconnectSignal(response: ResponseEvents | undefined): AbortSignal {
   return controller.signal
 }
 
-/** Calls `then` once the whole response has been sent, and never if its connection closes first. */
-function onceSent(response: ResponseEvents | undefined, then: (status: number) => void): void {
-  let closed = response === undefined || isClosed(response)
-  response?.once?.('close', () => {
-    closed = true
-  })
+/** Calls `then` once: with the status when the whole response has been sent, or without if its connection closes. */
+function onceEnded(response: ResponseEvents | undefined, then: (status?: number) => void): void {
+  let ended = false
+  const end = (status?: number) => {
+    if (!ended) then(status)
+    ended = true
+  }
+  if (response?.once === undefined || isClosed(response)) end()
+  response?.once?.('close', () => end())
   response?.once?.('finish', () => {
     // HTTP/2 also emits `finish` for an aborted stream, whose status may still be the default 200.
     const aborted = (response.stream as { readonly aborted?: boolean } | undefined)?.aborted === true
-    if (!closed && !aborted) then(response.statusCode)
+    end(aborted ? undefined : response.statusCode)
   })
 }
 
@@ -184,11 +189,10 @@ function applyVerdict(
     failed(error)
     return
   }
-  const unlessFinished =
-    <T>(then: (value: T) => void) =>
-    (value: T) => {
-      if (!isFinished()) then(value)
-    }
-  if (verdict instanceof Promise) verdict.then(unlessFinished(apply), unlessFinished(failed))
-  else unlessFinished(apply)(verdict)
+  const decided = (verdict: Verdict) => {
+    if (!isFinished()) apply(verdict)
+    else if (verdict.passes) verdict.end?.(false)
+  }
+  if (verdict instanceof Promise) verdict.then(decided, (error) => isFinished() || failed(error))
+  else decided(verdict)
 }

@@ -108,6 +108,7 @@ const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
   whenUnavailable: _,
   whenMissing: _,
   count: _,
+  refund500: _,
   body: _,
 }
 void (rateLimit satisfies Unset<RateLimit.FetchRateLimitOptions>)

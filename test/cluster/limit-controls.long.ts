@@ -82,6 +82,14 @@ t.test('three members', async (t) => {
     )
   })
 
+  await t.test('concurrent correct logins through all members share the last attempt', async (t) => {
+    await clients[0].admit('logins', 'alice', 4)
+    const options = { key: () => 'alice', count: [401], wait: '30s' } as const
+    const routes = clients.map((client) => rateLimitFetch(client, 'logins', options)(() => sleep(10, new Response())))
+    const login = async (_: unknown, n: number) => (await routes[n % 3]!(new Request('http://api.test/'))).status
+    t.same(await Promise.all(Array.from({ length: 15 }, login)), Array(15).fill(200))
+  })
+
   await t.test('an unlimited wait keeps the process alive through a pause and a block', async (t) => {
     const body = `
       await client.quota('shared').pause('1.2s')

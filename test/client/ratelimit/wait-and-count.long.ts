@@ -128,6 +128,35 @@ for (const [adapter, serve] of Object.entries(ADAPTERS)) {
     }
   })
 
+  claim(`${adapter}: refund500 lets count decide, and no ending leaves a request in flight`, async (t, cluster) => {
+    const client = await setUp(cluster, 3)
+    const controller = new AbortController()
+    const options = { key, counts: (status: number) => status === 401, refund500: true }
+    const send = await serve(t, client, options, async (path) => {
+      if (path === '/throw') throw new Error('no database')
+      if (path !== '/abort') return Number(path.slice(1))
+      controller.abort()
+      await new Promise((resolve) => cluster.machine().after(20, () => resolve(null)))
+      return 500
+    })
+    const thrown = adapter === 'fetch' ? 1 : 0
+    for (const [path, remaining] of [
+      ['/500', 3],
+      ['/throw', 3 - thrown],
+      ['/401', 2 - thrown],
+      ['/abort', 1 - thrown],
+    ] as const) {
+      await run(cluster, send(path, controller.signal))
+      await settle(cluster)
+      t.equal((await cluster.until(client.getKey('q', 'k'))).remaining, remaining, path)
+    }
+    await cluster.until(client.admit('q', 'k'))
+    const rejection = await cluster.until(
+      rateLimitFetch(client, 'q', { key, count: [401] })(() => new Response())(REQUEST),
+    )
+    t.ok(Number(rejection.headers.get('retry-after')) > 28_000)
+  })
+
   for (const keyed of [{ key }, {}]) {
     claim(
       `${adapter}: a request ${'key' in keyed ? 'with' : 'without'} a key waits until it disconnects`,
@@ -156,6 +185,21 @@ for (const [adapter, serve] of Object.entries(ADAPTERS)) {
   }
 }
 
+claim('in Fastify, a thrown error is judged by its status', async (t, cluster) => {
+  const client = await setUp(cluster, 5)
+  const app = fastify()
+  app.get('/*', { preHandler: rateLimitHook(client, 'q', { key, count: [401] }) }, async ({ url }) => {
+    throw Object.assign(new Error('no'), { statusCode: Number(url.slice(1)) })
+  })
+  const remaining = []
+  for (const status of [403, 401, 503, 500]) {
+    await run(cluster, app.inject(`/${status}`))
+    await settle(cluster)
+    remaining.push((await cluster.until(client.getKey('q', 'k'))).remaining)
+  }
+  t.same(remaining, [5, 4, 4, 3])
+})
+
 claim('a keyed limiter waits for tokens only if wait is set', async (t, cluster) => {
   const client = await setUp(cluster, 1, 100)
   const send = (options: Options) =>
@@ -178,6 +222,11 @@ claim('a full queue does not make a limiter fail open', async (t, cluster) => {
 claim('options that cannot work are rejected at setup', async (t, cluster) => {
   const client = cluster.client()
   t.throws(() => rateLimitFetch(client, 'q', { count: () => true }), /count needs a key/)
+  t.throws(() => rateLimitFetch(client, 'q', { key, refund500: true }), /refund500 needs count/)
+  t.throws(
+    () => rateLimitFetch(client, 'q', { key, count: [401], refund500: 'no' as never }),
+    /true or false, not "no"/,
+  )
   t.throws(() => rateLimitHook(client, 'q', { wait: FOREVER, whenUnavailable: 'allow' }), /cannot apply/)
   t.throws(() => rateLimitMiddleware(client, 'q', { wait: 'long' as never }), /wait .*long/)
 })

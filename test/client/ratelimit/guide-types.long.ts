@@ -1,0 +1,47 @@
+/** The guide to fetch handlers passes strict TypeScript, against stand-ins for the types of Next.js. */
+import { spawnSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from '#tap'
+import { blocksOf } from '../../tour/blocks.js'
+
+const ROOT = join(import.meta.dirname, '../../../..')
+
+/** Appended to the guide's program. `Route` and `Middleware` are what Next.js requires of a file's exports. */
+const USES = `
+declare class NextRequest extends Request { nextUrl: URL }
+declare class NextResponse<Body = unknown> extends Response { private kind: Body; static next(): NextResponse }
+type RouteContext = { params: Promise<{ team: string }> }
+type Route = (request: NextRequest, context: RouteContext) => Promise<Response | void> | Response | void
+type Result = NextResponse | Response | null | undefined | void
+type Middleware = (request: NextRequest, event: { waitUntil(): void }) => Result | Promise<Result>
+declare const middleware: Middleware
+
+const typed = rateLimitFetch(client, 'q', {
+  key: async (request: NextRequest, { params }: RouteContext) => [request.nextUrl.host, (await params).team],
+})
+GET satisfies Route
+limit(typed(async (request, { params }: RouteContext) => Response.json([request.nextUrl, await params]))) satisfies Route
+limit(() => NextResponse.next()) satisfies Middleware
+limit(middleware) satisfies Middleware
+limit(async () => new Response())(new Request('')) satisfies Promise<Response>
+rateLimitFetch(client, 'q', { key: (request, c) => c.get('user').id })
+// @ts-expect-error an annotated context is checked
+typed(async (request, { params }: RouteContext) => Response.json((await params).tema))
+// @ts-expect-error not a response
+limit(async () => 'text')
+`
+
+t.test('the guide and its variants compile', async (t) => {
+  // Inside the repository, so that packages resolve.
+  const folder = mkdtempSync(join(import.meta.dirname, 'guide-'))
+  t.teardown(() => rmSync(folder, { recursive: true }))
+  const blocks = blocksOf(readFileSync(join(ROOT, 'docs/guides/fetch-handlers.md'), 'utf8'))
+  const program = blocks.find(({ language }) => language === 'js')!.text
+  writeFileSync(join(folder, 'route.mts'), program.replaceAll("from 'leasehold", "from '@leasehold/client") + USES)
+  const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: ['node'] }
+  writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['route.mts'] }))
+  const tsc = join(ROOT, 'node_modules/typescript/bin/tsc')
+  const { status, stdout } = spawnSync(process.execPath, [tsc, '-p', folder], { encoding: 'utf8' })
+  t.same({ status, stdout }, { status: 0, stdout: '' })
+})
