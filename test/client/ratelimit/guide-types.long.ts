@@ -26,22 +26,31 @@ limit(() => NextResponse.next()) satisfies Middleware
 limit(middleware) satisfies Middleware
 limit(async () => new Response())(new Request('')) satisfies Promise<Response>
 rateLimitFetch(client, 'q', { key: (request, c) => c.get('user').id })
-// @ts-expect-error an annotated context is checked
-typed(async (request, { params }: RouteContext) => Response.json((await params).tema))
-// @ts-expect-error not a response
-limit(async () => 'text')
 `
 
-t.test('the guide and its variants compile', async (t) => {
+/** Appended last. The compiler must reject each of these lines with the given error, and no other line. */
+const MISTAKES = [
+  { code: 'TS2339', source: 'typed(async (request, { params }: RouteContext) => Response.json((await params).tema))' },
+  { code: 'TS2322', source: "limit(async () => 'text')" },
+]
+
+t.test('the guide and its variants compile, and mistakes do not', async (t) => {
   // Inside the repository, so that packages resolve.
   const folder = mkdtempSync(join(import.meta.dirname, 'guide-'))
   t.teardown(() => rmSync(folder, { recursive: true }))
   const blocks = blocksOf(readFileSync(join(ROOT, 'docs/guides/fetch-handlers.md'), 'utf8'))
   const program = blocks.find(({ language }) => language === 'js')!.text
-  writeFileSync(join(folder, 'route.mts'), program.replaceAll("from 'leasehold", "from '@leasehold/client") + USES)
+  const valid = program.replaceAll("from 'leasehold", "from '@leasehold/client") + USES
+  const lines = [...valid.split('\n'), ...MISTAKES.map(({ source }) => source)]
+  writeFileSync(join(folder, 'route.mts'), lines.join('\n'))
   const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: ['node'] }
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['route.mts'] }))
   const tsc = join(ROOT, 'node_modules/typescript/bin/tsc')
-  const { status, stdout } = spawnSync(process.execPath, [tsc, '-p', folder], { encoding: 'utf8' })
-  t.same({ status, stdout }, { status: 0, stdout: '' })
+  const { stdout, stderr } = spawnSync(process.execPath, [tsc, '-p', folder, '--pretty', 'false'], { encoding: 'utf8' })
+  // Indented lines continue a diagnostic. Output in any other form is kept whole, and fails the comparison.
+  const diagnostics = (stdout.match(/^\S.*/gm) ?? []).map((text) => {
+    const [, line, code] = /route\.mts\((\d+),\d+\): error (TS\d+)/.exec(text) ?? []
+    return code ? { code, source: lines[Number(line) - 1] } : text
+  })
+  t.strictSame({ diagnostics, stderr }, { diagnostics: MISTAKES, stderr: '' })
 })
