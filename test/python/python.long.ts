@@ -41,7 +41,8 @@ await t.test('the unit tests pass against real members', { skip, timeout }, asyn
   const env = { PYTHONPATH: join(PROJECT, 'src') }
   const output = await run(t, ['python3', '-m', 'unittest', 'discover', '-s', 'tests'], PROJECT, env)
   t.match(output, /^Ran [1-9]\d+ tests/m)
-  const skip = output.includes('skipped=') && 'some need openssl or Linux'
+  const skip =
+    output.includes('skipped=') && 'some need Linux, openssl or the Python tools: run scripts/install-test-tools.sh'
   await t.test('none was skipped', { skip }, async (t) => t.match(output, /^OK$/m))
 })
 
@@ -80,5 +81,11 @@ await t.test('pip installs a wheel and a Git URL, offline', { skip, timeout }, a
     await run(t, [python, '-m', 'pip', 'install', ...offline, source], work)
     const script = 'import leasehold, os; print(leasehold.__path__[0], os.listdir(leasehold.__path__[0]))'
     t.match(await run(t, [python, '-I', '-c', script], work), new RegExp(`/${name}/lib/.*'py.typed'`))
+    const about = `import importlib.metadata, leasehold
+print(leasehold.__version__, importlib.metadata.distribution('leasehold').read_text('licenses/LICENSE'), end='')`
+    t.equal(
+      await run(t, [python, '-I', '-c', about], work),
+      `${version} ${readFileSync(join(ROOT, 'LICENSE'), 'utf8')}`,
+    )
   }
 })

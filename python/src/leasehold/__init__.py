@@ -7,6 +7,8 @@ from .pool import AsyncPool, Pool
 from .quota import Admission, AsyncQuota, AsyncReservation, Quota, Reservation
 from .shards import Shard, ShardWorker
 
+__version__ = "0.4.0"
+
 __all__ = [
     "Admission",
     "AsyncClient",
