@@ -5,9 +5,11 @@ import io
 import json
 import re
 import time
+import uuid
+from datetime import timedelta
 from unittest import mock
 
-from support import ROOT, Case, Stub, forward, free_port, response, shared_member
+from support import ROOT, Case, Stub, forward, free_port, response, shared_member, until
 
 
 def daily(tokens):
@@ -43,19 +45,57 @@ class QuotaTest(Case):
         self.assertTrue(all(quota.take() for _ in range(4)))
         self.assertGreater(time.monotonic() - start, 0.2)
 
-    def test_a_lost_reply_repeats_a_settle_but_not_a_take(self):
+    def test_a_lost_reply_repeats_a_settle_but_not_a_try_take(self):
         def drop_first_and_third(request):
             reply = forward(self.member, request)
             return None if len(stub.requests) in (1, 3) else reply
 
         stub = Stub(self, drop_first_and_third)
         quota = self.connect([f"http://127.0.0.1:{free_port()}", stub.url]).quota(self.name)
-        self.assertEqual(self.fails("UNREACHABLE", quota.take, key="a").executed, "unknown")
+        self.assertEqual(self.fails("UNREACHABLE", quota.try_take, key="a").executed, "unknown")
         self.assertEqual(self.remaining(), 9)
         reservation = quota.reserve(5, key="a")
         reservation.settle(3)
         reservation.settle(3)
         self.assertEqual(self.remaining(), 6)
+
+    def test_integers_and_uuids_are_keys(self):
+        for key in (0, -7, 2**70, uuid.uuid4()):
+            self.assertEqual(self.quota.try_take(key=key).remaining, 9)
+            self.quota.reserve(5, key=key, wait=timedelta(minutes=1)).settle(1)
+            self.assertEqual(self.quota.try_take(key=str(key)).remaining, 7)
+        for key in (True, 1.0, b"a", ("a",), "", "é" * 128, "\ud800"):
+            self.fails("INVALID_ARGUMENT", self.quota.try_take, key=key)
+            self.fails("INVALID_ARGUMENT", self.quota.block, key, 1)
+        for cost in (0, True, 1.5, "1", None, 10**9 + 1):
+            self.fails("INVALID_ARGUMENT", self.quota.take, cost, key="a")
+
+    def test_pauses_and_blocks(self):
+        self.quota.pause(timedelta(days=31))
+        self.quota.pause(0)
+        self.quota.pause(0.0001)
+        self.assertGreater(self.quota.try_take(key="a").retry_after, 30 * 86400)
+        self.assertEqual(self.fails("QUOTA_EXCEEDED", self.quota.take, key="a", wait=600).reason, "paused")
+        self.quota.resume()
+        for key in (42, "a/b ?#%ü", "...", "😀" * 63):
+            self.quota.block(key, 600)
+            self.assertEqual(self.quota.try_take(key=str(key)).reason, "blocked")
+            self.quota.unblock(key)
+            self.assertTrue(self.quota.try_take(key=key))
+        for duration in (-1, timedelta(days=32), "1s"):
+            self.fails("INVALID_ARGUMENT", self.quota.pause, duration)
+        self.fails("QUOTA_NOT_FOUND", self.connect(self.member.url).quota("missing").pause, 1)
+
+    def test_take_all_takes_from_all_or_none(self):
+        self.member.api("PUT", f"{self.path}-shared", bandwidths=daily(1))
+        client = self.connect(self.member.url)
+        items = [{"quota": self.name, "key": "a", "cost": 3, "plan": None}, {"quota": f"{self.name}-shared"}]
+        self.assertTrue(client.take_all(items))
+        denied = client.take_all(iter(items))
+        self.assertEqual((denied.admitted, denied.quota), (False, f"{self.name}-shared"))
+        until(lambda: self.remaining() == 7)  # The member returns the key's unused tokens after a moment.
+        for invalid in ([], items[0], [self.name], [{"quota": self.name, "key": "a", "tokens": 2}], items * 5):
+            self.fails("INVALID_ARGUMENT", client.take_all, invalid)
 
     def test_a_shadow_admission_reserves_nothing(self):
         self.member.api("PUT", self.path, perKey=True, bandwidths=daily(10), shadow=True)

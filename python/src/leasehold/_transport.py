@@ -195,21 +195,21 @@ class Transport:
         """Returns a success or a 4xx problem. Raises the last error if it gets neither within the timeout."""
         return await self._send(call, self.timeout if timeout is None else timeout, cleanup, None)
 
-    async def wait(self, call: Call, wait_end: float, target: Hashable) -> Reply:
+    async def wait(self, call: Call, wait_end: float, target: Hashable, timeout: float | None = None) -> Reply:
         """Long-polls an acquire or a take until `wait_end`, a `time.monotonic()` that may be infinite.
 
         The call needs an Idempotency-Key. Each attempt sets its `waitMs`, and outages are retried for the whole wait.
         Calls with an equal `target` must be served in order of arrival. Returns STILL_WAITING only after `wait_end`.
         """
         lanes, wait = self._state.lanes, _Wait(self.runtime.wakeup(), wait_end)
-        call.persistent = True
+        call.persistent, timeout = True, self.timeout if timeout is None else timeout
         try:
             try:
                 lanes.add_waiter(wait.waiter, target)
                 while not lanes.may_poll(wait.waiter, target) and time.monotonic() < wait_end:
                     await wait.waiter.wait(wait_end - time.monotonic())
                 while True:
-                    reply = await self._send(call, max(0.0, wait_end - time.monotonic()) + self.timeout, False, wait)
+                    reply = await self._send(call, max(0.0, wait_end - time.monotonic()) + timeout, False, wait)
                     if reply.code != "STILL_WAITING" or time.monotonic() >= wait_end:
                         return reply
                     wait.polled = True

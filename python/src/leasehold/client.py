@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, NoReturn
 
 from ._clock import DRIFT_MIN, Clock
 from ._config import Duration, Endpoint, FilePath, Secrets, check_name, check_seconds
 from ._runtime import AsyncioRuntime, Runtime, run
+from ._takes import Admission
 from ._transport import Transport
 from .errors import InvalidArgumentError
 from .lease import AsyncLease, Decision, Grant, Lease, LeaseOptions, Request, acquire, lead
 from .pool import AsyncPool, Pool
-from .quota import AsyncQuota, Quota
+from .quota import AsyncQuota, Quota, QuotaItem, take_all
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -111,6 +112,10 @@ class Client(_ClientBase):
         """Returns a handle to an existing quota, without a request."""
         return Quota(self._transport, name)
 
+    def take_all(self, items: Iterable[QuotaItem]) -> Admission:
+        """Like `Quota.try_take`, for up to 8 quotas: takes from all of them or from none."""
+        return run(take_all(self._transport, items))
+
     def pool(self, name: str, *, max_age: Duration = 1.0) -> Pool:
         """Returns a handle that caches the map of a stateless pool for `max_age` seconds. Keep and reuse it."""
         return Pool(self._transport, name, max_age)
@@ -162,6 +167,10 @@ class AsyncClient(_ClientBase):
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""
         return AsyncQuota(self._transport, name)
+
+    async def take_all(self, items: Iterable[QuotaItem]) -> Admission:
+        """See `Client.take_all`."""
+        return await take_all(self._transport, items)
 
     def pool(self, name: str, *, max_age: Duration = 1.0) -> AsyncPool:
         """See `Client.pool`."""

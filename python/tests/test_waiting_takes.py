@@ -1,0 +1,153 @@
+"""Takes that wait: their order, batching, cancellation, outages, and members that cannot wait."""
+
+import asyncio
+import json
+import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from support import Case, Stub, forward, problem, response, shared_member, until
+
+from leasehold import AsyncClient, QuotaExceededError, _take_queue
+
+TAKEN = response(200, {"taken": 1, "how": "key", "remaining": 0, "limit": 1})
+
+
+def body_of(request):
+    return json.loads(request.partition(b"\r\n\r\n")[2])
+
+
+def queued(client):
+    state = _take_queue._states.get(client._transport.runtime)
+    return sum(len(queue.waiters) for queue in list(state.queues.values())) if state else 0
+
+
+class WaitingTakeTest(Case):
+    def create(self, tokens, per_ms, **spec):
+        self.member = shared_member()
+        self.member.api("PUT", f"/v1/quotas/{self.name}", bandwidths=[{"tokens": tokens, "perMs": per_ms}], **spec)
+
+    def run_async(self, url, scenario):
+        async def main():
+            async with AsyncClient(url, timeout=30) as client:
+                result = await asyncio.wait_for(scenario(client.quota(self.name)), 60)
+                self.assertEqual(queued(client), 0)
+                return result
+
+        return asyncio.run(main())
+
+    def served_order(self, url, costs, key):
+        order = []
+
+        async def take(quota, index):
+            self.assertEqual((await quota.take(costs[index], key=key)).charged, costs[index])
+            order.append(index)
+
+        self.run_async(url, lambda quota: asyncio.gather(*(take(quota, index) for index in range(len(costs)))))
+        return order
+
+    def test_all_costs_are_served_in_order(self):
+        for key in (None, "a"):
+            self.name += "x"
+            self.create(10, 50, perKey=key is not None)
+            self.assertEqual(self.served_order(self.member.url, [10, 1, 10, 1, 1, 7] * 3, key), list(range(18)))
+
+    def test_a_member_that_cannot_wait_is_polled(self):
+        def old_member(request):
+            rejection = problem(400, "INVALID_ARGUMENT", detail="unknown field: waitMs")
+            return rejection if "waitMs" in body_of(request) else forward(self.member, request)
+
+        self.create(10, 50, perKey=True)
+        stub = Stub(self, old_member)
+        self.assertEqual(self.served_order(stub.url, [10, 1, 10, 1], "a"), [0, 1, 2, 3])
+        self.assertLess(sum(b"waitMs" in request for request in stub.requests), len(stub.requests) / 2)
+
+    def test_1500_takes_share_requests_and_pay_exactly(self):
+        self.create(2000, 31 * 86400_000, perKey=True)
+        stub = Stub(self, lambda request: forward(self.member, request))
+        self.assertEqual(self.served_order(stub.url, [1] * 1500, "a"), list(range(1500)))
+        self.assertEqual([body_of(request)["cost"] for request in stub.requests], [1, 1499])
+        self.assertEqual(self.member.api("GET", f"/v1/quotas/{self.name}/keys/a")["remaining"], 500)
+
+    def test_a_failed_batch_leaves_each_take_its_own_answer(self):
+        def handle(request):
+            if body_of(request)["cost"] > 1:
+                return problem(400, "INVALID_ARGUMENT", detail="too large")
+            return response(200, {"taken": 1, "how": "key", "remaining": 9})
+
+        def scenario(quota):
+            return asyncio.gather(*(quota.take(cost, key="a") for cost in (1, 1, 2, 1)), return_exceptions=True)
+
+        results = self.run_async(Stub(self, handle).url, scenario)
+        self.assertEqual([getattr(one, "code", None) for one in results], [None, None, "INVALID_ARGUMENT", None])
+
+    def test_canceled_and_expired_takes_leave_and_cost_nothing(self):
+        self.create(10, 3000_000, perKey=True)
+
+        async def scenario(quota):
+            await quota.take(7, key="a")
+            first, second, last = (asyncio.create_task(quota.take(cost, key="a")) for cost in (10, 9, 3))
+            await asyncio.sleep(0)
+            with self.assertRaises(QuotaExceededError) as caught:
+                await quota.take(8, key="a", wait=0.1)
+            self.assertGreater(caught.exception.retry_after, 600)
+            self.assertFalse(last.done())
+            first.cancel()
+            second.cancel()  # It has just become the first.
+            return await last
+
+        self.assertEqual(self.run_async(self.member.url, scenario).remaining, 0)
+
+    def test_an_unlimited_take_outlasts_the_timeout_and_unknown_outcomes(self):
+        replies = [None, problem(504, "OUTCOME_UNKNOWN"), problem(503, "NO_QUORUM", retryAfterMs=600)]
+        replies += [problem(409, "STILL_WAITING"), problem(429, "QUOTA_EXCEEDED", retryAfterMs=1)]
+        stub = Stub(self, lambda request: replies.pop(0) if replies else TAKEN)
+        self.assertTrue(self.connect(stub.url, timeout=0.5).quota(self.name).take(key="a"))
+        self.assertEqual({body_of(request)["waitMs"] for request in stub.requests}, {3_600_000})
+
+    def test_a_limited_take_reports_the_outage_wherever_it_is_queued(self):
+        def scenario(quota):
+            quota._transport.timeout = 0.1
+            return asyncio.gather(*(quota.take(wait=wait) for wait in (0.3, 0.01, 0.3)), return_exceptions=True)
+
+        errors = self.run_async(Stub(self, lambda request: None).url, scenario)
+        self.assertEqual([error.code for error in errors], ["UNREACHABLE"] * 3)
+
+    def test_threads_wait_on_one_connection_and_a_forked_child_on_its_own(self):
+        release = threading.Event()
+        stub = Stub(self, lambda request: TAKEN if body_of(request)["cost"] == 2 or release.wait(60) else None)
+        client = self.connect(stub.url)
+        with ThreadPoolExecutor(20) as threads:
+            self.addCleanup(release.set)
+            takes = [threads.submit(client.quota(self.name).take, key=7) for _ in range(20)]
+            until(lambda: queued(client) == 20 and stub.requests)
+            keys = {line for request in stub.requests for line in request.split(b"\r\n") if b"Idempotency" in line}
+            if hasattr(os, "fork") and (pid := os.fork()) == 0:
+                try:
+                    os._exit(0 if client.quota(self.name).take(2, key=7) else 1)
+                finally:
+                    os._exit(2)
+            status = os.waitpid(pid, 0)[1] if hasattr(os, "fork") else 0
+            release.set()
+            self.assertEqual((len(keys), status), (1, 0))
+            self.assertTrue(all(take.result() for take in takes))
+
+    def test_a_large_take_is_served_beside_a_client_that_takes_single_tokens(self):
+        for key in (None,):
+            self.name += "x"
+            self.create(10, 100, perKey=key is not None)
+
+            async def scenario(quota, key=key):
+                async def drain(rival):
+                    while True:
+                        await rival.take(key=key)
+
+                async with AsyncClient(self.member.url, timeout=30) as other:
+                    await quota.take(10, key=key)
+                    rivals = [asyncio.create_task(drain(other.quota(self.name))) for _ in range(4)]
+                    for _ in range(3):
+                        await quota.take(10, key=key)
+                    self.assertEqual([rival.cancel() for rival in rivals], [True] * 4)
+                    await asyncio.wait(rivals)
+
+            self.run_async(self.member.url, scenario)
