@@ -5,6 +5,7 @@ import functools
 import json
 import shutil
 import socket
+import ssl
 import subprocess
 import tempfile
 import threading
@@ -95,6 +96,30 @@ class Member:
 @functools.cache
 def shared_member():
     return Member().ready()
+
+
+@functools.cache
+def secure_member():
+    """A member with TLS and authentication, the folder of its certificates, and an administrator's API key."""
+    if not shutil.which("openssl"):
+        raise unittest.SkipTest("needs openssl")
+    files = temporary_directory()
+    ca, admin, key_file = files / "ca.crt", "a" * 64, files / "admin.key"
+    key_file.touch(0o600)
+    key_file.write_text(f"{admin}\n")
+    for name in ("ca", "n1", "search"):
+        flags = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}"
+        flags += f" -keyout {name}.key -out {name}.crt"
+        if name != "ca":
+            flags += " -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE"
+            flags += f" -addext subjectAltName=DNS:{name},IP:127.0.0.1"
+        subprocess.run(["openssl", "req", "-x509", *flags.split()], cwd=files, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(ca)
+    tls = ["--tls-cert", files / "n1.crt", "--tls-key", files / "n1.key", "--tls-ca", ca]
+    member = Member(*tls, "--access-init-file", key_file, context=context).ready()
+    member.headers = {"authorization": f"Bearer {admin}"}
+    return member, files, admin
 
 
 def response(status, body, headers=""):

@@ -3,15 +3,13 @@
 import os
 import re
 import shutil
-import ssl
-import subprocess
 import threading
 import time
 import traceback
 import unittest
 from unittest import mock
 
-from support import GRANT, Case, Member, Stub, free_port, problem, response, temporary_directory, until
+from support import GRANT, Case, Stub, free_port, problem, response, secure_member, until
 
 from leasehold import Client, LeaseholdError
 
@@ -124,22 +122,8 @@ class TransportTest(Case):
 @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
 class SecureTest(Case):
     def test_tls_certificates_and_credentials(self):
-        files = temporary_directory()
-        ca, admin, key_file = files / "ca.crt", "a" * 64, files / "admin.key"
-        key_file.touch(0o600)
-        key_file.write_text(f"{admin}\n")
-        for name in ("ca", "n1", "search"):
-            flags = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}"
-            flags += f" -keyout {name}.key -out {name}.crt"
-            if name != "ca":
-                flags += " -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE"
-                flags += f" -addext subjectAltName=DNS:{name},IP:127.0.0.1"
-            subprocess.run(["openssl", "req", "-x509", *flags.split()], cwd=files, check=True, capture_output=True)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.load_verify_locations(ca)
-        tls = ["--tls-cert", files / "n1.crt", "--tls-key", files / "n1.key", "--tls-ca", ca]
-        member = Member(*tls, "--access-init-file", key_file, context=context).ready()
-        self.addCleanup(member.kill)
+        member, files, admin = secure_member()
+        ca = files / "ca.crt"
 
         def use(client):
             with client.lease(self.name, ttl=60) as lease:

@@ -81,7 +81,7 @@ await t.test('pip installs a wheel and a Git URL, offline', { skip, timeout }, a
     await run(t, [python, '-m', 'pip', 'install', ...offline, source], work)
     const script = 'import leasehold, os; print(leasehold.__path__[0], os.listdir(leasehold.__path__[0]))'
     t.match(await run(t, [python, '-I', '-c', script], work), new RegExp(`/${name}/lib/.*'py.typed'`))
-    const about = `import importlib.metadata, leasehold
+    const about = `import importlib.metadata, leasehold.middleware
 print(leasehold.__version__, importlib.metadata.distribution('leasehold').read_text('licenses/LICENSE'), end='')`
     t.equal(
       await run(t, [python, '-I', '-c', about], work),

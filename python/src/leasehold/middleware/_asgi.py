@@ -1,0 +1,117 @@
+"""The ASGI adapter, for asyncio. It limits HTTP requests; lifespan events and WebSockets pass through."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
+from typing import TYPE_CHECKING, Any
+
+from .._takes import Take
+from ..errors import InvalidArgumentError
+from ..quota import AsyncQuota
+from ._limiter import Headers, Limiter, Passed, Rejected
+from ._options import RateLimitOptions
+from ._request import Request
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+Message = MutableMapping[str, Any]
+Receive = Callable[[], Awaitable[Message]]
+Send = Callable[[Message], Awaitable[None]]
+Application = Callable[[Message, Receive, Send], Awaitable[None]]
+
+_READ_AHEAD_MAX = 64 * 1024
+
+
+class ASGIRateLimit:
+    """Charges each request to `quota`, by default under its client's address. See `RateLimitOptions`."""
+
+    def __init__(self, app: Application, quota: AsyncQuota, **options: Unpack[RateLimitOptions]) -> None:
+        if not isinstance(quota, AsyncQuota):
+            raise InvalidArgumentError(f"ASGIRateLimit needs AsyncClient(...).quota(name); got {type(quota).__name__}")
+        self.app = app
+        self._limiter = Limiter(quota, options, blocking=False)
+
+    async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
+        if scope["type"] != "http":
+            return await self.app(scope, receive, send)
+        limiter, request = self._limiter, self._request(scope)
+        evaluated = await limiter.evaluate(request)
+        if not isinstance(evaluated, Take):
+            return await self._respond(evaluated, request, receive, send)
+        # Reading ahead would invite the body of a request that may be rejected.
+        if not limiter.wait or "expect" in request.headers:
+            return await self._respond(await limiter.charge(evaluated), request, receive, send)
+        reader, charging = _ReadAhead(receive), asyncio.ensure_future(limiter.charge(evaluated))
+        try:
+            if not await reader.disconnects_before(charging):
+                return await self._respond(await charging, request, reader.receive, send)
+        finally:
+            charging.cancel()
+            reader.close()
+        # Outer middleware expects a response. 499 is the usual status for a client that has gone.
+        await send({"type": "http.response.start", "status": 499, "headers": []})
+        await send({"type": "http.response.body", "body": b""})
+
+    async def _respond(self, verdict: Passed | Rejected, request: Request, receive: Receive, send: Send) -> None:
+        if isinstance(verdict, Rejected):
+            status, headers, body = await self._limiter.response(verdict, request)
+            await send({"type": "http.response.start", "status": status, "headers": _encode(headers)})
+            return await send({"type": "http.response.body", "body": body})
+
+        async def send_with_headers(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                message = {**message, "headers": _encode(verdict.add_to(_decode(message.get("headers", ()))))}
+            await send(message)
+
+        await self.app(request.raw, receive, send_with_headers)
+
+    def _request(self, scope: Message) -> Request:
+        headers: dict[str, str] = {}
+        for name, value in _decode(scope.get("headers", ())):
+            name = name.lower()
+            headers[name] = f"{headers[name]}{'; ' if name == 'cookie' else ', '}{value}" if name in headers else value
+        peer = client[0] if (client := scope.get("client")) else None
+        return self._limiter.request(scope["method"], scope["path"], headers, peer, scope)
+
+
+class _ReadAhead:
+    """ASGI reports a disconnect only through `receive`. The messages that come before it are kept for the app."""
+
+    def __init__(self, receive: Receive) -> None:
+        self._receive = receive
+        self._reads: deque[asyncio.Future[Message]] = deque()  # Only the last can be pending.
+
+    async def disconnects_before(self, charging: asyncio.Future[Any]) -> bool:
+        size = 0
+        while size < _READ_AHEAD_MAX:
+            self._reads.append(read := asyncio.ensure_future(self._receive()))
+            await asyncio.wait([read, charging], return_when=asyncio.FIRST_COMPLETED)
+            if charging.done():
+                break
+            if read.result()["type"] == "http.disconnect":
+                return True
+            size += max(256, len(read.result().get("body", b"")))
+        return False
+
+    async def receive(self) -> Message:
+        while self._reads:
+            # Frameworks cancel a receive to poll for a disconnect, which must not lose the message.
+            await asyncio.shield(read := self._reads[0])
+            if self._reads and self._reads[0] is read:
+                return self._reads.popleft().result()
+        return await self._receive()
+
+    def close(self) -> None:
+        for read in self._reads:
+            read.cancel()
+
+
+def _decode(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
+    return [(name.decode("latin-1"), value.decode("latin-1")) for name, value in headers]
+
+
+def _encode(headers: Headers) -> list[tuple[bytes, bytes]]:
+    return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers]

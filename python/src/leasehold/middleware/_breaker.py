@@ -1,0 +1,47 @@
+"""A circuit breaker, so that requests do not each wait for a timeout during an outage."""
+
+from __future__ import annotations
+
+import math
+import time
+
+from .._runtime import lock
+
+_FAILURES_TO_OPEN = 2
+_PAUSE_MIN, _PAUSE_MAX = 0.25, 2.0
+
+
+class CircuitBreaker:
+    """Opens after consecutive failures, and then lets one request at a time probe the cluster.
+
+    Requests that were in flight together count as one failure, so a single stall or frozen member does not open it.
+    """
+
+    def __init__(self, timeout: float) -> None:
+        self._timeout = timeout
+        self._failures = 0
+        self._failed_at = self._probe_at = -math.inf
+
+    @property
+    def open(self) -> bool:
+        return self._failures >= _FAILURES_TO_OPEN
+
+    def start_probe(self) -> bool:
+        """Whether this request is the probe. If it is canceled, the next is due after its timeout."""
+        with lock():
+            now = time.monotonic()
+            if now < self._probe_at:
+                return False
+            self._probe_at = now + self._timeout + _PAUSE_MIN
+            return True
+
+    def succeeded(self) -> None:
+        self._failures = 0
+
+    def failed(self, started: float) -> None:
+        with lock():
+            if started >= self._failed_at:
+                self._failures += 1
+                self._failed_at = time.monotonic()
+                pause = _PAUSE_MIN * 2 ** min(self._failures - _FAILURES_TO_OPEN, 16)
+                self._probe_at = self._failed_at + min(_PAUSE_MAX, pause)

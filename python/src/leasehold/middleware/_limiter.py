@@ -1,0 +1,220 @@
+"""Decides whether a request passes a rate limit, and builds the response if not. ASGI and WSGI share it.
+
+Denials and outages become responses. Programming errors, and errors from `skip`, `cost` and `key`, are raised, so that
+a request cannot go uncounted.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+import math
+import re
+import time
+from collections.abc import Awaitable, Callable, Mapping, MutableMapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from .._config import check_seconds, log
+from .._takes import Admission, Take
+from .._transport import Call
+from ..errors import InvalidArgumentError, LeaseholdError
+from ..quota import AsyncQuota
+from ._breaker import CircuitBreaker
+from ._options import RateLimitOptions, check_options, to_cost
+from ._request import NO_KEY, Request, TrustedProxies, address_key, to_key
+
+Headers = list[tuple[str, str]]
+
+_PROBLEMS = {
+    "INVALID_ARGUMENT": (400, "Invalid argument"),
+    "QUOTA_EXCEEDED": (429, "Quota exceeded"),
+    "NO_QUORUM": (503, "No quorum"),
+}
+_OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
+# Failing open on these would disable the limit for good, or let a flood of requests disable it.
+_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED"}
+_NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
+_EXHAUSTED = re.compile(r";r=0;t=(\d+)")
+_SETTING_MAX_AGE = 10.0
+_WARNINGS_MAX = 100
+
+
+@dataclass(frozen=True)
+class Passed:
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+    def add_to(self, headers: Headers) -> Headers:
+        """Adds to a response's headers. Its Retry-After is extended if this request took the last token here."""
+        if exhausted := _EXHAUSTED.search(self.headers.get("ratelimit", "")):
+            headers = [
+                (name, str(max(int(value), int(exhausted[1]))))
+                if name.lower() == "retry-after" and value.isdecimal()
+                else (name, value)
+                for name, value in headers
+            ]
+        return [*headers, *self.headers.items()]
+
+
+@dataclass(frozen=True)
+class Rejected:
+    headers: Mapping[str, str]
+    problem: dict[str, Any]
+
+
+def _rejected(code: str, detail: str, headers: Mapping[str, str], **fields: object) -> Rejected:
+    status, title = _PROBLEMS[code]
+    problem = {"type": "about:blank", "title": title, "status": status, "detail": detail, "code": code}
+    return Rejected(headers, {**problem, "retryable": "retry-after" in headers, **fields})
+
+
+class Limiter:
+    def __init__(self, quota: AsyncQuota, options: RateLimitOptions, blocking: bool) -> None:
+        self._quota, self._blocking = quota, blocking
+        self._options = options = check_options(options, blocking)
+        self._proxies = TrustedProxies(options["trusted_proxies"])
+        self.wait = check_seconds(options["wait"], "wait")
+        self._timeout = check_seconds(options["timeout"], "timeout", 0.001, 3600)
+        self._breaker = CircuitBreaker(self._timeout)
+        self._fails_open = options["when_unavailable"] == "allow"
+        self._read_setting_at = -math.inf if options["when_unavailable"] is None else math.inf
+        self._warned: set[str] = set()
+
+    def request(
+        self, method: str, path: str, headers: Mapping[str, str], peer: str | None, raw: MutableMapping[str, Any]
+    ) -> Request:
+        client = self._proxies.client_of(peer, headers.get("x-forwarded-for"))
+        return Request(method, path, headers, address_key(client, self._options["ipv6_prefix"]), raw)
+
+    async def evaluate(self, request: Request) -> Take | Passed | Rejected:
+        """Runs the callbacks. Returns what to charge, or the verdict if the cluster is not needed."""
+        options = self._options
+        if options["skip"] is not None and await self._call(options["skip"], request) is True:
+            return Passed()
+        cost = to_cost(await self._call(options["cost"], request) if callable(options["cost"]) else options["cost"])
+        if cost == 0:
+            return Passed()
+        if options["key"] is None:
+            return Take(cost, None, None)
+        try:
+            key = to_key(await self._call(options["key"], request))
+        except Exception as error:
+            if options["without_key"] is None:
+                raise
+            self._warn(f"key raised {error!r:.200}")
+            key = None
+        if key is None and options["without_key"] == "pass":
+            return Passed()
+        if key is None and options["without_key"] == "refuse":
+            return _rejected("INVALID_ARGUMENT", f"missing rate-limit key for {self._quota.name}", {})
+        if key is None and request.address is None and options["without_key"] is None:
+            self._warn('requests have no address and share one bucket; on a Unix socket, set trusted_proxies="unix"')
+        plan = await self._call_or_warn("plan", options["plan"], request)
+        return Take(cost, key or NO_KEY, plan if isinstance(plan, str) and plan else None)
+
+    async def charge(self, take: Take) -> Passed | Rejected:
+        probing, started = self._breaker.open, time.monotonic()
+        if probing and not self._breaker.start_probe():
+            return self._undecided(self._fails_open)
+        try:
+            # A probe does not wait for tokens, because other requests depend on its result.
+            admission = await self._admit(take, 0.0 if probing else self.wait)
+            if probing:
+                self._breaker.succeeded()
+                log.warning("rate limit %s: the cluster decides requests again", self._quota.name)
+                if self.wait and not admission:
+                    admission = await self._admit(take, self.wait)
+        except LeaseholdError as error:
+            return self._failed(error, started)
+        self._breaker.succeeded()
+        await self._read_setting()
+        if admission:
+            return Passed(admission.headers)
+        name, reason = self._quota.name, admission.reason
+        detail = f"this key of {name} is blocked" if reason == "blocked" else f"{name} is {reason or 'used up'}"
+        fields = {"retryAfterMs": round(admission.retry_after * 1000), **({"reason": reason} if reason else {})}
+        return _rejected("QUOTA_EXCEEDED", detail, admission.headers, **fields)
+
+    async def response(self, verdict: Rejected, request: Request) -> tuple[int, Headers, bytes]:
+        status, content_type, text = verdict.problem["status"], "application/problem+json", json.dumps(verdict.problem)
+        body = self._options["body"] if status == 429 else None
+        if callable(body):
+            body = await self._call_or_warn("body", body, verdict.problem, request)
+        if isinstance(body, str):
+            content_type, text = "text/plain; charset=utf-8", body
+        elif body is not None and (encoded := await self._call_or_warn("body", json.dumps, body)):
+            content_type, text = "application/json; charset=utf-8", encoded
+        content = text.encode(errors="replace")
+        headers = [*verdict.headers.items(), ("content-type", content_type), ("content-length", str(len(content)))]
+        return status, headers, b"" if request.method == "HEAD" else content
+
+    async def _admit(self, take: Take, wait: float) -> Admission:
+        try:
+            return await self._quota._admit(take, wait, self._timeout)
+        except InvalidArgumentError as error:
+            if take.plan is None or _NEVER_ADMITTED.search(str(error)):
+                raise
+        # The plan may come from the request, or may have just been removed.
+        admission = await self._quota._admit(replace(take, plan=None), wait, self._timeout)
+        self._warn(f"the quota has no plan {take.plan!r:.40}")
+        return admission
+
+    def _failed(self, error: LeaseholdError, started: float) -> Passed | Rejected:
+        if error.code in _OUTAGE:
+            was_open = self._breaker.open
+            self._breaker.failed(started)
+            if self._breaker.open and not was_open:
+                outcome = "pass unchecked" if self._fails_open else "get 503"
+                log.warning("rate limit %s: requests %s during an outage: %s", self._quota.name, outcome, error)
+            return self._undecided(self._fails_open)
+        if error.code != "LIMIT_REACHED":
+            self._breaker.succeeded()
+        if never := _NEVER_ADMITTED.search(str(error)):
+            return _rejected("QUOTA_EXCEEDED", never[0], {}, cost=int(never[1]), limit=int(never[2]))
+        missing, when_missing = error.code == "QUOTA_NOT_FOUND", self._options["when_missing"]
+        if error.code in ("INVALID_ARGUMENT", "TOO_LARGE") or (missing and when_missing == "error"):
+            raise error
+        self._warn(f"a request was not decided: {error.code}")
+        allow = when_missing == "allow" if missing else self._fails_open and error.code not in _NEVER_ALLOWED
+        return self._undecided(allow)
+
+    def _undecided(self, allow: bool) -> Passed | Rejected:
+        detail = f"cannot check the rate limit {self._quota.name} right now"
+        return Passed() if allow else _rejected("NO_QUORUM", detail, {"retry-after": "1"}, retryAfterMs=1000)
+
+    async def _read_setting(self) -> None:
+        """Caches the quota's `whenUnavailable`, which cannot be read once it is needed."""
+        if (now := time.monotonic()) < self._read_setting_at:
+            return
+        self._read_setting_at = now + 1
+        try:
+            reply = await self._quota._transport.send(Call("GET", self._quota._path), self._timeout)
+        except LeaseholdError:
+            return
+        self._read_setting_at = now + _SETTING_MAX_AGE
+        self._fails_open = reply.body.get("whenUnavailable") == "allow"
+        if reply.code == "FORBIDDEN":
+            self._warn("cannot read whenUnavailable, so an outage means 503; grant quota:read, or set when_unavailable")
+
+    async def _call(self, callback: Callable[..., Any], *arguments: object) -> Any:
+        result = callback(*arguments)
+        if not isinstance(result, Awaitable):
+            return result
+        if not self._blocking:
+            return await result
+        if inspect.iscoroutine(result):
+            result.close()
+        raise InvalidArgumentError("a callback returned an awaitable, which WSGI cannot await; return a plain value")
+
+    async def _call_or_warn(self, option: str, callback: Callable[..., Any] | None, *arguments: object) -> Any:
+        try:
+            return None if callback is None else await self._call(callback, *arguments)
+        except Exception as error:
+            self._warn(f"{option} raised {error!r:.200}")
+            return None
+
+    def _warn(self, text: str) -> None:
+        """Logs each distinct warning once, up to a limit, so that malformed requests cannot flood the log."""
+        if text not in self._warned and len(self._warned) < _WARNINGS_MAX:
+            self._warned.add(text)
+            log.warning("rate limit %s: %s", self._quota.name, text)

@@ -1,0 +1,93 @@
+"""The middleware's options. They are checked at setup, because a wrong one could disable the limit unnoticed."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Literal, TypedDict
+
+from .._config import Duration, check_seconds
+from .._takes import TOKENS_MAX, check_integer
+from ..errors import InvalidArgumentError
+from ._request import Request, RequestKey
+
+Body = str | dict[str, Any] | list[Any]
+
+
+class RateLimitOptions(TypedDict, total=False):
+    """The keyword arguments of both middleware classes. Under ASGI, the callbacks may be async functions."""
+
+    key: Callable[[Request], RequestKey | Awaitable[RequestKey]] | None
+    """Selects the bucket. Default: `request.address`. Pass None for a quota that is not per-key."""
+    cost: float | Callable[[Request], float | Awaitable[float]]
+    """The tokens to charge. Fractions are rounded up, and 0 is free. Default: 1."""
+    plan: Callable[[Request], str | Awaitable[str | None] | None] | None
+    """Selects one of the quota's plans. If it raises, or returns None or an unknown name, no plan is used."""
+    skip: Callable[[Request], bool | Awaitable[bool]] | None
+    """Returns True for requests that always pass and are not counted."""
+    without_key: Literal["share", "pass", "refuse"] | None
+    """Whether requests without a key share a bucket (default), pass or get 400. If set, it applies if `key` raises."""
+    wait: Duration
+    """How long a request may wait for tokens. Default: 0."""
+    timeout: Duration
+    """How long it waits for the cluster's decision, in addition to `wait`. Default: 0.25."""
+    when_unavailable: Literal["allow", "deny"] | None
+    """Whether a request without a decision passes or gets 503. Default: the quota's `whenUnavailable`, if known."""
+    when_missing: Literal["error", "deny", "allow"]
+    """If the quota does not exist: raise (default), respond with 503, or pass."""
+    body: Body | Callable[[dict[str, Any], Request], Body | Awaitable[Body]] | None
+    """Replaces the problem document of a 429, with text or JSON."""
+    trusted_proxies: str | Sequence[str]
+    """The addresses and networks, or "unix" for a Unix socket, whose X-Forwarded-For is believed. Default: none."""
+    ipv6_prefix: int
+    """The length of the IPv6 prefix that identifies a client. Default: 64."""
+
+
+_DEFAULTS: RateLimitOptions = {
+    "key": lambda request: request.address,
+    "cost": 1,
+    "plan": None,
+    "skip": None,
+    "without_key": None,
+    "wait": 0.0,
+    "timeout": 0.25,
+    "when_unavailable": None,
+    "when_missing": "error",
+    "body": None,
+    "trusted_proxies": (),
+    "ipv6_prefix": 64,
+}
+_CHOICES = {
+    "without_key": ("share", "pass", "refuse", None),
+    "when_unavailable": ("allow", "deny", None),
+    "when_missing": ("error", "deny", "allow"),
+}
+
+
+def check_options(given: RateLimitOptions, blocking: bool) -> RateLimitOptions:
+    """Returns the options with their defaults."""
+    options: RateLimitOptions = {**_DEFAULTS, **given}
+    for name, value in given.items():
+        if name not in _DEFAULTS:
+            raise InvalidArgumentError(f"a rate limit has no option {name}; use one of {', '.join(_DEFAULTS)}")
+        if name in _CHOICES and value not in _CHOICES[name]:
+            raise InvalidArgumentError(f"{name} must be one of {_CHOICES[name]}; got {value!r:.80}")
+        if name in ("key", "plan", "skip") and value is not None and not callable(value):
+            raise InvalidArgumentError(f"{name} must be a function of the request; got {value!r:.80}")
+        if blocking and inspect.iscoroutinefunction(value):
+            raise InvalidArgumentError(f"{name} is an async function, which WSGI cannot await; pass a plain function")
+    if not callable(options["cost"]):
+        to_cost(options["cost"])
+    check_integer(options["ipv6_prefix"], "ipv6_prefix", 1, 128)
+    if check_seconds(options["wait"], "wait") == math.inf and options["when_unavailable"] == "allow":
+        raise InvalidArgumentError('wait=inf outlasts every outage, so when_unavailable="allow" cannot apply')
+    if options["key"] is None and options["plan"] is not None:
+        raise InvalidArgumentError("plan needs a per-key quota, but key is None; remove one of them")
+    return options
+
+
+def to_cost(value: object) -> int:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
+        raise InvalidArgumentError(f"a rate limit's cost must be a number of 0 or more; got {value!r:.80}")
+    return math.ceil(min(value, TOKENS_MAX))

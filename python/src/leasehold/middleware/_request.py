@@ -1,0 +1,107 @@
+"""What the middleware's callbacks see of a request, and how addresses and other values become rate-limit keys.
+
+The keys equal those of the Node.js middleware, so services in both languages can share a quota.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from collections.abc import Mapping, MutableMapping, Sequence
+from dataclasses import dataclass, field
+from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
+from typing import Any
+
+from .._takes import Key, check_integer, is_valid_key, key_text
+from ..errors import InvalidArgumentError
+
+RequestKey = Key | tuple[Key | None, ...] | list[Key | None] | None
+"""A key or its parts. None or a blank value means no key."""
+
+NO_KEY = "(no key)"
+_WITH_PORT = re.compile(r"\[([^\]]*)\](?::\d+)?|([\d.]+):\d+")
+
+
+@dataclass(frozen=True)
+class Request:
+    """An HTTP request, without its body."""
+
+    method: str
+    path: str
+    headers: Mapping[str, str] = field(repr=False)
+    """By lowercase name. The values of a repeated header are separated by commas."""
+    address: str | None
+    """The client's address as a key: see `address_key` and the option `trusted_proxies`."""
+    raw: MutableMapping[str, Any] = field(repr=False)
+    """The ASGI scope or the WSGI environ, with whatever outer middleware has added."""
+
+
+def address_key(address: str | None, ipv6_prefix: int = 64) -> str | None:
+    """Returns an IPv4 address itself, the network of an IPv6 address, or None for anything else.
+
+    One client controls a whole IPv6 network, and could otherwise use a new bucket for every request.
+    """
+    check_integer(ipv6_prefix, "ipv6_prefix", 1, 128)
+    parsed = _parse_address(address)
+    if not isinstance(parsed, IPv6Address):
+        return None if parsed is None else str(parsed)
+    network = IPv6Network((int(parsed), ipv6_prefix), strict=False).network_address
+    groups = [f"{int(network) >> shift & 0xFFFF:x}" for shift in range(112, -1, -16)]
+    while groups and groups[-1] == "0":
+        groups.pop()
+    return f"{':'.join(groups)}{'' if len(groups) == 8 else '::'}/{ipv6_prefix}"
+
+
+def _parse_address(text: str | None) -> IPv4Address | IPv6Address | None:
+    bare = (text or "").strip()
+    if match := _WITH_PORT.fullmatch(bare):
+        bare = match[1] or match[2] or ""
+    try:
+        parsed = ip_address(bare.partition("%")[0])
+    except ValueError:
+        return None
+    return (parsed.ipv4_mapped or parsed) if isinstance(parsed, IPv6Address) else parsed
+
+
+class TrustedProxies:
+    """The peers whose X-Forwarded-For entries are believed."""
+
+    def __init__(self, proxies: str | Sequence[str]) -> None:
+        try:
+            entries = [entry.strip() for entry in (proxies.split(",") if isinstance(proxies, str) else proxies)]
+            self._networks = [ip_network(entry) for entry in entries if entry not in ("unix", "")]
+        except (ValueError, TypeError, AttributeError):
+            raise InvalidArgumentError(
+                f'trusted_proxies must list addresses, networks such as "10.0.0.0/8", or "unix"; got {proxies!r:.80}'
+            ) from None
+        self._unix = "unix" in entries
+
+    def client_of(self, peer: str | None, forwarded_for: str | None) -> str | None:
+        """The nearest hop that is not trusted. The entries to its left are the client's own claims."""
+        if not forwarded_for or not (self._trusts(peer) if peer else self._unix):
+            return peer
+        hops = forwarded_for.split(",")
+        return next((hop for hop in reversed(hops) if not self._trusts(hop)), hops[0])
+
+    def _trusts(self, address: str) -> bool:
+        parsed = _parse_address(address)
+        return parsed is not None and any(parsed in network for network in self._networks)
+
+
+def rate_limit_key(key: RequestKey) -> str:
+    """Returns the quota key that the middleware uses for a result of its `key` option, as `Quota.block` needs it."""
+    return to_key(key) or NO_KEY
+
+
+def to_key(value: RequestKey) -> str | None:
+    """Joins the parts, and hashes a key that is too long or is not valid Unicode."""
+    parts = ["" if part is None else key_text(part) for part in (value if isinstance(value, tuple | list) else [value])]
+    if not any(part.strip() for part in parts):
+        return None
+    # The separator is escaped, so that a caller who controls one part cannot reach another caller's bucket.
+    text = parts[0] if len(parts) == 1 else ", ".join(part.replace("%", "%25").replace(",", "%2C") for part in parts)
+    if is_valid_key(text):
+        return text
+    digest = hashlib.sha256(text.encode("utf-16-le", "surrogatepass")).digest()
+    return f"sha256:{base64.urlsafe_b64encode(digest).decode().rstrip('=')}"

@@ -1,0 +1,101 @@
+"""The middleware in Django and FastAPI, under real gunicorn and uvicorn, with TLS to the member."""
+
+import http.client
+import importlib.util
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from support import Case, secure_member, temporary_directory
+
+
+def needs(*modules):
+    missing = [module for module in modules if importlib.util.find_spec(module) is None]
+    return unittest.skipIf(missing, f"needs {', '.join(missing)}: run scripts/install-test-tools.sh")
+
+
+class FrameworkTest(Case):
+    def serve(self, *command):
+        """Starts a server. `{}` in its arguments is the descriptor of the listening socket."""
+        member, files, credential = secure_member()
+        member.api("PUT", f"/v1/quotas/{self.name}", perKey=True, bandwidths=[{"tokens": 5, "perMs": 86400_000}])
+        env = {"MEMBER": member.url, "CA": str(files / "ca.crt"), "CREDENTIAL": credential, "QUOTA": self.name}
+        env["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, [Path(__file__).parent, *sys.path]))
+        self.log = temporary_directory() / "log"
+        with socket.create_server(("127.0.0.1", 0)) as listener, self.log.open("w") as log:
+            self.port, fd = listener.getsockname()[1], listener.fileno()
+            server = subprocess.Popen(
+                [sys.executable, "-m", *(argument.format(fd) for argument in command)],
+                env={**os.environ, **env},
+                pass_fds=[fd],
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+        self.addCleanup(server.wait)
+        self.addCleanup(os.killpg, server.pid, signal.SIGKILL)
+
+    def request(self, path, address="192.0.2.1", body=None):
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            connection.request("GET" if body is None else "POST", path, body, {"X-Forwarded-For": address})
+            response = connection.getresponse()
+            return response.status, response.headers, response.read()
+        finally:
+            connection.close()
+
+    def check_limit(self):
+        status, headers, body = self.request("/stream")
+        self.assertEqual((status, body), (200, b"abc"), self.log.read_text())
+        self.assertIn(";r=4;", headers["RateLimit"])
+        upload = os.urandom(300_000)
+        self.assertEqual(self.request("/echo", body=upload)[::2], (200, upload))
+        with ThreadPoolExecutor(12) as threads:
+            responses = list(threads.map(lambda host: self.request("/stream", f"2001:db8::{host}"), range(12)))
+        self.assertEqual(sorted(status for status, _, _ in responses), [200] * 5 + [429] * 7)
+        self.assertTrue(all(int(headers["Retry-After"]) > 3600 for status, headers, _ in responses if status == 429))
+        self.assertNotIn("Traceback", self.log.read_text())
+
+    def check_gunicorn(self, *flags):
+        self.serve("gunicorn", "--bind", "fd://{}", *flags, "web_apps:django_wsgi()")
+        self.check_limit()
+
+    @needs("gunicorn", "django")
+    def test_gunicorn_sync(self):
+        self.check_gunicorn()
+        self.assertEqual(json.loads(self.request("/events")[2]), ["closed"] * 7)
+
+    @needs("gunicorn", "django")
+    def test_gunicorn_sync_preloaded(self):
+        self.check_gunicorn("--preload", "--workers", "2")
+
+    @needs("gunicorn", "django", "gevent")
+    def test_gunicorn_gevent(self):
+        self.check_gunicorn("--worker-class", "gevent")
+
+    @needs("gunicorn", "django", "gevent")
+    def test_gunicorn_gevent_preloaded(self):
+        self.check_gunicorn("--worker-class", "gevent", "--preload", "--workers", "2")
+
+    @needs("uvicorn", "django")
+    def test_django_under_uvicorn(self):
+        self.serve("uvicorn", "--fd", "{}", "--factory", "web_apps:django_asgi")
+        self.check_limit()
+
+    @needs("uvicorn", "fastapi", "websockets")
+    def test_fastapi_under_uvicorn(self):
+        from websockets.sync.client import connect
+
+        self.serve("uvicorn", "--fd", "{}", "--factory", "web_apps:fastapi_app")
+        self.check_limit()
+        self.assertEqual(json.loads(self.request("/events")[2]), ["started"])
+        exhausted = {"X-Forwarded-For": "2001:db8::1"}
+        with connect(f"ws://127.0.0.1:{self.port}/socket", additional_headers=exhausted, proxy=None) as websocket:
+            websocket.send("hello")
+            self.assertEqual(websocket.recv(60), "hello")

@@ -1,0 +1,267 @@
+"""The middleware's decisions, called directly. test_frameworks.py runs it under real servers."""
+
+import asyncio
+import json
+import logging
+import math
+import time
+import uuid
+from unittest import mock
+
+from support import Case, Stub, forward, problem, response, shared_member
+
+from leasehold import AsyncClient, Client
+from leasehold.middleware import ASGIRateLimit, WSGIRateLimit, address_key, rate_limit_key
+
+
+def hello(environ, start_response):
+    start_response("200 OK", [("content-type", "text/plain")])
+    return [b"hello"]
+
+
+def get(app, address="203.0.113.7", **environ):
+    """Returns the status, headers and body."""
+    started = []
+    environ = {"REQUEST_METHOD": "GET", "PATH_INFO": "/", "REMOTE_ADDR": address, **environ}
+    body = b"".join(app(environ, lambda status, headers, exc_info=None: started.append((status, headers))))
+    [(status, headers)] = started
+    joined = {name: ", ".join(value for other, value in headers if other == name) for name, _ in headers}
+    return int(status[:3]), joined, body
+
+
+def fail(*_):
+    raise KeyError("from a callback")
+
+
+class MiddlewareCase(Case):
+    def setUp(self):
+        super().setUp()
+        self.member = shared_member()
+        self.define(self.name)
+        self.enter(mock.patch.object(logging.getLogger("leasehold"), "handlers", [logging.NullHandler()]))
+
+    def enter(self, patch):
+        self.addCleanup(patch.stop)
+        return patch.start()
+
+    def define(self, name, tokens=2, hours=2, **spec):
+        plans = {"pro": {"bandwidths": [{"tokens": 50, "perMs": 3600_000}]}}
+        spec = spec if spec.get("perKey") is False else {"perKey": True, "plans": plans, **spec}
+        self.member.api("PUT", f"/v1/quotas/{name}", bandwidths=[{"tokens": tokens, "perMs": hours * 3600_000}], **spec)
+
+    def limit(self, app=hello, url=None, name=None, **options):
+        quota = self.connect(url or self.member.url).quota(name or self.name)
+        return WSGIRateLimit(app, quota, **{"timeout": 30, **options})
+
+
+class DecisionTest(MiddlewareCase):
+    def test_responses(self):
+        app = self.limit()
+        status, headers, body = get(app)
+        self.assertEqual((status, body, headers["ratelimit-policy"]), (200, b"hello", f'"{self.name}";q=2;w=7200'))
+        self.assertRegex(headers["ratelimit"], f'^"{self.name}";r=1;t=\\d+$')
+        get(app)
+        status, headers, body = get(app)
+        self.assertEqual((status, headers["content-type"]), (429, "application/problem+json"))
+        document = json.loads(body)
+        self.assertEqual(int(headers["retry-after"]), math.ceil(document.pop("retryAfterMs") / 1000))
+        expected = {"type": "about:blank", "title": "Quota exceeded", "status": 429, "code": "QUOTA_EXCEEDED"}
+        self.assertEqual(document, {**expected, "detail": f"{self.name} is used up", "retryable": True})
+        self.assertEqual(get(app, REQUEST_METHOD="HEAD")[::2], (429, b""))
+        self.assertEqual(get(app, "198.51.100.1")[0], 200)
+        self.assertEqual(get(self.limit(body="später"))[2], "später".encode())
+        self.assertEqual(get(self.limit(body=lambda problem, request: [problem["status"]]))[2], b"[429]")
+        for body in (fail, {"not": {"JSON"}}):
+            self.assertEqual(json.loads(get(self.limit(body=body))[2])["code"], "QUOTA_EXCEEDED")
+
+    def test_addresses_and_keys_equal_those_of_nodejs(self):
+        for address, key in {
+            "203.0.113.7:8080": "203.0.113.7",
+            "[::ffff:203.0.113.7]:1": "203.0.113.7",
+            " 2001:DB8:0:2:3:4:5:6": "2001:db8:0:2::/64",
+            "fe80::1%eth0": "fe80::/64",
+            "::1": "::/64",
+            "unknown": None,
+            "": None,
+        }.items():
+            self.assertEqual(address_key(address), key)
+        self.assertEqual(address_key("2001:db8:1:2ff::", 56), "2001:db8:1:200::/56")
+        self.assertEqual(address_key("1::1", 128), "1:0:0:0:0:0:0:1/128")
+        self.assertEqual(rate_limit_key(("a,%", None, 7)), "a%2C%25, , 7")
+        self.assertEqual(rate_limit_key([" ", None]), "(no key)")
+        self.assertEqual(rate_limit_key(uuid.UUID(int=1)), "00000000-0000-0000-0000-000000000001")
+        self.assertEqual(rate_limit_key("é" * 128), "sha256:ecLEfRKhH9imWFATvbQZprUHq0zl5E6GtACoEIghJjU")
+        self.assertEqual(rate_limit_key("\ud800"), "sha256:IFAi40KLfIJ2zyR7NuTlEttWUeXLNHLCU9nuiTqKx1A")
+
+    def test_forwarded_addresses_count_only_from_trusted_proxies(self):
+        seen = []
+        for trusted, peer, forwarded, expected in (
+            ((), "10.0.0.1", "192.0.2.1", "10.0.0.1"),
+            ((), "", "192.0.2.1", None),
+            ("10.0.0.0/8", "192.0.2.9", "192.0.2.1", "192.0.2.9"),
+            ("10.0.0.0/8", "::ffff:10.0.0.1", "192.0.2.1, 192.0.2.2:555,10.0.0.2", "192.0.2.2"),
+            ("10.0.0.0/8", "10.0.0.1", "10.0.0.3, 10.0.0.2", "10.0.0.3"),
+            ("10.0.0.0/8", "10.0.0.1", "192.0.2.1, unknown", None),
+            (["unix", "::1"], "", "192.0.2.1, 2001:db8::1", "2001:db8::/64"),
+        ):
+            app = self.limit(trusted_proxies=trusted, key=lambda request: seen.append(request.address))
+            get(app, peer, HTTP_X_FORWARDED_FOR=forwarded)
+            self.assertEqual(seen.pop(), expected)
+
+    def test_cost_plan_and_skip(self):
+        app = self.limit(
+            key=lambda request: request.headers["x-user"],
+            cost=lambda request: float(request.headers.get("x-cost", 1)),
+            plan=lambda request: request.headers["x-plan"],
+            skip=lambda request: request.path == "/ü",
+        )
+        self.assertEqual(get(app, PATH_INFO="/ü".encode().decode("latin-1"))[1], {"content-type": "text/plain"})
+        self.assertNotIn("ratelimit", get(app, HTTP_X_COST="0")[1])
+        self.assertIn(";r=47;", get(app, HTTP_X_USER="a", HTTP_X_COST="2.1", HTTP_X_PLAN="pro")[1]["ratelimit"])
+        self.assertIn(";r=1;", get(app, HTTP_X_USER="b", HTTP_X_PLAN="gone")[1]["ratelimit"])
+        status, headers, body = get(app, HTTP_X_USER="c" * 999, HTTP_X_COST="inf")
+        self.assertEqual((status, "retry-after" in headers), (429, False))
+        self.assertEqual([json.loads(body)[name] for name in ("retryable", "cost", "limit")], [False, 10**9, 2])
+        self.fails("INVALID_ARGUMENT", get, app, HTTP_X_USER="d", HTTP_X_COST="nan")
+        self.assertRaises(KeyError, get, app)
+
+    def test_requests_without_a_key(self):
+        self.assertEqual([get(self.limit(), "")[0] for _ in range(3)], [200, 200, 429])
+        for choice, status in {"share": 429, "pass": 200, "refuse": 400}.items():
+            self.assertEqual(get(self.limit(key=fail, without_key=choice))[0], status)
+
+    def test_shared_shadow_blocked_and_missing_quotas(self):
+        self.define(f"{self.name}-shared", tokens=1, perKey=False)
+        app = self.limit(name=f"{self.name}-shared", key=None)
+        self.assertEqual([get(app, address)[0] for address in ("192.0.2.1", "192.0.2.2")], [200, 429])
+        self.fails("INVALID_ARGUMENT", get, self.limit(name=f"{self.name}-shared"))
+        self.define(self.name, shadow=True)
+        self.assertEqual([get(self.limit())[:2] for _ in range(3)], [(200, {"content-type": "text/plain"})] * 3)
+        self.connect(self.member.url).quota(self.name).block(address_key("2001:db8::1"), 600)
+        self.assertEqual(json.loads(get(self.limit(), "2001:db8::2")[2])["reason"], "blocked")
+        self.fails("QUOTA_NOT_FOUND", get, self.limit(name="missing", when_unavailable="allow"))
+        self.assertEqual(
+            [get(self.limit(name="missing", when_missing=one))[0] for one in ("deny", "allow")], [503, 200]
+        )
+
+    def test_stacked_limits_report_the_longest_wait(self):
+        self.define(f"{self.name}-inner", tokens=1, hours=1)
+        self.define(self.name, hours=20)
+        app = self.limit(self.limit(name=f"{self.name}-inner"))
+        get(app)
+        status, headers, _ = get(app)
+        self.assertEqual((status, headers["ratelimit"].count(";r=0;")), (429, 2))
+        self.assertGreater(int(headers["retry-after"]), 9 * 3600)
+
+    def test_the_application_is_called_once_and_its_result_is_untouched(self):
+        result = iter([b""])
+        self.assertIs(self.limit(lambda *_: result)({"REQUEST_METHOD": "GET"}, None), result)
+        broken = mock.Mock(side_effect=ConnectionError)
+        self.assertRaises(ConnectionError, get, self.limit(broken, when_unavailable="allow"))
+        self.assertEqual(broken.call_count, 1)
+
+    def test_options_are_checked_at_setup(self):
+        for options in (
+            {"whenUnavailable": "allow"},
+            {"when_unavailable": "open"},
+            {"key": "x-user"},
+            {"key": asyncio.sleep},
+            {"key": None, "plan": fail},
+            {"cost": -1},
+            {"wait": "1s"},
+            {"wait": math.inf, "when_unavailable": "allow"},
+            {"timeout": 0},
+            {"trusted_proxies": True},
+            {"trusted_proxies": "*"},
+            {"ipv6_prefix": 0},
+        ):
+            self.fails("INVALID_ARGUMENT", self.limit, **options)
+        self.fails("INVALID_ARGUMENT", WSGIRateLimit, hello, AsyncClient(self.member.url).quota("a"))
+        self.fails("INVALID_ARGUMENT", ASGIRateLimit, hello, Client(self.member.url).quota("a"))
+
+
+class OutageTest(MiddlewareCase):
+    def test_the_option_or_else_the_quota_decides(self):
+        for setting, option, status in (
+            ("deny", None, 503),
+            ("allow", None, 200),
+            ("allow", "deny", 503),
+            ("deny", "allow", 200),
+        ):
+            self.define(self.name, tokens=100, whenUnavailable=setting)
+            stub = Stub(self, lambda request: forward(self.member, request))
+            app = self.limit(url=stub.url, when_unavailable=option)
+            self.assertIn("ratelimit", get(app)[1])
+            stub.handle = lambda request: None
+            self.assertEqual([get(app)[0] for _ in range(4)], [status] * 4)
+
+    def test_only_probes_reach_a_cluster_that_is_down(self):
+        now = [time.monotonic()]
+        self.enter(mock.patch("time.monotonic", lambda: now[0]))
+        stub = Stub(self, lambda request: None)
+        app = self.limit(url=stub.url, when_unavailable="deny")
+        for requests in (2, 3, 4):
+            self.assertEqual({(one[0], one[1]["retry-after"]) for one in (get(app) for _ in range(50))}, {(503, "1")})
+            self.assertEqual(len(stub.requests), requests)
+            now[0] += 2.1
+        stub.handle = lambda request: forward(self.member, request)
+        self.assertEqual([get(app)[0] for _ in range(3)], [200, 200, 429])
+
+    def test_a_frozen_member_costs_the_timeout_of_the_middleware(self):
+        for wait in (0, 0.05):
+            app = self.limit(url=Stub(self, lambda request: b"").url, timeout=0.05, wait=wait, when_unavailable="allow")
+            app._limiter._quota._transport.timeout = 3600
+            self.assertEqual(get(app)[0], 200)
+
+    def test_lasting_failures_and_full_queues_never_fail_open(self):
+        client = Client(self.member.url)
+        app = WSGIRateLimit(hello, client.quota(self.name), when_unavailable="allow")
+        client.close()
+        self.assertEqual([get(app)[0] for _ in range(4)], [503] * 4)
+        full = problem(503, "LIMIT_REACHED", retryAfterMs=60_000)
+        denied = response(429, {"code": "QUOTA_EXCEEDED", "retryAfterMs": 60_000})
+        stub = Stub(self, lambda request: full if b"waitMs" in request else denied)
+        self.assertEqual(get(self.limit(url=stub.url, wait=1, when_unavailable="allow"))[0], 429)
+
+
+class AsgiTest(MiddlewareCase):
+    def call(self, url, messages, **options):
+        """Returns the status, and the messages that the application received."""
+        sent, received = [], []
+
+        async def app(scope, receive, send):
+            while not received or received[-1].get("more_body"):
+                received.append(await receive())
+            await send({"type": "http.response.start", "status": 200})
+
+        async def receive():
+            await asyncio.sleep(0)
+            return messages.pop(0) if messages else await asyncio.Future()
+
+        async def send(message):
+            sent.append(message)
+
+        async def main():
+            async with AsyncClient(url) as client:
+                limited = ASGIRateLimit(app, client.quota(self.name), timeout=30, **options)
+                scope = {"type": "http", "method": "POST", "path": "/", "client": None, "headers": []}
+                await asyncio.wait_for(limited(scope, receive, send), 60)
+                await asyncio.sleep(0)
+                self.assertEqual(asyncio.all_tasks(), {asyncio.current_task()})
+
+        asyncio.run(main())
+        return sent[0]["status"], received
+
+    def test_a_body_that_arrives_during_the_wait_is_passed_on(self):
+        async def key(request):
+            return uuid.uuid4()
+
+        for count in (1, 3, 100):
+            body = [
+                {"type": "http.request", "body": bytes([i]) * 4096, "more_body": i < count - 1} for i in range(count)
+            ]
+            self.assertEqual(self.call(self.member.url, list(body), wait=30, key=key), (200, body))
+
+    def test_a_disconnect_ends_the_wait(self):
+        messages = [{"type": "http.request"}, {"type": "http.disconnect"}]
+        self.assertEqual(self.call(Stub(self, lambda request: b"").url, messages, wait=math.inf), (499, []))
