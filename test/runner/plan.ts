@@ -60,9 +60,9 @@ const SHARED: Readonly<Record<string, readonly string[]>> = {
   processes: ['cli', 'cluster', 'kill', 'released', 'tour'],
   http: ['access', 'gateway', 'http', 'session'],
   client: ['client', 'quota'],
-  storage: ['etcd', 'peers', 'storage', 'tls'],
+  storage: ['etcd', 'peers', 'storage'],
   other: [],
-  [COVERING]: ['machine', 'protocol'],
+  [COVERING]: ['machine', 'protocol', 'tls'],
 }
 
 export const isLong = (file: string): boolean => file.endsWith('.long.ts')

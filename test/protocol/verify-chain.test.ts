@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { ChainVerifier, chainedEvent, type EventBody, eventBytes } from '@leasehold/protocol'
 import { chainHash } from '@leasehold/server/cli'
 import t from '#tap'
-import fc from '../../support/fast-check.js'
+import fc from '../support/fast-check.js'
 
 function chain(count: number): EventBody[] {
   const events: EventBody[] = []
@@ -98,4 +98,10 @@ t.test('missing, swapped and forged events are detected', async (t) => {
   )
   t.match(check([{ ...events[0]!, at: 'yesterday' }]).broken, { seq: 1 })
   t.match(check([{ ...events[4]!, previousHash: null as never }]).broken, { seq: 5, why: /cannot be recomputed/ })
+})
+
+t.test('after a gap, an event must only match its own hash', async (t) => {
+  const events = chain(6)
+  t.equal(check(events.slice(0, 2)).add(events[5]!, true), true)
+  t.equal(check(events.slice(0, 2)).add({ ...events[5]!, holder: 'other' }, true), false)
 })
