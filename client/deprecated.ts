@@ -1,6 +1,6 @@
 /** Earlier names of public exports, kept for compatibility. */
 import { type Environment, systemEnvironment } from './core/environment.js'
-import type { LeaseWork } from './lease/with-lease.js'
+import type { LeaseWork } from './lease/lease.js'
 import type { PoolInput } from './pool/types.js'
 import type { AdmissionBasis, QuotaInput, TryTakeResult } from './quota/types.js'
 import type { LeadDecision } from './types.js'

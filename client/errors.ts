@@ -95,8 +95,15 @@ export class LeaseHeldError extends LeaseholdError {
 
 const LOSS_HINTS: Partial<Record<LossReason, string>> = {
   // The most common mistake is to expect background renewal.
-  expired: ". Leases are not renewed in the background: call ensure(), or a worker's checkIn(), as the work proceeds",
-  deleted: '. Its pool was deleted',
+  expired:
+    "Leases are not renewed in the background: call ensure(), or a worker's checkIn(), as the work proceeds, or give withLease() a renewFor",
+  deleted: 'Its pool was deleted',
+}
+
+/** The message of a LeaseLostError. `hint` replaces the usual one for that reason. */
+export function lossMessage(leaseName: string, token: number, reason: LossReason, hint?: string | null): string {
+  const help = hint ?? LOSS_HINTS[reason]
+  return `the grant of ${leaseName} with token ${token} has ended: ${reason}${help === undefined ? '' : `. ${help}`}`
 }
 
 /** `LEASE_LOST`: the caller no longer holds the grant. A lost lease never becomes valid again; acquire a new one. */
@@ -108,8 +115,7 @@ export class LeaseLostError extends LeaseholdError {
   readonly token: number
 
   constructor(leaseName: string, token: number, reason: LossReason, executed: Executed = 'yes', detail?: string) {
-    const text = `the grant of ${leaseName} with token ${token} has ended: ${reason}`
-    super('LEASE_LOST', detail ?? text + (LOSS_HINTS[reason] ?? ''), { executed })
+    super('LEASE_LOST', detail ?? lossMessage(leaseName, token, reason), { executed })
     this.reason = reason
     this.token = token
   }

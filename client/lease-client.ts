@@ -4,19 +4,26 @@ import { checkName, checkToken } from '@leasehold/protocol/core'
 import { assemble, type Core, prepare } from './core/assemble.js'
 import { type Environment, systemEnvironment } from './core/environment.js'
 import { abortedError, checked, LeaseHeldError } from './errors.js'
-import { acquire, checkAcquire } from './lease/acquire.js'
+import { acquire, acquireOnce, checkAcquire, splitOptions } from './lease/acquire.js'
 import { acquireAll, type NameWithSlots } from './lease/acquire-all.js'
 import { Grant } from './lease/grant.js'
 import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
-import { DISPOSE_MS, Lease } from './lease/lease.js'
+import { DISPOSE_MS, Lease, type LeaseWork } from './lease/lease.js'
 import type { LeaseGroup } from './lease/lease-group.js'
 import { releaseGrant } from './lease/release.js'
 import { claim } from './lease/renewals.js'
-import { checkWork, type LeaseWork, runWithLease } from './lease/with-lease.js'
+import { checkWork, runWork, type WorkOptions } from './lease/with-lease.js'
 import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
 import { Timeout } from './time/timer-wheel.js'
-import type { AcquireOptions, ClientOptions, CloseOptions, TryAcquireOptions, WaitOptions } from './types.js'
+import type {
+  AcquireOptions,
+  ClientOptions,
+  CloseOptions,
+  TryAcquireOptions,
+  WaitOptions,
+  WithLeaseOptions,
+} from './types.js'
 import { checkOptionNames, type KnownOptions } from './util/unknown-options.js'
 
 const CLOSE_OPTIONS: KnownOptions<CloseOptions> = { release: true }
@@ -63,9 +70,9 @@ export class LeaseClient implements AsyncDisposable {
   }
 
   /**
-   * Acquires a lease. If it is held, waits in the lease's queue for up to `wait`. Leases are not reentrant, and nothing
-   * renews them in the background: call {@link Lease.ensure} as the work proceeds. With `slots`, several holders
-   * share the lease.
+   * Acquires a lease. If it is held, waits in the lease's queue for up to `wait`. Leases are not reentrant. To keep
+   * one, call {@link Lease.ensure} as the work proceeds, or {@link Lease.run} with `renewFor`. With `slots`, several
+   * holders share the lease.
    *
    * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is still held when `wait` has passed.
    * @throws {@link LeaseLostError} `LEASE_LOST` if the lease was granted but ended before the client could use it.
@@ -117,27 +124,60 @@ export class LeaseClient implements AsyncDisposable {
 
   /**
    * Acquires a lease, runs `work`, and releases the lease whether or not `work` throws. Waits at most 2 s for the
-   * release. The work should check the lease or stop on its signal. Work that takes longer than the TTL must renew the
-   * lease with {@link Lease.ensure}.
+   * release. The work should stop on its signal. If it can take longer than the TTL, set `renewFor`, or call
+   * {@link Lease.ensure} between its steps.
    *
    * @returns The result of `work`.
    * @throws {@link LeaseHeldError} `LEASE_HELD` if the lease is still held when `wait` has passed.
-   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease ended before `work` returned.
+   * @throws {@link LeaseLostError} `LEASE_LOST` if the lease ended before `work` returned, or if `work` stopped on its
+   * signal when `renewFor` had passed.
    * @example
    * ```ts
-   * await client.withLease('db/migration', { ttl: '5m', wait: '10m' }, (lease, signal) => doWork(lease.token, signal))
+   * await client.withLease('db/migration', { wait: '10m', renewFor: '20m' }, (lease, signal) => doWork(lease.token, signal))
    * ```
    */
-  async withLease<T>(name: string, options: AcquireOptions, work: LeaseWork<T>): Promise<T> {
+  async withLease<T>(name: string, options: WithLeaseOptions, work: LeaseWork<T>): Promise<T> {
     checkWork(work)
-    const lease = await this.acquire(name, options)
+    const [acquireOptions, workOptions] = splitOptions(this.#core, options)
+    const lease = await this.acquire(name, acquireOptions)
+    return this.#runAndRelease(lease, [lease], workOptions, work)
+  }
+
+  /**
+   * Like {@link LeaseClient.withLease}, for the leases of {@link LeaseClient.acquireAll}.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if any of the leases ended before `work` returned.
+   * @example
+   * ```ts
+   * await client.withLeases(['accounts/bob', 'accounts/alice'], { wait: '1m', renewFor: '5m' }, (group, signal) =>
+   *   doWork(group.leases[0]!.token, signal),
+   * )
+   * ```
+   */
+  async withLeases<T>(
+    names: readonly (string | NameWithSlots)[],
+    options: WithLeaseOptions,
+    work: LeaseWork<T, LeaseGroup>,
+  ): Promise<T> {
+    checkWork(work)
+    const [acquireOptions, workOptions] = splitOptions(this.#core, options)
+    const group = await this.acquireAll(names, acquireOptions)
+    return this.#runAndRelease(group, group.leases, workOptions, work)
+  }
+
+  async #runAndRelease<T, Held extends Lease | LeaseGroup>(
+    held: Held,
+    leases: readonly Lease[],
+    options: WorkOptions,
+    work: LeaseWork<T, Held>,
+  ): Promise<T> {
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
-    const running = runWithLease(this.#core.activeWork, lease, options.signal, work)
+    const running = runWork(this.#core, leases.map(Lease.grantOf), options, (signal) => work(held, signal))
     const result = await running.catch(async (error: unknown) => {
-      await lease[Symbol.asyncDispose]()
+      await held[Symbol.asyncDispose]()
       throw error
     })
-    await lease.finish({ timeout: DISPOSE_MS })
+    await held.finish({ timeout: DISPOSE_MS })
     return result
   }
 
@@ -162,7 +202,8 @@ export class LeaseClient implements AsyncDisposable {
     checkWork(work)
     const { min: _min, onError: _onError, ...acquireOptions } = options
     checkAcquire(this.#core, name, acquireOptions)
-    await new LeaderLoop(this.#core, name, (acquireOptions) => this.acquire(name, acquireOptions), options, work).run()
+    const campaign = (options: AcquireOptions) => acquireOnce(this.#core, checkAcquire(this.#core, name, options))
+    await new LeaderLoop(this.#core, name, campaign, options, work).run()
   }
 
   /**

@@ -151,10 +151,10 @@ export interface TryAcquireOptions extends WaitOptions {
   readonly slots?: number | undefined
 }
 
-/** Options of `acquire()`, `acquireAll()` and `withLease()`. */
+/** Options of `acquire()` and `acquireAll()`. */
 export interface AcquireOptions extends TryAcquireOptions {
   /**
-   * How long to wait in the queue if the lease is held: up to 1 hour.
+   * How long to wait in the queue if the lease is held: up to 1 hour, or `Infinity`, which also outlasts outages.
    * @defaultValue `0`
    */
   readonly wait?: Duration | undefined
@@ -164,6 +164,19 @@ export interface AcquireOptions extends TryAcquireOptions {
    */
   readonly priority?: number | undefined
 }
+
+/** Options of `Lease.run()` and `LeaseGroup.run()`. */
+export interface RunOptions {
+  /**
+   * The longest that the work may take: 1 ms to 365 days. Until the work ends or this time has passed, the client renews
+   * the lease on a timer. Then it aborts the work's signal, and the lease expires within one TTL.
+   * @defaultValue no renewal, except by `ensure()` and `renew()`
+   */
+  readonly renewFor?: Duration | undefined
+}
+
+/** Options of `withLease()` and `withLeases()`. */
+export interface WithLeaseOptions extends AcquireOptions, RunOptions {}
 
 /** Options of `Lease.handover()`. */
 export interface HandoverOptions extends WaitOptions {

@@ -91,6 +91,9 @@ export const STOPPED_MEMBER_FORMAT = 5
 /** Lets members on etcd fetch history from each other. It applies per connection, so also while the format is held. */
 export const HISTORY_FETCH_FORMAT = 5
 
+/** Adds acquires that wait without a time limit, and regain their place after an eviction. */
+export const WAIT_FOREVER_FORMAT = 5
+
 /** Lets the leader extend the time to claim an offer while etcd is slow. */
 export const OFFER_EXTENSION_FORMAT = 5
 

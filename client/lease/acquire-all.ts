@@ -3,7 +3,7 @@
  * waits can form among them.
  *
  * Invariant: the caller gets every lease or none. While it waits for one, the earlier ones are renewed on a timer. That
- * cannot hide stuck work, because no work has started and `wait` bounds it.
+ * cannot hide stuck work, because no work has started.
  */
 
 import { checkName, checkSlots, describe } from '@leasehold/protocol/core'
@@ -14,6 +14,7 @@ import { onAbort } from '../util/abort.js'
 import { type AcquireArgs, type AcquireDeps, acquire, checkAcquire } from './acquire.js'
 import type { Lease } from './lease.js'
 import { LeaseGroup } from './lease-group.js'
+import { untilGranted } from './unlimited-wait.js'
 
 /** Each name costs one round trip. */
 const NAMES_MAX = 100
@@ -40,11 +41,19 @@ export async function acquireAll(
     .toSorted((a, b) => (a.name === b.name ? a.slots - b.slots : a.name < b.name ? -1 : 1))
     .filter(({ name }, at, sorted) => name !== sorted[at - 1]?.name)
   const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
+  const { signal } = args.callOptions
+  const attempt = async () => {
+    throwIfStopped(deps, signal)
+    const leases = await acquireInOrder(deps, ordered, args, waitEndMs)
+    return new LeaseGroup(
+      deps,
+      requested.map(({ name }) => leases.find((lease) => lease.name === name)!),
+    )
+  }
+  if (args.waitMs === Number.POSITIVE_INFINITY) return untilGranted(deps, ordered[0]?.name ?? '', signal, attempt)
   for (;;) {
-    throwIfStopped(deps, args.callOptions.signal)
     try {
-      const leases = await acquireInOrder(deps, ordered, args, waitEndMs)
-      return new LeaseGroup(requested.map(({ name }) => leases.find((lease) => lease.name === name)!))
+      return await attempt()
     } catch (error) {
       if (!(error instanceof LeaseLostError) || deps.clocks.monotonicMs() >= waitEndMs) throw error
     }
@@ -71,7 +80,7 @@ async function acquireInOrder(
   waitEndMs: number,
 ): Promise<Lease[]> {
   const leases: Lease[] = []
-  const held = new LeaseGroup(leases)
+  const held = new LeaseGroup(deps, leases)
   const { signal: caller } = args.callOptions
   /** Its reason is the error to throw. */
   const stop = new AbortController()

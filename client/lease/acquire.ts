@@ -10,7 +10,6 @@ import {
   checkName,
   checkSlots,
   checkTtlMs,
-  checkWaitMs,
   durationMs,
   ERRORS,
   encodeRequest,
@@ -23,20 +22,23 @@ import {
   OK,
   OP,
 } from '@leasehold/protocol/core'
-import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
+import { abortedError, checked, invalidArgument, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { needingUpgrade, type RevisionDeps } from '../rpc/older-member.js'
 import { grantError, PendingToken, type RequestOptions } from '../rpc/request.js'
 import { type SleepDeps, sleep } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
-import type { AcquireOptions } from '../types.js'
+import type { AcquireOptions, RunOptions, WithLeaseOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
-import type { KnownOptions } from '../util/unknown-options.js'
+import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { AcquireCancellations } from './acquire-cancellation.js'
+import { parseRenewFor } from './bounded-renewal.js'
 import { Grant, type GrantDeps } from './grant.js'
 import { Lease, type LeaseDeps } from './lease.js'
 import { claim } from './renewals.js'
+import { untilGranted } from './unlimited-wait.js'
+import type { WorkOptions } from './with-lease.js'
 
 export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
   readonly connections: GrantDeps['connections'] & RevisionDeps['connections']
@@ -50,6 +52,7 @@ export interface AcquireArgs {
   readonly name: string
   readonly holder: string
   readonly ttlMs: number
+  /** May be Infinity. */
   readonly waitMs: number
   readonly priority: number
   readonly lockDelayMs: number
@@ -69,6 +72,16 @@ const OPTIONS: KnownOptions<AcquireOptions> = {
   ...WAIT_OPTIONS,
 }
 
+const WITH_LEASE_OPTIONS: KnownOptions<WithLeaseOptions> = { ...OPTIONS, renewFor: true }
+
+/** Splits the options of `withLease()` into those of the acquire and of the work. Throws INVALID_ARGUMENT. */
+export function splitOptions(deps: AcquireDeps, options: WithLeaseOptions = {}): [AcquireOptions, WorkOptions] {
+  checkOptionNames(deps, 'acquire', options, WITH_LEASE_OPTIONS)
+  // Options may be inherited or getters, which a spread would lose.
+  const acquireOptions = Object.fromEntries(Object.keys(OPTIONS).map((name) => [name, Reflect.get(options, name)]))
+  return [acquireOptions, { signal: options.signal, renewForMs: parseRenewFor(options.renewFor) }]
+}
+
 /** Throws INVALID_ARGUMENT or TOO_LARGE, naming the field. */
 export function checkAcquire(
   deps: AcquireDeps,
@@ -76,13 +89,16 @@ export function checkAcquire(
   options: AcquireOptions,
   method = 'acquire',
 ): AcquireArgs {
+  // Ignoring it would let the lease expire under work that relies on it.
+  if ((options as RunOptions).renewFor !== undefined)
+    throw invalidArgument('renewFor needs a function to run: pass it to withLease(), withLeases() or run()')
   const callOptions = parseCallOptions(deps, method, options, OPTIONS)
   const { priority, lockDelayMs, meta } = LEASE_OPS.acquire.fields
   return checked(() => ({
     name: checkName(name, 'name'),
     holder: checkName(options.holder ?? deps.holder, 'holder'),
     ttlMs: checkTtlMs(options.ttl === undefined ? LIMITS.ttlMsDefault : durationMs(options.ttl, 'ttl'), 'ttl'),
-    waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
+    waitMs: checkWait(options.wait ?? 0),
     priority: priority.check(options.priority ?? priority.default, 'priority'),
     lockDelayMs: lockDelayMs.check(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay'),
     meta: meta.check(options.meta ?? null, 'meta'),
@@ -90,6 +106,16 @@ export function checkAcquire(
     callOptions,
   }))
 }
+
+function checkWait(wait: unknown): number {
+  if (wait === Number.POSITIVE_INFINITY) return wait
+  const waitMs = durationMs(wait, 'wait')
+  if (waitMs <= LIMITS.waitMsMax) return waitMs
+  throw invalidArgument(`wait must be at most ${LIMITS.waitMsMax} ms (1 hour), or Infinity, not ${String(wait)}`)
+}
+
+/** The deadline of an unlimited wait. The timer wheel needs a finite one. */
+const NEVER_MS = 2 ** 50
 
 interface Reply {
   readonly code: number
@@ -101,10 +127,12 @@ class AcquireCall extends Call {
   override readonly op = OP.acquire
   override readonly needsClusterTime = true
   override readonly paced = true
+  override persistent = false
   readonly seq: number
   readonly #deps: AcquireDeps
   readonly #args: AcquireArgs
   readonly #waitEndMs: number
+  readonly #waitForever: boolean
   readonly #resolve: (reply: Reply) => void
   readonly #reject: (error: LeaseholdError) => void
   readonly #token: PendingToken
@@ -113,6 +141,7 @@ class AcquireCall extends Call {
     deps: AcquireDeps,
     args: AcquireArgs,
     waitEndMs: number,
+    waitForever: boolean,
     resolve: (reply: Reply) => void,
     reject: (error: LeaseholdError) => void,
   ) {
@@ -123,16 +152,22 @@ class AcquireCall extends Call {
     this.#deps = deps
     this.#args = args
     this.#waitEndMs = waitEndMs
+    this.#waitForever = waitForever
     this.#resolve = resolve
     this.#reject = reject
   }
 
   override queuedForMs(): number {
-    return Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs())
+    return Math.min(Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs()), LIMITS.waitMsMax)
   }
 
   override fields(): readonly unknown[] {
-    const args = this.#args.waitMs === 0 ? this.#args : { ...this.#args, waitMs: Math.ceil(this.queuedForMs()) }
+    // Giving up would cost an unlimited wait its place.
+    this.persistent = this.queued && this.#waitEndMs === Number.POSITIVE_INFINITY
+    const args =
+      this.#args.waitMs === 0
+        ? this.#args
+        : { ...this.#args, waitMs: Math.ceil(this.queuedForMs()), waitForever: this.#waitForever }
     return encodeRequest(LEASE_OPS.acquire, args, this.#token.forAttempt())
   }
 
@@ -153,7 +188,13 @@ class AcquireCall extends Call {
 }
 
 /** Resolves with the lease. Throws LeaseHeldError, LeaseLostError, ABORTED, or the error that prevented a reply. */
-export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
+export function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
+  if (args.waitMs !== Number.POSITIVE_INFINITY) return acquireOnce(deps, args)
+  return untilGranted(deps, args.name, args.callOptions.signal, () => acquireOnce(deps, args))
+}
+
+/** Like `acquire`, but an unlimited wait also ends if its request does. For callers that have their own loop. */
+export async function acquireOnce(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
   const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
   for (;;) {
     const sent = sendAcquire(deps, args, waitEndMs)
@@ -193,6 +234,7 @@ function sendAcquire(
   deps: AcquireDeps,
   args: AcquireArgs,
   waitEndMs: number,
+  waitForever = waitEndMs === Number.POSITIVE_INFINITY,
 ): Promise<{ call: AcquireCall; reply: Reply }> {
   const { signal, timeoutMs } = args.callOptions
   if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
@@ -210,11 +252,13 @@ function sendAcquire(
       stop()
       // A throttled acquire was never sent and cost the member nothing, so it is retried while its wait lasts.
       const delayMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
-      if (delayMs === 0 || delayMs >= call.queuedForMs()) reject(error)
-      else resolve(sleep(deps, delayMs, signal).then(() => sendAcquire(deps, args, waitEndMs)))
+      // A cluster before format 5 rejects `waitForever`. There the request waits for as long as one can.
+      if (waitForever && error.code === 'INVALID_ARGUMENT') resolve(sendAcquire(deps, args, waitEndMs, false))
+      else if (delayMs === 0 || delayMs >= call.queuedForMs()) reject(error)
+      else resolve(sleep(deps, delayMs, signal).then(() => sendAcquire(deps, args, waitEndMs, waitForever)))
     }
-    const call = new AcquireCall(deps, args, waitEndMs, answered, failed)
-    deps.calls.submit(call, Math.max(waitEndMs, deps.clocks.monotonicMs()) + timeoutMs)
+    const call = new AcquireCall(deps, args, waitEndMs, waitForever, answered, failed)
+    deps.calls.submit(call, Math.min(Math.max(waitEndMs, deps.clocks.monotonicMs()) + timeoutMs, NEVER_MS))
   })
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { Granted, LossReason } from '@leasehold/protocol/core'
-import { LeaseLostError } from '../errors.js'
+import { type LeaseholdError, LeaseLostError, lossMessage } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
@@ -29,6 +29,14 @@ export interface GrantDeps {
 export interface PendingRenewal {
   wait(): Promise<void>
   abandon(): void
+  /** Stops its retries, unless a caller waits for it. Does nothing once it has ended. */
+  withdrawUnlessAwaited(): void
+}
+
+/** Renews a grant on a timer. */
+export interface Renewer {
+  /** Why it could not prevent this end, as a sentence for a message, or null if renewals have nothing to do with it. */
+  explain(reason: LossReason): string | null
 }
 
 /** A release, in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
@@ -75,6 +83,12 @@ export class Grant extends WheelEntry implements TimeJumpListener {
   failures = 0
   /** The earliest time for the next renewal after a failure, on the monotonic clock. */
   notBeforeMs = 0
+  /** The error of the last renewal, if it failed. */
+  renewalError: LeaseholdError | null = null
+  /** Set while work with `renewFor` runs, and kept if the grant ends meanwhile. */
+  renewer: Renewer | null = null
+  /** Its expiry under running work has caused a warning. */
+  warned = false
 
   /** A new grant has no validity until `renewed` applies a reply. */
   constructor(deps: GrantDeps, info: GrantInfo, mark: Mark) {
@@ -110,7 +124,10 @@ export class Grant extends WheelEntry implements TimeJumpListener {
 
   /** The error for the loss, always the same object, or null if the grant has not ended. */
   get lost(): LeaseLostError | null {
-    if (this.#ended !== null) this.#lost ??= new LeaseLostError(this.info.name, this.info.token, this.#ended)
+    if (this.#ended === null || this.#lost !== null) return this.#lost
+    const { name, token } = this.info
+    const message = lossMessage(name, token, this.#ended, this.renewer?.explain(this.#ended))
+    this.#lost = new LeaseLostError(name, token, this.#ended, 'yes', message)
     return this.#lost
   }
 
@@ -120,6 +137,7 @@ export class Grant extends WheelEntry implements TimeJumpListener {
     const mark = clockRate.answered(sent, clusterMs)
     if (this.#ended !== null) return
     this.failures = 0
+    this.renewalError = null
     this.connection = this.#deps.connections.generation
     if (this.info.ttlMs !== ttlMs) this.info = { ...this.info, ttlMs, holder }
     if (slots > 1 && this.info.shared === undefined) this.info = { ...this.info, shared: { slot, slots } }

@@ -1,19 +1,17 @@
 /**
  * The leader election loop behind `lead()`: wait for the lease, run the work while it is held, step down when the work
  * stops or throws, and campaign again when the lease is lost. The lease is renewed between calls of the work or by the
- * work itself, never in the background. Every failure is reported, and only work that returns 'again' repeats without a
- * delay.
+ * work itself, never on a timer of its own. Every failure is reported, and only work that returns 'again' repeats
+ * without a delay.
  */
 
-import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
+import { type Duration, durationMs } from '@leasehold/protocol/core'
 import { abortedError, checked, LeaseholdError, LeaseLostError } from '../errors.js'
-import type { Session } from '../rpc/session.js'
 import { type SleepDeps, sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
-import type { ActiveWork } from './active-work.js'
-import { DISPOSE_MS, type Lease } from './lease.js'
-import { runWithLease } from './with-lease.js'
+import { DISPOSE_MS, Lease } from './lease.js'
+import { runWork, type WorkDeps } from './with-lease.js'
 
 /**
  * One round of a leader's work, called repeatedly while the lease is held. `signal` aborts when the lease is lost or
@@ -26,7 +24,7 @@ const BACKOFF_MAX_MS = 30_000
 /** The time between campaigns that end at once, and between calls of work that returns no valid decision. */
 const INTERVAL_MS = 1_000
 
-/** Options of `lead()`. Unlike in `acquire()`, `wait` defaults to 1 hour, and the acquire repeats when it runs out. */
+/** Options of `lead()`. Unlike in `acquire()`, `wait` defaults to `Infinity`, and the acquire repeats when it runs out. */
 export interface LeadOptions extends AcquireOptions {
   /**
    * The validity that the lease must have left before each call of the work.
@@ -52,11 +50,7 @@ interface Outcome {
 const LOST: Outcome = { stop: false, failed: false, error: null }
 const STOP: Outcome = { stop: true, failed: false, error: null }
 
-export interface LeadDeps extends SleepDeps {
-  readonly session: Pick<Session, 'seed'>
-  readonly activeWork: ActiveWork
-  readonly warn: (detail: string) => void
-}
+export interface LeadDeps extends SleepDeps, WorkDeps {}
 
 export class LeaderLoop {
   readonly #deps: LeadDeps
@@ -79,7 +73,7 @@ export class LeaderLoop {
   ) {
     this.#deps = deps
     this.#name = name
-    this.#acquire = () => acquire({ ...options, wait: options.wait ?? LIMITS.waitMsMax })
+    this.#acquire = () => acquire({ ...options, wait: options.wait ?? Number.POSITIVE_INFINITY })
     this.#signal = options.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
     this.#onError = onError ?? ((error) => deps.warn(`leading ${name}: ${formatError(error)}`))
@@ -133,7 +127,8 @@ export class LeaderLoop {
       }
       let decision: unknown
       try {
-        decision = await runWithLease(this.#deps.activeWork, lease, this.#signal, this.#work)
+        const options = { signal: this.#signal, renewForMs: null }
+        decision = await runWork(this.#deps, [Lease.grantOf(lease)], options, (signal) => this.#work(lease, signal))
       } catch (error) {
         return this.#workFailed(lease, error)
       }
@@ -181,7 +176,7 @@ async function stepDown(lease: Lease): Promise<Outcome> {
 /** Maps an error from acquiring or holding the lease to an outcome. Rethrows errors that are not retryable. */
 function recover(error: unknown, held: boolean): Outcome {
   if (!(error instanceof LeaseholdError)) throw error
-  if (error.code === 'LEASE_HELD') return LOST
+  if (error.code === 'LEASE_HELD' || error.code === 'STALE') return LOST
   if (error.code === 'LEASE_LOST') return held && !wasGivenUp(error) ? { ...LOST, error } : LOST
   if (error.retryable) return { stop: false, failed: true, error }
   throw error

@@ -2,9 +2,10 @@
 
 import { type Duration, durationMs } from '@leasehold/protocol/core'
 import { checked } from '../errors.js'
-import type { WaitOptions } from '../types.js'
+import type { RunOptions, WaitOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
-import type { Lease } from './lease.js'
+import { Lease, type LeaseDeps, parseRun } from './lease.js'
+import { runWork, throwIfLost } from './with-lease.js'
 
 /** `ensure()` gives up if some lease still has less than `min` left after this many rounds of renewals. */
 const ROUNDS_MAX = 3
@@ -23,10 +24,12 @@ const ROUNDS_MAX = 3
 export class LeaseGroup implements AsyncDisposable {
   /** The lease for each name, in the order of the names. A repeated name has the same lease each time. */
   readonly leases: readonly Lease[]
+  readonly #deps: LeaseDeps
   #loss: AbortController | null = null
 
   /** Internal. Use `acquireAll()`. */
-  constructor(leases: readonly Lease[]) {
+  constructor(deps: LeaseDeps, leases: readonly Lease[]) {
+    this.#deps = deps
     this.leases = leases
   }
 
@@ -65,6 +68,35 @@ export class LeaseGroup implements AsyncDisposable {
       else onAbort(signal, () => loss.abort(signal.reason))
     }
     return loss.signal
+  }
+
+  /**
+   * Runs `work` under all leases. See {@link Lease.run}. If one is lost, `renewFor` keeps renewing the others.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` if any lease was lost before `work` returned.
+   */
+  async run<T>(work: (signal: AbortSignal) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
+    const renewForMs = parseRun(this.#deps, work, options)
+    const grants = this.leases.map(Lease.grantOf)
+    const holds: Disposable[] = []
+    try {
+      for (const lease of this.leases) holds.push(lease.hold())
+      const result = await runWork(this.#deps, grants, { renewForMs }, work)
+      throwIfLost(grants)
+      return result
+    } finally {
+      for (const hold of holds) hold[Symbol.dispose]()
+    }
+  }
+
+  /**
+   * Releases all leases, and verifies that they were held until now. See {@link Lease.finish}.
+   *
+   * @throws {@link LeaseLostError} `LEASE_LOST` for the first lease that had already ended, once all are released.
+   */
+  async finish(options: WaitOptions = {}): Promise<void> {
+    const results = await Promise.allSettled([...new Set(this.leases)].map((lease) => lease.finish(options)))
+    for (const result of results) if (result.status === 'rejected') throw result.reason
   }
 
   /**

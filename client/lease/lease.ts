@@ -1,6 +1,6 @@
 /**
- * The holder's handle for a lease. Invariants: it never renews in the background, and it ends locally before any
- * request that ends it is sent.
+ * The holder's handle for a lease. Invariants: it renews in the background only for `renewFor`, and it ends locally
+ * before any request that ends it is sent.
  */
 
 import {
@@ -17,16 +17,19 @@ import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-option
 import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import { validityMs } from '../time/validity.js'
-import type { HandoverOptions, WaitOptions } from '../types.js'
+import type { HandoverOptions, RunOptions, WaitOptions } from '../types.js'
+import { onAbort } from '../util/abort.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
-import type { ActiveWork } from './active-work.js'
+import { parseRenewFor } from './bounded-renewal.js'
 import { Drain } from './drain.js'
 import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
 import { type ReleaseDeps, releaseGrant } from './release.js'
 import { startRenewal, unlessAborted } from './renewals.js'
+import { checkWork, runWork, throwIfLost, type WorkDeps, warnIfExpired } from './with-lease.js'
 
 const HANDOVER_OPTIONS: KnownOptions<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
+const RUN_OPTIONS: KnownOptions<RunOptions> = { renewFor: true }
 
 const DONE: Promise<void> = Promise.resolve()
 const DRAIN_MS = 10_000
@@ -39,10 +42,14 @@ const minTooLargeError = (minMs: number, maxMs: number, ttlMs: number) =>
 /** `await using` waits no longer than this for the release. */
 export const DISPOSE_MS = 2_000
 
-export interface LeaseDeps extends RpcDeps, ReleaseDeps {
-  readonly drift: number
+/**
+ * The work of `withLease()`, or with a `LeaseGroup` that of `withLeases()`. `signal` aborts, with the same reason, when
+ * a lease ends or the caller's signal aborts. It also aborts when `renewFor` has passed.
+ */
+export type LeaseWork<T, Held = Lease> = (lease: Held, signal: AbortSignal) => Promise<T> | T
+
+export interface LeaseDeps extends RpcDeps, ReleaseDeps, WorkDeps {
   readonly grants: GrantTable
-  readonly activeWork: ActiveWork
   readonly stats: StatsRecorder
 }
 
@@ -64,8 +71,8 @@ brandError(NotTransferredError, 'NotTransferredError')
 
 /**
  * A held lease, as returned by `acquire()`. Checks are local and cost two clock reads. The lease is renewed only when
- * you use it, so work that is stuck loses it. A check fails before the cluster can grant the lease to another holder,
- * provided that clock rates are accurate to 0.5%.
+ * you use it or for a bounded `renewFor`, so work that is stuck loses it. A check fails before the cluster can grant the
+ * lease to another holder, provided that clock rates are accurate to 0.5%.
  *
  * @example
  * ```ts
@@ -97,6 +104,11 @@ export class Lease implements AsyncDisposable {
     this.#fullMs = validityMs(grant.info.ttlMs, deps.drift)
     deps.grants.add(grant)
     deps.stats.lease(grant.info, 'held')
+  }
+
+  /** Internal. */
+  static grantOf(lease: Lease): Grant {
+    return lease.#grant
   }
 
   /** The fields that a fence needs, so that `JSON.stringify(lease)` can be sent to the protected resource. */
@@ -243,18 +255,29 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Runs `work` inside {@link Lease.hold}, and passes it the loss signal. Throws what `hold` or `work` throws.
+   * Runs `work` inside {@link Lease.hold}, and passes it a signal that aborts when the lease ends or `renewFor` has
+   * passed. It does not release the lease. Throws what `hold` or `work` throws.
    *
+   * @throws {@link LeaseLostError} `LEASE_LOST` with `renewFor`, if the lease was lost before `work` returned.
    * @example
    * ```ts
-   * await lease.run((signal) => doWork(lease.token, signal))
+   * await lease.run((signal) => doWork(lease.token, signal), { renewFor: '20m' })
    * ```
    */
-  async run<T>(work: (signal: AbortSignal) => Promise<T> | T): Promise<T> {
+  async run<T>(work: (signal: AbortSignal) => Promise<T> | T, options: RunOptions = {}): Promise<T> {
+    const renewForMs = parseRun(this.#deps, work, options)
     const hold = this.hold()
+    const grant = this.#grant
+    const lost = this.lostSignal()
+    const unsubscribe = onAbort(lost, () => warnIfExpired(this.#deps, grant))
     try {
-      return await work(this.lostSignal())
+      if (renewForMs === null) return await work(lost)
+      const result = await runWork(this.#deps, [grant], { renewForMs }, work)
+      throwIfLost([grant])
+      return result
     } finally {
+      grant.remainingMs()
+      unsubscribe()
       hold[Symbol.dispose]()
     }
   }
@@ -419,6 +442,13 @@ export class Lease implements AsyncDisposable {
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
     return parseCallOptions(this.#deps, method, options)
   }
+}
+
+/** Validates the arguments of `run()`, and returns `renewFor` in milliseconds or null. */
+export function parseRun(deps: LeaseDeps, work: unknown, options: RunOptions): number | null {
+  checkWork(work, 'the first argument of run(), before its options')
+  checkOptionNames(deps, 'run', options, RUN_OPTIONS)
+  return parseRenewFor(options?.renewFor)
 }
 
 // Calls such as ensure('2s') are on the application's hot path, so the last parsed string is cached.

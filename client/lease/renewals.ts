@@ -1,6 +1,6 @@
 /**
- * Renews and claims grants. A grant has at most one renewal in flight, and only a use of the grant starts one. Renewals
- * from one event-loop iteration share a frame, and their retries have their own budget.
+ * Renews and claims grants. A grant has at most one renewal in flight, started by a use of it or by `renewFor`.
+ * Renewals from one event-loop iteration share a frame, and their retries have their own budget.
  */
 
 import { encodeRequest, GRANTED, LEASE_OPS, LOST, OK, OP, type Op, WORKER_OPS } from '@leasehold/protocol/core'
@@ -73,11 +73,18 @@ class RenewalCall extends Call implements PendingRenewal {
     this.#reject?.(this.#grant.lost!)
   }
 
+  withdrawUnlessAwaited(): void {
+    if (this.#promise !== null || this.#grant.renewal !== this) return
+    this.#deps.calls.withdraw(this)
+    this.#grant.renewal = null
+  }
+
   override failed(error: LeaseholdError): void {
     const { clocks, session } = this.#deps
     const grant = this.#grant
     grant.renewal = null
     grant.failures++
+    grant.renewalError = error
     grant.notBeforeMs =
       clocks.monotonicMs() + backoffMs(session.seed, grant.info.token | 0, grant.failures, RENEWAL_BACKOFF_MS_MAX)
     this.#reject?.(error)

@@ -1,46 +1,84 @@
-/** Runs work under a lease, with an abort signal that combines the lease's and the caller's. */
+/** Runs work under one or more leases: gives it an abort signal, renews for `renewFor`, and warns of an expiry. */
 
 import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
 import type { ActiveWork } from './active-work.js'
-import type { Lease } from './lease.js'
+import { BoundedRenewal, type BoundedRenewalDeps } from './bounded-renewal.js'
+import type { Grant } from './grant.js'
 
-/**
- * The work of `withLease()`. `signal` aborts, with the same reason, when the lease ends or the caller's signal aborts.
- */
-export type LeaseWork<T> = (lease: Lease, signal: AbortSignal) => Promise<T> | T
+const UNRENEWED = 'Call ensure() between its steps, or set renewFor to the longest that the work may take'
 
-/**
- * Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once.
- */
-export function checkWork(work: unknown): void {
-  if (typeof work === 'function') return
-  throw invalidArgument('work must be a function, the third argument after name and options')
+export interface WorkDeps extends BoundedRenewalDeps {
+  readonly activeWork: ActiveWork
+  readonly warn: (detail: string) => void
 }
 
-export async function runWithLease<T>(
-  activeWork: ActiveWork,
-  lease: Lease,
-  caller: AbortSignal | undefined,
-  work: LeaseWork<T>,
+export interface WorkOptions {
+  readonly signal?: AbortSignal | undefined
+  readonly renewForMs: number | null
+}
+
+/** Throws INVALID_ARGUMENT unless `work` is a function. Called before the acquire, so that the mistake shows at once. */
+export function checkWork(work: unknown, position = 'the third argument after name and options'): void {
+  if (typeof work !== 'function') throw invalidArgument(`work must be a function, ${position}`)
+}
+
+/** Settles like `work`. It neither releases the grants nor reports their loss, except through the signal. */
+export async function runWork<T>(
+  deps: WorkDeps,
+  grants: readonly Grant[],
+  { signal: caller, renewForMs }: WorkOptions,
+  work: (signal: AbortSignal) => Promise<T> | T,
 ): Promise<T> {
   const stop = new AbortController()
-  const stops: (() => void)[] = []
-  for (const signal of [lease.lostSignal(), caller]) {
-    if (signal?.aborted) stop.abort(signal.reason)
-    stops.push(onAbort(signal, () => stop.abort(signal!.reason)))
+  const cleanups: (() => void)[] = []
+  /** The reasons that come from the leases, not from the caller. */
+  const losses = new Set<unknown>()
+  const lose = (reason: unknown) => {
+    losses.add(reason)
+    stop.abort(reason)
   }
-  activeWork.enter(lease.token)
+  for (const grant of grants) {
+    const ended = () => {
+      warnIfExpired(deps, grant)
+      lose(grant.lost)
+    }
+    const lost = grant.lossSignal()
+    if (lost.aborted) lose(lost.reason)
+    cleanups.push(onAbort(lost, ended))
+    deps.activeWork.enter(grant.info.token)
+    cleanups.push(() => deps.activeWork.leave(grant.info.token))
+    if (renewForMs === null) continue
+    const renewal = new BoundedRenewal(deps, grant, renewForMs, lose)
+    cleanups.push(() => renewal.stop())
+  }
+  if (caller?.aborted) stop.abort(caller.reason)
+  cleanups.push(onAbort(caller, () => stop.abort(caller!.reason)))
   try {
-    return await work(lease, stop.signal)
+    return await work(stop.signal)
   } catch (error) {
     // Node's timers and streams wrap a signal's reason in an AbortError.
-    const loss = lease.lostSignal().reason
-    throw loss !== undefined && error instanceof Error && error.name === 'AbortError' && error.cause === loss
-      ? loss
-      : error
+    throw error instanceof Error && error.name === 'AbortError' && losses.has(error.cause) ? error.cause : error
   } finally {
-    activeWork.leave(lease.token)
-    for (const unsubscribe of stops) unsubscribe()
+    // Work that blocked the event loop ends before the timer of an expiry can fire.
+    for (const grant of grants) grant.remainingMs()
+    for (const cleanup of cleanups) cleanup()
   }
+}
+
+/** Throws LeaseLostError if a grant has ended, other than by its holder's own release or transfer. */
+export function throwIfLost(grants: readonly Grant[]): void {
+  for (const { lossReason, lost } of grants)
+    if (lost !== null && lossReason !== 'released' && lossReason !== 'transferred') throw lost
+}
+
+/** Warns once per grant, however much work runs under it. Work that ignores its signal would not find out until it ends. */
+export function warnIfExpired({ warn }: WorkDeps, grant: Grant): void {
+  const { lossReason, renewer, warned } = grant
+  if (lossReason === null || warned) return
+  // Work that renews by itself learns of a failed renewal from ensure(). Under renewFor, no call would throw it.
+  const help = renewer?.explain(lossReason) ?? (lossReason === 'expired' ? UNRENEWED : null)
+  if (help === null) return
+  grant.warned = true
+  warn(`lease ${grant.info.name} expired while its work was still running, so another holder may overlap. ${help}`)
 }

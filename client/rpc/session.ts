@@ -48,7 +48,9 @@ export class Session {
   /** Marks a request as finished: it has its result, or its cancel was answered. */
   answered(seq: number): void {
     this.#unanswered.delete(seq)
-    while (this.#lowest < this.#next && !this.#unanswered.has(this.#lowest)) this.#lowest++
+    if (seq !== this.#lowest) return
+    // An unlimited wait can be billions of requests behind, so the gap is not walked. The set is in ascending order.
+    this.#lowest = this.#unanswered.has(seq + 1) ? seq + 1 : (this.#unanswered.values().next().value ?? this.#next)
   }
 
   /** The cluster of the first handshake, to which the session stays bound. Null before that. */

@@ -190,6 +190,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.leases, o.next],
     toObject: (v) => ({ leases: v[0], next: v[1] }),
   },
+  'matched': {
+    toArray: (o) => [o.matched],
+    toObject: (v) => ({ matched: v[0] }),
+  },
   'name epoch version up down waiting forgotten frozen tenants spec routing cordoned sizedTenants': {
     toArray: (o) => [o.name, o.epoch, o.version, o.up, o.down, o.waiting, o.forgotten, o.frozen, o.tenants, o.spec, o.routing, o.cordoned, o.sizedTenants],
     toObject: (v) => ({ name: v[0], epoch: v[1], version: v[2], up: v[3], down: v[4], waiting: v[5], forgotten: v[6], frozen: v[7], tenants: v[8], spec: v[9], routing: v[10], cordoned: v[11], sizedTenants: v[12] }),

@@ -2,11 +2,11 @@
 import type { ClusterMs, WaiterId } from '../brands.js'
 import { checkRequestKey, checkSeq } from '../codec/layout.js'
 import { listOf, nested, omittedIf, oneOf, optional, type ReplyOf, reply } from '../codec/reply.js'
-import { FIRST_FORMAT, SLOTS_FORMAT } from '../formats.js'
+import { FIRST_FORMAT, SLOTS_FORMAT, WAIT_FOREVER_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { checkString } from '../validate/checks.js'
-import { EMPTY, GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
-import { integer, NAME, natural, nullable, scalar, TOKEN, text, trailing, withDefault } from './fields.js'
+import { GROUPS, NEXT, PAGE, REPLAYED } from './common.js'
+import { flag, integer, NAME, natural, nullable, scalar, TOKEN, tagged, text, trailing, withDefault } from './fields.js'
 import { command, query } from './operation.js'
 
 const META = nullable(
@@ -110,6 +110,10 @@ const BY_HOLDER = {
   sessions: true,
 } as const
 
+/** Whether an acquire joins the queue if the lease is held. */
+export const mayWait = (acquire: { readonly waitMs: number; readonly waitForever?: boolean }): boolean =>
+  acquire.waitMs > 0 || acquire.waitForever === true
+
 export const LEASE_OPS = {
   acquire: command({
     number: 1,
@@ -136,6 +140,12 @@ export const LEASE_OPS = {
         { format: SLOTS_FORMAT, absent: 1 },
       ),
       groups: GROUPS,
+      waitForever: tagged(flag('Wait without a time limit, instead of for waitMs'), {
+        tag: 1,
+        format: WAIT_FOREVER_FORMAT,
+        droppable: true,
+        absent: false,
+      }),
     },
     reply: GRANTED,
     workClass: 'acquire',
@@ -174,7 +184,10 @@ export const LEASE_OPS = {
       scope: { ...text("The scope of the acquire's request token"), from: 'caller' },
       key: scalar<number | string>({ type: 'integer', minimum: 1 }, (seq) => checkSeq(seq, 'seq'), checkRequestKey),
     },
-    reply: EMPTY,
+    reply: reply({
+      /** Older members omit it. */
+      matched: optional(flag('Whether the cluster remembers a request with this key from this principal')),
+    }),
     workClass: 'release',
     // For the HTTP route, which names the lease. On a session a cancel has no name and needs no permission.
     permissions: ['lease:hold'],

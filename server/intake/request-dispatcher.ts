@@ -15,6 +15,7 @@ import {
   type KeyChange,
   type Message,
   type MessageWith,
+  mayWait,
   OK,
   OP,
   type Op,
@@ -375,7 +376,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
 /** The key that identifies a waiter, for a waiting acquire or its cancellation. */
 function waiterKey(command: ClientCommand): number | string | null {
   if (command.op === OP.cancelWait) return command.key
-  return command.op === OP.acquire && command.waitMs > 0 ? (command.request?.key ?? null) : null
+  return command.op === OP.acquire && mayWait(command) ? (command.request?.key ?? null) : null
 }
 
 const takeKey = (id: number): string => `take ${id}`

@@ -35,7 +35,7 @@ export interface Entry {
   readonly body?: Uint8Array
 }
 
-/** The final reply to a QUEUED acquire. Every waiter gets exactly one, even if its client is gone. */
+/** The final reply to a QUEUED acquire. Each time a waiter leaves its queue it gets one, even if its client is gone. */
 export interface WaiterReply {
   readonly waiter: WaiterId
   readonly reply: Reply

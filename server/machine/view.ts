@@ -1,5 +1,12 @@
 /** Read-only views and paginated listings of the state. They use the same expiry predicate as commands. */
-import { fencingToken, type HolderView, type LeaseView, type ShardView, type WorkerView } from '@leasehold/protocol'
+import {
+  fencingToken,
+  type HolderView,
+  type LeaseView,
+  LIMITS,
+  type ShardView,
+  type WorkerView,
+} from '@leasehold/protocol'
 import { shardOf } from './commands/shards.js'
 import { LEASE_STATE, type Lease, slotOf, slotsOf } from './leases/lease.js'
 import { isDelayed, isOver } from './leases/succession.js'
@@ -94,7 +101,7 @@ export interface WaiterView {
 export function waiterViews(state: State, name: string, limit: number): { waiters: WaiterView[]; count: number } {
   const waiters = state.waiters.front(name, limit).map((waiter) => {
     const { holder, priority, ttlMs, endMs, lostMs, meta } = waiter
-    const left = remainingMs(endMs, state.time.nowMs)
+    const left = Math.min(remainingMs(endMs, state.time.nowMs), LIMITS.waitMsMax)
     return { holder, priority, slots: slotsWanted(waiter), ttlMs, remainingMs: left, connected: lostMs < 0, meta }
   })
   return { waiters, count: state.waiters.countOf(name) }

@@ -27,6 +27,8 @@ const wait: Unset<Main.WaitOptions> = { signal: _, timeout: _, criticality: _ }
 const page = { ...wait, prefix: _, after: _, limit: _ }
 const tryAcquire: Unset<Main.TryAcquireOptions> = { ...wait, ttl: _, holder: _, lockDelay: _, meta: _, slots: _ }
 const acquire: Unset<Main.AcquireOptions> = { ...tryAcquire, wait: _, priority: _ }
+const run: Unset<Main.RunOptions> = { renewFor: _ }
+const withLease: Unset<Main.WithLeaseOptions> = { ...acquire, ...run }
 const lead: Unset<Main.LeadOptions> = { ...acquire, min: _, onError: _ }
 const handover: Unset<Main.HandoverOptions> = { ...wait, drain: _, to: _ }
 const get: Unset<Main.GetOptions> = { ...wait, maxAge: _, maxStale: _, token: _ }
@@ -133,6 +135,7 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   const change = client.watch(o(watch)).next()
   await cluster.until(client.ready(o(wait)))
   const lease = await cluster.until(client.acquire('a', o(acquire)))
+  await cluster.until(client.withLease('work', o(withLease), (held) => held.run(() => {}, o(run))))
   await see(change)
   await see(other.tryAcquire('a', o(tryAcquire)))
   await see(client.get('a', o(get)))

@@ -214,7 +214,7 @@ const WAITING: Record<string, ContractCheck> = {
     const name = uniqueName('cancel')
     const token = expectGranted(t, await a.acquire(name, { ttlMs: LONG_MS }), 'acquire')
     await b.queue(name)
-    t.equal((await b.cancelWait(b.seq)).code, OK)
+    t.match(await b.cancelWait(b.seq), { code: OK, fields: [true] })
     t.equal((await b.cancelWait(b.seq)).code, OK, 'cancelling again succeeds')
     const raced = await b.queue(name)
     const third = await c.queue(name, { ttlMs: LONG_MS })

@@ -132,6 +132,20 @@ t.test('two open polls on different members do not keep taking the waiter from e
   for (const offer of offers) t.match(offer, { status: 202, token: offers[0].token })
 })
 
+t.test('waitForever needs no waitMs, and keeps its place at another member', async (t) => {
+  const { poll, send, release, queue } = await start()
+  const forever = { waitMs: 0, waitForever: true }
+  t.match(await poll(0, 'a', forever), STILL_WAITING)
+  const keyless = send(1, 'PUT', '', { holder: 'b', waitForever: true })
+  t.match(await poll(1, 'a', forever), STILL_WAITING)
+  t.same(queue(), ['a', 'b'])
+  await release()
+  const { status, token } = await poll(1, 'a', forever)
+  t.equal(status, 202)
+  await cluster.until(send(1, 'POST', '/release', { token }))
+  t.match(await cluster.until(keyless), { status: 202 })
+})
+
 t.test('a poll is checked like any other request', async (t) => {
   const { name, poll, send, queue } = await start()
   const acquire = (headers: object) => cluster.until(send(0, 'PUT', '', { holder: 'h', waitMs: 1_000 }, headers))
@@ -139,7 +153,9 @@ t.test('a poll is checked like any other request', async (t) => {
   for (const pollMs of [0, 3_600_001, 0.5]) t.match(await poll(0, 'h', {}, pollMs), { status: 400, detail: /Poll-Ms/ })
   await poll(0, 'h')
   t.match(await poll(0, 'h', { ttlMs: 500 }), { code: 'IDEMPOTENCY_MISMATCH' })
-  await cluster.until(send(1, 'POST', '/cancel', {}, { 'idempotency-key': `${name}/h` }))
+  const cancel = (key: string) => cluster.until(send(1, 'POST', '/cancel', {}, { 'idempotency-key': `${name}/${key}` }))
+  t.match(await cancel('other'), { status: 200, canceled: true, matched: false })
+  t.match(await cancel('h'), { status: 200, canceled: true, matched: true })
   t.match(await poll(0, 'h'), { code: 'STALE' })
   t.same(queue(), [])
 })

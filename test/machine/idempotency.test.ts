@@ -110,7 +110,7 @@ t.test('requests below the ack mark lose their records and never execute again',
   t.equal(d.execute(10_002, attempt(2, { name: 'b' })).code, STALE)
   t.equal(d.execute(10_002, attempt(3, { name: 'c' })).code, OK, 'the record at the mark is kept')
   t.equal(d.execute(10_002, attempt(5, { name: 'f' }, { lowest: 6 })).code, STALE, 'a request below its own mark')
-  t.same(d.execute(10_003, cancelWait('p', 's:1', 2)), { code: OK, fields: [] }, 'nothing to cancel')
+  t.same(d.execute(10_003, cancelWait('p', 's:1', 2)), { code: OK, fields: [false] }, 'nothing to cancel')
   d.at(10_004, attempt(2 ** 52, { name: 'g' }, { lowest: 2 ** 52 }))
   t.equal(count(d, 'records'), 2)
 })

@@ -264,7 +264,9 @@ t.test('a canceled waiter leaves the queue at once, and a late retry is never gr
   const d = held()
   d.at(10_001, wait('h2', 1), wait('h3', 2))
   const { replies, settled } = d.at(10_002, cancelWait('p', 's:1', 1))
-  t.same(replies[0], { code: OK, fields: [] })
+  t.same(replies[0], { code: OK, fields: [true] })
+  t.same(d.execute(10_002, cancelWait('p', 's:1', 1)).fields, [true], 'a repeated cancel has the same reply')
+  t.same(d.execute(10_002, cancelWait('other', 's:1', 2)).fields, [false], 'another principal matches nothing')
   t.same([settled[0]!.waiter, settled[0]!.reply.code], [1, codeOf('STALE')])
   t.equal(d.machine.waiterCount, 1)
   d.reload()
@@ -293,7 +295,7 @@ t.test('a cancellation releases an offer or a grant that raced with it', async (
 
 t.test('a request canceled before it arrives is never granted', async (t) => {
   const d = new Driver()
-  t.same(d.execute(10_001, cancelWait('p', 's:1', 1)), { code: OK, fields: [] })
+  t.same(d.execute(10_001, cancelWait('p', 's:1', 1)), { code: OK, fields: [false] })
   t.equal(d.execute(10_002, wait('h2', 1)).code, codeOf('STALE'))
   t.equal(d.machine.lease('a'), null)
 })
@@ -304,6 +306,26 @@ t.test('a cancellation after an eviction is final too', async (t) => {
   d.at(10_001, waiterLost(1))
   d.at(16_000, cancelWait('p', 's:1', 1))
   t.equal(d.execute(16_001, wait('h2', 1)).code, codeOf('STALE'))
+})
+
+t.test('a waiter without a time limit never times out, and regains its place after an eviction', async (t) => {
+  const d = new Driver()
+  const forever = (holder: string, key: number) => wait(holder, key, { waitMs: 0, waitForever: true })
+  const anonymous = { ...forever('h5', 4), request: null }
+  d.at(10_000, acquire('a', 'h1', { ttlMs: 1e10 }), forever('h2', 1), forever('h3', 2), forever('h4', 3), anonymous)
+  d.reload()
+  t.same(d.at(1e9, waiterLost(1), waiterLost(3), waiterLost(4)).settled, [])
+  t.same(
+    d.machine.waiters('a', 2).waiters.map(({ remainingMs }) => remainingMs),
+    [5_000, 3_600_000],
+  )
+  t.equal(d.at(1e9 + 5_000, timeEntry).settled.length, 3)
+  d.reload()
+  t.same(d.execute(1e9 + 600_000, wait('h2', 1)), { code: QUEUED, fields: [1] })
+  d.at(1e9 + 600_000, cancelWait('p', 's:1', 3))
+  t.equal(d.execute(1e9 + 600_000, forever('h4', 3)).code, codeOf('STALE'))
+  d.reload()
+  t.same(holders(d, 2e9, 3), ['h2', 'h3', 'free'])
 })
 
 t.test('a pending expiry is processed before a cancellation', async (t) => {

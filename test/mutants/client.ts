@@ -59,6 +59,14 @@ export const clientMutants: readonly Mutant[] = [
     tests: ['test/client/lease/lead.test.ts'],
   },
   {
+    name: 'client: renewFor keeps renewing after its limit',
+    violates: 'hung work loses its lease by renewFor plus one TTL',
+    find: 'if (delayMs <= 0) {\nthis.#renewal?.withdrawUnlessAwaited()',
+    replace:
+      'if (delayMs <= 0) {\nwheel.set(this, clocks.monotonicMs() + ttlMs / 2)\nstartRenewal(this.#deps, grant, leftMs)',
+    tests: ['test/client/lease/renew-for.test.ts'],
+  },
+  {
     name: 'client: a fence accepts the fencing token just below the highest',
     violates: 'a fence rejects every fencing token below the highest it has seen',
     find: 'checkedStored(resource, value)))\n      if (grant.token < highest) throw',

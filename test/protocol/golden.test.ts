@@ -59,7 +59,8 @@ t.test('replies', async (t) => {
   }
   for (const { reply, hex, values } of golden.replies) {
     // A later release may add fields, which these vectors lack.
-    t.match(codecs[reply]!.decode(arrayOf(hex)), values, reply)
+    const decoded = Object.entries(codecs[reply]!.decode(arrayOf(hex)) as object)
+    t.match(Object.fromEntries(decoded.filter(([, value]) => value !== undefined)), values, reply)
     t.equal(hexOf(pack(codecs[reply]!.encode(values))), hex, reply)
   }
 })

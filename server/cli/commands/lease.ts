@@ -1,13 +1,13 @@
 /** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
-import { randomUUID } from 'node:crypto'
 import type { AnyOf, Body } from '../api/bodies.js'
 import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
 import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
-import { type CliError, type Command, command, type Io } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
+import { type Command, command, type Io } from '../framework/command.js'
+import { parseDuration, parseWait } from '../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, table } from '../io/output.js'
+import { acquireLease } from './lease-acquire.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -64,40 +64,27 @@ const acquire = command({
     'Exits 1 if the lease is still held when --wait expires.',
   ],
   async run({ settings, operands: [name = ''], io }) {
-    const http = connect(settings, io)
-    const waitMs = parseDuration(settings.wait, 'wait')
-    const key = settings.key ?? randomUUID()
-    const query: ApiRequest = {
-      method: 'PUT',
+    const uninterrupted = { ...io, signal: new AbortController().signal }
+    const grant = await acquireLease({
+      http: connect(settings, io),
       path: leasePath(name),
-      waitMs,
       body: {
         holder: settings.holder ?? defaultName(),
         ttlMs: parseDuration(settings.ttl, 'ttl'),
-        waitMs,
         priority: settings.priority,
         lockDelayMs: parseDuration(settings['lock-delay'], 'lock-delay'),
         ...(settings.meta !== undefined && { meta: settings.meta }),
         ...(settings.slots > 1 && { slots: settings.slots }),
       },
-    }
-    const response = await http
-      .request<Body<'Granted' | 'Offered'>>(idempotent(query, key))
-      .catch(async (error: CliError) => {
-        // A generated key dies with this process, so no retry could reclaim the place in the queue or a late grant.
-        if (io.signal.aborted && settings.key === undefined) {
-          const cancel = idempotent({ method: 'POST', path: leasePath(name, '/cancel') }, key)
-          const uninterrupted = { ...io, signal: new AbortController().signal }
-          await connect({ ...settings, timeout: CANCEL_TIMEOUT }, uninterrupted)
-            .request(cancel)
-            .catch(() => undefined)
-        }
-        throw error
-      })
-    if (!('offered' in response.body)) return printGrant(response as ApiResponse<Body<'Granted'>>, settings.json, io)
-    const { token } = response.body
-    const claimed = await http.request<Body<'Granted'>>(tokenRequest(name, '/renew', { token }))
-    return printGrant(claimed, settings.json, io)
+      waitMs: parseWait(settings.wait),
+      key: settings.key,
+      io,
+      cleanUp: (request) =>
+        connect({ ...settings, timeout: CANCEL_TIMEOUT }, uninterrupted)
+          .request(request)
+          .catch(() => undefined),
+    })
+    printGrant(grant, settings.json, io)
   },
 })
 

@@ -4,7 +4,7 @@
 
 import { acquireFlags, clientFlags, defaultName } from '../flags/client.js'
 import { command } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
+import { parseDuration, parseWait } from '../framework/value-parsers.js'
 
 export const run = command({
   name: 'run',
@@ -41,7 +41,7 @@ export const run = command({
     return hold({
       name,
       ttlMs: Math.max(parseDuration(settings.ttl, 'ttl'), atLeastMs),
-      waitMs: parseDuration(settings.wait, 'wait'),
+      waitMs: parseWait(settings.wait),
       atLeastMs,
       skipHeld: settings['skip-held'],
       holder: settings.holder ?? defaultName(),

@@ -56,7 +56,12 @@ export const acquireFlags = {
     default: '10s',
     help: 'time to live; the lease expires unless renewed within this time',
   },
-  wait: { type: 'string', format: 'wait', default: '0ms', help: 'how long to wait in the queue if the lease is held' },
+  wait: {
+    type: 'string',
+    format: 'leaseWait',
+    default: '0ms',
+    help: 'how long to wait in the queue if the lease is held: up to 1h, or forever',
+  },
   holder: {
     type: 'string',
     format: 'name',

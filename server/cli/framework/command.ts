@@ -32,6 +32,7 @@ const PLACEHOLDERS: Partial<Record<FormatName, string>> = {
   duration: 'DURATION',
   ttl: 'DURATION',
   wait: 'DURATION',
+  leaseWait: 'DURATION',
   lockDelay: 'DURATION',
   moment: 'TIME',
   address: 'HOST:PORT',

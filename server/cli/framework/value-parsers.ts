@@ -71,6 +71,11 @@ export function parseDuration(input: string, field = 'it'): number {
   return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
 }
 
+/** Parses a lease's `--wait`: a duration up to the protocol's limit, or `forever` for Infinity. Throws ProtocolError. */
+export function parseWait(text: string): number {
+  return /^(forever|infinity)$/i.test(text) ? Number.POSITIVE_INFINITY : checkWaitMs(parseDuration(text), 'it')
+}
+
 const DAY = /^(\d{4})-(\d\d)-(\d\d)$/
 const CLOCK = /^\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/i
 
@@ -163,6 +168,7 @@ const TEXT_FORMATS = {
   suspension: (text) => checkInteger(parseDuration(text), 'the duration in ms', 1, LIMITS.suspensionMsMax),
   ttl: (text) => checkTtlMs(parseDuration(text), 'it'),
   wait: (text) => checkWaitMs(parseDuration(text), 'it'),
+  leaseWait: parseWait,
   lockDelay: (text) => LEASE_OPS.acquire.fields.lockDelayMs.check(parseDuration(text), 'it'),
   meta: (text) => LEASE_OPS.acquire.fields.meta.check(text, 'it'),
   idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),

@@ -9,6 +9,7 @@
 import {
   type Acquire,
   ERRORS,
+  mayWait,
   OP,
   QUEUED,
   type Reply,
@@ -80,7 +81,7 @@ export class PendingRequests {
     return new Promise((resolve) => {
       const parked = pollMs === null ? undefined : this.polls.findParked(operation as Acquire)
       if (parked?.resume(requester, resolve, pollMs!)) return
-      const needsToken = operation.op === OP.acquire && operation.waitMs > 0 && operation.request === null
+      const needsToken = operation.op === OP.acquire && mayWait(operation) && operation.request === null
       const pending = needsToken
         ? new PendingRequest(this, this.#intake, this.#withGeneratedToken(operation), this.#generatedIds, resolve)
         : new PendingRequest(this, this.#intake, operation, null, resolve)

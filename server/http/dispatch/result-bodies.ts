@@ -54,7 +54,10 @@ const BUILDERS: { readonly [Op in ResultOp]: Builder<Op> } = {
   [OP.release]: (fields) => ({ released: true, ...HANDED_OVER.decode(fields) }),
   [OP.transfer]: (fields) => ({ released: true, offered: true, ...HANDED_OVER.decode(fields) }),
   [OP.revoke]: (fields) => ({ revoked: true, ...OPERATIONS.revoke.reply.decode(fields) }),
-  [OP.cancelWait]: () => ({ canceled: true }),
+  [OP.cancelWait]: (fields) => ({
+    canceled: true,
+    matched: OPERATIONS.cancelWait.reply.decode(fields).matched === true,
+  }),
   [OP.quotaSet]: (fields, { name, spec }) => setBody(fields, name, specBody(spec)),
   [OP.quotaDelete]: (fields) => ({ deleted: true, ...CHANGED.decode(fields) }),
   [OP.keyPlanSet]: (fields, { key, plan }) => ({ key, plan, replayed: CHANGED.decode(fields).replayed }),

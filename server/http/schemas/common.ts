@@ -96,7 +96,10 @@ export const Offered = Type.Object({
   clusterId: ClusterId,
   clusterMs: Ms('Cluster time of the response'),
 })
-export const Canceled = Type.Object({ canceled: Type.Literal(true) })
+export const Canceled = Type.Object({
+  canceled: Type.Literal(true),
+  ...responseProperties(LEASE_OPS.cancelWait.reply.fields),
+})
 export const Released = Type.Object({ released: Type.Literal(true), replayed: Replayed })
 export const Transferred = Type.Object({
   released: Type.Literal(true),
@@ -119,7 +122,7 @@ export const Waiters = Type.Object({
       priority: Type.Integer(),
       slots: view.slots,
       ttlMs: Ttl,
-      remainingMs: Ms('Time until the wait ends without a grant'),
+      remainingMs: Ms('Time until the wait ends without a grant; with waitForever, always 1 hour'),
       connected: Type.Boolean({ description: 'False while a disconnected client keeps its place' }),
       meta: view.meta,
     }),

@@ -1,10 +1,10 @@
 /** Handles Acquire: grants a lease that has room, and otherwise queues the request or replies with a holder. */
 import { type Acquire, OP, QUEUED, type Reply, WAITING } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
-import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { OUTCOME, type RequestRecord, wasEvicted } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
 import { expireIfDue, timeOut } from '../leases/succession.js'
-import { slotsWanted, type Waiter } from '../leases/waiter.js'
+import { NO_DEADLINE, slotsWanted, type Waiter } from '../leases/waiter.js'
 import { granted, heldBy, lost, offered, queued, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
@@ -38,8 +38,7 @@ function execute(state: State, c: Acquire, record: RequestRecord | null): Reply 
     if (record !== null) state.records.settle(record, OUTCOME.granted, fresh.token)
     return granted(fresh, nowMs, false)
   }
-  // The first attempt fixes the deadline, even for a retry that has lost its queue position.
-  const deadlineMs = record?.outcome === OUTCOME.evicted ? record.ref : nowMs + c.waitMs
+  const deadlineMs = deadlineOf(c, record, nowMs)
   if (deadlineMs <= nowMs) {
     if (record !== null) state.records.settle(record, OUTCOME.held, lease.endMs, lease.holder, lease.meta)
     return heldBy(lease.holder, lease.endMs, lease.meta, nowMs, false)
@@ -50,8 +49,16 @@ function execute(state: State, c: Acquire, record: RequestRecord | null): Reply 
   return enqueue(state, c, record, deadlineMs)
 }
 
+/** The first attempt fixes the deadline, even for a retry that has lost its queue position. */
+function deadlineOf(c: Acquire, record: RequestRecord | null, nowMs: number): number {
+  if (record?.outcome === OUTCOME.evicted) return record.ref
+  return record?.outcome === OUTCOME.displaced || c.waitForever === true ? NO_DEADLINE : nowMs + c.waitMs
+}
+
 function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlineMs: number): Reply {
-  const id = ++state.meta.row.waiter
+  // The id is the place in the queue. If this same entry evicted the waiter, its OUTCOME_UNKNOWN reaches this attempt,
+  // and the next one finds the waiter queued.
+  const id = record?.outcome === OUTCOME.displaced ? record.ref : ++state.meta.row.waiter
   const waiter: Waiter = {
     saved: 0,
     change: -1,
@@ -94,5 +101,5 @@ function replay(state: State, name: string, record: RequestRecord): Reply | null
     return lease.state === LEASE_STATE.held ? granted(lease, nowMs, true) : offered(lease, nowMs, true)
   }
   if (record.outcome === OUTCOME.held) return heldBy(record.holder!, record.ref, record.meta, nowMs, true)
-  return record.outcome === OUTCOME.evicted ? null : staleReply()
+  return wasEvicted(record) ? null : staleReply()
 }

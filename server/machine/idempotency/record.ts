@@ -30,6 +30,8 @@ export const OUTCOME = {
   assigned: 10,
   /** A tenant's shard was freed; `ref` is 1, or 0 if it had none. */
   freed: 11,
+  /** Evicted from the queue, but it has no deadline. A retry regains the place of `ref`, the waiter's id. */
+  displaced: 12,
 } as const
 
 export interface RequestRecord extends Row, Linked<RequestRecord> {
@@ -45,6 +47,9 @@ export interface RequestRecord extends Row, Linked<RequestRecord> {
   order: number
   atMs: number
 }
+
+export const wasEvicted = ({ outcome }: RequestRecord): boolean =>
+  outcome === OUTCOME.evicted || outcome === OUTCOME.displaced
 
 /** A namespace of request tokens: one session, or one HTTP principal. */
 export interface Scope {

@@ -7,7 +7,7 @@ import { OUTCOME } from '../idempotency/record.js'
 import { heldBy, offered, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { LEASE_STATE, type Lease, slotOf } from './lease.js'
-import { slotsWanted, type Waiter } from './waiter.js'
+import { NO_DEADLINE, slotsWanted, type Waiter } from './waiter.js'
 
 /** How a grant ended. */
 interface GrantEnd {
@@ -92,10 +92,15 @@ export function transferTo(state: State, lease: Lease, waiter: Waiter, principal
   offerOrFree(state, lease, waiter, 'transfer', slotOf(lease))
 }
 
-/** Removes a waiter before its deadline. If the request is repeated, it joins the end of the queue. */
+/**
+ * Removes a waiter before its deadline. If the request is repeated, it joins the end of the queue, or regains its place
+ * if it has no deadline.
+ */
 export function evict(state: State, waiter: Waiter, why: string): void {
   state.waiters.remove(waiter)
-  if (waiter.record !== null) state.records.settle(waiter.record, OUTCOME.evicted, waiter.deadlineMs)
+  const { record, id, deadlineMs } = waiter
+  if (record !== null && deadlineMs === NO_DEADLINE) state.records.settle(record, OUTCOME.displaced, id)
+  else if (record !== null) state.records.settle(record, OUTCOME.evicted, deadlineMs)
   state.settle(waiter.id, rejected('OUTCOME_UNKNOWN', `${why}: retry it with the same request token`))
 }
 

@@ -7,6 +7,9 @@ import type { RequestRecord } from '../idempotency/record.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
+/** The deadline of a waiter that has no time limit. */
+export const NO_DEADLINE = Number.MAX_SAFE_INTEGER
+
 /** `endMs` is the deadline, or the end of the grace period if the waiter is disconnected and that is earlier. */
 export interface Waiter extends Row, Timer {
   /** Increases in order of arrival. */
@@ -18,7 +21,7 @@ export interface Waiter extends Row, Timer {
   readonly ttlMs: number
   readonly lockDelayMs: number
   readonly priority: number
-  /** The cluster time at which the wait times out. Fixed by the first attempt. */
+  /** The cluster time at which the wait times out, or NO_DEADLINE. Fixed by the first attempt. */
   readonly deadlineMs: number
   /** The member that the client is connected to. */
   member: string

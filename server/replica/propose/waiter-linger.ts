@@ -3,7 +3,7 @@
  * nothing, and on a contended lease that fsync would delay the holder's release. They keep their order, because later
  * commands join the same batch behind them. An acquire that could be granted now is never delayed.
  */
-import { type ClientCommand, type LeaseView, OP } from '@leasehold/protocol'
+import { type ClientCommand, type LeaseView, mayWait, OP } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Batch } from './batch.js'
@@ -41,7 +41,7 @@ export class WaiterLinger {
   }
 
   readonly #willQueue = (command: ClientCommand): boolean => {
-    if (command.op !== OP.acquire || command.waitMs === 0) return false
+    if (command.op !== OP.acquire || !mayWait(command)) return false
     const lease = this.#leaseOf(command.name)
     return lease !== null && lease.holderCount >= (command.slots ?? 1)
   }
@@ -56,6 +56,6 @@ export class WaiterLinger {
 export function countUrgent(commands: readonly ClientCommand[]): number {
   if (commands.length > REPLICA_LIMITS.waiterLingerCommandsMax) return commands.length
   let count = 0
-  for (const command of commands) if (command.op !== OP.acquire || command.waitMs === 0) count++
+  for (const command of commands) if (command.op !== OP.acquire || !mayWait(command)) count++
   return count
 }

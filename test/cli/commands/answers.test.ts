@@ -201,6 +201,24 @@ t.test('flags are sent as the request body and headers', async (t) => {
   ])
 })
 
+t.test('--wait forever keeps its key through an outage, and queues again on a member that cannot wait', async (t) => {
+  const seen: string[] = []
+  const answers: [number, object][] = [
+    [400, { code: 'INVALID_ARGUMENT' }],
+    [500, { code: 'INTERNAL', detail: 'Broken' }],
+    [409, { code: 'LEASE_HELD', holder: 'b', remainingMs: 1 }],
+    [200, { name: 'a', holder: 'h', token: 17, ttlMs: 1, remainingMs: 1 }],
+  ]
+  const url = await mockServer(t, async (request, response) => {
+    const { waitMs, waitForever = false } = JSON.parse((await request.toArray()).join(''))
+    seen.push(`${request.headers['idempotency-key']} ${waitMs} ${waitForever}`)
+    always(...answers.shift()!)(request, response)
+  })
+  const outcome = await inProcess(['lease', 'acquire', 'a', '--wait', 'forever', '--key', 'k', '--url', url])
+  t.match(outcome, { code: 0, out: /token {3}17/, err: 'leasehold: still waiting: Broken (INTERNAL)\n' })
+  t.same(seen, ['k 3600000 true', 'k 3600000 false', 'k 3600000 false', 'k.1 3600000 true'])
+})
+
 t.test('watch prints changes as they arrive, and reports the cursor to resume from', async (t) => {
   const event = {
     seq: 7,

@@ -39,7 +39,7 @@ t.test('lead reports every term that the work loses', async (t) => {
       const onError = listens ? (error: unknown) => void errors.push(error) : undefined
       const leading = failure(client.lead('n', { ttl: '1s', onError }, work(world)))
       await world.time.advance(10_000)
-      const reports = listens ? errors : world.warnings
+      const reports = listens ? errors : world.warnings.filter((warning) => warning.startsWith('leading n: '))
       const terms = world.got(OP.acquire).length
       t.ok(terms > 3 && reports.length >= terms - 1, `${name}: ${reports.length} reports of ${terms} terms`)
       t.match(String(reports[0]), message)

@@ -203,7 +203,7 @@ export function grantEverything(command: ClientCommand): Reply {
     case OP.revoke:
       return { code: OK, fields: [fencingToken(7), false] }
     case OP.cancelWait:
-      return { code: OK, fields: [] }
+      return { code: OK, fields: [true] }
     case OP.quotaSet:
     case OP.quotaDelete:
       return { code: OK, fields: [3, false] }

@@ -318,7 +318,7 @@ export class Model extends ModelGrants {
   cancel(c: CancelWait): Reply {
     const r = this.find(c.principal, c.scope, c.key)
     if (r === undefined) {
-      if (typeof c.key === 'number' && c.key < this.lowest(c.principal, c.scope)) return { code: OK, fields: [] }
+      if (typeof c.key === 'number' && c.key < this.lowest(c.principal, c.scope)) return { code: OK, fields: [false] }
       if (this.isFull(c.principal)) return errorReply('LIMIT_REACHED')
       const { principal, scope, key } = c
       this.records = this.records.filter(
@@ -328,7 +328,7 @@ export class Model extends ModelGrants {
         { principal, scope, key, parameters: null, outcome: { kind: 'notFound' }, atMs: 0 },
         { kind: 'canceled' },
       )
-      return { code: OK, fields: [] }
+      return { code: OK, fields: [false] }
     }
     if (r.outcome.kind === 'queued') {
       const { waiter } = r.outcome
@@ -345,7 +345,7 @@ export class Model extends ModelGrants {
       const g = before && this.findGrant(before.name, before.token)
       if (g !== undefined) this.end(g, 'released', 'gave-up', c.principal)
     }
-    return { code: OK, fields: [] }
+    return { code: OK, fields: [r.parameters !== null] }
   }
   lost(name: string, token: number): Reply {
     const ended = this.tombstoneOf(token)

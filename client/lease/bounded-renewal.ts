@@ -1,0 +1,98 @@
+/**
+ * The timer behind `renewFor`: it renews one grant while one piece of work is pending, up to a time limit.
+ *
+ * Invariants: it sends nothing after the limit, not even a retry, so hung work loses the lease at most one TTL later.
+ * It never releases the grant, and does not keep the process alive. Several on one grant share its renewals.
+ */
+
+import { durationMs, type LossReason } from '@leasehold/protocol/core'
+import { checked, invalidArgument, LeaseLostError } from '../errors.js'
+import type { Timeline } from '../time/clocks.js'
+import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
+import { type Mark, validityMs } from '../time/validity.js'
+import type { Grant, PendingRenewal, Renewer } from './grant.js'
+import { type RenewalDeps, startRenewal } from './renewals.js'
+
+const RENEW_FOR_MS_MAX = 365 * 86_400_000
+/** A renewal starts with this much of the validity left, which is the longest outage that the work survives. */
+const RENEW_AT = 2 / 3
+/** While a renewal is due, the grant is checked this often, and at least ten times per TTL. */
+const POLL_MS = 250
+
+export interface BoundedRenewalDeps extends RenewalDeps {
+  readonly timeline: Timeline
+  readonly wheel: TimerWheel
+  readonly drift: number
+  readonly closing: AbortController
+}
+
+/** Returns null if the option is absent. Throws INVALID_ARGUMENT. */
+export function parseRenewFor(renewFor: unknown): number | null {
+  if (renewFor === undefined) return null
+  const ms = renewFor === Number.POSITIVE_INFINITY ? renewFor : checked(() => durationMs(renewFor, 'renewFor'))
+  if (ms >= 1 && ms <= RENEW_FOR_MS_MAX) return ms
+  throw invalidArgument(
+    `renewFor must be from 1 ms to 365 days, not ${String(renewFor)}; set it to the longest that the work may take`,
+  )
+}
+
+export class BoundedRenewal extends WheelEntry implements Renewer {
+  readonly #deps: BoundedRenewalDeps
+  readonly #grant: Grant
+  readonly #forMs: number
+  readonly #from: Mark
+  readonly #onLimit: (reason: LeaseLostError) => void
+  #renewal: PendingRenewal | null = null
+
+  /** Starts at once. `onLimit` is called when `forMs` has passed, unless the grant has ended or `stop` was called. */
+  constructor(deps: BoundedRenewalDeps, grant: Grant, forMs: number, onLimit: (reason: LeaseLostError) => void) {
+    super()
+    this.#deps = deps
+    this.#grant = grant
+    this.#forMs = forMs
+    this.#from = deps.timeline.mark()
+    this.#onLimit = onLimit
+    this.due()
+  }
+
+  stop(): void {
+    this.#deps.wheel.clear(this)
+    if (this.#grant.renewer === this && this.#grant.lossReason === null) this.#grant.renewer = null
+  }
+
+  override due(): void {
+    const { clocks, closing, drift, timeline, wheel } = this.#deps
+    const grant = this.#grant
+    const leftMs = grant.remainingMs()
+    if (leftMs === 0) return
+    grant.renewer = this
+    const { name, token, ttlMs } = grant.info
+    let delayMs = timeline.leftMs(this.#from, this.#forMs)
+    if (delayMs <= 0) {
+      this.#renewal?.withdrawUnlessAwaited()
+      const detail = `lease ${name} is no longer renewed, and expires in ${leftMs} ms. ${this.#overran()}`
+      this.#onLimit(new LeaseLostError(name, token, 'expired', 'no', detail))
+      return
+    }
+    if (!closing.signal.aborted) {
+      const dueInMs = leftMs - validityMs(ttlMs, drift) * RENEW_AT
+      if (dueInMs <= 0 && grant.renewal === null) this.#renewal = startRenewal(this.#deps, grant, leftMs)
+      delayMs = Math.min(delayMs, dueInMs > 0 ? dueInMs : Math.min(POLL_MS, ttlMs / 10))
+    }
+    wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
+  }
+
+  explain(reason: LossReason): string | null {
+    if (reason !== 'expired' && reason !== 'unreachable') return null
+    if (this.#deps.closing.signal.aborted) return 'The client was closed, which stops renewals'
+    const { renewalError } = this.#grant
+    if (renewalError !== null) return `The last renewal failed: ${renewalError.message}`
+    if (this.#deps.timeline.leftMs(this.#from, this.#forMs) <= 0) return this.#overran()
+    if (reason === 'unreachable') return 'A renewal got no reply in time'
+    return 'renewFor cannot renew while the event loop is blocked: raise ttl, or move the work to a worker thread'
+  }
+
+  #overran(): string {
+    return `The work took longer than renewFor (${this.#forMs} ms): raise renewFor if it needs more time`
+  }
+}

@@ -1,0 +1,228 @@
+/** `renewFor`, and the warning without it. long-waits.long.ts has the long durations and the failovers. */
+import { once } from 'node:events'
+import type { Client, Lease, WithLeaseOptions } from '@leasehold/client'
+import { createLeaseClient } from '@leasehold/client/lease'
+import type { TestTime } from '@leasehold/client/testing'
+import { LIMITS, OP } from '@leasehold/protocol'
+import t from '#tap'
+import { claim, failure } from '../support/assertions.js'
+import { error, FakeWorld } from '../support/fake.js'
+
+const sleep = (time: TestTime, ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
+const hang = () => new Promise<never>(() => {})
+/** Rejects as Node's own functions do. */
+async function untilAborted(signal: AbortSignal): Promise<never> {
+  await once(new EventTarget(), 'never', { signal })
+  return hang()
+}
+const OVERRAN = /The work took longer than renewFor \(\d+ ms\)/
+
+claim('work keeps its lease for many TTLs, and releases it at the end', async (t, cluster) => {
+  for (const ttl of [100, 1_000]) {
+    const fromMs = cluster.time.nowMs
+    const work = cluster.client().withLease('n', { ttl, renewFor: '1m' }, async (_, signal) => {
+      await sleep(cluster.time, 5 * ttl)
+      return signal.aborted
+    })
+    await cluster.advance(20)
+    await cluster.until(cluster.client().withLease('n', { wait: '1m' }, () => {}))
+    const tookMs = cluster.time.nowMs - fromMs
+    t.same([await cluster.until(work), tookMs >= 5 * ttl, tookMs < 5 * ttl + 50], [false, true, true], `ttl ${ttl}`)
+  }
+})
+
+claim('hung work is aborted at renewFor, and loses its lease within one more TTL', async (t, cluster) => {
+  await cluster.advance(LIMITS.holdMs)
+  for (const [ttl, renewFor] of [
+    [100, 1],
+    [100, 450],
+    [1_000, 200],
+    [1_000, 2_500],
+  ] as const) {
+    const { time } = cluster
+    const started = await cluster.until(
+      new Promise<{ signal: AbortSignal; atMs: number }>((resolve) => {
+        void cluster.client().withLease('n', { ttl, renewFor }, (_, signal) => {
+          resolve({ signal, atMs: time.nowMs })
+          return hang()
+        })
+      }),
+    )
+    const aborted = once(started.signal, 'abort').then(() => time.nowMs - started.atMs)
+    const rival = cluster.client().withLease('n', { wait: '1m' }, () => time.nowMs - started.atMs)
+    const rivalMs = await cluster.until(rival, 10_000)
+    t.equal(Math.round(await aborted), renewFor)
+    t.match(started.signal.reason, { code: 'LEASE_LOST', reason: 'expired', message: OVERRAN })
+    // The cluster notices an expiry with its next entry.
+    t.ok(
+      rivalMs > renewFor && rivalMs <= renewFor + ttl + LIMITS.beatMs,
+      `ttl ${ttl}, renewFor ${renewFor}: ${rivalMs} ms`,
+    )
+  }
+})
+
+claim('a killed holder is replaced after one TTL, and a revoked one is aborted', async (t, cluster) => {
+  const machine = cluster.machine()
+  const options = { ttl: 1_000, renewFor: '1d' } as const
+  void cluster.client({ machine }).withLease('n', options, hang)
+  await cluster.advance(2_000)
+  machine.sleep(5_000)
+  const client = cluster.client()
+  const revoked = failure(client.withLease('n', { ...options, wait: 1_050 }, (_, signal) => untilAborted(signal)))
+  await cluster.advance(5_000)
+  await cluster.until(client.revoke('n'))
+  t.match(await cluster.until(revoked, 100), { reason: 'revoked' })
+})
+
+claim('a cap holds for jobs that outlast the TTL', async (t, cluster) => {
+  const client = cluster.client()
+  let running = 0
+  let peak = 0
+  const job = (customer: string) => {
+    const limits = [{ name: `customer/${customer}`, slots: 3 }, 'total']
+    return client.withLeases(limits, { slots: 5, ttl: 500, wait: '1m', renewFor: '1m' }, async () => {
+      peak = Math.max(peak, ++running)
+      await sleep(cluster.time, 1_500)
+      running--
+    })
+  }
+  await cluster.until(Promise.all([...'aaaabbbbcccc'].map(job)))
+  t.same([peak, (await cluster.until(client.list())).leases], [5, []])
+})
+
+claim('a group reports the loss of one lease, and keeps the others until the work ends', async (t, cluster) => {
+  const client = cluster.client()
+  const held = async () => (await cluster.until(client.list())).leases.map(({ name }) => name)
+  const work = async (signal: AbortSignal) => {
+    await client.revoke('a')
+    await sleep(cluster.time, 1_500)
+    t.match(signal.reason, { reason: 'revoked' })
+  }
+  const lost = failure(client.withLeases(['a', 'b', 'b'], { ttl: 500, renewFor: '1m' }, (_, signal) => work(signal)))
+  await cluster.advance(1_400)
+  t.same(await held(), ['b'])
+  t.match(await cluster.until(lost), { reason: 'revoked' })
+  t.same(await held(), [])
+
+  const group = await cluster.until(client.acquireAll(['a', 'b'], { ttl: 500 }))
+  t.match(await cluster.until(failure(group.run(work, { renewFor: '1m' }))), { reason: 'revoked' })
+  t.same(await held(), ['b'], 'run() releases nothing')
+  t.match(await failure(group.run(hang)), { reason: 'revoked' })
+  t.equal(await cluster.until(client.withLeases([], { renewFor: '1m' }, () => 'done')), 'done')
+})
+
+/** A client of a member that grants everything. */
+function scripted() {
+  const world = new FakeWorld()
+  const { time } = world
+  const client = world.client()
+  const renewalTimes = () => world.got(OP.renew).map(({ atMs }) => atMs)
+  const acquire = () => time.until(client.acquire('n', { ttl: 1_000 }))
+  return { world, time, client, renewalTimes, acquire }
+}
+
+t.test('nested and concurrent runs share renewals, and each has its own limit', async (t) => {
+  const { world, time, renewalTimes, acquire } = scripted()
+  const lease = await acquire()
+  const short = failure(lease.run(untilAborted, { renewFor: 1_500 }))
+  const outer = lease.run(async (signal) => {
+    await lease.run(() => sleep(time, 500), { renewFor: '1m' })
+    await lease.run(() => sleep(time, 2_500), { renewFor: '1m' })
+    return signal.aborted
+  })
+  t.match(await time.until(short), { message: OVERRAN })
+  t.equal(await time.until(outer), false)
+  t.equal(renewalTimes().length, 9, 'three per TTL')
+  await time.advance(2_000)
+  t.same([renewalTimes().length, lease.lost, world.warnings], [9, 'expired', []], 'renewals end with the work')
+})
+
+t.test('no renewal is retried after renewFor', async (t) => {
+  const { world, time, client, renewalTimes } = scripted()
+  const answers = { [OP.renew]: error('OUTCOME_UNKNOWN'), [OP.release]: error('LEASE_LOST', 1, 'expired') }
+  world.answer = (request) => Reflect.get(answers, request.op) ?? world.obliging(request)
+  const work = failure(client.withLease('n', { renewFor: '5s' }, () => sleep(time, 12_000)))
+  t.match(await time.until(work), { reason: 'expired', message: OVERRAN })
+  t.ok(renewalTimes().length > 1 && renewalTimes().every((atMs) => atMs < 5_020))
+  t.match(world.warnings, [OVERRAN])
+})
+
+t.test('work that returns after renewFor, but within the TTL, succeeds', async (t) => {
+  const { world, time, client } = scripted()
+  const work = client.withLease('n', { renewFor: 100 }, (_, signal) => sleep(time, 500).then(() => signal.aborted))
+  await time.advance(400)
+  t.equal(world.got(OP.release).length, 0, 'it is not released under running work')
+  t.same([await time.until(work), world.got(OP.release).length, world.warnings], [true, 1, []])
+})
+
+t.test('a loss names its cause', async (t) => {
+  const causes: [RegExp, (world: FakeWorld, client: Client) => unknown][] = [
+    [/expired\. renewFor cannot renew while the event loop is blocked/, (world) => world.machine.stall(1_500)],
+    [/expired\. The client was closed/, (_, client) => client.close()],
+    [/ended: released$/, (_, client) => client.close({ release: true })],
+    [/unreachable\. (A renewal got no reply|The last renewal failed)/, (world) => world.partition(true)],
+    [/ended: suspended$/, (world) => world.machine.sleep(1_500)],
+    [/The last renewal failed: said the fake/, (world) => Object.assign(world, { answer: () => error('FORBIDDEN') })],
+  ]
+  for (const [message, fault] of causes) {
+    const { world, time, client } = scripted()
+    const lost = failure(client.withLease('n', { ttl: 1_000, renewFor: '1m' }, (_, signal) => untilAborted(signal)))
+    await time.advance(1_100)
+    fault(world, client)
+    t.match(await time.until(lost, 5_000), { code: 'LEASE_LOST', message })
+    const warned = world.warnings.filter((warning) => warning.startsWith('lease n expired while'))
+    t.equal(warned.length, /released|suspended/.test(message.source) ? 0 : 1, message.source)
+  }
+})
+
+t.test('renewals continue through a short stall, a handover and an abort, until the work ends', async (t) => {
+  const { world, time, client, acquire } = scripted()
+  const lease = await acquire()
+  const work = lease.run(() => sleep(time, 3_000), { renewFor: '1m' })
+  world.machine.stall(600)
+  t.equal(await time.until(lease.handover()), true)
+  await work
+
+  const caller = new AbortController()
+  const cleanUp = async (held: Lease, signal: AbortSignal) => {
+    caller.abort('stop')
+    await sleep(time, 3_000)
+    return [signal.reason, held.lost]
+  }
+  const options = { ttl: 1_000, renewFor: '1m', signal: caller.signal } as const
+  t.same([await time.until(client.withLease('n', options, cleanUp)), world.warnings], [['stop', null], []])
+})
+
+t.test('without renewFor, an expiry under running work causes one warning, at once', async (t) => {
+  const forms: Record<string, (client: Client) => Promise<unknown>> = {
+    withLease: (client) => client.withLease('n', { ttl: 1_000 }, (lease) => lease.run(hang)),
+    withLeases: (client) => client.withLeases(['n', 'n'], { ttl: 1_000 }, hang),
+    run: async (client) => (await client.acquire('n', { ttl: 1_000 })).run(hang),
+    lead: (client) => client.lead('n', { ttl: 1_000 }, hang),
+  }
+  for (const [name, start] of Object.entries(forms)) {
+    const { world, time, client, renewalTimes } = scripted()
+    void start(client)
+    await time.advance(950)
+    t.same(world.warnings, [], name)
+    await time.advance(100)
+    t.match(world.warnings, [/^lease n expired while its work was still running.*ensure\(\).*renewFor/], name)
+    t.same(renewalTimes(), [])
+  }
+})
+
+t.test('invalid arguments are rejected before anything is sent', async (t) => {
+  const client = createLeaseClient({ endpoints: ['http://127.0.0.1:1'] })
+  const rejects = async (call: Promise<unknown>, message: RegExp) =>
+    t.match(await failure(call), { code: 'INVALID_ARGUMENT', message })
+  for (const renewFor of [0, -1, Number.NaN, Number.POSITIVE_INFINITY, '366d', 'long', true, null]) {
+    await rejects(client.withLease('n', { renewFor } as WithLeaseOptions, hang), /^renewFor must be/)
+    await rejects(client.withLeases(['n'], { renewFor } as WithLeaseOptions, hang), /^renewFor must be/)
+  }
+  await rejects(client.withLease('n', { renewForMs: 1 } as object, hang), /did you mean renewFor/)
+  const options: WithLeaseOptions = { renewFor: '1m' }
+  for (const call of [client.acquire('n', options), client.acquireAll(['n'], options), client.lead('n', options, hang)])
+    await rejects(call, /^renewFor needs a function to run/)
+  const lease = await scripted().acquire()
+  await rejects(lease.run(options as never, hang as never), /the first argument of run\(\)/)
+})
