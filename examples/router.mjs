@@ -29,7 +29,7 @@ async function runWorker(id, port) {
   const stop = new AbortController()
   for (const event of ['SIGTERM', 'disconnect']) process.on(event, () => stop.abort())
   let announced = false
-  // An HTTP server has no work loop. A health check that throws or hangs would go here.
+  // An HTTP server has no work loop. To check its dependencies, pass `health` to serve().
   const work = () => {
     if (!announced) process.send(server.address().port)
     announced = true

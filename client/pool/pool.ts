@@ -246,7 +246,7 @@ export class Pool {
    * When `signal` aborts or the work returns `'stop'`, it leaves, continues for the `grace` period, waits for `drain` and
    * the last round, and resolves.
    *
-   * @throws The error of the work, without draining. The cluster counts that as a crash.
+   * @throws The error of the work, after any `drain`. The cluster counts that as a crash.
    * @throws {@link LeaseLostError} `LEASE_LOST`, after draining, if another process took the id over, an operator removed
    * the worker, or the pool was deleted.
    * @throws {@link LeaseholdError} as {@link Pool.join} does, except for errors that a retry can overcome.

@@ -14,7 +14,9 @@ import type { RequestOptions } from '../rpc/request.js'
 import { DEFAULT_RETRIES, RetryBudget, type RetryPolicy } from '../rpc/retry-budget.js'
 import type { Clocks } from '../time/clocks.js'
 import { onAbort } from '../util/abort.js'
+import { currentContext } from '../util/context.js'
 import { checkOptionNames, type KnownOptions, type OptionWarnings } from '../util/unknown-options.js'
+import { followAbort, retainWith } from './follow-abort.js'
 import type { PoolShard, ShardOptions, ShardWorker } from './types.js'
 
 const ATTEMPTS_DEFAULT = 3
@@ -29,7 +31,7 @@ const AVOID_MS = 5_000
 
 /** Options of `Pool.route()`. */
 export interface RouteOptions extends Pick<ShardOptions, 'layer' | 'size'> {
-  /** Aborts the current attempt, and rejects with `ABORTED`. */
+  /** Aborts the current attempt, and rejects with `ABORTED`. Later, it aborts a response that is still streaming. */
   readonly signal?: AbortSignal | undefined
   /**
    * The limit for the lookup and all attempts together.
@@ -66,7 +68,7 @@ const OPTIONS: KnownOptions<RouteOptions> = {
 
 /** The second argument of a {@link RouteCall}. */
 export interface RouteAttempt {
-  /** Aborts if the attempt times out or the caller's signal aborts, but not once the call has returned. */
+  /** Aborts if the attempt times out, or with the caller's signal. Only the latter applies once the call has returned. */
   readonly signal: AbortSignal
   /** 1 for the first attempt. */
   readonly attempt: number
@@ -172,12 +174,22 @@ export class Router {
       if (attempt > attempts) throw unavailable('attempts')
       if (attempt > 1 && !state.budget.spend(nowMs)) throw unavailable('budget')
       const controller = new AbortController()
-      const run = async () => call(worker, { signal: controller.signal, attempt })
+      let linked = false
+      const context = {
+        attempt,
+        get signal() {
+          if (!linked && signal !== undefined) followAbort(signal, controller)
+          linked = true
+          return controller.signal
+        },
+      }
+      const run = async () => call(worker, context)
       const leftMs = untilMs - nowMs
       this.#addInFlight(worker.id, 1)
       try {
         const result = await runAttempt(clocks, run, controller, Math.min(attemptTimeoutMs, leftMs), signal)
         state.budget.success()
+        if (linked && signal !== undefined) retainWith(result, controller)
         return result
       } catch (error) {
         if (signal?.aborted) throw abortedError(signal, 'unknown')
@@ -260,7 +272,7 @@ function checkRoute(deps: RouterDeps, call: unknown, options: RouteOptions) {
 }
 
 /** Rejects as soon as the limit passes or the caller aborts, even if `run` ignores the controller's signal. */
-async function runAttempt<T>(
+export async function runAttempt<T>(
   clocks: Clocks,
   run: () => Promise<T>,
   controller: AbortController,
@@ -277,7 +289,8 @@ async function runAttempt<T>(
     }
   })
   const timeOut = () => abort(new DOMException(`no result within ${Math.ceil(limitMs)} ms`, 'TimeoutError'))
-  const timer = limited ? clocks.after(limitMs, timeOut) : null
+  const context = currentContext()
+  const timer = limited ? clocks.after(limitMs, () => context.runInAsyncScope(timeOut)) : null
   timer?.hold(true)
   const stopListening = onAbort(caller, () => abort(caller!.reason))
   try {

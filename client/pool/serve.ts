@@ -2,12 +2,13 @@
  * The worker's loop behind `Pool.serve()`: join, call the work repeatedly, and shut down without failing a request.
  *
  * Invariants: only progress of the work checks in or rejoins, never a timer. A rejoin never takes the id from another
- * process. A failure of the work is never reported to the cluster as a clean leave.
+ * process. A failure of the work or of the health check is never reported to the cluster as a clean leave.
  */
 
 import {
   checkBoolean,
   type Duration,
+  describe,
   durationMs,
   LIMITS,
   type LossReason,
@@ -20,7 +21,9 @@ import { grantError, ignore, sendRequest } from '../rpc/request.js'
 import { sleep } from '../time/sleep.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
+import { currentContext } from '../util/context.js'
 import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
+import { runAttempt } from './router.js'
 import type { JoinOptions } from './types.js'
 import { isUnsupported, JOIN_OPTIONS, type PoolWorker, type PoolWorkerDeps } from './worker.js'
 
@@ -29,6 +32,8 @@ const GRACE_MS_DEFAULT = 3_000
 /** With the grace period, this fits in the 30 s that Kubernetes allows a pod by default. */
 const DRAIN_MS_DEFAULT = 20_000
 const IDLE_MS_MAX = 1_000
+const HEALTH_EVERY_MS = 1_000
+const HEALTH_TIMEOUT_MS_DEFAULT = 5_000
 const BACKOFF_BASE_MS = 250
 const BACKOFF_MAX_MS = 2_000
 /** The losses that nobody decided on. After any other, the id belongs to someone else or to no one. */
@@ -47,7 +52,7 @@ export interface ServingWorker {
 }
 
 /**
- * One round of a worker's work, such as one job or one health check. Each return counts as progress. `signal` aborts at
+ * One round of a worker's work, such as one job. Each return counts as progress. `signal` aborts at
  * shutdown, once routers have stopped sending. It does not abort when the cluster is unreachable.
  */
 export type ServeWork = (worker: ServingWorker, signal: AbortSignal) => Promise<ServeDecision> | ServeDecision
@@ -79,8 +84,18 @@ export interface ServeOptions extends JoinOptions {
    */
   readonly drainTimeout?: Duration | undefined
   /**
-   * Receives the errors that `serve()` continues after: a lost membership, a failed join or leave, and a drain that
-   * timed out. If it throws, that counts as a failure of the work.
+   * A health check, called before the first join and then every second. If it throws, returns false or times out, the
+   * worker is marked down and starts no new round, while work in flight finishes. It rejoins once a check passes.
+   */
+  readonly health?: ((signal: AbortSignal) => unknown) | undefined
+  /**
+   * The limit for each health check, after which its signal aborts.
+   * @defaultValue `'5s'`
+   */
+  readonly healthTimeout?: Duration | undefined
+  /**
+   * Receives the errors that `serve()` continues after: a lost membership, a failed join, leave or health check, and a
+   * drain that timed out. If it throws, that counts as a failure of the work.
    * @defaultValue emits a process warning
    */
   readonly onError?: ((error: unknown) => void) | undefined
@@ -92,6 +107,8 @@ const OPTIONS: KnownOptions<ServeOptions> = {
   grace: true,
   drain: true,
   drainTimeout: true,
+  health: true,
+  healthTimeout: true,
   onError: true,
 }
 
@@ -119,6 +136,12 @@ export class WorkerLoop {
   #heldSinceMs: number | null = null
   /** A join had an unknown outcome, so a newer token on the id may be this loop's own. */
   #mayHaveJoined = false
+  /** The token of the latest join, including one that only marked the worker down. */
+  #token = 0
+  /** The result of the last health check. Null before the first. */
+  #healthy: boolean | null = null
+  /** The caller's context, for `onError`. */
+  readonly #context = currentContext()
   #ending: Ending | null = null
   /** Aborts once `#ending` is set. */
   readonly #ended = new AbortController()
@@ -146,16 +169,20 @@ export class WorkerLoop {
     for (const remove of listeners) remove()
     // An abandoned join could still succeed, and attract requests for a whole TTL.
     await this.#joining
-    if (this.#ending!.kind === 'crashed') await this.#reportCrash()
-    else await this.#shutDown(rounds)
+    const crashed = this.#ending!.kind === 'crashed'
+    if (crashed) await this.#reportCrash()
+    if (!crashed || this.#options.drain !== undefined) await this.#shutDown(rounds)
     if (this.#ending!.kind !== 'stopped') throw this.#ending!.error
   }
 
   async #runRounds(): Promise<void> {
     const { deps, id } = this.#target
+    if (this.#options.health === undefined) this.#healthy = true
+    else await new Promise<void>((checked) => void this.#runHealthChecks(checked))
     while (this.#worker === null && this.#ending === null) {
-      await this.#startJoin()
-      await this.#pause(this.#joinNotBeforeMs - deps().clocks.monotonicMs(), this.#ended.signal)
+      if (this.#healthy) await this.#startJoin()
+      const pauseMs = this.#healthy ? this.#joinNotBeforeMs - deps().clocks.monotonicMs() : BACKOFF_BASE_MS
+      await this.#pause(pauseMs, this.#ended.signal)
     }
     if (this.#worker === null) return
     const token = () => this.#worker!.token
@@ -168,7 +195,7 @@ export class WorkerLoop {
     }
     const { signal } = this.#stopWork
     while (!signal.aborted && !deps().closing.signal.aborted) {
-      const decision = await this.#work(handle, signal)
+      const decision = this.#healthy ? await this.#work(handle, signal) : 'idle'
       if (decision === 'stop') return this.#end({ kind: 'stopped' })
       if (decision !== 'again' && decision !== 'idle')
         throw invalidArgument(`the work of serve must return 'again', 'idle' or 'stop', not ${String(decision)}`)
@@ -178,8 +205,56 @@ export class WorkerLoop {
     }
   }
 
+  /** Runs beside the rounds, so that neither delays the other. Calls `checked` after each check and at the end. */
+  async #runHealthChecks(checked: () => void): Promise<void> {
+    const { health, healthMs } = this.#options
+    const { signal } = this.#ended
+    while (!signal.aborted) {
+      const controller = new AbortController()
+      const check = async () => health!(controller.signal)
+      try {
+        if ((await runAttempt(this.#target.deps().clocks, check, controller, healthMs, signal)) === false)
+          throw new Error('it returned false')
+        this.#healthy = true
+      } catch (error) {
+        if (!signal.aborted) this.#healthFailed(error)
+      }
+      checked()
+      await this.#pause(HEALTH_EVERY_MS, signal)
+    }
+    checked()
+  }
+
+  #healthFailed(cause: unknown): void {
+    const isNews = this.#healthy !== false
+    this.#healthy = false
+    const detail = cause instanceof Error ? cause.message : describe(cause)
+    if (isNews) this.#report(new Error(`the health check failed: ${detail}; down until it passes`, { cause }))
+    if (this.#ending === null && this.#joining === null && this.#worker?.remainingMs())
+      void this.#startJoin(() => this.#markDown(this.#worker!))
+  }
+
+  /**
+   * Replaces the membership with one of the shortest TTL, which expires at once. A leave would count as orderly, so a
+   * tenant that makes its workers unhealthy would be given new ones without limit.
+   */
+  async #markDown({ pool, id, zone, token }: PoolWorker): Promise<void> {
+    const deps = this.#target.deps()
+    const { weight = WORKER_OPS.workerJoin.fields.weight.default, meta } = this.#options.join
+    deps.grants.ended(pool, token, 'expired')
+    const args = { name: pool, worker: id, zone, weight, ttlMs: LIMITS.ttlMsMin, supersedes: token }
+    const request = { operation: WORKER_OPS.workerJoin, args: { ...args, meta: meta ?? undefined, takeover: false } }
+    try {
+      this.#token = await sendRequest(deps, { timeoutMs: DISPOSE_MS }, { ...request, ok: (granted) => granted.token })
+    } catch (error) {
+      // The membership then expires after its own TTL.
+      const { code, executed } = error as LeaseholdError
+      if (code === 'LEASE_LOST' || executed === 'unknown') this.#mayHaveJoined = true
+    }
+  }
+
   #progress(): void {
-    if (this.#ending !== null) return
+    if (this.#ending !== null || !this.#healthy) return
     try {
       this.#worker!.checkIn()
     } catch {
@@ -187,8 +262,8 @@ export class WorkerLoop {
     }
   }
 
-  #startJoin(): Promise<void> {
-    this.#joining ??= this.#join()
+  #startJoin(join = () => this.#join()): Promise<void> {
+    this.#joining ??= join()
       .catch((error: unknown) => this.#joinFailed(error))
       .finally(() => {
         this.#joining = null
@@ -206,20 +281,22 @@ export class WorkerLoop {
       throw error
     })
     this.#worker = worker
+    this.#token = worker.token
     this.#joinFailures = 0
     this.#heldSinceMs = null
     this.#mayHaveJoined = false
     const lost = worker.lostSignal()
     onAbort(lost, () => {
       if (this.#ending !== null) return
-      if (RECOVERABLE.has(worker.lost!)) this.#report(lost.reason)
-      else this.#end({ kind: 'excluded', error: lost.reason })
+      if (!RECOVERABLE.has(worker.lost!)) this.#end({ kind: 'excluded', error: lost.reason })
+      else if (this.#healthy) this.#report(lost.reason)
     })
   }
 
   /** A worker that is down or cut off gets no push about a takeover or its removal, so this asks the cluster. */
-  async #checkMayRejoin({ pool, id, token }: PoolWorker): Promise<void> {
+  async #checkMayRejoin({ pool, id }: PoolWorker): Promise<void> {
     const deps = this.#target.deps()
+    const token = this.#token
     const wait = { timeoutMs: deps.timeoutMs, signal: this.#ended.signal }
     const loss = await sendRequest(deps, wait, {
       operation: WORKER_OPS.workerCheckIn,
@@ -312,7 +389,7 @@ export class WorkerLoop {
     const { deps, pool, id } = this.#target
     try {
       if (onError === undefined) deps().warn(`serving as ${id} in ${pool}: ${(error as Error).message}`)
-      else onError(error)
+      else this.#context.runInAsyncScope(() => onError(error))
     } catch (thrown) {
       this.#crash(thrown)
     }
@@ -336,18 +413,33 @@ const isInterruption = (error: Error): boolean =>
 function checkServe(work: unknown, options: ServeOptions) {
   if (typeof work !== 'function') throw invalidArgument('work must be a function, the second argument after id')
   rejectUnknownOptions('serve', options, OPTIONS)
-  const { signal, wait, keepPlace = false, grace, drain, drainTimeout, onError, ...join } = options
-  for (const [name, value] of Object.entries({ drain, onError })) {
+  const {
+    signal,
+    wait,
+    keepPlace = false,
+    grace,
+    drain,
+    drainTimeout,
+    health,
+    healthTimeout,
+    onError,
+    ...join
+  } = options
+  for (const [name, value] of Object.entries({ drain, health, onError })) {
     if (value !== undefined && typeof value !== 'function')
       throw invalidArgument(`${name} must be a function, not ${String(value)}`)
   }
   return checked(() => {
     // By then, a membership with this TTL that nobody renews has expired, even after an election.
     const expiryMs = 2 * durationMs(join.ttl ?? LIMITS.ttlMsDefault, 'ttl') + LIMITS.holdMs
+    const healthMs = durationMs(healthTimeout ?? HEALTH_TIMEOUT_MS_DEFAULT, 'healthTimeout')
+    if (healthMs === 0) throw invalidArgument('healthTimeout must be above 0; omit it for 5 s')
     return {
       signal,
       join,
       drain,
+      health,
+      healthMs,
       onError,
       expiryMs,
       waitMs: durationMs(wait ?? expiryMs, 'wait'),

@@ -92,7 +92,7 @@ const poolChange: Unset<Main.PoolChangeOptions> = { ...wait, ifVersion: _ }
 const poolList: Unset<Main.PoolListOptions> = page
 const poolOptions: Unset<Main.PoolOptions> = { file: _ }
 const join: Unset<Main.JoinOptions> = { ...wait, zone: _, weight: _, ttl: _, wait: _, meta: _, takeover: _ }
-const serve = { keepPlace: _, grace: _, drain: _, drainTimeout: _, onError: _ }
+const serve = { keepPlace: _, grace: _, drain: _, drainTimeout: _, health: _, healthTimeout: _, onError: _ }
 void ({ ...join, ...serve } satisfies Unset<Main.ServeOptions>)
 const route = { signal: _, timeout: _, attemptTimeout: _, attempts: _, retryIf: _, layer: _, size: _ }
 void (route satisfies Unset<Main.RouteOptions>)

@@ -122,9 +122,10 @@ claim('route times out and aborts calls, even those that ignore their signal', a
   const finished = await pool.route('a', (_, { signal }) => signal, { signal: stop.signal, timeout: '1s' })
   const aborted = failure(pool.route('a', hang, { signal: stop.signal }))
   await cluster.advance(2_000)
+  t.equal(finished.aborted, false, 'the timeout ended with the call')
   stop.abort('enough')
   t.match(await aborted, { code: 'ABORTED', cause: 'enough' })
-  t.same([signals.map(({ reason }) => reason), finished.aborted], [['enough'], false])
+  t.same([signals.map(({ reason }) => reason), finished.reason], [['enough'], 'enough'])
   await t.rejects(pool.route('a', hang, { signal: stop.signal }), { code: 'ABORTED', executed: 'no' })
 })
 
@@ -379,8 +380,76 @@ claim('work that throws is a crash, and leaves a tombstone', async (t, cluster) 
     await cluster.advance(2_000)
     await cluster.until(run.client.close({ release: true }))
     await cluster.advance(10_000)
-    t.same([run.result, run.drains, stateOf(cluster)], [error, 0, WORKER.forgotten])
+    t.same([run.result, run.drains, stateOf(cluster)], [error, 1, WORKER.forgotten])
   }
+})
+
+claim('work that throws drains after routers have stopped sending, if there is a drain', async (t, cluster) => {
+  const { pool, visits } = await fleet(cluster, 2)
+  const error = new Error('database down')
+  const run = serving(cluster, () => (run.rounds > 2 ? Promise.reject(error) : 'idle'))
+  await cluster.until(pool.ready())
+  await cluster.advance(3_500)
+  t.same([distinct(await visits('a', 3)), run.drains, run.result], [['w0', 'w1'], 0, 'serving'])
+  await cluster.advance(1_000)
+  t.same([run.drains, run.result], [1, error])
+  const bare = serving(cluster, () => Promise.reject(error), { drain: undefined })
+  await cluster.advance(100)
+  t.equal(bare.result, error)
+})
+
+const FAILING_CHECKS: Record<string, [check: () => unknown, message: RegExp]> = {
+  throws: [() => refuse({ id: 'db' } as ShardWorker), /health check failed: db refused/],
+  rejects: [() => Promise.reject(undefined), /health check failed/],
+  'returns false': [() => false, /returned false/],
+  hangs: [never, /no result within 500 ms/],
+}
+
+claim('a worker is down while its health check fails, and rejoins when it passes', async (t, cluster) => {
+  const { pool, visits } = await fleet(cluster, 2)
+  let check: () => unknown = () => false
+  const run = serving(cluster, undefined, { ttl: '1h', meta: 'm', health: () => check(), healthTimeout: 500 })
+  await cluster.advance(2_000)
+  t.same([stateOf(cluster), run.rounds, run.errors.splice(0).length], ['absent', 0, 1])
+  await cluster.until(pool.ready())
+  for (const [name, [failing, message]] of Object.entries(FAILING_CHECKS)) {
+    check = () => {}
+    await cluster.advance(12_000)
+    t.same([distinct(await visits('a', 3)), run.errors], [['w', 'w0', 'w1'], []])
+    check = failing
+    await cluster.advance(3_000)
+    const { rounds } = run
+    t.same([distinct(await visits('a', 3)), stateOf(cluster)], [['w0', 'w1'], WORKER.down], name)
+    await cluster.advance(3_000)
+    t.match(run.errors.splice(0), [{ message }])
+    t.same([run.rounds, run.drains, run.result], [rounds, 0, 'serving'])
+  }
+  run.stop.abort()
+  await cluster.advance(4_000)
+  t.same([run.result, run.drains], ['stopped', 1])
+})
+
+claim('an unhealthy worker leaves a tombstone, survives an outage, and yields to a takeover', async (t, cluster) => {
+  await fleet(cluster, 8, { forgetMs: 5_000 })
+  let healthy = true
+  const run = serving(cluster, undefined, { health: () => healthy })
+  const turn = async (to: boolean, ms: number) => {
+    healthy = to
+    await cluster.advance(ms)
+  }
+  await turn(true, 1_000)
+  await turn(false, 8_000)
+  t.equal(stateOf(cluster), WORKER.forgotten)
+  await turn(true, 3_000)
+  await cluster.partition()
+  await turn(false, 4_000)
+  await cluster.heal()
+  await turn(true, 12_000)
+  t.same([stateOf(cluster), run.result], [WORKER.up, 'serving'])
+  await turn(false, 2_000)
+  const successor = serving(cluster)
+  await turn(true, 8_000)
+  t.match([run.result, successor.result], [{ reason: 'superseded' }, 'serving'])
 })
 
 for (const known of [true, false]) {
@@ -414,7 +483,15 @@ claim('serve ends with the work, the pool or the client, and rejects bad argumen
   await ends(brief, 'stopped')
   t.same([brief.rounds, stateOf(cluster)], [5, 'absent'])
   await ends(serving(cluster, (() => {}) as never), { message: /must return 'again', 'idle' or 'stop', not undefined/ })
-  for (const options of [{ grace: -1 }, { drain: 1 }, { keepplace: true }, { ttl: 1 }, { meta: 'x'.repeat(17) }])
+  for (const options of [
+    { grace: -1 },
+    { drain: 1 },
+    { health: 1 },
+    { healthTimeout: 0 },
+    { keepplace: true },
+    { ttl: 1 },
+    { meta: 'x'.repeat(17) },
+  ])
     await ends(serving(cluster, undefined, options as ServeOptions), { code: 'INVALID_ARGUMENT' })
   const closed = serving(cluster)
   await ends(closed, { code: 'CLOSED' }, () => closed.client.close())
