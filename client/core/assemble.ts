@@ -157,7 +157,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     warn,
     onGrantWatched: (grant) => revocations.add(grant),
     onGrantEnded(grant) {
-      if (grant.info.worker === undefined) stats.lease(grant.info, grant.lossReason!)
+      if (grant.info.worker === undefined) stats.lease(grant, grant.lossReason!)
       grants.remove(grant)
       revocations.remove(grant)
     },

@@ -28,5 +28,7 @@ export const systemEnvironment: Environment = {
     retry: channel('leasehold:retry'),
     connection: channel('leasehold:connection'),
     lease: channel('leasehold:lease'),
+    acquire: channel('leasehold:acquire'),
+    take: channel('leasehold:take'),
   },
 }

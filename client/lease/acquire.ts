@@ -189,12 +189,26 @@ class AcquireCall extends Call {
 
 /** Resolves with the lease. Throws LeaseHeldError, LeaseLostError, ABORTED, or the error that prevented a reply. */
 export function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
-  if (args.waitMs !== Number.POSITIVE_INFINITY) return acquireOnce(deps, args)
-  return untilGranted(deps, args.name, args.callOptions.signal, () => acquireOnce(deps, args))
+  return traced(deps, args, args.waitMs === Number.POSITIVE_INFINITY ? requestUntilGranted : requestLease)
 }
 
 /** Like `acquire`, but an unlimited wait also ends if its request does. For callers that have their own loop. */
-export async function acquireOnce(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
+export const acquireOnce = (deps: AcquireDeps, args: AcquireArgs): Promise<Lease> => traced(deps, args, requestLease)
+
+function traced(deps: AcquireDeps, args: AcquireArgs, request: typeof requestLease): Promise<Lease> {
+  return deps.stats.acquires.hasSubscribers ? traceAcquire(deps, args, request) : request(deps, args)
+}
+
+/** A function of its own, so that an acquire without subscribers allocates no closure. */
+function traceAcquire(deps: AcquireDeps, args: AcquireArgs, request: typeof requestLease): Promise<Lease> {
+  const run = () => request(deps, args)
+  return deps.stats.trace(deps.stats.acquires, { name: args.name }, run, ({ token }) => ({ token }))
+}
+
+const requestUntilGranted = (deps: AcquireDeps, args: AcquireArgs): Promise<Lease> =>
+  untilGranted(deps, args.name, args.callOptions.signal, () => requestLease(deps, args))
+
+async function requestLease(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
   const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
   for (;;) {
     const sent = sendAcquire(deps, args, waitEndMs)

@@ -103,7 +103,7 @@ export class Lease implements AsyncDisposable {
     this.#drain = new Drain(deps)
     this.#fullMs = validityMs(grant.info.ttlMs, deps.drift)
     deps.grants.add(grant)
-    deps.stats.lease(grant.info, 'held')
+    deps.stats.lease(grant, 'held')
   }
 
   /** Internal. */

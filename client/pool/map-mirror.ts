@@ -8,6 +8,7 @@ import { abortedError, closedError, LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { withTimeout } from '../time/sleep.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
+import { currentContext } from '../util/context.js'
 import type { SubscriptionDeps } from '../watch/watch-registry.js'
 import type { PoolFrameReceiver, PoolFrameRouter } from './frame-router.js'
 import type { PoolMapFile } from './map-file.js'
@@ -123,7 +124,8 @@ export class PoolMapMirror implements PoolFrameReceiver {
   /** Returns a function that removes the listener. */
   listen(listener: PoolListener): () => void {
     this.subscribe()
-    const own: PoolListener = (change) => listener(change)
+    const context = currentContext()
+    const own: PoolListener = (change) => context.runInAsyncScope(() => listener(change))
     if (this.#listeners.size === 0) this.#wasStale = this.current !== null && this.stale
     this.#listeners.add(own)
     return () => void this.#listeners.delete(own)

@@ -289,8 +289,8 @@ export async function runAttempt<T>(
     }
   })
   const timeOut = () => abort(new DOMException(`no result within ${Math.ceil(limitMs)} ms`, 'TimeoutError'))
-  const context = currentContext()
-  const timer = limited ? clocks.after(limitMs, () => context.runInAsyncScope(timeOut)) : null
+  const context = limited ? currentContext() : null
+  const timer = context && clocks.after(limitMs, () => context.runInAsyncScope(timeOut))
   timer?.hold(true)
   const stopListening = onAbort(caller, () => abort(caller!.reason))
   try {

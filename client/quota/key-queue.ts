@@ -14,6 +14,7 @@ import type { RequestOptions } from '../rpc/request.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { onAbort } from '../util/abort.js'
+import { NO_CONTEXT } from '../util/context.js'
 import { CURRENT_MS } from './exhaustion-cache.js'
 import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
 import { exceededError, unreachableError } from './results.js'
@@ -141,7 +142,7 @@ export class KeyQueue {
     else {
       const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, this.#nextRequestMs(first))
       if (dueMs > nowMs) wheel.set(this.#alarm, dueMs)
-      else this.#send(this.#batch(first), nowMs)
+      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#batch(first), nowMs))
     }
   }
 

@@ -22,6 +22,7 @@ import { INTERNALS } from './internals.js'
 import { adjustKey, newAdjustmentId, sendTake } from './key-requests.js'
 import { Quota } from './quota.js'
 import type { QuotaDeps } from './quota-state.js'
+import { traceTake } from './take-events.js'
 import type {
   Admission,
   AdmitOptions,
@@ -81,6 +82,13 @@ export class QuotaApi {
   }
 
   admit(quota: string, key: string | null, cost: number, options: WaitingAdmitOptions): Promise<Admission> {
+    const { stats } = this.#deps
+    if (!stats.takes.hasSubscribers) return this.#admit(quota, key, cost, options)
+    const take = { method: 'admit', quota, key: key ?? undefined, tokens: cost } as const
+    return traceTake(stats, take, () => this.#admit(quota, key, cost, options))
+  }
+
+  #admit(quota: string, key: string | null, cost: number, options: WaitingAdmitOptions): Promise<Admission> {
     const callOptions = parseCallOptions(this.#deps, 'admit', options, WAITING_ADMIT_OPTIONS)
     const { plan, wait } = options
     if (wait === undefined) return sendTake(this.#deps, TAKE.all, [{ quota, key, cost, plan }], callOptions)
@@ -100,7 +108,10 @@ export class QuotaApi {
   }
 
   takeAll(items: readonly QuotaItem[], options: WaitOptions): Promise<Admission> {
-    return sendTake(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
+    const { stats } = this.#deps
+    const run = () => sendTake(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
+    if (!stats.takes.hasSubscribers || !Array.isArray(items)) return run()
+    return traceTake(stats, { method: 'takeAll', quota: items.map((item) => item?.quota).join() }, run)
   }
 
   async set(name: string, spec: QuotaInput, options: WaitOptions): Promise<number> {

@@ -13,6 +13,7 @@ import { type QuotaDeps, QuotaState } from './quota-state.js'
 import { Reservation, reserve } from './reservation.js'
 import { exceededError } from './results.js'
 import { parseSuspensionMs, suspend } from './suspension.js'
+import { traceTake } from './take-events.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTakeResult } from './types.js'
 
 const OPTIONS: KnownOptions<TakeOptions> = { ...WAIT_OPTIONS, upTo: true, key: true, plan: true }
@@ -68,7 +69,12 @@ export class Quota implements AsyncDisposable {
    * ```
    */
   tryTake(tokens = 1): TryTakeResult {
-    return this.#local.tryTake(tokens)
+    return this.#deps.stats.takes.hasSubscribers ? this.#tracedTryTake(tokens) : this.#local.tryTake(tokens)
+  }
+
+  #tracedTryTake(tokens: number): TryTakeResult {
+    const take = { method: 'tryTake', quota: this.name, tokens } as const
+    return traceTake(this.#deps.stats, take, () => this.#local.tryTake(tokens))
   }
 
   /**
@@ -86,7 +92,16 @@ export class Quota implements AsyncDisposable {
    * await doWork()
    * ```
    */
-  async take(tokens = 1, options: TakeOptions = {}): Promise<Taken> {
+  take(tokens = 1, options: TakeOptions = {}): Promise<Taken> {
+    return this.#deps.stats.takes.hasSubscribers ? this.#tracedTake(tokens, options) : this.#take(tokens, options)
+  }
+
+  #tracedTake(tokens: number, options: TakeOptions): Promise<Taken> {
+    const take = { method: 'take', quota: this.name, key: options?.key ?? undefined, tokens } as const
+    return traceTake(this.#deps.stats, take, () => this.#take(tokens, options))
+  }
+
+  async #take(tokens: number, options: TakeOptions): Promise<Taken> {
     const callOptions = parseCallOptions(this.#deps, 'take', options, OPTIONS, parseWaitMs)
     const { signal } = callOptions
     const { upTo = false, key, plan } = options
@@ -116,7 +131,10 @@ export class Quota implements AsyncDisposable {
    * ```
    */
   async reserve(tokens: number, options: ReserveOptions): Promise<Reservation> {
-    return reserve(this.#deps, this.name, tokens, options)
+    const { stats } = this.#deps
+    const run = () => reserve(this.#deps, this.name, tokens, options)
+    if (!stats.takes.hasSubscribers) return run()
+    return traceTake(stats, { method: 'reserve', quota: this.name, key: options?.key, tokens }, run)
   }
 
   /**

@@ -7,6 +7,7 @@ import type { Criticality, ErrorCode, FAILURE, Op, ReplyOf } from '@leasehold/pr
 import type { Executed, LeaseholdError } from '../errors.js'
 import { Deadline } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
+import { type Context, NO_CONTEXT } from '../util/context.js'
 import type { SendQueue } from './send-queue.js'
 
 export const STATE = {
@@ -49,6 +50,8 @@ export abstract class Call extends Deadline {
   state: State = STATE.idle
   /** When it was submitted, on the monotonic clock. 0 if the request channel had no subscriber. */
   startedMs = 0
+  /** The async context of its events. Null until it is submitted while a channel has a subscriber. */
+  context: Context | null = null
   /** When the latest attempt was sent. */
   sentMs = 0
   /** Attempts that were sent and not rejected. Each may have been executed, or may be yet. */
@@ -120,7 +123,10 @@ export abstract class Call extends Deadline {
 type CallbackCallOptions = Pick<Call, 'op' | 'fields' | 'answered' | 'failed'> &
   Partial<Pick<Call, 'keepAlive' | 'persistent'>>
 
-/** A call defined by callbacks, for the library's own requests. By default it does not keep the process alive. */
+/**
+ * A call defined by callbacks, for the library's own requests. It belongs to no caller, and by default does not keep the
+ * process alive.
+ */
 export class CallbackCall extends Call {
   override readonly op: Op
   override readonly persistent: boolean
@@ -131,6 +137,7 @@ export class CallbackCall extends Call {
   constructor(options: CallbackCallOptions) {
     super()
     this.op = options.op
+    this.context = NO_CONTEXT
     this.keepAlive = options.keepAlive ?? false
     this.persistent = options.persistent ?? false
     this.fields = options.fields

@@ -82,6 +82,38 @@ export interface LeaseChange {
   readonly state: 'held' | LossReason
 }
 
+/** What the events of acquires and takes have in common. */
+export interface OperationEvent {
+  readonly client: string
+  /** `denied` if a take returned a refusal, and the error's code if the call threw. */
+  readonly outcome: ErrorCode | 'ok' | 'denied'
+  /** The time from the call to its result, including any wait. */
+  readonly durationMs: number
+  /** What the call threw. */
+  readonly error?: Error
+}
+
+/** Published on `leasehold:acquire` when an acquire of one lease ends. */
+export interface AcquireEvent extends OperationEvent {
+  readonly name: string
+  /** The fencing token, if the lease was acquired. */
+  readonly token?: number
+}
+
+/** Published on `leasehold:take` when a take ends, even one that needed no request. */
+export interface TakeEvent extends OperationEvent {
+  readonly method: 'tryTake' | 'take' | 'reserve' | 'admit' | 'takeAll'
+  /** For `takeAll`, the names joined by commas. */
+  readonly quota: string
+  readonly key?: string | undefined
+  /** The tokens requested. Absent for `takeAll`. */
+  readonly tokens?: number
+  /** How it was admitted, as in the result. */
+  readonly how?: string
+  /** Why it was denied, such as `empty` or `paused`. */
+  readonly reason?: string
+}
+
 /** The part of a `node:diagnostics_channel` channel that the client uses. */
 export interface Channel<Message> {
   readonly hasSubscribers: boolean
@@ -94,4 +126,6 @@ export interface Channels {
   readonly retry: Channel<RetryEvent>
   readonly connection: Channel<ConnectionEvent>
   readonly lease: Channel<LeaseChange>
+  readonly acquire?: Channel<AcquireEvent>
+  readonly take?: Channel<TakeEvent>
 }

@@ -3,6 +3,7 @@
  * timer by itself, and a timer keeps the process alive only on request.
  */
 import { uptime } from 'node:os'
+import { NO_CONTEXT } from '../util/context.js'
 import {
   CALIBRATION_MS,
   type Calibration,
@@ -50,12 +51,14 @@ const TIMER_MS_MAX = 2 ** 31 - 1
 const READ_DELAY_MS_MAX = 5
 const READS_MAX = 4
 
+/** Its tasks run in no async context, because most serve many callers. */
 export const systemClocks: Clocks = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
   uptimeMs: readUptimeMs,
   after(delayMs, task) {
-    const timer = setTimeout(task, Math.min(Math.max(0, Math.ceil(delayMs)), TIMER_MS_MAX))
+    const ms = Math.min(Math.max(0, Math.ceil(delayMs)), TIMER_MS_MAX)
+    const timer = NO_CONTEXT.runInAsyncScope(() => setTimeout(task, ms))
     timer.unref()
     return {
       cancel: () => clearTimeout(timer),
@@ -66,10 +69,10 @@ export const systemClocks: Clocks = {
     }
   },
   next(task) {
-    queueMicrotask(task)
+    NO_CONTEXT.runInAsyncScope(() => queueMicrotask(task))
   },
   soon(task) {
-    setImmediate(task)
+    NO_CONTEXT.runInAsyncScope(() => setImmediate(task))
   },
 }
 

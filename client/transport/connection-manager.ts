@@ -19,6 +19,7 @@ import {
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
 import { backoffMs, jitter } from '../util/backoff.js'
+import { NO_CONTEXT } from '../util/context.js'
 import { Connection, type ConnectionOwner, type TransportEnvironment } from './connection.js'
 import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
 
@@ -361,7 +362,7 @@ export class ConnectionManager {
     this.#lastUrl = endpoint.url
     this.#tried++
     if (this.#current === null) this.#unreachableSinceMs ??= this.#nowMs()
-    this.#dialing = new Connection(environment, endpoint, policy, hello, this.#events)
+    this.#dialing = NO_CONTEXT.runInAsyncScope(() => new Connection(environment, endpoint, policy, hello, this.#events))
     this.#dialing.setKeepAlive(this.#keepAlive)
   }
 
