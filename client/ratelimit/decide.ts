@@ -58,8 +58,9 @@ export interface RateLimitOptions<Request, Response = { readonly statusCode: num
    * request is charged before its handler runs and refunded afterward, so concurrent requests cannot exceed the limit.
    * While requests in flight hold a key's tokens, others wait for a refund within `wait`, or get `Retry-After: 1`.
    *
-   * A thrown error is judged by the response that the framework makes of it. An aborted request always counts, and so
-   * does an error that leaves a handler wrapped by `rateLimitFetch`. For status 500, see `refund500`.
+   * A thrown error is judged by the response that the framework makes of it. A handler wrapped by `rateLimitFetch`
+   * has none yet, so its error is judged as a 500, or always counts if it names its own response. An aborted request
+   * always counts. For status 500, see `refund500`.
    * @defaultValue every response counts
    */
   readonly count?: readonly number[] | ((response: Response, request: Request) => Awaitable<boolean>) | undefined

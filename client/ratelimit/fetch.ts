@@ -1,4 +1,5 @@
 /** The rate-limit adapter for handlers that take a `Request` and return a `Response`, as in Next.js and Hono. */
+import { types } from 'node:util'
 import {
   checkOptions,
   decide,
@@ -85,12 +86,14 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
     }
     let sent: [status: number, response: Response] | undefined
     try {
-      // A thrown error counts, because its status is unknown: Next.js throws to redirect, and to respond with 401.
       const response = await handler()
       // Some frameworks let a handler return nothing. A status below 200 is an upgrade or a network error.
       if (!response || !(response.status >= 200)) return { passed: true, response, headers: [] }
       if (!signal.aborted) sent = [response.status, response]
       return { passed: true, response, headers: headersFor(response, verdict.headers) }
+    } catch (error) {
+      if (!signal.aborted && isUnexpected(error)) sent = [500, new Response(null, { status: 500 })]
+      throw error
     } finally {
       await endRequest(verdict, bound, call, sent)
     }
@@ -115,6 +118,15 @@ export function rateLimitFetch<In extends Request = Request, Context = AnyContex
 
   return Object.assign(wrap, { hono }) as FetchRateLimit<In, Context>
 }
+
+/**
+ * Whether a framework would respond to a thrown value with 500. Others ask for a response that is unknown here, and so
+ * always count: a `Response`, an error with a status, or Next.js's `redirect()` and `unauthorized()`, which set `digest`.
+ */
+const isUnexpected = (error: unknown): boolean =>
+  // `instanceof` misses errors from another VM context.
+  (error instanceof Error || types.isNativeError(error)) &&
+  !['status', 'statusCode', 'digest'].some((property) => property in error)
 
 /** Adapts the callbacks to the shared decision code, which passes one request value as their last argument. */
 function spreadingCalls(options: object): RateLimitOptions<Call, Response> {

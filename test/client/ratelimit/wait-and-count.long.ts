@@ -1,12 +1,19 @@
 /** The middleware's `wait` and `count` options over real connections, and what is particular to the fetch adapter. */
 import { createServer, get, type Server } from 'node:http'
+import { runInNewContext } from 'node:vm'
 import type { Client } from '@leasehold/client'
-import { type RateLimitOptions, rateLimitFetch, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
+import {
+  type FetchRateLimitOptions,
+  type RateLimitOptions,
+  rateLimitFetch,
+  rateLimitHook,
+  rateLimitMiddleware,
+} from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
 import fastify from 'fastify'
 import type { Test } from 'tap'
 import { listenOnFreePort } from '../../support/listen.js'
-import { claim } from '../support/assertions.js'
+import { claim, failure } from '../support/assertions.js'
 
 const FOREVER = Number.POSITIVE_INFINITY
 const key = () => 'k'
@@ -139,12 +146,11 @@ for (const [adapter, serve] of Object.entries(ADAPTERS)) {
       await new Promise((resolve) => cluster.machine().after(20, () => resolve(null)))
       return 500
     })
-    const thrown = adapter === 'fetch' ? 1 : 0
     for (const [path, remaining] of [
       ['/500', 3],
-      ['/throw', 3 - thrown],
-      ['/401', 2 - thrown],
-      ['/abort', 1 - thrown],
+      ['/throw', 3],
+      ['/401', 2],
+      ['/abort', 1],
     ] as const) {
       await run(cluster, send(path, controller.signal))
       await settle(cluster)
@@ -198,6 +204,34 @@ claim('in Fastify, a thrown error is judged by its status', async (t, cluster) =
     remaining.push((await cluster.until(client.getKey('q', 'k'))).remaining)
   }
   t.same(remaining, [5, 4, 4, 3])
+})
+
+claim('with refund500, a wrapped handler is refunded an error unless it names its own response', async (t, cluster) => {
+  const client = await setUp(cluster, 10)
+  const errorWith = (fields: object) => Object.assign(new Error('no'), fields)
+  const charge = async (thrown: unknown, options: FetchRateLimitOptions = {}) => {
+    await cluster.until(client.resetKey('q', 'k'))
+    const limit = rateLimitFetch(client, 'q', { key, count: [401], refund500: true, ...options })
+    t.equal(await cluster.until(failure(limit(() => Promise.reject(thrown))(REQUEST))), thrown)
+    await settle(cluster)
+    return 10 - (await cluster.until(client.getKey('q', 'k'))).remaining
+  }
+  const unexpected = [
+    errorWith({ code: 'ECONNRESET' }),
+    new DOMException('', 'TimeoutError'),
+    runInNewContext('Error()'),
+  ]
+  for (const thrown of unexpected) t.equal(await charge(thrown), 0)
+  for (const thrown of [
+    new Response(null, { status: 401 }),
+    errorWith({ status: 401 }),
+    errorWith({ statusCode: 401 }),
+    errorWith({ digest: 'NEXT_HTTP_ERROR_FALLBACK;401' }),
+    'wrong password',
+  ])
+    t.equal(await charge(thrown), 1)
+  t.equal(await charge(errorWith({}), { count: [401, 500] }), 1)
+  t.equal(await charge(errorWith({}), { refund500: false }), 1)
 })
 
 claim('a keyed limiter waits for tokens only if wait is set', async (t, cluster) => {
