@@ -1,5 +1,5 @@
 /** The guarantees of quotas across rates, bursts, costs, clients and members. The checks are in sweeps.ts. */
-import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
+import { largeAmongSmall, manyTakes, mixedWaiters, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
 
 /** Each row on one member and on three. */
 const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => [1, 3].map((members) => ({ members, ...row })))
@@ -36,6 +36,18 @@ saturatedTakes(
     { rate: 100_000, burst: 20_000, costs: [20, 20, 20], loops: 300, seconds: 1 },
   ]),
 )
+
+mixedWaiters([
+  ...both([
+    { rate: 50, burst: 1, costs: [1], loops: 4, seconds: 1 },
+    { rate: 50, burst: 5, costs: [5], loops: 3, seconds: 3, cancel: 0.3, via: 'parent' as const },
+    { rate: 100, burst: 20, costs: [1, 7, 20], loops: 2, seconds: 6, cancel: 0.3 },
+    { rate: 10_000, burst: 2_000, costs: [10], loops: 50, seconds: 1, cancel: 0.1 },
+    { rate: 10_000, burst: 5_000, costs: [1, 300, 5_000], loops: 2, seconds: 8 },
+  ]),
+  { members: 1, rate: 0.2, burst: 1, costs: [1], loops: 1, seconds: 30 },
+  { members: 3, rate: 5, burst: 5, costs: [1, 5], loops: 1, seconds: 20, balanced: true },
+])
 
 largeAmongSmall(
   both([

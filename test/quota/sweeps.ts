@@ -224,3 +224,71 @@ export const raisedLimit = sweep<RaisedLimitRow>(
     t.ok(fleet.tryTake(trier), 'tryTake')
   },
 )
+
+interface MixedRow {
+  readonly rate: number
+  readonly burst: number
+  /** Each cost has three callers: a Node.js client, one that sends plain HTTP requests, and one that polls. */
+  readonly costs: readonly number[]
+  /** Concurrent takes of each caller. */
+  readonly loops: number
+  readonly seconds: number
+  /** The fraction of takes that are canceled after a random time. */
+  readonly cancel?: number
+  /** A load balancer sends each poll to the next member. */
+  readonly balanced?: boolean
+  readonly via?: 'parent' | 'key'
+}
+
+export const mixedWaiters = sweep<MixedRow>(
+  'Node.js and HTTP callers are all served, in order, at the full rate',
+  async (t, fleet, { members, rate, burst, costs, loops, seconds, cancel = 0, balanced, via }) => {
+    const bandwidths = [perSecond(rate, burst)]
+    if (via === 'parent') await fleet.set('parent', { bandwidths })
+    await fleet.set('q', { bandwidths, perKey: via === 'key', parent: via === 'parent' ? via : null })
+    const key = via === 'key' ? 'k' : undefined
+    const roundMs = (3_000 * costs.reduce((all, cost) => all + cost, 0)) / rate
+    const untilMs = fleet.nowMs + seconds * 1_000
+    const outcomes = new Set<string>()
+    const callers = costs.flatMap((cost) => ['node', 'plain', 'polling'].map((kind) => ({ kind, cost, tokens: 0 })))
+    let overtaken = 0
+    const running = callers.flatMap((caller, index) => {
+      const { kind, cost } = caller
+      const quota = fleet.client().quota('q')
+      const moves = kind === 'polling' && balanced
+      const pollMs = kind === 'polling' ? Math.min(1_000, 100 + Math.ceil(roundMs / 2)) : undefined
+      const http = { caller: `c${index}`, members: moves ? [0, 1, 2] : [index + 1], cost, key, pollMs }
+      const take = (signal: AbortSignal) =>
+        kind === 'node'
+          ? fleet.take(quota, cost, { timeout: '1h', signal, ...(key && { key }) }).catch((e: LeaseholdError) => e.code)
+          : fleet.httpTake('q', { ...http, signal })
+      let [started, newestServed, newestMs] = [0, 0, 0]
+      return Array.from({ length: loops }, async () => {
+        while (fleet.nowMs < untilMs) {
+          const [number, controller] = [++started, new AbortController()]
+          if (fleet.random.next() < cancel)
+            void fleet.sleep(fleet.random.next() * roundMs * loops).then(() => controller.abort())
+          const outcome = await take(controller.signal)
+          if (typeof outcome === 'string') outcomes.add(outcome)
+          else {
+            if (fleet.nowMs <= untilMs) caller.tokens += cost
+            if (number > newestServed) [newestServed, newestMs] = [number, fleet.nowMs]
+            // A result between two polls arrives a round trip later.
+            else if (fleet.nowMs > newestMs + 2 * LATENCY_MS && !moves) overtaken++
+          }
+        }
+      })
+    })
+    await fleet.until(Promise.all(running), seconds * 1_000 + 4 * loops * roundMs + 5_000)
+    t.same([...outcomes], cancel > 0 ? ['ABORTED'] : [], 'every take that was not canceled is served')
+    t.equal(overtaken, 0, "each caller's takes are served in order")
+    const largest = Math.max(...costs)
+    const achievable = Math.min(rate, burst / (largest / rate + (members > 1 ? 0.0045 : 0.0015)))
+    const expected = (balanced ? 0.9 : 0.95) * achievable * seconds - largest
+    t.ok(sum(callers) >= expected, `${sum(callers)} tokens of ${rate * seconds}; at least ${Math.round(expected)}`)
+    const turns = callers.map(({ tokens, cost }) => tokens / cost)
+    const rounds = sum(callers) / ((roundMs * rate) / 1_000)
+    const least = (costs.length === 1 && cancel === 0 && !balanced ? 0.8 : 0.25) * rounds - 1
+    t.ok(Math.min(...turns) >= Math.max(1, least), `turns: ${turns.join(', ')}`)
+  },
+)

@@ -53,6 +53,8 @@ export class WaitQueue {
   /** The earliest moment at which a draw can serve a waiter. */
   #readyMs = Number.POSITIVE_INFINITY
   #smallestCost = 1
+  /** The largest cost that the last draw served. */
+  #servedCost = 0
   #lastJoinMs = Number.NEGATIVE_INFINITY
   /** True if a waiter has regained an earlier place, to which the next draw moves it. */
   #unsorted = false
@@ -159,9 +161,13 @@ export class WaitQueue {
   assignAfterDraw(nowMs: number): void {
     let position = 0
     this.#readyMs = Number.POSITIVE_INFINITY
+    this.#servedCost = 0
     for (const waiter of this.#waiters.values()) {
       const { announced, cost } = waiter
-      if (this.#assign(waiter, nowMs)) continue
+      if (this.#assign(waiter, nowMs)) {
+        this.#servedCost = Math.max(this.#servedCost, cost)
+        continue
+      }
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
       waiter.position = position++
       const refillMs = this.#refillMs(cost)
@@ -173,11 +179,16 @@ export class WaitQueue {
     this.drawing = false
   }
 
-  /** Minimum interval between draws under scarcity: a quarter of the time to refill the burst beyond one take. */
+  /** Minimum interval between draws under scarcity. */
   get paceMs(): number {
+    return this.#paceMs(Math.max(this.#smallestCost, this.#servedCost))
+  }
+
+  /** A quarter of the time to refill the burst beyond one take. Waiting much longer would lose refill. */
+  #paceMs(cost: number): number {
     let paceMs: number = L.cycleMsMax
     for (const { tokens, perMs, burst } of this.#account.bandwidths)
-      paceMs = Math.min(paceMs, ((burst - this.#smallestCost) * perMs) / tokens / 4)
+      paceMs = Math.min(paceMs, ((burst - cost) * perMs) / tokens / 4)
     return paceMs
   }
 
@@ -190,7 +201,12 @@ export class WaitQueue {
     const announceMs = this.#announcedMs + (first?.announced && !this.#withdrawn ? L.announceMs : L.cycleMsMax)
     if (first === null) return this.#withdrawn ? Math.min(reportMs, announceMs) : reportMs
     const scarce = this.#account.exhaustedUntilMs > 0
-    return Math.min(reportMs, announceMs, scarce ? Math.max(pacedMs, this.#readyMs) : this.#readyMs)
+    if (!scarce) return Math.min(reportMs, announceMs, this.#readyMs)
+    // A large take that is first must not wait for the pace of small ones, unless it has been outbid.
+    const firstMs = this.#refillMs(first.cost)
+    const earlyMs =
+      firstMs > this.#account.sentMs ? Math.max(firstMs, this.#announcedMs + this.#paceMs(first.cost)) : pacedMs
+    return Math.min(reportMs, announceMs, Math.max(Math.min(pacedMs, earlyMs), this.#readyMs))
   }
 
   /** An estimate of when the waiter's turn comes, erring on the early side. */

@@ -10,9 +10,12 @@
  * The leader also tracks each quota's oldest queued take, across members. That take earns credit as the bucket
  * refills, and the state machine sets the credit aside for it, so smaller requests cannot starve it.
  */
-import { type Draw, type Priority, type QuotaView, type Reserved, tokensPerMsOf } from '@leasehold/protocol'
+import { burstOf, type Draw, type Priority, type QuotaView, type Reserved, tokensPerMsOf } from '@leasehold/protocol'
 import type { DrawResult as AppliedDraw } from '../../machine/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
+
+/** A nearly full bucket fills within this time, which bounds how long a take's full credit holds up the others. */
+const NEARLY_FULL_MS = 1_000
 
 /** One member's last draw of one quota. */
 interface LastDraw {
@@ -47,6 +50,8 @@ interface ActiveQuota {
   readonly root: string
   /** The lowest refill rate on the path to the root. */
   readonly tokensPerMs: number
+  /** The tokens available on that path if its smallest bucket is nearly full; otherwise 0. */
+  readonly surplus: number
   /** False if it, or an ancestor, is limited to its guaranteed fraction. */
   readonly borrows: boolean
   /** By member. */
@@ -120,7 +125,10 @@ export class AbsentMemberReserve {
       const earned = Math.floor(active.tokensPerMs * share * (nowMs - Math.max(sinceMs, active.servedMs)))
       // With no sibling quota to be fair to, it gets the very next token: one-token takes are served in exact order.
       const first = active.borrows && all.weight === active.weight ? 1 : 0
-      found.push({ sinceMs, priority: { member, quota: active.quota, cost, credit: Math.min(cost, earned + first) } })
+      // If the others leave their half unused, the bucket would be full, and lose refill, before the credit is earned.
+      const unused = first === 1 && active.surplus > earned + first
+      const credit = unused ? cost : Math.min(cost, earned + first)
+      found.push({ sinceMs, priority: { member, quota: active.quota, cost, credit } })
       for (const draw of draws) {
         const other = draw.member === member ? undefined : active.lastDraws.get(draw.member)?.waiters[0]
         if (other !== undefined)
@@ -173,10 +181,13 @@ export class AbsentMemberReserve {
     let tokensPerMs = Number.POSITIVE_INFINITY
     let guaranteed = 1
     let borrows = true
+    let [available, burst] = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]
     const own = this.#view(quota)
     for (let view = own; view !== null; view = view.spec.parent === null ? null : this.#view(view.spec.parent)) {
       root = view.name
       borrows &&= view.spec.borrow
+      available = Math.min(available, view.available)
+      burst = Math.min(burst, burstOf(view.spec))
       tokensPerMs = Math.min(tokensPerMs, tokensPerMsOf(view.spec))
       if (view.spec.parent !== null) guaranteed *= view.spec.guaranteedPercent / 100
     }
@@ -190,6 +201,7 @@ export class AbsentMemberReserve {
       guaranteed,
       root,
       tokensPerMs: own === null ? 0 : tokensPerMs,
+      surplus: own !== null && burst - available <= Math.min(burst / 2, tokensPerMs * NEARLY_FULL_MS) ? available : 0,
       borrows,
       lastDraws,
       servedMs,
