@@ -38,7 +38,12 @@ export interface TakeRequest {
   readonly ageMs?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
+  /** Called when a queued take is about to be served. It may still withdraw the take. Never sent either. */
+  readonly onTurn?: () => void
 }
+
+/** The largest Leasehold-Waited-Ms. A take that has waited longer than a week keeps sending it. */
+export const TAKE_AGE_MS_MAX = 604_800_000
 
 /** The longest `waitMs` in a session, which is the longest delay of a timer. */
 export const TAKE_WAIT_MS_MAX = 2 ** 31 - 1

@@ -49,6 +49,8 @@ export const HTTP_LIMITS = {
   // Long polling of waiting takes
   /** How long a take can still be served after a poll ends. */
   takePollGapMs: 50,
+  /** How long after a poll ends it still holds up later takes, unless its turn comes. */
+  takeHeldMs: 500,
   /** How long after that a take can regain its place, or collect its result. */
   takeKeptMs: 5_000,
   /** Maximum number of takes with an Idempotency-Key, including those between two requests. */

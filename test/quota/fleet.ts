@@ -49,6 +49,8 @@ export interface HttpTake {
   readonly waitMs?: number
   /** Polls with an Idempotency-Key, as the Python client does. Without it, there is one request, as from curl. */
   readonly pollMs?: number | undefined
+  /** The time between two polls. Default: a round trip. */
+  readonly gapMs?: number
   /** Closes the connection. */
   readonly signal?: AbortSignal
 }
@@ -151,7 +153,7 @@ export class Fleet {
 
   /** A waiting take through the HTTP dispatcher, without sockets. Resolves to the tokens taken, or to why none were. */
   async httpTake(quota: string, options: HttpTake): Promise<number | string> {
-    const { caller, members, cost = 1, key = null, upTo, waitMs = 3_600_000, pollMs, signal } = options
+    const { caller, members, cost = 1, key = null, upTo, waitMs = 3_600_000, pollMs, gapMs, signal } = options
     const [untilMs, idempotencyKey] = [this.nowMs + waitMs, `take-${++this.#httpTakes}`]
     const onDisconnect = (listener: () => void) => {
       signal?.addEventListener('abort', listener)
@@ -159,12 +161,13 @@ export class Fleet {
     }
     for (let sent = 0; ; sent++) {
       const leftMs = Math.max(0, Math.floor(untilMs - this.nowMs))
-      await this.sleep(2 * LATENCY_MS)
+      await this.sleep(sent > 0 && gapMs !== undefined ? gapMs : 2 * LATENCY_MS)
       if (signal?.aborted) return 'ABORTED'
       const member = members[sent % members.length]! % this.#intakes.length
       const intake = this.#intakes[member]!
       this.#http[member] ??= new PendingRequests(intake, this.random, HTTP_LIMITS)
-      const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [{ quota, cost, key }], waitMs: leftMs, caller }
+      const wait = { waitMs: leftMs, ageMs: Math.floor(this.nowMs - untilMs + waitMs), caller }
+      const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [{ quota, cost, key }], ...wait }
       const operation = { op: OP.take, principal: caller, take }
       const requester = { auth: new AuthContext(intake.replica, caller), bytes: 0, loadShedding, onDisconnect }
       const result = await (pollMs === undefined

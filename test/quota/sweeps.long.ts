@@ -1,5 +1,13 @@
 /** The guarantees of quotas across rates, bursts, costs, clients and members. The checks are in sweeps.ts. */
-import { largeAmongSmall, manyTakes, mixedWaiters, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
+import {
+  largeAmongSmall,
+  largePoller,
+  manyTakes,
+  mixedWaiters,
+  raisedLimit,
+  saturatedTakes,
+  tryTakeWithCapacity,
+} from './sweeps.js'
 
 /** Each row on one member and on three. */
 const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => [1, 3].map((members) => ({ members, ...row })))
@@ -47,6 +55,12 @@ mixedWaiters([
   ]),
   { members: 1, rate: 0.2, burst: 1, costs: [1], loops: 1, seconds: 30 },
   { members: 3, rate: 5, burst: 5, costs: [1, 5], loops: 1, seconds: 20, balanced: true },
+])
+
+largePoller([
+  { members: 1, gapMs: 200 },
+  { members: 3, gapMs: 1, balanced: true },
+  { members: 3, gapMs: 200, balanced: true },
 ])
 
 largeAmongSmall(

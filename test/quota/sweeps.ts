@@ -292,3 +292,27 @@ export const mixedWaiters = sweep<MixedRow>(
     t.ok(Math.min(...turns) >= Math.max(1, least), `turns: ${turns.join(', ')}`)
   },
 )
+
+interface PollerRow {
+  /** The time between two polls. */
+  readonly gapMs: number
+  /** A load balancer sends each poll to the next member. */
+  readonly balanced?: boolean
+  readonly key?: string
+}
+
+export const largePoller = sweep<PollerRow>(
+  'a take of the whole burst that polls keeps its place and its tokens',
+  async (t, fleet, { gapMs, balanced, key }) => {
+    await fleet.set('q', { bandwidths: [perSecond(4, 8)], initial: 0, perKey: key !== undefined })
+    const untilMs = fleet.nowMs + 9_000
+    const small = [0, 1].map(async (member) => {
+      while (fleet.nowMs < untilMs) await fleet.httpTake('q', { caller: `c${member}`, members: [member], key })
+    })
+    await fleet.run(300)
+    const members = balanced ? [0, 1, 2] : [1]
+    const large = fleet.httpTake('q', { caller: 'large', members, cost: 8, key, pollMs: 1_000, gapMs, waitMs: 8_500 })
+    t.equal(await fleet.until(large, 9_000), 8)
+    await fleet.until(Promise.all(small), 9_000)
+  },
+)

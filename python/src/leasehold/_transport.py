@@ -23,6 +23,7 @@ from .errors import InvalidArgumentError, LeaseholdError
 
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
+_WAITED_MAX = 7 * 86400
 _WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
 _WARNING_INTERVAL = 60.0
 CLEANUP_TIMEOUT = 2.0
@@ -109,6 +110,7 @@ class _Wait:
     waiter: Wakeup
     end: float
     polled: bool = False
+    start: float = field(default_factory=time.monotonic)
 
 
 @dataclass
@@ -396,6 +398,8 @@ class Transport:
             if wait is not None:
                 wait_ms = max(1, math.ceil(min(_WAIT_MAX, wait.end - time.monotonic()) * 1000))
                 call.body = {**(call.body or {}), "waitMs": wait_ms}
+                # With this, a take keeps its place at any member. Acquires ignore it.
+                call.headers["Leasehold-Waited-Ms"] = str(int(min(_WAITED_MAX, time.monotonic() - wait.start) * 1000))
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, time.monotonic() + patience) if call.repeatable or wait else deadline
             request = self._encode(endpoint, call, attempt, deadline if call.logged else until)

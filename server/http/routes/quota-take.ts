@@ -12,6 +12,7 @@ import {
   rateLimit,
   rateLimitPolicy,
   TAKE,
+  TAKE_AGE_MS_MAX,
   TAKEN,
   type TakeMode,
   type TakeRequest,
@@ -23,7 +24,8 @@ import type { App, Context } from '../context.js'
 import { dispatch, sendFailure } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
 import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
-import { AcquireHeaders, BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { parseInteger } from '../request/load-shedding-headers.js'
+import { BODY_ERRORS, Headers, NameParams, NoQuery, responses, TakeHeaders } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
 const TAKE_ERRORS = [
@@ -49,7 +51,7 @@ export function takeRoutes(app: App, context: Context): void {
         description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
         params: NameParams,
         querystring: NoQuery,
-        headers: AcquireHeaders,
+        headers: TakeHeaders,
         body: TakeBody,
         response: responses({ 200: Taken }, [...TAKE_ERRORS, 'STILL_WAITING']),
       },
@@ -58,9 +60,7 @@ export function takeRoutes(app: App, context: Context): void {
       const { cost, key, plan, upTo = false, peek = false, waitMs } = request.body
       const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
       if (peek && waitMs) throw new ProtocolError('INVALID_ARGUMENT', 'waitMs and peek cannot be combined')
-      // Processes that share a credential take turns if their names differ.
-      const caller = `${request.span.principal} ${request.headers['leasehold-client']}`
-      const wait = waitMs !== undefined && !peek && { waitMs, caller }
+      const wait = waitMs !== undefined && !peek && { waitMs, ...placeOf(request) }
       return take(context, request, reply, { mode: takeMode(upTo, peek), items: [item], ...wait }, item.quota)
     },
   )
@@ -87,6 +87,13 @@ export function takeRoutes(app: App, context: Context): void {
       return take(context, request, reply, { mode: TAKE.all, items }, items.length === 1 ? first!.quota : null)
     },
   )
+}
+
+/** What sets a waiting take's place in its queue. Throws ProtocolError INVALID_ARGUMENT. */
+function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: number } {
+  const ageMs = parseInteger(headers['leasehold-waited-ms'] ?? '0', 'Leasehold-Waited-Ms', 0, TAKE_AGE_MS_MAX)
+  // Processes that share a credential take turns if their names differ.
+  return { caller: `${span.principal} ${headers['leasehold-client']}`, ageMs }
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */

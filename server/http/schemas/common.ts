@@ -312,6 +312,10 @@ export const AcquireHeaders = Type.Object({
   ...IdempotentHeaders.properties,
   'leasehold-poll-ms': Header('While queued, respond with STILL_WAITING after this time. Needs an Idempotency-Key'),
 })
+export const TakeHeaders = Type.Object({
+  ...AcquireHeaders.properties,
+  'leasehold-waited-ms': Header('With waitMs: how long the take has already waited, which sets its place in the queue'),
+})
 
 /** The schema of a response, for the compiler only. If Fastify saw it, handlers could not return their reply. */
 export interface Success<Schema> {

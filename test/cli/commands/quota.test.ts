@@ -233,16 +233,17 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
 })
 
 t.test(
-  'take --wait polls under one key, outlasts a lost connection, and retries at a member that cannot wait',
+  'take --wait polls under one key, outlasts lost connections, and retries at a member that cannot wait',
   async (t) => {
     const denied = (retryAfterMs: number) => ({ status: 429, code: 'QUOTA_EXCEEDED', detail: 'used up', retryAfterMs })
     const old = { status: 400, code: 'INVALID_ARGUMENT', detail: 'unknown field: "waitMs"' }
+    const shed = { status: 503, code: 'OVERLOADED', detail: 'busy', executed: false, retryAfterMs: 1 }
     const taken = { status: 200, taken: 1, remaining: 0, limit: 1, resetMs: 10 }
-    const script = [{ status: 409, code: 'STILL_WAITING' }, null, old, denied(1), old, taken, denied(3_600_000)]
+    const script = [{ status: 409, code: 'STILL_WAITING' }, null, shed, old, denied(1), old, taken, denied(3_600_000)]
     const seen: { key: unknown; waits: boolean }[] = []
     const member = createServer(async (request, response) => {
       if (request.url === '/healthz') return response.end('{}')
-      const waits = 'waitMs' in ((await readJson(request)) as object)
+      const waits = 'waitMs' in ((await readJson(request)) as object) && 'leasehold-waited-ms' in request.headers
       seen.push({ key: request.headers['idempotency-key'], waits })
       const next = script.shift()
       return next ? response.writeHead(next.status).end(JSON.stringify(next)) : request.socket.destroy()
@@ -254,7 +255,7 @@ t.test(
       { key: String(seen[0]?.key), waits: true },
       { key: undefined, waits: false },
     ]
-    t.same(seen, [poll, poll, poll, plain, poll, plain])
+    t.same(seen, [poll, poll, poll, poll, plain, poll, plain])
     t.match(await take(), { code: 1, err: /used up \(QUOTA_EXCEEDED\); try again in 1 h/ })
   },
 )
