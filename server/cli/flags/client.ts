@@ -58,7 +58,7 @@ export const acquireFlags = {
   },
   wait: {
     type: 'string',
-    format: 'leaseWait',
+    format: 'wait',
     default: '0ms',
     help: 'how long to wait in the queue if the lease is held: up to 1h, or forever',
   },

@@ -32,7 +32,6 @@ const PLACEHOLDERS: Partial<Record<FormatName, string>> = {
   duration: 'DURATION',
   ttl: 'DURATION',
   wait: 'DURATION',
-  leaseWait: 'DURATION',
   lockDelay: 'DURATION',
   moment: 'TIME',
   address: 'HOST:PORT',

@@ -71,7 +71,7 @@ export function parseDuration(input: string, field = 'it'): number {
   return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
 }
 
-/** Parses a lease's `--wait`: a duration up to the protocol's limit, or `forever` for Infinity. Throws ProtocolError. */
+/** Parses `--wait`: a duration up to the protocol's limit, or `forever` for Infinity. Throws ProtocolError. */
 export function parseWait(text: string): number {
   return /^(forever|infinity)$/i.test(text) ? Number.POSITIVE_INFINITY : checkWaitMs(parseDuration(text), 'it')
 }
@@ -167,8 +167,7 @@ const TEXT_FORMATS = {
   moment: (text) => parseTime(text),
   suspension: (text) => checkInteger(parseDuration(text), 'the duration in ms', 1, LIMITS.suspensionMsMax),
   ttl: (text) => checkTtlMs(parseDuration(text), 'it'),
-  wait: (text) => checkWaitMs(parseDuration(text), 'it'),
-  leaseWait: parseWait,
+  wait: parseWait,
   lockDelay: (text) => LEASE_OPS.acquire.fields.lockDelayMs.check(parseDuration(text), 'it'),
   meta: (text) => LEASE_OPS.acquire.fields.meta.check(text, 'it'),
   idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),

@@ -30,7 +30,7 @@ import { parseInteger } from '../request/load-shedding-headers.js'
 import { etagOf } from '../request/preconditions.js'
 import type { ProblemExtra } from '../request/problem.js'
 import type { SchemaOf } from '../schemas/bodies.js'
-import type { CommandResult, Operation, Requester } from './pending-requests.js'
+import type { CommandResult, Operation, Requester } from './request-types.js'
 import { type CommandOf, type ResultNames, type ResultOp, resultBody } from './result-bodies.js'
 
 /** The reply of a route that declares the response of this operation. */

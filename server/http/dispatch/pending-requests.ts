@@ -17,37 +17,14 @@ import {
   WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
-import {
-  type AuthContext,
-  type Header,
-  type Intake,
-  type ReplySink,
-  RequestDispatcher,
-  type Submitted,
-} from '../../intake/index.js'
+import { type AuthContext, type Header, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
-import { DEFAULT_LOAD_SHEDDING, type LoadSheddingHeaders } from '../request/load-shedding-headers.js'
+import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
 import { failure, Polls, STILL_WAITING } from './polls.js'
+import type { CommandResult, Operation, Requester } from './request-types.js'
 import { TakePolls } from './take-polls.js'
-
-export interface CommandResult extends Reply {
-  /** The request waited in a lease's queue, or for tokens. */
-  readonly waited: boolean
-}
-
-export interface Requester {
-  readonly auth: AuthContext
-  readonly bytes: number
-  readonly loadShedding: LoadSheddingHeaders
-  /** Calls `listener` when the connection closes. Returns a function that removes the listener. */
-  onDisconnect(listener: () => void): () => void
-}
-
-export type Operation = Submitted & { readonly principal: string }
-
-export type TakeOperation = { readonly op: typeof OP.take; readonly principal: string; readonly take: TakeRequest }
 
 type Resolve = (result: CommandResult | null) => void
 

@@ -249,14 +249,14 @@ t.test(
       return next ? response.writeHead(next.status).end(JSON.stringify(next)) : request.socket.destroy()
     })
     const url = `http://127.0.0.1:${await listenOnFreePort(t, member)}`
-    const take = () => inProcess(['quota', 'take', 'api', '--wait', '10m', '--url', url])
-    t.match(await take(), { code: 0, out: 'took 1; 0 of 1 left, full in 10 ms\n', err: '' })
+    const take = (wait: string) => inProcess(['quota', 'take', 'api', '--wait', wait, '--url', url])
+    t.match(await take('forever'), { code: 0, out: 'took 1; 0 of 1 left, full in 10 ms\n', err: '' })
     const [poll, plain] = [
       { key: String(seen[0]?.key), waits: true },
       { key: undefined, waits: false },
     ]
     t.same(seen, [poll, poll, poll, poll, plain, poll, plain])
-    t.match(await take(), { code: 1, err: /used up \(QUOTA_EXCEEDED\); try again in 1 h/ })
+    t.match(await take('10m'), { code: 1, err: /used up \(QUOTA_EXCEEDED\); try again in 1 h/ })
   },
 )
 

@@ -7,7 +7,7 @@ import { explainWithFlags, type FlagChecks, failedChecks } from '../../api/probl
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT, type Settings } from '../../framework/command.js'
-import { parseDuration, parseKeyOverride, parsePlan, parseRate } from '../../framework/value-parsers.js'
+import { parseKeyOverride, parsePlan, parseRate, parseWait } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
 import { controlCommands } from './controls.js'
 import { describeQuota, quotaPath } from './format.js'
@@ -214,13 +214,18 @@ const take = command({
     plan: { type: 'string', format: 'name', value: 'PLAN', help: 'plan that sets the limit for --key' },
     'up-to': { type: 'boolean', help: 'take as many tokens as are available, up to --cost' },
     peek: { type: 'boolean', help: 'report whether the take would be admitted, without taking anything' },
-    wait: { type: 'string', format: 'wait', default: '0ms', help: 'how long to wait in the queue for the tokens' },
+    wait: {
+      type: 'string',
+      format: 'wait',
+      default: '0ms',
+      help: 'how long to wait for the tokens: up to 1h, or forever',
+    },
     ...clientFlags,
   },
   validate: ({ peek, 'up-to': upTo, wait }) =>
     failedChecks({
       '--up-to and --peek cannot be combined': peek && upTo,
-      '--wait and --peek cannot be combined': peek && parseDuration(wait, 'wait') > 0,
+      '--wait and --peek cannot be combined': peek && parseWait(wait) > 0,
     }),
   notes: [
     'Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.',
@@ -231,7 +236,7 @@ const take = command({
     const http = connect(settings, io)
     const body = { cost, key, upTo, peek, ...(plan !== undefined && { plan }) }
     const query = { method: 'POST', path: quotaPath(name, '/take'), body } as const
-    const waitMs = parseDuration(settings.wait, 'wait')
+    const waitMs = parseWait(settings.wait)
     const response = await (waitMs > 0
       ? takeWaiting(http, query, waitMs, io.signal)
       : http.request<Body<'Taken'>>(query))

@@ -1,0 +1,21 @@
+/** What a route submits to PendingRequests, and what it gets back. */
+import type { OP, Reply, TakeRequest } from '@leasehold/protocol'
+import type { AuthContext, Submitted } from '../../intake/index.js'
+import type { LoadSheddingHeaders } from '../request/load-shedding-headers.js'
+
+export interface CommandResult extends Reply {
+  /** The request waited in a lease's queue, or for tokens. */
+  readonly waited: boolean
+}
+
+export interface Requester {
+  readonly auth: AuthContext
+  readonly bytes: number
+  readonly loadShedding: LoadSheddingHeaders
+  /** Calls `listener` when the connection closes. Returns a function that removes the listener. */
+  onDisconnect(listener: () => void): () => void
+}
+
+export type Operation = Submitted & { readonly principal: string }
+
+export type TakeOperation = { readonly op: typeof OP.take; readonly principal: string; readonly take: TakeRequest }
