@@ -103,6 +103,8 @@ class DecisionTest(MiddlewareCase):
             ("10.0.0.0/8", "10.0.0.1", "10.0.0.3, 10.0.0.2", "10.0.0.3"),
             ("10.0.0.0/8", "10.0.0.1", "192.0.2.1, unknown", None),
             (["unix", "::1"], "", "192.0.2.1, 2001:db8::1", "2001:db8::/64"),
+            ("unix", "localhost", "192.0.2.1", "192.0.2.1"),
+            ("unix", "192.0.2.9", "192.0.2.1", "192.0.2.9"),
         ):
             app = self.limit(trusted_proxies=trusted, key=lambda request: seen.append(request.address))
             get(app, peer, HTTP_X_FORWARDED_FOR=forwarded)
@@ -194,6 +196,17 @@ class OutageTest(MiddlewareCase):
             self.assertIn("ratelimit", get(app)[1])
             stub.handle = lambda request: None
             self.assertEqual([get(app)[0] for _ in range(4)], [status] * 4)
+
+    def test_a_rejected_read_keeps_the_last_setting(self):
+        self.define(self.name, whenUnavailable="allow")
+        stub = Stub(self, lambda request: forward(self.member, request))
+        app = self.limit(url=stub.url)
+        get(app)
+        app._limiter._read_setting_at = 0
+        stub.handle = lambda one: problem(404, "NOT_FOUND") if one.startswith(b"GET") else forward(self.member, one)
+        get(app)
+        stub.handle = lambda request: None
+        self.assertEqual(get(app)[0], 200)
 
     def test_only_probes_reach_a_cluster_that_is_down(self):
         now = [time.monotonic()]

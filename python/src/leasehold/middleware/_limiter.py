@@ -128,12 +128,16 @@ class Limiter:
             return self._failed(error, started)
         self._breaker.succeeded()
         await self._read_setting()
+        name, reason, headers = self._quota.name, admission.reason, admission.headers
+        if take.key is None:
+            # As in Node.js, a shared quota shows only when to retry: its tokens are not this caller's to plan with.
+            seconds = str(max(1, math.ceil(admission.retry_after)))
+            headers = {} if admission else {"ratelimit": f'"{name}";r=0;t={seconds}', "retry-after": seconds}
         if admission:
-            return Passed(admission.headers)
-        name, reason = self._quota.name, admission.reason
+            return Passed(headers)
         detail = f"this key of {name} is blocked" if reason == "blocked" else f"{name} is {reason or 'used up'}"
         fields = {"retryAfterMs": round(admission.retry_after * 1000), **({"reason": reason} if reason else {})}
-        return _rejected("QUOTA_EXCEEDED", detail, admission.headers, **fields)
+        return _rejected("QUOTA_EXCEEDED", detail, headers, **fields)
 
     async def response(self, verdict: Rejected, request: Request) -> tuple[int, Headers, bytes]:
         status, content_type, text = verdict.problem["status"], "application/problem+json", json.dumps(verdict.problem)
@@ -190,6 +194,8 @@ class Limiter:
         try:
             reply = await self._quota._transport.send(Call("GET", self._quota._path), self._timeout)
         except LeaseholdError:
+            return
+        if reply.code not in (None, "FORBIDDEN"):
             return
         self._read_setting_at = now + _SETTING_MAX_AGE
         self._fails_open = reply.body.get("whenUnavailable") == "allow"

@@ -79,7 +79,8 @@ class TrustedProxies:
 
     def client_of(self, peer: str | None, forwarded_for: str | None) -> str | None:
         """The nearest hop that is not trusted. The entries to its left are the client's own claims."""
-        if not forwarded_for or not (self._trusts(peer) if peer else self._unix):
+        # On a Unix socket, servers report no peer, or a name such as "localhost".
+        if not forwarded_for or not (self._trusts(peer) if peer and _parse_address(peer) else self._unix):
             return peer
         hops = forwarded_for.split(",")
         return next((hop for hop in reversed(hops) if not self._trusts(hop)), hops[0])
