@@ -82,6 +82,9 @@ class QuotaTest(Case):
             self.assertEqual(self.quota.try_take(key=str(key)).reason, "blocked")
             self.quota.unblock(key)
             self.assertTrue(self.quota.try_take(key=key))
+        stub = Stub(self, lambda request: response(200, {}))
+        for key in (".", ".."):
+            self.fails("INVALID_ARGUMENT", self.connect(stub.url).quota(self.name).unblock, key)
         for duration in (-1, timedelta(days=32), "1s"):
             self.fails("INVALID_ARGUMENT", self.quota.pause, duration)
         self.fails("QUOTA_NOT_FOUND", self.connect(self.member.url).quota("missing").pause, 1)

@@ -103,7 +103,10 @@ class AsyncQuota:
 
 
 def _block_path(key: Key) -> str:
-    return f"blocks/{quote(check_key(key), safe='')}"
+    # A proxy would resolve such a segment, and `unblock("..")` would become a DELETE of the quota's own path.
+    if (text := check_key(key)) in (".", ".."):
+        raise InvalidArgumentError(f'the key "{text}" cannot be part of a URL; block it with the Node.js client')
+    return f"blocks/{quote(text, safe='')}"
 
 
 class AsyncReservation:
