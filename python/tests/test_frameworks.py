@@ -12,7 +12,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from support import Case, secure_member, temporary_directory
+from support import Case, secure_member, temporary_directory, until
 
 
 def needs(*modules):
@@ -66,6 +66,19 @@ class FrameworkTest(Case):
         self.serve("gunicorn", "--bind", "fd://{}", *flags, "web_apps:django_wsgi()")
         self.check_limit()
 
+    def check_gevent(self, *flags):
+        """More takes wait than there are workers, and other requests are still served."""
+        self.serve("gunicorn", "--bind", "fd://{}", "--worker-class", "gevent", *flags, "web_apps:django_wsgi()")
+        member, path = secure_member()[0], f"/v1/quotas/{self.name}"
+        member.api("PUT", f"{path}/blocks/held", durationMs=600_000)
+        with ThreadPoolExecutor(4) as threads:
+            takes = [threads.submit(self.request, "/take", "192.0.2.2") for _ in range(4)]
+            until(lambda: member.api("GET", f"{path}/keys/192.0.2.2")["remaining"] == 1)
+            self.check_limit()
+            self.assertEqual([take.done() for take in takes], [False] * 4)
+            member.api("DELETE", f"{path}/blocks/held")
+            self.assertEqual([take.result()[::2] for take in takes], [(200, b"1")] * 4)
+
     @needs("gunicorn", "django")
     def test_gunicorn_sync(self):
         self.check_gunicorn()
@@ -77,11 +90,11 @@ class FrameworkTest(Case):
 
     @needs("gunicorn", "django", "gevent")
     def test_gunicorn_gevent(self):
-        self.check_gunicorn("--worker-class", "gevent")
+        self.check_gevent()
 
     @needs("gunicorn", "django", "gevent")
     def test_gunicorn_gevent_preloaded(self):
-        self.check_gunicorn("--worker-class", "gevent", "--preload", "--workers", "2")
+        self.check_gevent("--preload", "--workers", "2")
 
     @needs("uvicorn", "django")
     def test_django_under_uvicorn(self):

@@ -15,7 +15,7 @@ def quota_of(client_class):
     return client, client.quota(os.environ["QUOTA"])
 
 
-def configure_django(stream):
+def configure_django(stream, quota=None):
     from django.conf import settings
     from django.core.signals import request_finished
     from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
@@ -25,6 +25,7 @@ def configure_django(stream):
     urlpatterns = [
         path("echo", lambda request: HttpResponse(request.body)),
         path("stream", lambda request: StreamingHttpResponse(stream())),
+        path("take", lambda request: HttpResponse(str(quota.take(key="held").charged))),
         path("events", lambda request: JsonResponse(events, safe=False)),
     ]
     settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"])
@@ -39,8 +40,8 @@ async def chunks():
 def django_wsgi():
     from django.core.wsgi import get_wsgi_application
 
-    configure_django(lambda: iter([b"a", b"b", b"c"]))
     _, quota = quota_of(Client)
+    configure_django(lambda: iter([b"a", b"b", b"c"]), quota)
     quota.take(key="startup")  # With --preload, the workers inherit this connection.
     return WSGIRateLimit(get_wsgi_application(), quota, trusted_proxies="127.0.0.1", wait=1, **OPTIONS)
 
