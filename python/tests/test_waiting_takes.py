@@ -2,9 +2,13 @@
 
 import asyncio
 import json
+import math
 import os
+import re
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from support import Case, Stub, forward, problem, response, shared_member, until
 
@@ -15,6 +19,10 @@ TAKEN = response(200, {"taken": 1, "how": "key", "remaining": 0, "limit": 1})
 
 def body_of(request):
     return json.loads(request.partition(b"\r\n\r\n")[2])
+
+
+def header_of(request, name):
+    return re.search(f"\r\n{name}: (.*?)\r\n", request.decode())[1]
 
 
 def queued(client):
@@ -80,6 +88,52 @@ class WaitingTakeTest(Case):
 
         results = self.run_async(Stub(self, handle).url, scenario)
         self.assertEqual([getattr(one, "code", None) for one in results], [None, None, "INVALID_ARGUMENT", None])
+
+    def test_canceling_the_first_take_of_a_batch_charges_the_others_once(self):
+        release = threading.Event()
+        self.addCleanup(release.set)
+
+        def handle(request):
+            if len(stub.requests) > 1:
+                release.wait(60)
+            return response(200, {"taken": 1, "how": "key", "remaining": 9})
+
+        async def scenario(quota):
+            served, first, *others = (asyncio.create_task(quota.take(key="a")) for _ in range(5))
+            await served
+            await asyncio.to_thread(until, lambda: len(stub.requests) > 1)
+            first.cancel()
+            await asyncio.wait([first])
+            release.set()
+            await asyncio.gather(*others)
+
+        stub = Stub(self, handle)
+        self.run_async(stub.url, scenario)
+        self.assertEqual([body_of(request)["cost"] for request in stub.requests], [1, 4])
+
+    def test_a_turn_at_a_fast_shared_quota_serves_several_takes(self):
+        exhausted = {"taken": 3, "how": "exact", "remaining": 0, "limit": 200, "resetMs": 1000}
+        for key, costs in ((None, [3, 9, 9, 3]), ("a", [3] * 8)):
+            stub = Stub(self, lambda request: response(200, exhausted))
+            self.assertEqual(self.served_order(stub.url, [3] * 8, key), list(range(8)))
+            self.assertEqual([body["cost"] for body in map(body_of, stub.requests) if "waitMs" in body], costs)
+
+    def test_takes_carry_their_client_and_their_age(self):
+        now = [time.monotonic()]
+
+        def handle(request):
+            now[0] += 0.25
+            return problem(409, "STILL_WAITING") if len(stub.requests) == 2 else TAKEN
+
+        # A key's takes are served by age. At a shared quota, a client's turn starts when its last one ends.
+        callers = []
+        for key, ages in (("a", [0, 250, 500]), (None, [0, 0, 250])):
+            now[0], stub = math.ceil(now[0]), Stub(self, handle)
+            with mock.patch("time.monotonic", lambda: now[0]):
+                self.served_order(stub.url, [1, 1], key)
+            self.assertEqual([int(header_of(request, "Leasehold-Waited-Ms")) for request in stub.requests], ages)
+            callers += {header_of(request, "Leasehold-Caller") for request in stub.requests}
+        self.assertEqual((len(callers), len(set(callers))), (2, 2))
 
     def test_canceled_and_expired_takes_leave_and_cost_nothing(self):
         self.create(10, 3000_000, perKey=True)

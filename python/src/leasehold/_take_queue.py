@@ -1,7 +1,8 @@
 """Waiting takes. A client keeps one queue for each quota and key, and only the oldest take in it sends requests.
 
-That take waits at the member, in order with those of other clients. If the last response showed spare tokens, it first
-asks for those of the next takes too, so that a busy key is not limited to one take per round trip.
+That take waits at the member, in order with those of other clients. It first asks for the tokens of the next takes too
+if the last response showed spare ones, or if a shared quota refills several per turn. Otherwise a client would be
+limited to one take per round trip, or per turn, while a Node.js client draws for all of its takes at once.
 
 Invariant: a queue exists while it has takes, and whoever changes its first take wakes the new one.
 """
@@ -10,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import math
 import time
 import uuid
@@ -26,6 +26,8 @@ from .errors import LeaseholdError
 
 _POLLS_PER_SECOND = 50
 _UPGRADE_CHECK_INTERVAL = 10.0
+_TURN = 0.05  # A batch waits for at most this much refill, which is also the most that its canceled takes can waste.
+_BATCH_WAIT_MAX = 5.0
 
 
 @dataclass(eq=False)
@@ -44,6 +46,16 @@ class _Queue:
     spare: int = 0
     """The tokens that the last response showed under `plan`."""
     plan: str | None = None
+    turn: int = 0
+    """The tokens to wait for at once. 0 for a key, whose takes are served by age and not in turns."""
+
+    def learn(self, take: Take, admission: Admission | None) -> None:
+        self.plan, self.spare, self.turn = take.plan, 0, 0
+        if admission:
+            self.spare = admission.remaining if admission.charged else admission.limit
+            if take.key is None and admission.reset > 0:
+                rate = (admission.limit - admission.remaining) / admission.reset
+                self.turn = min(int(rate * _TURN), admission.limit // 2)
 
     @property
     def first(self) -> _Waiter | None:
@@ -54,6 +66,8 @@ class _Queue:
 @dataclass
 class _ClientState:
     queues: dict[Hashable, _Queue] = field(default_factory=dict)
+    caller: str = field(default_factory=lambda: uuid.uuid4().hex)
+    """Gives this client its own turn at a shared quota, even if others have the same name and credential."""
     poll_until: float = -math.inf
     """Until then, the member is assumed to be too old to wait."""
 
@@ -67,8 +81,8 @@ class WaitingTake:
 
     def __init__(self, transport: Transport, path: str, take: Take, wait: float, timeout: float) -> None:
         self._transport, self._path, self._timeout = transport, path, timeout
-        runtime = transport.runtime
-        self._waiter = _Waiter(take, time.monotonic() + wait, runtime.wakeup())
+        runtime, self._since = transport.runtime, time.monotonic()
+        self._waiter = _Waiter(take, self._since + wait, runtime.wakeup())
         # A take on an event loop that has stopped must not hold up those on another.
         self._target = path, take.key, asyncio.get_running_loop() if isinstance(runtime, AsyncioRuntime) else None
         with lock():
@@ -96,17 +110,17 @@ class WaitingTake:
             with lock():
                 if waiter.admission is not None:
                     return waiter.admission
-                if queue.first is waiter:
+                if queue.first is waiter and not waiter.in_batch:
                     break
                 left = math.inf if waiter.in_batch else waiter.deadline - time.monotonic()
                 if left <= 0:
                     del queue.waiters[waiter]
                     return None
             await waiter.wakeup.wait(left)
-        admission = await self._take_batch(queue) or await self._wait_at_member()
-        queue.plan, queue.spare = waiter.take.plan, 0
-        if admission:
-            queue.spare = admission.remaining if admission.charged else admission.limit
+        if waiter.take.key is None:
+            self._since = time.monotonic()  # A backlog must not keep this client ahead of the others.
+        if not (admission := await self._take_batch(queue)):
+            queue.learn(waiter.take, admission := await self._wait_at_member())
         return admission
 
     def _leave(self) -> None:
@@ -120,38 +134,52 @@ class WaitingTake:
                     first.wakeup.set()
 
     async def _take_batch(self, queue: _Queue) -> Admission | None:
-        """Takes for as many takes as the spare tokens cover, without waiting. Returns None if that admits nothing."""
+        """Takes for this take and the next ones in one request. Returns None if that admits nothing."""
+        turn = 0 if self._polling else queue.turn
+        if len(queue.waiters) > 1 and max(queue.spare, turn) > self._waiter.take.cost:
+            if turn > queue.spare:
+                await self._send_batch(queue, turn, waits=True)
+            else:
+                # If it were canceled with this take, the others would be charged twice.
+                await self._transport.runtime.shielded(self._send_batch(queue, queue.spare, waits=False))
+        return self._waiter.admission
+
+    async def _send_batch(self, queue: _Queue, tokens: int, waits: bool) -> None:
         batch: list[_Waiter] = []
-        cost = 0
+        cost, deadline = 0, time.monotonic() + _BATCH_WAIT_MAX
         try:
             with lock():
-                for waiter in itertools.takewhile(lambda one: one.take.plan == queue.plan, queue.waiters):
-                    if cost + waiter.take.cost > queue.spare:
+                for waiter in queue.waiters if queue.first is self._waiter else ():
+                    if waiter.take.plan != queue.plan or cost + waiter.take.cost > tokens:
                         break
-                    cost += waiter.take.cost
+                    cost, deadline = cost + waiter.take.cost, min(deadline, waiter.deadline)
                     batch.append(waiter)
                     waiter.in_batch = True
-            admission = None
+            admission, take = None, replace(self._waiter.take, cost=cost)
             if len(batch) > 1:
                 # After an error, each take gets its own answer: the burst may have been lowered.
                 with contextlib.suppress(LeaseholdError):
-                    admission = await self._send(replace(self._waiter.take, cost=cost))
+                    admission = await (self._long_poll(take, deadline) if waits else self._send(take))
             if admission:
                 with lock():
+                    queue.learn(take, admission)
                     for waiter in batch:
                         waiter.admission = replace(admission, charged=waiter.take.cost if admission.charged else 0)
-                    for waiter in batch[1:]:
-                        queue.waiters.pop(waiter, None)
-            return self._waiter.admission
         finally:
-            for waiter in batch[1:]:
+            for waiter in batch:
                 waiter.in_batch = False
-                waiter.wakeup.set()
+                # Each admitted take wakes the next as it leaves, so they return in order.
+                if waiter.admission is None or waiter is queue.first:
+                    waiter.wakeup.set()
+
+    @property
+    def _polling(self) -> bool:
+        return time.monotonic() < self._state.poll_until
 
     async def _wait_at_member(self) -> Admission | None:
-        deadline, spread = self._waiter.deadline, 0.005
+        take, deadline, spread = self._waiter.take, self._waiter.deadline, 0.005
         while True:
-            admission = await (self._poll() if time.monotonic() < self._state.poll_until else self._long_poll())
+            admission = await (self._poll() if self._polling else self._long_poll(take, deadline))
             left = deadline - time.monotonic()
             if admission is None:
                 if left <= 0:
@@ -164,16 +192,17 @@ class WaitingTake:
             spread = min(1.0, spread * 2)
             await self._transport.runtime.sleep(min(left, delay + jitter.uniform(0, spread)))
 
-    async def _long_poll(self) -> Admission | None:
+    async def _long_poll(self, take: Take, deadline: float) -> Admission | None:
         """Returns None if there is no decision."""
-        call = take_call(self._path, self._waiter.take, repeatable=True)
-        call.headers["Idempotency-Key"] = uuid.uuid4().hex
+        call = take_call(self._path, take, repeatable=True)
+        call.headers = {"Idempotency-Key": uuid.uuid4().hex, "Leasehold-Caller": self._state.caller}
+        call.waiting_since = self._since
         try:
-            reply = await self._transport.wait(call, self._waiter.deadline, self._target, self._timeout)
+            reply = await self._transport.wait(call, deadline, self._target, self._timeout)
         except LeaseholdError as error:
             if error.code != "LIMIT_REACHED":
                 raise
-            return await self._send(self._waiter.take)  # The member's queue is full, which is not an outage.
+            return await self._send(take)  # The member's queue is full, which is not an outage.
         if reply.code == "INVALID_ARGUMENT" and "waitMs" in str(reply.body.get("detail")):
             self._state.poll_until = time.monotonic() + _UPGRADE_CHECK_INTERVAL
             return None

@@ -64,6 +64,8 @@ class Call:
     """Time queued for a connection extends the timeout, but not beyond this `time.monotonic()`."""
     logged: bool = False
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
+    waiting_since: float | None = None
+    """The `time.monotonic()` that sets a waiting take's place in the queue, at any member."""
     maybe_executed: bool = False
 
 
@@ -110,7 +112,6 @@ class _Wait:
     waiter: Wakeup
     end: float
     polled: bool = False
-    start: float = field(default_factory=time.monotonic)
 
 
 @dataclass
@@ -398,8 +399,9 @@ class Transport:
             if wait is not None:
                 wait_ms = max(1, math.ceil(min(_WAIT_MAX, wait.end - time.monotonic()) * 1000))
                 call.body = {**(call.body or {}), "waitMs": wait_ms}
-                # With this, a take keeps its place at any member. Acquires ignore it.
-                call.headers["Leasehold-Waited-Ms"] = str(int(min(_WAITED_MAX, time.monotonic() - wait.start) * 1000))
+            if call.waiting_since is not None:
+                waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
+                call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, time.monotonic() + patience) if call.repeatable or wait else deadline
             request = self._encode(endpoint, call, attempt, deadline if call.logged else until)
