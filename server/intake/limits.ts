@@ -11,6 +11,8 @@ export const INTAKE_LIMITS = {
   // Acquires and takes that wait in a queue.
   waitingPerSessionMax: 16_384,
   waitingMax: 200_000,
+  /** Takes stop at this fraction of both, so that they cannot keep acquires from waiting. */
+  waitingTakesShare: 0.875,
 
   // Concurrent paged reads. A page has up to 1,000 rows, and history pages are read from disk.
   pagesPerSessionMax: 16,

@@ -284,7 +284,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
   /** A retry that takes over its own place in a queue does not count as a new waiter. */
   #checkWaiters(op: Op, key: number | string): void {
     const { limits, waiting } = this.#intake
-    if (this.#table.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
+    const share = op === OP.take ? limits.waitingTakesShare : 1
+    if (this.#table.waiting < share * limits.waitingPerSessionMax && waiting < share * limits.waitingMax) return
     if (this.#table.isQueued(key)) return
     this.#intake.requestLog.countRejected(op, 1, 'bound', this.#sender)
     throw new ProtocolError('LIMIT_REACHED', `too many ${opName(op)}s are waiting; nothing was executed`)

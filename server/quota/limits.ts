@@ -81,6 +81,14 @@ export const QUOTA_LIMITS = {
   keyHeldMs: 500,
   /** A key account is dropped this long after its last request. */
   keyIdleMs: 3_000,
+  /** Interval of the housekeeping of takes that wait for a key. */
+  keyWaitTickMs: 100,
+  /** Maximum number of key queues that one such tick checks for changes of their quota. */
+  keyQueuesPerSweep: 2_000,
+  /** A follower's takes leave the leader's queues if it is silent for this long. */
+  keyFollowerSilenceMs: 1_000,
+  /** Takes that poll lose their place in a key's queue if they retry this much later than they were told to. */
+  keyPollGraceMs: 250,
   /** Maximum bytes of bucket rows or adjustment IDs in one replication message. */
   keyRowsBytes: 98_304,
   /** Approximate maximum number of buckets replicated per tick. */
@@ -128,5 +136,6 @@ assertRules('quota', [
   [l.keyBackoffMs <= l.keyRejectionTtlMs, 'a cached rejection outlasts the backoff'],
   [l.syncMs < l.summaryTtlMs, 'a summary is valid until the next one arrives'],
   [2 * l.syncMs < l.keyPeerTimeoutMs, 'one late tick does not time a member out'],
+  [2 * (l.keyResendMs + l.keyWaitTickMs) < l.keyFollowerSilenceMs, 'one lost ping does not drop a follower'],
   [l.keyResendMs < l.unavailableMs, 'a request is resent before it times out'],
 ])

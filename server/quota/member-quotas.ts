@@ -4,8 +4,11 @@
  */
 import {
   type DrawRequest,
+  KEY_QUEUE_FORMAT,
   type KeyChange,
+  type QuotaView,
   TAKE,
+  TAKE_WAIT_MS_MIN,
   type TakeItem,
   type TakeRequest,
   type TopQuery,
@@ -19,6 +22,7 @@ import { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
 import type { KeyResult } from './keyed/store/bucket-store.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
+import { isUndecided } from './keyed/waiting/leader-queues.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenRequest } from './pending-requests.js'
 import type { ClientSession, QuotaService, Top } from './quota-service.js'
@@ -68,8 +72,15 @@ export class MemberQuotas implements QuotaService {
     this.#rejections = new ConfirmedRejections(replica, this.#replies)
     this.#dispenser = new Dispenser(this.#replies, this.#validator)
     this.#telemetry = telemetry
-    const onResults = (seq: number) => this.#handleKeyResults(seq)
-    this.#keyed = new KeyedLimiter({ ...options, keysMax, files: keyFiles ?? null, pending: this.#pending, onResults })
+    this.#keyed = new KeyedLimiter({
+      ...options,
+      keysMax,
+      files: keyFiles ?? null,
+      pending: this.#pending,
+      replies: this.#replies,
+      validator: this.#validator,
+      onResults: (seq) => this.#handleKeyResults(seq),
+    })
     this.#shared = new SharedLimiter({
       ...options,
       pending: this.#pending,
@@ -109,10 +120,7 @@ export class MemberQuotas implements QuotaService {
       this.#keyed.recordDemand(single, nowMs)
       const result = mode === TAKE.all ? this.#keyed.takeLocally(view, single, nowMs) : null
       if (result !== null && (result.granted > 0 || !view.spec.shadow)) {
-        const planView = withPlan(view, single.plan)
-        const { granted, remaining, retryAfterMs, fullMs } = result
-        if (granted > 0) this.#replies.admitted(target, planView, granted, remaining, 'key', undefined, fullMs)
-        else this.#replies.exceeded(target, planView, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
+        this.#replyForKey(target, withPlan(view, single.plan), result)
         return
       }
     }
@@ -169,6 +177,7 @@ export class MemberQuotas implements QuotaService {
 
   withdraw(to: Recipient, id: number): void {
     this.#pending.removeIf(({ target }) => target.to === to && target.id === id)
+    this.#keyed.waiters.withdraw(to, id)
     this.#shared.takes.withdraw(to, id)
     this.#rejections.forget(to, id)
   }
@@ -176,6 +185,7 @@ export class MemberQuotas implements QuotaService {
   detach(to: Recipient): void {
     this.#pending.removeIf(({ target }) => target.to === to)
     this.#shared.queues.detach(to)
+    this.#keyed.waiters.withdraw(to)
     this.#shared.takes.withdraw(to)
     this.#dispenser.allotments.forget(to)
     this.#rejections.forget(to)
@@ -202,6 +212,7 @@ export class MemberQuotas implements QuotaService {
       this.#replies.reject(pending.target, SHUTTING_DOWN)
       return true
     })
+    this.#replies.batch(() => this.#keyed.waiters.close((target) => this.#replies.reject(target, SHUTTING_DOWN)))
     await this.#shared.close(untilMs, nowMs)
     this.#stopTicking?.()
     await this.#keyed.close(this.#clock.monotonicMs())
@@ -211,12 +222,63 @@ export class MemberQuotas implements QuotaService {
   #enqueue(request: TakeRequest, target: ReplyTarget, nowMs: number): boolean {
     const { quota, key } = resolveKeyOverride(this.#replica, request.items[0]!)
     if (this.#replica.state.quota(quota)!.spec.shadow) return false
-    if (key !== null) return false
+    if (key !== null) return this.#enqueueForKey(request, target, nowMs)
+    // Even tokens that are available may take longer than that to draw.
+    if (request.waitMs === TAKE_WAIT_MS_MIN) return false
 
     // A shared quota, or a key that is mapped to one.
     this.#startTicking()
     this.#shared.takes.add(request, quota, target, nowMs)
     return true
+  }
+
+  #enqueueForKey(request: TakeRequest, target: ReplyTarget, nowMs: number): boolean {
+    const replica = this.#replica
+    if (replica.state.format < KEY_QUEUE_FORMAT) return false
+    const { mode, items, waitMs = 0, ageMs = 0 } = request
+    const item = items[0]!
+    const resolved = resolveKeyOverride(replica, item)
+    const view = replica.state.quota(item.quota)!
+    this.#keyed.recordDemand(item, nowMs)
+    const result = suspensionOf(replica, items, nowMs) === null ? this.#keyed.takeIfFirst(view, resolved, nowMs) : null
+    if (result !== null) {
+      this.#replyForKey(target, withPlan(view, resolved.plan), result)
+      return true
+    }
+    const [sinceMs, untilMs] = [nowMs - ageMs, waitMs === TAKE_WAIT_MS_MIN ? nowMs : nowMs + waitMs]
+    const done = (result: KeyResult | null) => {
+      const atMs = this.#clock.monotonicMs()
+      if (result === null || !isUndecided(result)) this.#replyToWaiter(target, item, view, result, atMs)
+      else {
+        const rest = { waitMs: Math.max(TAKE_WAIT_MS_MIN, untilMs - atMs), ageMs: atMs - sinceMs }
+        this.take({ ...request, ...rest }, target.to, target.id, target.attempt, Number.POSITIVE_INFINITY)
+      }
+    }
+    this.#keyed.waiters.add({ item, target, least: mode === TAKE.upTo ? 1 : item.cost, sinceMs, untilMs, done }, nowMs)
+    return true
+  }
+
+  /** `result` is null if the leader is unavailable. `original` stands in for a quota that has been deleted since. */
+  #replyToWaiter(
+    target: ReplyTarget,
+    item: TakeItem,
+    original: QuotaView,
+    result: KeyResult | null,
+    nowMs: number,
+  ): void {
+    const current = this.#replica.state.quota(item.quota)
+    if (!result?.granted && current !== null && this.#rejectIfSuspended([item], target, nowMs)) return
+    const view = withPlan(current ?? original, resolveKeyOverride(this.#replica, item).plan)
+    if (result !== null) this.#replyForKey(target, view, result)
+    else if (failsOpen(view)) {
+      this.#telemetry.gauge('quota_admitted_unavailable', ++this.#dispenser.unavailableAdmissions)
+      this.#replies.admitted(target, view, item.cost, 0, 'unavailable')
+    } else this.#replies.reject(target, LEADER_UNAVAILABLE)
+  }
+
+  #replyForKey(target: ReplyTarget, view: QuotaView, { granted, remaining, retryAfterMs, fullMs }: KeyResult): void {
+    if (granted > 0) this.#replies.admitted(target, view, granted, remaining, 'key', undefined, fullMs)
+    else this.#replies.exceeded(target, view, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
   }
 
   /** Rejects a take, and returns true, if one of its items is paused or blocked. */

@@ -40,6 +40,10 @@ const CAPACITY = [
   [`API keys (a TTL lasts up to ${time(L.keyTtlMsMax)}); roles`, count(L.accessKeysMax, L.rolesMax)],
   ['waiters per lease; session; member', count(L.waitersPerNameMax, INTAKE.waitingPerSessionMax, INTAKE.waitingMax)],
   [
+    'waiters at which takes stop waiting, per session; member',
+    count(INTAKE.waitingTakesShare * INTAKE.waitingPerSessionMax, INTAKE.waitingTakesShare * INTAKE.waitingMax),
+  ],
+  [
     `idempotency records (kept ${time(L.retentionMs)}) per client; cluster`,
     count(L.recordsPerPrincipalMax, REPLICA.dedupRecordsMax),
   ],

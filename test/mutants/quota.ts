@@ -152,6 +152,20 @@ export const quotaMutants: readonly Mutant[] = [
     tests: ['test/quota/keyed/leader-catch-up.test.ts'],
   },
   {
+    name: 'quota: a take that does not wait ignores the queue of its key',
+    violates: 'no take gets tokens that an older one is owed',
+    find: '{ ...request, kept: queue.tokens }',
+    replace: '{ ...request, kept: 0 }',
+    tests: ['test/quota/keyed/waiting.test.ts'],
+  },
+  {
+    name: 'quota: a take that waits for a key loses its age',
+    violates: 'a new leader serves the takes that were waiting in their order of arrival',
+    find: 'if (waiters[middle]!.request.sinceMs <= sinceMs) low = middle + 1',
+    replace: 'if (waiters[middle]!.request.sinceMs <= nowMs) low = middle + 1',
+    tests: ['test/quota/keyed/waiting.test.ts'],
+  },
+  {
     name: 'quota: a shorter pause replaces a longer one',
     violates: 'a pause or block keeps the latest end',
     find: 'if (durationMs <= remainingMs) return false',

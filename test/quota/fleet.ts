@@ -1,7 +1,7 @@
 /** Real clients and members in simulated time, with a record of every admission to check the rate bound against. */
 import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
-import { EXCEEDED, errorOfWire, OK, OP, TAKE, TAKEN } from '@leasehold/protocol'
+import { EXCEEDED, errorOfWire, FORMATS, OK, OP, TAKE, TAKEN } from '@leasehold/protocol'
 import { AuthContext, createIntake, type Intake } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createPublisher } from '@leasehold/server/publish'
@@ -12,6 +12,7 @@ import { PendingRequests } from '#server/http/dispatch/pending-requests.js'
 import { HTTP_LIMITS } from '#server/http/limits.js'
 import { DEFAULT_LOAD_SHEDDING as loadShedding } from '#server/http/request/load-shedding-headers.js'
 import { type Cluster, startCluster } from '../replica/support/cluster.js'
+import type { MemoryCluster, PeerNetwork } from '../support/memory-cluster.js'
 
 /** One-way latency between a client and its member. Members are 0.5 ms apart, and disks take no time. */
 export const LATENCY_MS = 0.25
@@ -55,8 +56,8 @@ export interface HttpTake {
   readonly signal?: AbortSignal
 }
 
-export class Fleet {
-  readonly cluster: Cluster
+export class Fleet<Members extends MemoryCluster<PeerNetwork> = Cluster> {
+  readonly cluster: Members
   readonly random = new SeededRandom(1)
   readonly admin: Client
   /** Messages that clients have sent. */
@@ -72,7 +73,7 @@ export class Fleet {
   #clients = 0
   #httpTakes = 0
 
-  private constructor(cluster: Cluster) {
+  constructor(cluster: Members, limits: Partial<Intake['limits']> = {}) {
     this.cluster = cluster
     this.#network = new TestNetwork(this.cluster.time, {
       latencyMs: (direction, bytes) => {
@@ -83,24 +84,26 @@ export class Fleet {
     const { random } = this
     this.#sessions = cluster.members.map(({ replica, clock }) => {
       const shared = { replica, clock, telemetry: silent }
-      const intake = createIntake({ ...shared, random, quotas: createQuotas({ ...shared, random }) })
+      const intake = createIntake({ ...shared, random, limits, quotas: createQuotas({ ...shared, random }) })
       this.#intakes.push(intake)
       return createSessions({ ...shared, intake, publisher: createPublisher(shared), info: { leaderUrl: null } })
     })
     this.admin = this.client()
   }
 
-  static async of(members: number): Promise<Fleet> {
-    return new Fleet(await startCluster(members, 1, {}, { time: new PromiseTime() }))
+  static async of(members: number, { seed = 1, holdFormat = FORMATS.max, limits = {} } = {}): Promise<Fleet> {
+    const hold = holdFormat < FORMATS.max ? { holdFormat } : {}
+    return new Fleet(await startCluster(members, seed, hold, { time: new PromiseTime() }), limits)
   }
 
   get nowMs(): number {
     return this.cluster.clock.monotonicMs()
   }
 
-  /** Clients connect to the members in turn. */
-  client(): Client {
-    const sessions = this.#sessions[this.#clients++ % this.#sessions.length]!
+  /** Clients connect to the members in turn, unless `member` selects one. */
+  client(member = this.#clients): Client {
+    const sessions = this.#sessions[member % this.#sessions.length]!
+    this.#clients++
     const machine = new TestMachine(this.cluster.time)
     const acceptor = { machine: new TestMachine(this.cluster.time), accept: sessions.accept.bind(sessions) }
     const dial = this.#network.dialler(machine, () => acceptor)
@@ -201,7 +204,7 @@ export class Fleet {
   }
 
   /** Asserts that in every interval of length t, each quota and its descendants admitted at most burst + rate × t. */
-  assertBound(t: Test): void {
+  assertBound(t: Test, extraTokens = 0): void {
     let excess = Number.NEGATIVE_INFINITY
     for (const [name, { bandwidths }] of this.#specs) {
       const admitted = this.#admitted.filter(({ quota }) => this.#isWithin(quota, name))
@@ -211,7 +214,7 @@ export class Fleet {
           level = Math.max(0, level - ((atMs - levelMs) * refill) / perMs) + tokens
           levelMs = atMs
           // Cluster time has whole milliseconds.
-          excess = Math.max(excess, level - burst - SPARE - refill / perMs)
+          excess = Math.max(excess, level - burst - extraTokens - SPARE - refill / perMs)
         }
       }
     }

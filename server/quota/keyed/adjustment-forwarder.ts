@@ -15,6 +15,7 @@ import {
   type NumberedChange,
 } from './messages.js'
 import type { BucketStore } from './store/bucket-store.js'
+import type { LeaderQueues } from './waiting/leader-queues.js'
 
 export type AdjustmentOutcome = AdjustmentResult | Rejection
 
@@ -37,13 +38,15 @@ interface PendingAdjustment {
 export class AdjustmentForwarder {
   readonly #replica: Replica
   readonly #buckets: BucketStore
+  readonly #queues: LeaderQueues
   /** Adjustments that wait for the leader, by sequence number, in order. */
   readonly #pending = new Map<number, PendingAdjustment>()
   #lastNumber = 0
 
-  constructor(replica: Replica, buckets: BucketStore) {
+  constructor(replica: Replica, buckets: BucketStore, queues: LeaderQueues) {
     this.#replica = replica
     this.#buckets = buckets
+    this.#queues = queues
   }
 
   get hasPending(): boolean {
@@ -111,6 +114,7 @@ export class AdjustmentForwarder {
     const view = this.#replica.state.quota(change.quota)!
     const replayed = this.#buckets.adjust(view, change, nowMs)
     const { remaining, fullMs, limit } = this.#buckets.inspect(view, change.key, nowMs)
+    this.#queues.wake(change.quota, change.key)
     return { remaining, fullMs, limit, replayed }
   }
 }

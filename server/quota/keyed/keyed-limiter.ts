@@ -10,8 +10,7 @@ import {
   type TakeItem,
   type TopQuery,
 } from '@leasehold/protocol'
-import type { Clock, Random, Telemetry } from '../../ports/index.js'
-import type { Replica } from '../../replica/index.js'
+import type { Telemetry } from '../../ports/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
@@ -26,11 +25,9 @@ import { PeriodicSync } from './replication/periodic-sync.js'
 import { BucketStore, type KeyResult } from './store/bucket-store.js'
 import { BucketPersistence, type KeyFiles } from './store/persistence.js'
 import { SECRET_BYTES } from './store/siphash.js'
+import { KeyWaiters, type KeyWaitersDeps } from './waiting/key-waiters.js'
 
-export interface KeyedLimiterDeps {
-  readonly replica: Replica
-  readonly clock: Clock
-  readonly random: Random
+export interface KeyedLimiterDeps extends KeyWaitersDeps {
   readonly telemetry: Telemetry
   /** Maximum number of buckets, over all quotas. */
   readonly keysMax: number
@@ -43,6 +40,7 @@ export interface KeyedLimiterDeps {
 }
 
 export class KeyedLimiter {
+  readonly waiters: KeyWaiters
   readonly #deps: KeyedLimiterDeps
   readonly #accounts: KeyAccounts
   readonly #requests: LeaderRequests
@@ -58,8 +56,9 @@ export class KeyedLimiter {
     const buckets = new BucketStore(keysMax, random.bytes(SECRET_BYTES))
     this.#deps = deps
     this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
-    this.#requests = new LeaderRequests(replica, this.#accounts, random)
-    this.#adjustments = new AdjustmentForwarder(replica, buckets)
+    this.waiters = new KeyWaiters(deps, buckets, (nowMs) => this.#sync.start(nowMs))
+    this.#requests = new LeaderRequests(replica, this.#accounts, this.waiters.queues, random)
+    this.#adjustments = new AdjustmentForwarder(replica, buckets, this.waiters.queues)
     this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
     this.#sync = new PeriodicSync(replica, this.#accounts, this.#persistence, clock, telemetry)
     this.#firstSync = new FirstSync(deps, this.#sync)
@@ -88,13 +87,19 @@ export class KeyedLimiter {
   takeLocally(view: QuotaView, item: TakeItem, nowMs: number): KeyResult | null {
     if (!this.#deps.replica.leads || !this.#accounts.isIdle(item)) return null
     const { cost, plan } = item
-    return this.#accounts.buckets.take(view, item.key!, { least: cost, wanted: cost, returned: 0, plan }, nowMs)
+    return this.waiters.queues.take(view, item.key!, { least: cost, wanted: cost, returned: 0, plan }, nowMs)
+  }
+
+  /** The fast path of a take that may wait. Returns null unless it is first in line on the leader, and is granted. */
+  takeIfFirst(view: QuotaView, item: TakeItem, nowMs: number): KeyResult | null {
+    const result = this.waiters.isUncontended(item) ? this.takeLocally(view, item, nowMs) : null
+    return result?.granted ? result : null
   }
 
   /** Reads a key's bucket on the leader. `done` receives null if the leader does not respond in time. */
   peek(view: QuotaView, item: TakeItem, nowMs: number, done: (result: KeyResult | null) => void): void {
     if (this.#deps.replica.leads) {
-      done(this.#accounts.buckets.take(view, item.key!, peekRequest(item), nowMs))
+      done(this.waiters.queues.take(view, item.key!, peekRequest(item), nowMs))
       return
     }
     this.#requests.peek({ item, sinceMs: nowMs, done })
@@ -191,6 +196,12 @@ export class KeyedLimiter {
         this.#requests.send(this.#deps.pending, nowMs)
         break
       }
+      case KEY_MESSAGE.wait:
+        this.waiters.handleWait(from, decoded, nowMs)
+        break
+      case KEY_MESSAGE.waited:
+        this.waiters.handleWaited(from, decoded, nowMs)
+        break
       case KEY_MESSAGE.topKeys:
         this.#sync.handleTopKeys(from, decoded, nowMs)
         break

@@ -20,6 +20,7 @@ import {
   type NamedKeyRequest,
 } from './messages.js'
 import type { KeyResult } from './store/bucket-store.js'
+import type { LeaderQueues } from './waiting/leader-queues.js'
 
 /** A read of a key's bucket that takes nothing. */
 export interface Peek {
@@ -62,6 +63,7 @@ export const peekRequest = ({ quota, key, cost, plan }: TakeItem): NamedKeyReque
 export class LeaderRequests {
   readonly #replica: Replica
   readonly #accounts: KeyAccounts
+  readonly #queues: LeaderQueues
   /** Starts at a random value, so that the leader does not mistake a request for one sent before a restart. */
   #seq: number
   #inFlight: InFlightRequest | null = null
@@ -69,10 +71,11 @@ export class LeaderRequests {
   /** Peeks that have not been sent yet. */
   #peeks: Peek[] = []
 
-  constructor(replica: Replica, accounts: KeyAccounts, random: Random) {
+  constructor(replica: Replica, accounts: KeyAccounts, queues: LeaderQueues, random: Random) {
     this.#seq = Math.floor(random.next() * INITIAL_SEQ_MAX)
     this.#replica = replica
     this.#accounts = accounts
+    this.#queues = queues
   }
 
   get hasPeeks(): boolean {
@@ -93,7 +96,7 @@ export class LeaderRequests {
     const { unused: returned, quota, key, plan } = account
     account.unused = 0
     const request = { least, wanted, returned, plan }
-    account.applyResult(this.#accounts.buckets.take(quota.view, key, request, nowMs), 0, nowMs)
+    account.applyResult(this.#queues.take(quota.view, key, request, nowMs), 0, nowMs)
   }
 
   /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
@@ -195,8 +198,8 @@ export class LeaderRequests {
     const view = this.#replica.state.quota(quota)
     if (view?.spec.perKey !== true) return NO_GRANT
     const suspension = suspensionOf(this.#replica, [{ quota, key, cost: 1 }], nowMs)
-    if (suspension === null) return this.#accounts.buckets.take(view, key, request, nowMs)
-    const refunded = this.#accounts.buckets.take(view, key, { ...request, least: 0, wanted: 0 }, nowMs)
+    if (suspension === null) return this.#queues.take(view, key, request, nowMs)
+    const refunded = this.#queues.take(view, key, { ...request, least: 0, wanted: 0 }, nowMs)
     return { ...refunded, remaining: 0, retryAfterMs: suspension.retryAfterMs }
   }
 

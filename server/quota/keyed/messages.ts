@@ -1,7 +1,7 @@
 /**
  * The wire format of the per-key quota messages between members (`Replica.sendToPeer`). Each is a flat MessagePack
  * array that starts with its kind. Any message may be lost. Decoders ignore extra trailing fields. `n × (...)` is a
- * count followed by that many groups of fields. Kinds 5 and above require format 3.
+ * count followed by that many groups of fields. Kinds 5 to 12 require format 3, and later ones format 5.
  *
  *   request      [1, seq, n × (quota, key, least, wanted, returned, plan or 0)]
  *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n]
@@ -14,6 +14,8 @@
  *   resync       [10]: requests a full sync in a new round
  *   versionQuery [11]: a new leader asks for the version of a member's copy
  *   version      [12, copyVersion]: the response
+ *   wait         [13, stream, seq, ack, nowMs, ping, n × (the fields of a request, id, sinceMs, untilMs)]
+ *   waited       [14, stream, seq, ack, n × (id, granted, retryAfterMs, remaining, fullMs, limit)]
  */
 import {
   checkBoolean,
@@ -48,6 +50,8 @@ export const KEY_MESSAGE = {
   resync: 10,
   versionQuery: 11,
   version: 12,
+  wait: 13,
+  waited: 14,
 } as const
 
 export interface NamedKeyRequest extends KeyRequest {
@@ -65,6 +69,38 @@ export interface KeyResponseMessage {
   readonly kind: typeof KEY_MESSAGE.response
   readonly seq: number
   readonly results: readonly KeyResult[]
+}
+
+/** A message of a Stream: the sender's latest batch, without rows once it is acknowledged. */
+export interface Batch<Row> {
+  readonly stream: number
+  readonly seq: number
+  /** The latest batch that the sender has received. From the leader, 0 means that it does not know the stream. */
+  readonly ack: number
+  readonly rows: readonly Row[]
+}
+
+/** A take that waits until `untilMs`. If it wants nothing, it is withdrawn, or it returns tokens. */
+export interface WaitRequest extends NamedKeyRequest {
+  readonly id: number
+  readonly sinceMs: number
+  readonly untilMs: number
+}
+
+export interface WaitResult extends KeyResult {
+  readonly id: number
+}
+
+export interface WaitMessage extends Batch<WaitRequest> {
+  readonly kind: typeof KEY_MESSAGE.wait
+  /** The sender's clock, to which the times in the rows refer. */
+  readonly nowMs: number
+  /** Requests a response, even without rows. */
+  readonly ping: boolean
+}
+
+export interface WaitedMessage extends Batch<WaitResult> {
+  readonly kind: typeof KEY_MESSAGE.waited
 }
 
 export interface BucketsMessage extends BucketRows {
@@ -131,6 +167,8 @@ export type KeyMessage =
   | TopKeysMessage
   | AdjustMessage
   | AdjustedMessage
+  | WaitMessage
+  | WaitedMessage
   | ReplicationMessage
 
 const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
@@ -144,14 +182,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
   const f = unpack(bytes, 0, bytes.length, BOUNDS)
   switch (f[0]) {
     case KEY_MESSAGE.request: {
-      const requests = decodeRows(f, 2, 6, L.keyBatchMax, (at) => ({
-        quota: checkText(f[at], 'quota'),
-        key: checkQuotaKey(f[at + 1]),
-        least: checkNatural(f[at + 2], 'least'),
-        wanted: checkNatural(f[at + 3], 'wanted'),
-        returned: checkNatural(f[at + 4], 'returned'),
-        ...(f[at + 5] === 0 ? {} : { plan: checkText(f[at + 5], 'plan') }),
-      }))
+      const requests = decodeRows(f, 2, 6, L.keyBatchMax, (at) => requestAt(f, at))
       return { kind: KEY_MESSAGE.request, seq: checkNatural(f[1], 'seq'), requests }
     }
     case KEY_MESSAGE.response: {
@@ -165,6 +196,26 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
       }))
       return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), results }
+    }
+    case KEY_MESSAGE.wait: {
+      const rows = decodeRows(f, 6, 9, L.keyBatchMax, (at) => ({
+        ...requestAt(f, at),
+        id: checkNatural(f[at + 6], 'id'),
+        sinceMs: timeAt(f, at + 7),
+        untilMs: timeAt(f, at + 8),
+      }))
+      return { kind: KEY_MESSAGE.wait, ...batchOf(f, rows), nowMs: timeAt(f, 4), ping: checkBoolean(f[5], 'ping') }
+    }
+    case KEY_MESSAGE.waited: {
+      const rows = decodeRows(f, 4, 6, L.keyBatchMax, (at) => ({
+        id: checkNatural(f[at], 'id'),
+        granted: checkNatural(f[at + 1], 'granted'),
+        retryAfterMs: checkNatural(f[at + 2], 'retryAfterMs'),
+        remaining: checkNatural(f[at + 3], 'remaining'),
+        fullMs: checkNatural(f[at + 4], 'fullMs'),
+        limit: checkNatural(f[at + 5], 'limit'),
+      }))
+      return { kind: KEY_MESSAGE.waited, ...batchOf(f, rows) }
     }
     case KEY_MESSAGE.buckets:
       return decodeBuckets(f)
@@ -215,6 +266,16 @@ function toFields(m: KeyMessage): readonly unknown[] {
       for (const { granted, retryAfterMs, remaining } of m.results) f.push(granted, retryAfterMs, remaining)
       for (const { fullMs, limit } of m.results) f.push(fullMs, limit)
       return f
+    case KEY_MESSAGE.wait:
+      f.push(m.stream, m.seq, m.ack, m.nowMs, m.ping, m.rows.length)
+      for (const { quota, key, least, wanted, returned, plan, id, sinceMs, untilMs } of m.rows)
+        f.push(quota, key, least, wanted, returned, plan ?? 0, id, sinceMs, untilMs)
+      return f
+    case KEY_MESSAGE.waited:
+      f.push(m.stream, m.seq, m.ack, m.rows.length)
+      for (const { id, granted, retryAfterMs, remaining, fullMs, limit } of m.rows)
+        f.push(id, granted, retryAfterMs, remaining, fullMs, limit)
+      return f
     case KEY_MESSAGE.legacyList:
     case KEY_MESSAGE.resync:
     case KEY_MESSAGE.versionQuery:
@@ -250,6 +311,26 @@ function toFields(m: KeyMessage): readonly unknown[] {
       return f
     }
   }
+}
+
+function requestAt(f: readonly unknown[], at: number): NamedKeyRequest {
+  return {
+    quota: checkText(f[at], 'quota'),
+    key: checkQuotaKey(f[at + 1]),
+    least: checkNatural(f[at + 2], 'least'),
+    wanted: checkNatural(f[at + 3], 'wanted'),
+    returned: checkNatural(f[at + 4], 'returned'),
+    ...(f[at + 5] === 0 ? {} : { plan: checkText(f[at + 5], 'plan') }),
+  }
+}
+
+function batchOf<Row>(f: readonly unknown[], rows: readonly Row[]): Batch<Row> {
+  return { stream: checkNatural(f[1], 'stream'), seq: checkNatural(f[2], 'seq'), ack: checkNatural(f[3], 'ack'), rows }
+}
+
+function timeAt(f: readonly unknown[], at: number): number {
+  if (Number.isFinite(f[at])) return f[at] as number
+  throw invalidArgument('a time must be a finite number')
 }
 
 function decodeProgress(f: readonly unknown[]): ProgressMessage {

@@ -19,6 +19,12 @@ const result = fc.record({
   fullMs: natural,
   limit: natural,
 })
+const batch = { stream: natural, seq: natural, ack: natural }
+const time = fc.integer().map((ms) => ms / 4)
+const waitRow = fc
+  .tuple(request, fc.record({ id: natural, sinceMs: time, untilMs: time }))
+  .map(([fields, wait]) => ({ ...fields, ...wait }))
+const waitedRow = fc.tuple(result, natural).map(([fields, id]) => ({ ...fields, id }))
 const change = fc.record({
   number: natural,
   quota: fc.constantFrom('a', 'b/c'),
@@ -43,6 +49,14 @@ const summary = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((name
 const message: fc.Arbitrary<KeyMessage> = fc.oneof(
   fc.record({ kind: fc.constant(KEY_MESSAGE.request), seq: natural, requests: fc.array(request, { maxLength: 20 }) }),
   fc.record({ kind: fc.constant(KEY_MESSAGE.response), seq: natural, results: fc.array(result, { maxLength: 20 }) }),
+  fc.record({
+    kind: fc.constant(KEY_MESSAGE.wait),
+    ...batch,
+    nowMs: time,
+    ping: fc.boolean(),
+    rows: fc.array(waitRow),
+  }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.waited), ...batch, rows: fc.array(waitedRow) }),
   fc.record({ kind: fc.constant(KEY_MESSAGE.legacyList) }),
   fc.record({
     kind: fc.constant(KEY_MESSAGE.buckets),
@@ -110,6 +124,9 @@ t.test('a malformed message throws ProtocolError and nothing else', async (t) =>
     [KEY_MESSAGE.request, 1, 1, 'q', 'k', -1, 1, 0, 0],
     [KEY_MESSAGE.request, 1, QUOTA_LIMITS.keyBatchMax + 1],
     [KEY_MESSAGE.response, 1, 1, 1, 1.5, 1],
+    [KEY_MESSAGE.wait, 1, 1, 0, Number.NaN, false, 0],
+    [KEY_MESSAGE.wait, 1, 1, 0, 5, false, 1, 'q', 'k', 1, 1, 0, 0, 1, 5],
+    [KEY_MESSAGE.waited, 1, 1, 1, 1, 1, -1, 0, 0, 0, 1],
     [KEY_MESSAGE.buckets, new Uint8Array(15), 'q', 1, 1, new Uint8Array(16)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],

@@ -18,6 +18,8 @@ export interface KeyRequest {
   readonly returned: number
   /** The plan to apply. Defaults to the quota's own limit. */
   readonly plan?: string | undefined
+  /** Tokens that older takes are owed. They do not count as available. */
+  readonly kept?: number
 }
 
 /** The result of a KeyRequest. */
@@ -90,7 +92,8 @@ export class BucketStore {
   }
 
   /** Refunds the returned tokens, then grants as many of the wanted ones as are available, or none if below `least`. */
-  take(view: QuotaView, key: string, { least, wanted, returned, plan: name }: KeyRequest, nowMs: number): KeyResult {
+  take(view: QuotaView, key: string, request: KeyRequest, nowMs: number): KeyResult {
+    const { least, wanted, returned, plan: name, kept = 0 } = request
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
@@ -100,7 +103,7 @@ export class BucketStore {
     const limit = table.limitOf(plan)
     // Switch even if the take is rejected, so that an upgraded key does not wait at its old rate.
     if (cell >= 0 && wanted > 0 && segment!.isFaster(cell, plan)) segment!.switchPlan(cell, plan, nowMs)
-    const available = cell < 0 ? limit : segment!.availableAt(cell, plan, nowMs)
+    const available = Math.max(0, (cell < 0 ? limit : segment!.availableAt(cell, plan, nowMs)) - kept)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
       if (cell < 0) {
@@ -116,7 +119,7 @@ export class BucketStore {
     let retryAfterMs = lacks ? 1 : 0
     let fullMs = 0
     if (cell >= 0) {
-      if (lacks) retryAfterMs = segment!.waitMs(cell, plan, least, nowMs)
+      if (lacks) retryAfterMs = segment!.waitMs(cell, plan, least + kept, nowMs)
       fullMs = Math.ceil(Math.max(0, segment!.fullAtMs(cell) - nowMs))
     }
     return { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
