@@ -1,13 +1,13 @@
 /**
- * The takes of this process that wait for one key of a per-key quota, served in arrival order. A member decides each
- * request, and holds no state for the wait.
+ * The takes of this process that wait for one key of a per-key quota, served in arrival order. The oldest waits in the
+ * key's queue on the cluster, which orders the takes of all processes by age.
  *
- * Invariant: at most one request is in flight. It covers the oldest take, and as many of the next as the last reply
- * showed tokens for, so a busy key is not limited to one take per round trip. If the tokens are short, the next request
- * is sent when they are due. Tokens that arrive for a take that has ended are refunded.
+ * Invariant: at most one take request is in flight. While the last reply shows tokens, it covers as many takes as fit
+ * and does not wait, so a busy key is not limited to one take per round trip. Otherwise it is the oldest take alone,
+ * and waits. A member that cannot wait is polled. Tokens that arrive for a take that has ended are refunded.
  */
 
-import { TAKE } from '@leasehold/protocol'
+import { TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, type LeaseholdError } from '../errors.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import type { RequestOptions } from '../rpc/request.js'
@@ -17,14 +17,13 @@ import { onAbort } from '../util/abort.js'
 import { NO_CONTEXT } from '../util/context.js'
 import { CURRENT_MS } from './exhaustion-cache.js'
 import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import { canWait, KeyTakeCall } from './key-take-call.js'
 import { exceededError, unreachableError } from './results.js'
 import { type Queued, TakeQueue, type TakeRequest } from './take-queue.js'
 import type { Admission } from './types.js'
 
 /** A member counts as unavailable if a request has no reply for this long. Also the backoff after a failed request. */
 const UNAVAILABLE_MS = 500
-/** The least time that a request is given, whatever the client's `timeout`. A reply that comes too late loses tokens. */
-const REQUEST_MS_MIN = 2_000
 
 export interface KeyQueueDeps extends RpcDeps {
   readonly wheel: TimerWheel
@@ -41,7 +40,7 @@ export interface KeyCost {
 /** The part of KeyQueues that a queue uses. */
 export interface KeyQueueOwner {
   readonly quota: string
-  /** The longest time between requests, because a key may be unblocked, refunded or reset at any moment. */
+  /** The longest time between polls, because a key may be unblocked, refunded or reset at any moment. */
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
   readonly heldUntilMs: number
@@ -49,7 +48,9 @@ export interface KeyQueueOwner {
   idle(key: string): void
 }
 
-interface KeyTake extends TakeRequest<Admission>, KeyCost {}
+interface KeyTake extends TakeRequest<Admission>, KeyCost {
+  readonly sinceMs: number
+}
 type Rejection = Extract<Admission, { admitted: false }>
 
 /** The last reply, and the plan and smallest cost that it applies to. */
@@ -66,7 +67,11 @@ export class KeyQueue {
   readonly #key: string
   readonly #waiting = new TakeQueue<KeyTake>()
   readonly #alarm = new Alarm(() => this.#advance())
-  #inFlight: AbortController | null = null
+  /** The request in flight, and the oldest take that it covers. */
+  #inFlight: { readonly call: KeyTakeCall; readonly first: Queued<KeyTake> } | null = null
+  /** A take that the member did not let wait. It asks again when the next poll is due. */
+  #polling: KeyTake | null = null
+  #peeking = false
   #sentMs = 0
   #reply: Reply | null = null
   /** Whether a member has rejected a take as invalid, which shows that it is reachable. */
@@ -103,6 +108,7 @@ export class KeyQueue {
       const request = {
         ...cost,
         least,
+        sinceMs: clocks.monotonicMs(),
         criticality: criticality ?? null,
         done: leaving(resolve),
         failed: leaving(reject),
@@ -114,6 +120,7 @@ export class KeyQueue {
       })
       wheel.start(take.timeout, timeoutMs)
       this.#rejectHopeless(clocks.monotonicMs())
+      this.#peekFor(take)
       this.#advance()
     })
   }
@@ -136,11 +143,14 @@ export class KeyQueue {
     const { first } = this.#waiting
     wheel.clear(this.#alarm)
     if (this.#inFlight !== null) {
+      const { call, first: sent } = this.#inFlight
       // A request that can still be answered stays in flight, so that its tokens can be refunded.
-      if (first === null && !connections.open) this.#inFlight.abort()
+      if (call.waits ? !sent.waiting || this.#owner.heldUntilMs > nowMs : first === null && !connections.open)
+        call.cancel()
     } else if (first === null) this.#owner.idle(this.#key)
     else {
-      const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, this.#nextRequestMs(first))
+      const pollMs = first === this.#polling || !canWait(this.#deps) ? this.#nextPollMs(first) : 0
+      const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, pollMs)
       if (dueMs > nowMs) wheel.set(this.#alarm, dueMs)
       else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#batch(first), nowMs))
     }
@@ -152,7 +162,7 @@ export class KeyQueue {
     else this.#deps.wheel.set(this.#alarm, 0)
   }
 
-  #nextRequestMs(first: Queued<KeyTake>): number {
+  #nextPollMs(first: Queued<KeyTake>): number {
     const reply = this.#reply
     if (reply === null || this.#woken || this.#room(first) >= first.least) return 0
     const { admission, atMs } = reply
@@ -183,18 +193,20 @@ export class KeyQueue {
   }
 
   #send(batch: readonly Queued<KeyTake>[], nowMs: number): void {
-    const { plan, upTo } = batch[0]!
+    const first = batch[0]!
+    const { plan, upTo, least, sinceMs, timeout } = first
     const cost = batch.reduce((sum, take) => sum + take.tokens, 0)
-    this.#inFlight = new AbortController()
+    // Waiting needs a reply from which the other takes can learn why they time out.
+    const waits = this.#reply !== null && this.#lastError === null && !this.#woken && this.#room(first) < least
+    const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
+    const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.#key, plan)] }
+    const call = new KeyTakeCall(this.#deps, take, sinceMs, Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0))
+    this.#inFlight = { call, first }
     this.#sentMs = nowMs
     this.#woken = false
-    const options = {
-      signal: this.#inFlight.signal,
-      timeoutMs: Math.max(this.#deps.timeoutMs, REQUEST_MS_MIN),
-      criticality: this.#waiting.criticality ?? undefined,
-    }
-    const item = { quota: this.#owner.quota, key: this.#key, cost, plan }
-    void sendTake(this.#deps, upTo ? TAKE.upTo : TAKE.all, [item], options)
+    call.criticality = this.#waiting.criticality
+    call.submit()
+    void call.result
       .then(
         (admission) => this.#answered(batch, admission, upTo ? 1 : cost),
         (error: LeaseholdError) => this.#failed(batch, error),
@@ -209,6 +221,11 @@ export class KeyQueue {
     const nowMs = this.#deps.wheel.checkStall()
     this.#reply = { admission, plan: batch[0]!.plan, least, atMs: nowMs }
     this.#lastError = null
+    if (this.#inFlight!.call.waits) {
+      // The reply to a wait is up to date, whatever happened since it was sent.
+      this.#woken = false
+      if (!admission.admitted) this.#polling = batch[0]!
+    }
     if (!admission.admitted) {
       this.#rejectHopeless(nowMs)
       return
@@ -244,6 +261,10 @@ export class KeyQueue {
       this.#lastError = null
       if (batch.length > 1) this.#reply = null
       else if (batch[0]!.waiting) batch[0]!.failed(error)
+    } else if (error.code === 'LIMIT_REACHED' && this.#inFlight!.call.waits) {
+      // The member has no room for another waiter, but still decides a take that does not wait.
+      this.#backoffUntilMs = this.#nextPollMs(batch[0]!)
+      this.#woken = true
     } else if (error.retryable && error.code !== 'CLOSED') {
       this.#lastError = error
       this.#backoffUntilMs = this.#deps.clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
@@ -273,10 +294,31 @@ export class KeyQueue {
     while (waiting.first !== null && rejectIfLate(waiting.first));
   }
 
+  /** While the oldest take waits, no reply would tell a take with an earlier deadline that it is hopeless. */
+  #peekFor(take: Queued<KeyTake>): void {
+    const { call, first } = this.#inFlight ?? {}
+    if (this.#peeking || !take.waiting || !call?.waits || take.timeout.deadlineMs >= first!.timeout.deadlineMs) return
+    const { clocks, timeoutMs } = this.#deps
+    const { least: cost, plan } = take
+    this.#peeking = true
+    void sendTake(this.#deps, TAKE.peek, [{ quota: this.#owner.quota, key: this.#key, cost, plan }], { timeoutMs })
+      .catch(() => null)
+      .then((reply) => {
+        this.#peeking = false
+        if (reply?.admitted !== false) return
+        const dueMs = clocks.monotonicMs() + reply.retryAfterMs
+        for (let next: Queued<KeyTake> | null = take; next !== null; next = next.newer)
+          if (next.waiting && next.plan === plan && next.least >= cost && next.timeout.deadlineMs <= dueMs)
+            next.done(reply)
+        this.#advance()
+      })
+  }
+
   /** Rejects the take if the member is answering, since the key was then short of tokens. Otherwise it fails. */
   readonly #timedOut = (take: Queued<KeyTake>, nowMs: number): void => {
     const rejection = this.#rejectionOf(take, nowMs)
-    const isAnswering = this.#lastError === null && (this.#inFlight === null || nowMs - this.#sentMs < UNAVAILABLE_MS)
+    const isOverdue = this.#inFlight?.call.isQueued === false && nowMs - this.#sentMs >= UNAVAILABLE_MS
+    const isAnswering = this.#lastError === null && !isOverdue
     const admission = this.#reply?.admission
     const isShort = this.#room(this.#waiting.first!) < this.#waiting.tokens
     if (rejection !== null) take.done(rejection)

@@ -39,12 +39,12 @@ export function sendTake(
   return sendRequest(deps, options, { operation: QUOTA_OPS.take, args, ok: admissionOf, error: denialOf })
 }
 
-function admissionOf({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow }: Taken): Admission {
+export function admissionOf({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow }: Taken): Admission {
   const optional = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
   return { admitted: true, taken, remaining, limit, resetMs, how, ...optional, ...(shadow && { shadow }) }
 }
 
-function denialOf(code: number, fields: readonly unknown[]): Admission {
+export function denialOf(code: number, fields: readonly unknown[]): Admission {
   if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
   const { retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0 } = EXCEEDED.decode(fields)
   const optional = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }

@@ -156,6 +156,7 @@ export class Quota implements AsyncDisposable {
     const { clocks } = this.#deps
     this.#state.pause.requested(ms, clocks.monotonicMs())
     this.#local.paused(this.#state.pause.leftMs(clocks.monotonicMs()))
+    this.#keys.wake()
     let leftMs: number | undefined
     try {
       leftMs = await suspend(this.#deps, this.name, null, ms, callOptions)

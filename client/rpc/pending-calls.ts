@@ -41,7 +41,7 @@ const CALLS_MAX = 65_536
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
 
 /** Requests that may still complete while the client is closing. */
-const CLEANUP_OPS: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
+const CLEANUP_OPS: ReadonlySet<number> = new Set([OP.cancelWait, OP.cancelTake, OP.release, OP.workerLeave])
 
 export interface PendingCallsDeps extends Omit<OutboxDeps, 'sent' | 'unsendable'> {
   readonly retryController: RetryController
