@@ -128,6 +128,10 @@ export class KeyQueue {
   /** Asks again without waiting for the next poll. */
   wake(): void {
     this.#woken = true
+    // The leader serves its queue at once after a refund or reset, but notices the end of a pause or block later.
+    const admission = this.#reply?.admission
+    if (admission?.admitted === false && admission.reason !== undefined && this.#inFlight?.call.waits)
+      this.#inFlight.call.cancel()
     this.#advance()
   }
 

@@ -235,7 +235,7 @@ export class MemberQuotas implements QuotaService {
   #enqueueForKey(request: TakeRequest, target: ReplyTarget, nowMs: number): boolean {
     const replica = this.#replica
     if (replica.state.format < KEY_QUEUE_FORMAT) return false
-    const { mode, items, waitMs = 0, ageMs = 0 } = request
+    const { mode, items, waitMs = 0, ageMs = 0, onTurn } = request
     const item = items[0]!
     const resolved = resolveKeyOverride(replica, item)
     const view = replica.state.quota(item.quota)!
@@ -254,7 +254,8 @@ export class MemberQuotas implements QuotaService {
         this.take({ ...request, ...rest }, target.to, target.id, target.attempt, Number.POSITIVE_INFINITY)
       }
     }
-    this.#keyed.waiters.add({ item, target, least: mode === TAKE.upTo ? 1 : item.cost, sinceMs, untilMs, done }, nowMs)
+    const least = mode === TAKE.upTo ? 1 : item.cost
+    this.#keyed.waiters.add({ item, target, least, sinceMs, untilMs, onTurn, done }, nowMs)
     return true
   }
 

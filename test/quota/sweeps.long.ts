@@ -55,12 +55,16 @@ mixedWaiters([
   ]),
   { members: 1, rate: 0.2, burst: 1, costs: [1], loops: 1, seconds: 30 },
   { members: 3, rate: 5, burst: 5, costs: [1, 5], loops: 1, seconds: 20, balanced: true },
+  { members: 3, rate: 5, burst: 5, costs: [1, 5], loops: 1, seconds: 20, balanced: true, via: 'key' },
+  { members: 1, rate: 100, burst: 20, costs: [1, 7, 20], loops: 2, seconds: 6, cancel: 0.3, via: 'key' },
+  { members: 3, rate: 10_000, burst: 200, costs: [10], loops: 50, seconds: 0.5, via: 'key' },
 ])
 
 largePoller([
   { members: 1, gapMs: 200 },
   { members: 3, gapMs: 1, balanced: true },
   { members: 3, gapMs: 200, balanced: true },
+  { members: 3, gapMs: 200, balanced: true, key: 'k' },
 ])
 
 largeAmongSmall(

@@ -304,7 +304,7 @@ interface PollerRow {
 export const largePoller = sweep<PollerRow>(
   'a take of the whole burst that polls keeps its place and its tokens',
   async (t, fleet, { gapMs, balanced, key }) => {
-    await fleet.set('q', { bandwidths: [perSecond(4, 8)], initial: 0, perKey: key !== undefined })
+    await fleet.set('q', { bandwidths: [perSecond(4, 8)], ...(key === undefined ? { initial: 0 } : { perKey: true }) })
     const untilMs = fleet.nowMs + 9_000
     const small = [0, 1].map(async (member) => {
       while (fleet.nowMs < untilMs) await fleet.httpTake('q', { caller: `c${member}`, members: [member], key })

@@ -29,6 +29,8 @@ export interface KeyWait {
   readonly least: number
   readonly sinceMs: number
   readonly untilMs: number
+  /** See TakeRequest. */
+  readonly onTurn: (() => void) | undefined
   /** Receives the leader's result, which may be UNDECIDED, or null if the leader is unavailable. */
   readonly done: (result: KeyResult | null) => void
 }
@@ -168,6 +170,7 @@ export class KeyWaiters {
         const { granted } = result
         this.#sent.delete(take.id)
         this.#unsent.delete(take)
+        if (granted > 0 && !take.ended) take.onTurn?.()
         // A pause or a block may have overtaken the grant.
         if (granted > 0 && (take.ended || suspensionOf(replica, [take.item], nowMs) !== null)) {
           this.#finish(take, UNDECIDED)
