@@ -7,6 +7,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -15,8 +16,9 @@ import urllib.error
 import urllib.request
 import uuid
 from pathlib import Path
+from unittest import mock
 
-from leasehold import Client, LeaseholdError
+from leasehold import Client, LeaseholdError, _clock, _timers
 
 ROOT = Path(__file__).parents[2]
 GRANT = {"token": 7, "ttlMs": 10000, "remainingMs": 10000}
@@ -173,6 +175,14 @@ def forward(member, request):
         return b"".join(iter(lambda: sock.recv(65536), b""))
 
 
+def run_program(name, *args):
+    """Runs a script of `programs/`, and returns the JSON that it prints."""
+    command = [sys.executable, "-B", Path(__file__).parent / "programs" / name, *map(str, args)]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=240)
+    assert result.returncode == 0, result.stderr
+    return json.loads(result.stdout)
+
+
 class Case(unittest.TestCase):
     def setUp(self):
         self.name = uuid.uuid4().hex
@@ -183,6 +193,17 @@ class Case(unittest.TestCase):
         client._transport._state.endpoints = list(client._transport._endpoints)
         self.addCleanup(client.close)
         return client
+
+    def fast_forward(self):
+        """Returns a function that advances the clock of lease validity. Timers notice within milliseconds."""
+        uptime, skipped = _clock.uptime, []
+        for patch in (
+            mock.patch.object(_clock, "uptime", lambda: uptime() + sum(skipped)),
+            mock.patch.object(_timers, "_PERIOD", 0.005),
+        ):
+            patch.start()
+            self.addCleanup(patch.stop)
+        return skipped.append
 
     def fails(self, code, function, *args, **options):
         with self.assertRaises(LeaseholdError) as caught:

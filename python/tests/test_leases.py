@@ -64,10 +64,14 @@ class LeaseTest(Case):
             self.fails("INVALID_ARGUMENT", lease.ensure, 60)
 
     def test_nothing_renews_in_the_background(self):
-        with self.assertRaises(LeaseLostError) as caught, self.client.lease(self.name, ttl=1, wait=60) as lease:
+        block = self.client.lease(self.name, ttl=1, wait=60)
+        with self.assertLogs("leasehold") as logs, self.assertRaises(LeaseLostError) as caught, block as lease:
             successor = self.client.acquire(self.name, wait=math.inf, ttl=60)
             self.assertFalse(lease.valid)
             self.assertGreater(successor.token, lease.token)
+            until(lambda: logs.output)
+        [warning] = logs.output
+        self.assertRegex(warning, r"still running.*ensure\(\).*renew_for")
         self.assertEqual((caught.exception.reason, caught.exception.token), ("expired", lease.token))
 
     def test_leaving_reports_a_revocation_but_masks_no_exception(self):
@@ -238,7 +242,11 @@ class FailoverTest(Case):
             lease = first.result()
             self.assertFalse(second.done())
             frozen.process.send_signal(signal.SIGCONT)
-            leader.kill()
+            advance = self.fast_forward()
+            with holder.lease(f"{self.name}-long", ttl=100, renew_for=3600) as long:
+                leader.kill()
+                advance(35)
+                until(lambda: long.remaining > 70)
             lease.renew()
             self.assertTrue(lease.release())
             self.assertTrue(second.result().release())

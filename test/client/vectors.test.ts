@@ -1,7 +1,7 @@
 /** The client passes the test vectors that it shares with other clients. protocol/vectors/README.md describes them. */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import type { Executed, Lease } from '@leasehold/client'
+import { type Executed, type Lease, leaseName } from '@leasehold/client'
 import { backoffMs, jitter, ShardTable, validityMs } from '@leasehold/client/internals'
 import {
   checkPoolSpec,
@@ -156,6 +156,10 @@ t.test('hashes, the logarithm table and scores', async (t) => {
     draws.seat(tenant)
     t.equal(draws.of(0), score)
   }
+})
+
+t.test('lease names', async (t) => {
+  for (const { text, name } of read<{ text: string; name: string }[]>('names')) t.equal(leaseName(text), name)
 })
 
 for (const { name, map, shards: cases } of shards.pools) {

@@ -1,9 +1,12 @@
 """Client for Leasehold: distributed locks with fencing tokens, rate limits and shuffle sharding."""
 
 from ._takes import Admission
+from .block import AsyncLeaseBlock, LeaseBlock
 from .client import AsyncClient, Client
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError, QuotaExceededError
-from .lease import AsyncLease, Decision, Lease, LeaseOptions
+from .lease import AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, Renewal
+from .lease_info import LeaseHolder, LeaseInfo
+from .names import lease_name
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, AsyncReservation, Quota, QuotaItem, Reservation
 from .shards import Shard, ShardWorker
@@ -14,14 +17,19 @@ __all__ = [
     "Admission",
     "AsyncClient",
     "AsyncLease",
+    "AsyncLeaseBlock",
     "AsyncPool",
     "AsyncQuota",
     "AsyncReservation",
+    "BlockOptions",
     "Client",
     "Decision",
     "InvalidArgumentError",
     "Lease",
+    "LeaseBlock",
     "LeaseHeldError",
+    "LeaseHolder",
+    "LeaseInfo",
     "LeaseLostError",
     "LeaseOptions",
     "LeaseholdError",
@@ -29,7 +37,9 @@ __all__ = [
     "Quota",
     "QuotaExceededError",
     "QuotaItem",
+    "Renewal",
     "Reservation",
     "Shard",
     "ShardWorker",
+    "lease_name",
 ]

@@ -10,7 +10,7 @@ import socket
 import ssl
 import traceback
 
-_IO_PACKAGES = {__package__, "socket", "ssl", "gevent", "eventlet"}
+_PACKAGES_CALLED = {__package__, "json", "socket", "ssl", "gevent", "eventlet"}
 
 
 class NetworkError(OSError):
@@ -22,8 +22,13 @@ class DeadlineError(NetworkError):
 
 
 def is_io_failure(error: OSError) -> bool:
-    """Whether it comes from a system call or from this package. A signal handler leaves its frame in the traceback."""
+    """Whether it comes from a system call or from this package."""
     if isinstance(error, NetworkError | ssl.SSLError | socket.gaierror):
         return True
+    return error.errno is not None and not is_interruption(error)
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Whether code that this package does not call raised it. A signal handler leaves its frame in the traceback."""
     *_, (frame, _line) = traceback.walk_tb(error.__traceback__)
-    return error.errno is not None and frame.f_globals.get("__name__", "").partition(".")[0] in _IO_PACKAGES
+    return frame.f_globals.get("__name__", "").partition(".")[0] not in _PACKAGES_CALLED

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import _thread
 import asyncio
-import contextlib
 import math
 import os
 import select
@@ -82,8 +81,11 @@ class _TaskWakeup(Wakeup):
 
 def call_on_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
     """Schedules a call from any thread, unless the loop is closed."""
-    with contextlib.suppress(RuntimeError):
+    try:
         loop.call_soon_threadsafe(function)
+    except RuntimeError:
+        if not loop.is_closed():
+            raise
 
 
 class Runtime:

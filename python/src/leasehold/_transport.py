@@ -15,7 +15,7 @@ from typing import Any
 
 from ._clock import Clock
 from ._config import Endpoint, Secrets, log
-from ._failures import DeadlineError, NetworkError, is_io_failure
+from ._failures import DeadlineError, NetworkError, is_interruption, is_io_failure
 from ._http import Connection
 from ._lanes import Lane, Lanes
 from ._runtime import Runtime, Wakeup, lock
@@ -24,7 +24,7 @@ from .errors import InvalidArgumentError, LeaseholdError
 jitter = random.SystemRandom()  # It has no state for a forked child to share.
 
 _WAITED_MAX = 7 * 86400
-_WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
+WAIT_MAX = 3600.0  # The longest wait that one request can ask for.
 _WARNING_INTERVAL = 60.0
 CLEANUP_TIMEOUT = 2.0
 _PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trips to etcd.
@@ -393,11 +393,13 @@ class Transport:
         try:
             if wait is not None:
                 poll = sending.lanes.poll_seconds(sending.lane)
+                if call.body and call.body.get("waitForever"):  # The member does not know when the wait ends.
+                    poll = max(0.001, min(poll, wait.end - time.monotonic()))
                 call.headers["Leasehold-Poll-Ms"] = str(round(poll * 1000))
                 patience += max(poll, 2 * poll - 1)
             connection = await self._connect(sending, endpoint, max(1.0, patience - 1) if wait else patience)
             if wait is not None:
-                wait_ms = max(1, math.ceil(min(_WAIT_MAX, wait.end - time.monotonic()) * 1000))
+                wait_ms = max(1, math.ceil(min(WAIT_MAX, wait.end - time.monotonic()) * 1000))
                 call.body = {**(call.body or {}), "waitMs": wait_ms}
             if call.waiting_since is not None:
                 waited = min(_WAITED_MAX, time.monotonic() - call.waiting_since)
@@ -473,6 +475,8 @@ class Transport:
         try:
             body = b"" if call.body is None else json.dumps(fields, allow_nan=False).encode()
         except (TypeError, ValueError) as error:
+            if is_interruption(error):
+                raise
             raise InvalidArgumentError(f"an argument is not text or a finite number: {error}") from None
         credential = self._secrets.credential
         headers = {
@@ -498,7 +502,9 @@ def _decode(call: Call, status: int, content: bytes) -> dict[str, Any]:
         return {}
     try:
         body = json.loads(content)
-    except (ValueError, RecursionError):
+    except (ValueError, RecursionError) as error:
+        if is_interruption(error):
+            raise
         body = None
     if isinstance(body, dict):
         if status >= 400 and isinstance(body.get("code"), str):

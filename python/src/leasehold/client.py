@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, NoReturn
 
 from ._clock import DRIFT_MIN, Clock
@@ -12,8 +11,10 @@ from ._config import Duration, Endpoint, FilePath, Secrets, check_name, check_se
 from ._runtime import AsyncioRuntime, Runtime, run
 from ._takes import Admission
 from ._transport import Transport
+from .block import AsyncLeaseBlock, LeaseBlock
 from .errors import InvalidArgumentError
-from .lease import AsyncLease, Decision, Grant, Lease, LeaseOptions, Request, acquire, lead
+from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Grant, Lease, LeaseOptions, lead
+from .lease_info import LeaseInfo, get
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, take_all
 
@@ -80,13 +81,24 @@ class Client(_ClientBase):
 
     def acquire(self, name: str, **options: Unpack[LeaseOptions]) -> Lease:
         """Acquires a lease, or raises `LeaseHeldError` after `wait`. If interrupted, it leaves the queue."""
-        return Lease(run(acquire(self._transport, Request(name, **options))))
+        acquisition = Acquisition(self._transport, name, options)
+        try:
+            return Lease(run(acquisition.acquire()))
+        except BaseException:
+            run(acquisition.abandon())
+            raise
 
-    @contextmanager
-    def lease(self, name: str, **options: Unpack[LeaseOptions]) -> Iterator[Lease]:
-        """Holds a lease for a `with` block. Leaving it raises `LeaseLostError` if the lease ended first."""
-        with self.acquire(name, **options) as lease:
-            yield lease
+    def lease(self, name: str, **options: Unpack[BlockOptions]) -> LeaseBlock:
+        """Holds a lease for a `with` block, or for each call of a decorated function or generator.
+
+        With `renew_for`, it renews the lease in the background for up to that long. Leaving the block raises
+        `LeaseLostError` if the lease ended first.
+        """
+        return LeaseBlock(self._transport, name, options)
+
+    def get(self, name: str) -> LeaseInfo | None:
+        """Reads who holds a lease. Returns None if it is free."""
+        return run(get(self._transport, name))
 
     def lead(
         self,
@@ -106,7 +118,7 @@ class Client(_ClientBase):
             return work(Lease(grant))
 
         options.setdefault("wait", math.inf)
-        run(lead(self._transport, Request(name, **options), ensure, call))
+        run(lead(Acquisition(self._transport, name, options), ensure, call))
 
     def quota(self, name: str) -> Quota:
         """Returns a handle to an existing quota, without a request."""
@@ -138,13 +150,20 @@ class AsyncClient(_ClientBase):
 
     async def acquire(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncLease:
         """See `Client.acquire`."""
-        return AsyncLease(await acquire(self._transport, Request(name, **options)))
+        acquisition = Acquisition(self._transport, name, options)
+        try:
+            return AsyncLease(await acquisition.acquire())
+        except BaseException:
+            await acquisition.abandon()
+            raise
 
-    @asynccontextmanager
-    async def lease(self, name: str, **options: Unpack[LeaseOptions]) -> AsyncIterator[AsyncLease]:
-        """See `Client.lease`."""
-        async with await self.acquire(name, **options) as lease:
-            yield lease
+    def lease(self, name: str, **options: Unpack[BlockOptions]) -> AsyncLeaseBlock:
+        """See `Client.lease`. It decorates coroutine functions and async generators."""
+        return AsyncLeaseBlock(self._transport, name, options)
+
+    async def get(self, name: str) -> LeaseInfo | None:
+        """See `Client.get`."""
+        return await get(self._transport, name)
 
     async def lead(
         self,
@@ -162,7 +181,7 @@ class AsyncClient(_ClientBase):
             return result
 
         options.setdefault("wait", math.inf)
-        await lead(self._transport, Request(name, **options), ensure, call)
+        await lead(Acquisition(self._transport, name, options), ensure, call)
 
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""

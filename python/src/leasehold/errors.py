@@ -41,10 +41,14 @@ class LeaseHeldError(LeaseholdError):
 
 
 class LeaseLostError(LeaseholdError):
-    """The grant with this fencing `token` has ended, for this `reason`."""
+    """The grant with this fencing `token` has ended, for this `reason`.
 
-    def __init__(self, name: str, token: int, reason: str) -> None:
-        super().__init__("LEASE_LOST", f"lease {name} with token {token} has ended ({reason}); acquire it again")
+    The loss signal also carries one when `renew_for` has passed, and the lease is about to expire.
+    """
+
+    def __init__(self, name: str, token: int, reason: str, hint: str | None = None, remaining: float = 0.0) -> None:
+        state = f"is no longer renewed, and expires in {remaining:.3f} s" if remaining else f"has ended ({reason})"
+        super().__init__("LEASE_LOST", f"lease {name} with token {token} {state}; {hint or 'acquire it again'}")
         self.token = token
         self.reason = reason
 

@@ -6,8 +6,13 @@ again; and an acquire that returns no lease is canceled if the cluster may have 
 
 from __future__ import annotations
 
+import asyncio
+import contextvars
+import functools
+import inspect
 import math
 import os
+import threading
 import time
 import uuid
 from collections.abc import Awaitable, Callable
@@ -16,11 +21,13 @@ from typing import Literal, NoReturn, TypedDict
 
 from ._clock import DRIFT_MIN, validity_ms
 from ._config import Duration, check_name, check_seconds, log, path_of
-from ._runtime import lock, run
-from ._transport import CLEANUP_TIMEOUT, Call, Reply, Transport, jitter
+from ._runtime import call_on_loop, lock, run
+from ._transport import CLEANUP_TIMEOUT, WAIT_MAX, Call, Reply, Transport, jitter
+from ._watch import Watch, Work, check_renew_for
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError
 
 Decision = Literal["again", "stop"]
+LossCallback = Callable[[LeaseLostError], object]
 _GRANT = ("token", "ttlMs", "remainingMs")
 
 
@@ -36,6 +43,12 @@ class LeaseOptions(TypedDict, total=False):
     meta: str | None
 
 
+class BlockOptions(LeaseOptions, total=False):
+    """The keyword arguments of `lease`."""
+
+    renew_for: Duration | None
+
+
 @dataclass
 class Request:
     """The arguments of an acquire, with their defaults."""
@@ -48,6 +61,7 @@ class Request:
     lock_delay: Duration = 0.0
     holder: str | None = None
     meta: str | None = None
+    renew_for: Duration | None = None
 
 
 class Grant:
@@ -65,6 +79,8 @@ class Grant:
         self._kept: bool | None = None  # Set by the release: whether the lease lasted until then.
         self.renewal_error: LeaseholdError | None = None
         self._early_renewal_at = -math.inf
+        self._finished = False
+        self.watch = Watch(self)
 
     def remaining(self) -> float:
         with lock():
@@ -78,8 +94,12 @@ class Grant:
     def check(self) -> float:
         left = self.remaining()
         if left == 0:
-            raise LeaseLostError(self.name, self.token, str(self._reason))
+            raise self.loss()
         return left
+
+    def loss(self) -> LeaseLostError:
+        reason = str(self._reason)
+        return LeaseLostError(self.name, self.token, reason, self.watch.hint(reason))
 
     def extend(self, reply: Reply) -> bool:
         """Applies a grant, and returns whether any validity is left. Of concurrent replies, the latest expiry wins."""
@@ -93,11 +113,11 @@ class Grant:
         path = f"{path_of('leases', self.name)}/{action}"
         return Call("POST", path, {"token": self.token}, expect=expect, persistent=True, patience=patience, logged=True)
 
-    async def send_renewal(self, within: float) -> Reply:
+    async def send_renewal(self, within: float, background: bool = False) -> Reply:
         """Renews the grant or claims the offer, leaving time to try other members if one is frozen."""
         timeout = min(within, self.transport.timeout)
         call = self._call("renew", _GRANT, min(1.0, max(0.25, timeout / 3)))
-        call.renewal, call.not_after = True, time.monotonic() + within
+        call.renewal, call.background, call.not_after = True, background, time.monotonic() + within
         reply = await self.transport.send(call, timeout)
         if reply.code == "LEASE_LOST":
             self._end_on_cluster(reply)
@@ -110,11 +130,19 @@ class Grant:
         with lock():
             self._ended_on_cluster = True
             self._reason = self._reason or str(reply.body.get("reason", "unknown"))
+        self.watch.update()
 
-    async def renew(self, timeout: float = math.inf) -> None:
+    async def check_revocation(self) -> None:
+        """Ends the grant if the cluster has. Unlike a renewal, the read does not keep the lease for hung work."""
+        path = f"{path_of('leases', self.name)}?token={self.token}"
+        reply = await self.transport.send(Call("GET", path, expect=("token",), background=True))
+        if reply.code == "LEASE_NOT_FOUND" or reply.body.get("state") == "delayed":
+            await self.renew(background=True)  # It fails, with the reason.
+
+    async def renew(self, timeout: float = math.inf, background: bool = False) -> None:
         left = self.check()
         try:
-            reply = await self.send_renewal(min(timeout, left))
+            reply = await self.send_renewal(min(timeout, left), background)
         except LeaseholdError as error:
             self.renewal_error = error
             self.check()
@@ -156,8 +184,9 @@ class Grant:
             # It ends locally first: the next holder may start before the reply arrives.
             self._reason = self._reason or "released"
             self._kept = valid if self._kept is None else self._kept
-            if self._ended_on_cluster:
-                return self._kept
+        self.watch.update()
+        if self._ended_on_cluster:
+            return self._kept
         reply = await self.transport.clean_up(self._call("release"), min(timeout, self.transport.timeout))
         if isinstance(reply, LeaseholdError):
             raise reply
@@ -171,43 +200,70 @@ class Grant:
 
     async def finish(self, report_loss: bool) -> None:
         """Releases after the work. With `report_loss`, raises if the lease ended before the work did."""
+        self.watch.end_work()
         try:
-            # An exception, such as a cancellation, is not held up for a whole timeout.
-            await self.release(math.inf if report_loss else CLEANUP_TIMEOUT)
+            if not self._finished:
+                # An exception, such as a cancellation, is not held up for a whole timeout.
+                await self.release(math.inf if report_loss else CLEANUP_TIMEOUT)
         except LeaseholdError as failure:
             log.warning("could not release %s, which may stay held until it expires: %s", self.name, failure)
+        except asyncio.CancelledError:
+            self._finished = True  # The release continues in a task of its own.
+            raise
+        self._finished = True
         if report_loss and (not self._kept or self._pid != os.getpid()):
             self.check()
 
 
-async def acquire(transport: Transport, request: Request) -> Grant:
-    path = path_of("leases", request.name)
-    body = {
-        "holder": check_name(transport.holder if request.holder is None else request.holder, "holder"),
-        "ttlMs": round(check_seconds(request.ttl, "ttl", 0.1, 86400) * 1000),
-        "lockDelayMs": round(check_seconds(request.lock_delay, "lock_delay", 0, 3600) * 1000),
-        "priority": request.priority,
-        "meta": request.meta,
-        "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
-    }
-    wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
-    await transport.flush(limit=8)
-    while True:
-        key = {"Idempotency-Key": uuid.uuid4().hex}
-        cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
-        call = Call("PUT", path, {**body, "waitMs": 0}, dict(key), _GRANT)
-        try:
-            return await _acquire_once(transport, request, call, wait_end)
-        except BaseException as error:
-            # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
-            if call.maybe_executed and pid == os.getpid() and not isinstance(error, GeneratorExit):
-                await transport.clean_up(cancel)
-            # After a missed offer, or an hour in the queue, queue again for the rest of the wait.
-            again = isinstance(error, LeaseholdError) and (error.retryable or error.code == "LEASE_LOST")
-            if not again or time.monotonic() >= wait_end:
-                raise
-            pause = max(getattr(error, "retry_after", 0.0), jitter.uniform(0.01, 0.1))
-        await transport.runtime.sleep(max(0.0, min(pause, wait_end - time.monotonic())))
+class Acquisition:
+    """One acquire. It remembers its grant, so that an exception on the way back to the caller cannot strand it."""
+
+    def __init__(self, transport: Transport, name: str, options: LeaseOptions, block: bool = False) -> None:
+        self.transport, self.request = transport, Request(name, **options)
+        self._grant: Grant | None = None
+        self.renew_for: float | None = None
+        if self.request.renew_for is not None:
+            if not block:
+                raise InvalidArgumentError("renew_for needs a block: pass it to lease(), or use lease.renew_for()")
+            self.renew_for = check_renew_for(self.request.renew_for)
+
+    async def acquire(self) -> Grant:
+        transport, request = self.transport, self.request
+        path = path_of("leases", request.name)
+        body = {
+            "holder": check_name(transport.holder if request.holder is None else request.holder, "holder"),
+            "ttlMs": round(check_seconds(request.ttl, "ttl", 0.1, 86400) * 1000),
+            "lockDelayMs": round(check_seconds(request.lock_delay, "lock_delay", 0, 3600) * 1000),
+            "priority": request.priority,
+            "meta": request.meta,
+            "slots": None if request.slots == 1 else request.slots,  # Members up to 0.2.0 reject the field.
+        }
+        wait_end, pid = time.monotonic() + check_seconds(request.wait, "wait"), os.getpid()
+        await transport.flush(limit=8)
+        while True:
+            key = {"Idempotency-Key": uuid.uuid4().hex}
+            cancel = Call("POST", f"{path}/cancel", headers=key, persistent=True)
+            # A wait that is too long for one request has no limit at the cluster, and is canceled when it ends.
+            forever = wait_end - time.monotonic() > WAIT_MAX or None
+            call = Call("PUT", path, {**body, "waitMs": 0, "waitForever": forever}, dict(key), _GRANT)
+            try:
+                self._grant = await _acquire_once(transport, request, call, wait_end)
+                return self._grant
+            except BaseException as error:
+                # GeneratorExit is the garbage collector closing a coroutine, which can no longer wait.
+                if call.maybe_executed and pid == os.getpid() and not isinstance(error, GeneratorExit):
+                    await transport.clean_up(cancel)
+                # After a missed offer, or if the cluster has dropped the request, queue again for the rest of the wait.
+                again = isinstance(error, LeaseholdError) and (error.retryable or error.code in ("LEASE_LOST", "STALE"))
+                if not again or time.monotonic() >= wait_end:
+                    raise
+                pause = max(getattr(error, "retry_after", 0.0), jitter.uniform(0.01, 0.1))
+            await transport.runtime.sleep(max(0.0, min(pause, wait_end - time.monotonic())))
+
+    async def abandon(self) -> None:
+        """Releases the grant, if there is one, while an exception propagates."""
+        if self._grant is not None:
+            await self._grant.finish(report_loss=False)
 
 
 async def _acquire_once(transport: Transport, request: Request, call: Call, wait_end: float) -> Grant:
@@ -215,7 +271,11 @@ async def _acquire_once(transport: Transport, request: Request, call: Call, wait
     if call.logged:
         reply = await transport.send(call)
     else:
-        reply = await transport.wait(call, wait_end, (call.path, repr(request.priority)))
+        target = (call.path, repr(request.priority))
+        reply = await transport.wait(call, wait_end, target)
+        # A member before 0.4.0 rejects the field. Under the same key, the request keeps its place for an hour.
+        if reply.code == "INVALID_ARGUMENT" and call.body and call.body.pop("waitForever"):
+            reply = await transport.wait(call, wait_end, target)
     if reply.code == "STILL_WAITING":  # The cluster's deadline is later if its time stood still.
         raise LeaseHeldError(f"lease {name} was not granted within the wait")
     if reply.code == "LEASE_HELD":
@@ -240,28 +300,28 @@ async def _acquire_once(transport: Transport, request: Request, call: Call, wait
     return grant
 
 
-async def lead(
-    transport: Transport, request: Request, ensure: Duration | None, work: Callable[[Grant], Awaitable[Decision]]
-) -> None:
-    ttl = check_seconds(request.ttl, "ttl", 0.1, 86400)
+async def lead(acquisition: Acquisition, ensure: Duration | None, work: Callable[[Grant], Awaitable[Decision]]) -> None:
+    ttl = check_seconds(acquisition.request.ttl, "ttl", 0.1, 86400)
     needed = ttl / 4 if ensure is None else check_seconds(ensure, "ensure", 0, ttl)
-    while True:
-        try:
-            grant = await acquire(transport, request)
-        except LeaseholdError as error:
-            if not error.retryable and error.code != "LEASE_LOST":
-                raise
-            if error.code != "LEASE_HELD":
-                log.warning("campaigning for %s: %s", request.name, error)
-        else:
-            stopped = False
+    try:
+        while True:
             try:
+                grant = await acquisition.acquire()
+            except LeaseholdError as error:
+                if not error.retryable and error.code != "LEASE_LOST":
+                    raise
+                if error.code != "LEASE_HELD":
+                    log.warning("campaigning for %s: %s", acquisition.request.name, error)
+            else:
+                grant.watch.start_work(Work())
                 stopped = await _work_while_leader(grant, needed, work)
-            finally:
                 await grant.finish(report_loss=stopped)
-            if stopped:
-                return
-        await transport.runtime.sleep(jitter.uniform(0.5, 1.0))
+                if stopped:
+                    return
+            await acquisition.transport.runtime.sleep(jitter.uniform(0.5, 1.0))
+    except BaseException:
+        await acquisition.abandon()
+        raise
 
 
 async def _work_while_leader(grant: Grant, needed: float, work: Callable[[Grant], Awaitable[Decision]]) -> bool:
@@ -281,6 +341,62 @@ async def _work_while_leader(grant: Grant, needed: float, work: Callable[[Grant]
         if decision != "again":
             raise InvalidArgumentError(f'the work must return "again" or "stop"; got {decision!r:.80}')
         await grant.transport.runtime.sleep(0)
+
+
+async def _wait_lost(grant: Grant, timeout: Duration | None) -> LeaseLostError | None:
+    end = time.monotonic() + (math.inf if timeout is None else check_seconds(timeout, "timeout"))
+    wakeup, signals = grant.transport.runtime.wakeup(), list[LeaseLostError]()
+
+    def wake(signal: LeaseLostError) -> None:
+        signals.append(signal)
+        wakeup.set()
+
+    remove = grant.watch.listen(wake)
+    try:
+        while not signals and (left := end - time.monotonic()) > 0:
+            await wakeup.wait(left)
+    finally:
+        remove()
+    return signals[0] if signals else None
+
+
+def _on_lost(grant: Grant, callback: LossCallback, start: Callable[[Callable[[], object]], None]) -> Callable[[], None]:
+    """`start` runs a function elsewhere, so that the callback can hold up no renewal."""
+    if not callable(callback) or inspect.iscoroutinefunction(callback):
+        raise InvalidArgumentError("on_lost() needs a plain function; in a coroutine, await wait_lost() instead")
+    context = contextvars.copy_context()
+
+    def notify(signal: LeaseLostError) -> None:
+        if signal.reason != "released":
+            start(functools.partial(context.run, callback, signal))
+
+    return grant.watch.listen(notify)
+
+
+class Renewal:
+    """What `renew_for()` returns: a context manager for `with` or `async with`."""
+
+    def __init__(self, grant: Grant, duration: Duration) -> None:
+        self._grant, self._work = grant, Work(check_renew_for(duration))
+
+    def __enter__(self) -> None:
+        try:
+            self._grant.watch.start_work(self._work)
+            self._grant.check()
+        except BaseException:
+            self._grant.watch.end_work(self._work)
+            raise
+
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        self._grant.watch.end_work(self._work)
+        if error is None and self._grant.remaining() == 0 and (loss := self._grant.loss()).reason != "released":
+            raise loss
+
+    async def __aenter__(self) -> None:
+        self.__enter__()
+
+    async def __aexit__(self, error: type[BaseException] | None, *_: object) -> None:
+        self.__exit__(error)
 
 
 class _LeaseBase:
@@ -307,6 +423,13 @@ class _LeaseBase:
         """Raises `LeaseLostError` unless the lease is valid. It sends nothing."""
         self._grant.check()
 
+    def renew_for(self, duration: Duration) -> Renewal:
+        """Renews the lease in the background while a `with` block runs, for at most `duration`.
+
+        Leaving the block releases nothing, and raises `LeaseLostError` if the lease was lost.
+        """
+        return Renewal(self._grant, duration)
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name} token={self.token} remaining={self.remaining:.3f}>"
 
@@ -315,7 +438,7 @@ class _LeaseBase:
 
 
 class Lease(_LeaseBase):
-    """A held lease. Nothing renews it in the background: call `ensure` before each step of the work."""
+    """A held lease. Only `renew_for` renews it in the background: otherwise call `ensure` before each step."""
 
     def ensure(self, seconds: Duration = 0.0) -> None:
         """Returns once `seconds` of validity are left, renewing if necessary or if under half the TTL is left.
@@ -332,11 +455,31 @@ class Lease(_LeaseBase):
         """Ends the lease, and returns whether it lasted until now. It is safe to repeat."""
         return run(self._grant.release())
 
+    def wait_lost(self, timeout: Duration | None = None) -> LeaseLostError | None:
+        """Waits until the lease is lost or released, or `renew_for` has passed. Returns why, or None on timeout."""
+        return run(_wait_lost(self._grant, timeout))
+
+    def on_lost(self, callback: LossCallback) -> Callable[[], None]:
+        """Calls `callback` once, in a new thread, if the lease is lost or `renew_for` passes. A release is no loss.
+
+        Returns a function that unregisters it.
+        """
+        return _on_lost(self._grant, callback, lambda call: threading.Thread(target=call, daemon=True).start())
+
     def __enter__(self) -> Lease:
-        return self
+        try:
+            self._grant.watch.start_work(Work())
+            return self
+        except BaseException:
+            run(self._grant.finish(report_loss=False))
+            raise
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
-        run(self._grant.finish(report_loss=error is None))
+        try:
+            run(self._grant.finish(report_loss=error is None))
+        except BaseException:
+            run(self._grant.finish(report_loss=False))  # A signal handler may have interrupted the first.
+            raise
 
 
 class AsyncLease(_LeaseBase):
@@ -354,7 +497,16 @@ class AsyncLease(_LeaseBase):
         """See `Lease.release`. Canceling the task does not stop the release."""
         return await self._grant.release()
 
+    async def wait_lost(self, timeout: Duration | None = None) -> LeaseLostError | None:
+        """See `Lease.wait_lost`."""
+        return await _wait_lost(self._grant, timeout)
+
+    def on_lost(self, callback: LossCallback) -> Callable[[], None]:
+        """See `Lease.on_lost`. The callback runs on the current event loop."""
+        return _on_lost(self._grant, callback, functools.partial(call_on_loop, asyncio.get_running_loop()))
+
     async def __aenter__(self) -> AsyncLease:
+        self._grant.watch.start_work(Work())
         return self
 
     async def __aexit__(self, error: type[BaseException] | None, *_: object) -> None:

@@ -1,0 +1,101 @@
+"""The timer thread of a process. It exists only while something is scheduled, and a forked child inherits nothing."""
+
+from __future__ import annotations
+
+import _thread
+import heapq
+import itertools
+import os
+import time
+from collections.abc import Callable
+
+from ._runtime import Wakeup, lock, run
+
+_PERIOD = 1.0  # Timeouts stand still while the system is suspended, so no wait is longer than this.
+
+
+def spawn(function: Callable[[], object]) -> bool:
+    """Starts a daemon thread, or returns False. `Thread.start` would wait for it, and so could be interrupted."""
+    try:
+        _thread.start_new_thread(function, ())
+    except RuntimeError as error:
+        if error.__traceback__ and error.__traceback__.tb_next:  # From a signal handler.
+            raise
+        return False
+    return True
+
+
+class Timers:
+    """Calls each scheduled function when it is due, and once a second until it is canceled. It must not block."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._due: dict[Callable[[], None], float] = {}
+        self._heap: list[tuple[float, int, Callable[[], None]]] = []  # Entries that differ from `_due` are skipped.
+        self._sequence = itertools.count()
+        self._wakeup: Wakeup | None = None  # That of the running thread.
+
+    def __len__(self) -> int:
+        return len(self._due)
+
+    @property
+    def running(self) -> bool:
+        return self._wakeup is not None
+
+    def schedule(self, function: Callable[[], None], delay: float) -> None:
+        with lock():
+            at = time.monotonic() + min(delay, _PERIOD)
+            heapq.heappush(self._heap, (at, next(self._sequence), function))
+            self._due[function] = at
+            if self._wakeup is None:
+                self._start()
+            elif self._heap[0][0] == at:
+                self._wakeup.set()
+
+    def cancel(self, function: Callable[[], None]) -> None:
+        with lock():
+            self._due.pop(function, None)
+            if not self._due and self._wakeup is not None:
+                self._wakeup.set()
+
+    def _start(self) -> None:
+        wakeup = Wakeup()
+        if spawn(lambda: self._run(wakeup)):
+            self._wakeup = wakeup
+
+    def _run(self, wakeup: Wakeup) -> None:
+        try:
+            while True:
+                with lock():
+                    # Under gevent this is a greenlet, which survives a fork.
+                    if self._wakeup is not wakeup or self._pid != os.getpid():
+                        return
+                    if not self._due:
+                        self._wakeup, self._heap = None, []
+                        return
+                    while self._due.get(self._heap[0][2]) != self._heap[0][0]:
+                        heapq.heappop(self._heap)
+                    at, _, function = self._heap[0]
+                    if (delay := at - time.monotonic()) <= 0:
+                        self.schedule(function, _PERIOD)
+                if delay <= 0:
+                    function()
+                else:
+                    run(wakeup.wait(delay))
+        except BaseException:
+            with lock():  # One failure must not stop the renewals of every lease.
+                self._wakeup = None
+                self._start()
+            raise
+
+
+_timers: dict[int, Timers] = {}
+
+
+def timers() -> Timers:
+    pid = os.getpid()
+    with lock():
+        if pid not in _timers:
+            _timers.clear()
+            _timers[pid] = Timers()
+        return _timers[pid]

@@ -1,0 +1,172 @@
+"""What happens to a lease in the background: `renew_for`, the loss signal, and the warning of an expiry.
+
+Invariants: only `renew_for` extends a lease, and it sends nothing after its limit, so hung work loses the lease at most
+one TTL later. Nothing here releases a lease. Each listener is called at most once.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ._config import Duration, check_seconds, log
+from ._runtime import lock, run
+from ._timers import spawn, timers
+from ._transport import jitter
+from .errors import LeaseholdError, LeaseLostError
+
+if TYPE_CHECKING:
+    from .lease import Grant
+
+Listener = Callable[[LeaseLostError], object]
+
+_RENEW_AT = 2 / 3  # Of the TTL left. That is the longest outage that the work survives.
+_RENEW_FOR_MAX = 365 * 86400.0
+_CHECK_INTERVAL = 2.0
+_CHECKS_PER_SECOND = 50
+
+
+def check_renew_for(duration: Duration) -> float:
+    return check_seconds(duration, "renew_for", 0.001, _RENEW_FOR_MAX)
+
+
+@dataclass(eq=False)
+class Work:
+    """A block that runs under a lease. Of several with `renew_for`, the one whose limit is latest counts."""
+
+    renew_for: float | None = None
+    renew_until: float = -math.inf
+    """On the grant's clock, which counts suspend."""
+
+
+class Watch:
+    def __init__(self, grant: Grant) -> None:
+        self._grant = grant
+        self._running: list[Work] = []
+        self._latest = Work()  # The one that counts. Once the grant has ended, it stays, to explain the loss.
+        self._warned = False
+        self._listeners: list[Listener] = []
+        # The earliest `time.monotonic()` for the next request of each kind. Infinite while one is in flight.
+        self._renew_at = -math.inf
+        self._check_at = time.monotonic() + _CHECK_INTERVAL
+
+    def start_work(self, work: Work) -> None:
+        with lock():
+            if (left := self._grant.remaining()) == 0:
+                return
+            if work.renew_for is not None:
+                work.renew_until = self._grant.transport.clock.now() + work.renew_for
+            self._set_running([*self._running, work])
+            self._schedule(left)
+            if work.renew_for is not None and not timers().running:
+                raise RuntimeError("renew_for needs a thread, and none can be started; call ensure() instead")
+
+    def end_work(self, work: Work | None = None) -> None:
+        """Ends one block, or all. It is safe to repeat."""
+        if self._grant.remaining() == 0:
+            self.update()  # Work that blocks gevent's event loop ends before the timer can warn.
+        with lock():
+            self._set_running([one for one in self._running if work not in (one, None)])
+
+    def _set_running(self, running: list[Work]) -> None:
+        self._running = running
+        if self._grant.remaining() > 0:
+            self._latest = max(running, key=lambda work: work.renew_until, default=Work())
+
+    def listen(self, listener: Listener) -> Callable[[], None]:
+        """Calls `listener`, which must not block, with the signal. Returns a function that removes it."""
+
+        def remove() -> None:
+            with lock():
+                if listener in self._listeners:
+                    self._listeners.remove(listener)
+
+        with lock():
+            self._listeners.append(listener)
+        self.update()
+        return remove
+
+    def hint(self, reason: str) -> str | None:
+        """What to do about a loss for this reason."""
+        if reason not in ("expired", "unreachable"):
+            return None
+        renew_for = self._latest.renew_for
+        if renew_for is not None and self._limit() <= 0:
+            return f"the work took longer than renew_for ({renew_for:g} s): raise it if the work needs more time"
+        if self._grant.renewal_error is not None:
+            return f"the last renewal failed with {self._grant.renewal_error}"
+        if renew_for is not None:
+            return "renew_for cannot renew while the process, or gevent's event loop, is blocked: raise ttl"
+        return "call ensure() between the steps of the work, or set renew_for to the longest that it may take"
+
+    def update(self) -> None:
+        """Acts on the grant's current state. The timer calls it, and so does whatever ends the grant."""
+        grant = self._grant
+        with lock():
+            left = grant.remaining()
+            signal = lost = grant.loss() if left == 0 else None
+            if lost is None and self._latest.renew_for is not None and self._limit() <= 0:
+                signal = LeaseLostError(grant.name, grant.token, "expired", self.hint("expired"), left)
+            listeners = []
+            if signal is not None:
+                listeners, self._listeners = self._listeners, []
+            warn = lost is not None and bool(self._running) and not self._warned and self._is_surprise(lost.reason)
+            self._warned = self._warned or warn
+            if left > 0:
+                self._send_due(left)
+            self._schedule(left)
+        if signal is not None:
+            for listener in listeners:
+                listener(signal)
+        if warn:
+            log.warning("work is still running without its lease, so another holder may overlap: %s", lost)
+
+    def _is_surprise(self, reason: str) -> bool:
+        """Without `renew_for`, the work itself finds any loss other than an expiry."""
+        return reason == "expired" or (self._latest.renew_for is not None and reason not in ("released", "forked"))
+
+    def _limit(self) -> float:
+        """For how much longer to renew."""
+        return self._latest.renew_until - self._grant.transport.clock.now()
+
+    def _send_due(self, left: float) -> None:
+        now = time.monotonic()
+        if self._limit() > 0 and left <= _RENEW_AT * self._grant.ttl and now >= self._renew_at:
+            self._renew_at = math.inf if spawn(self._renew) else now + self._grant.ttl / 10
+        if self._listeners and now >= self._check_at and spawn(self._check):
+            self._check_at = math.inf
+
+    def _schedule(self, left: float) -> None:
+        if left == 0 or not (self._running or self._listeners):
+            timers().cancel(self.update)
+            return
+        delay = left
+        if self._latest.renew_for is not None and (self._listeners or self._limit() > 0):
+            due = max(left - _RENEW_AT * self._grant.ttl, self._renew_at - time.monotonic())
+            delay = min(left, due, self._limit())
+        timers().schedule(self.update, max(0.001, delay))
+
+    def _renew(self) -> None:
+        grant = self._grant
+        try:
+            if (limit := self._limit()) > 0:  # The thread may have started late.
+                run(grant.renew(limit, background=True))
+        except LeaseholdError as error:
+            log.debug("renewing %s failed: %s", grant.name, error)
+            if self._limit() <= 0.001 and grant.remaining() > 0:
+                grant.renewal_error = None  # The limit cut it short, not an outage.
+        finally:
+            # Also after a success: on a slow cluster the next one is due at once.
+            self._renew_at = time.monotonic() + jitter.uniform(0.5, 1) * min(0.25, grant.ttl / 10)
+            self.update()
+
+    def _check(self) -> None:
+        try:
+            run(self._grant.check_revocation())
+        except LeaseholdError as error:
+            log.debug("checking %s failed: %s", self._grant.name, error)
+        finally:
+            self._check_at = time.monotonic() + max(_CHECK_INTERVAL, len(timers()) / _CHECKS_PER_SECOND)

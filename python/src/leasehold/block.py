@@ -1,0 +1,144 @@
+"""What `lease()` returns: a context manager for one block, or a decorator that acquires for every call.
+
+Invariant: a decorated function's body runs under the lease, or TypeError is raised.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, contextmanager
+from typing import Any, TypeVar, cast
+
+from ._runtime import run
+from ._transport import Transport
+from ._watch import Work
+from .lease import Acquisition, AsyncLease, BlockOptions, Lease
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_USED = "the result of lease() is for one block; call lease() again for each"
+
+
+@contextmanager
+def _hold(acquisition: Acquisition) -> Iterator[Lease]:
+    # If an interruption skips `__exit__`, dropping this generator releases the lease. As a method, it would be in a
+    # reference cycle, and would keep the lease until the next garbage collection.
+    try:
+        grant = run(acquisition.acquire())
+        grant.watch.start_work(Work(acquisition.renew_for))
+        yield Lease(grant)
+        run(grant.finish(report_loss=True))
+    except BaseException:
+        run(acquisition.abandon())
+        raise
+
+
+@asynccontextmanager
+async def _hold_async(acquisition: Acquisition) -> AsyncIterator[AsyncLease]:
+    try:
+        grant = await acquisition.acquire()
+        grant.watch.start_work(Work(acquisition.renew_for))
+        yield AsyncLease(grant)
+        await grant.finish(report_loss=True)
+    except BaseException:
+        await acquisition.abandon()
+        raise
+
+
+class LeaseBlock:
+    """Use it in one `with` statement, or as the decorator of a function or a generator."""
+
+    def __init__(self, transport: Transport, name: str, options: BlockOptions) -> None:
+        self._acquisition = functools.partial(Acquisition, transport, name, options, block=True)
+        self._entered: AbstractContextManager[Lease] | None = None
+
+    def __enter__(self) -> Lease:
+        if self._entered is not None:
+            raise RuntimeError(_USED)
+        self._entered = _hold(self._acquisition())
+        return self._entered.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        assert self._entered is not None
+        self._entered.__exit__(*error)
+
+    def __call__(self, function: F) -> F:
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise _refusal(function, "it is async, and Client would block the event loop; use AsyncClient.lease")
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            with _hold(self._acquisition()):
+                return _finished(function, function(*args, **kwargs))
+
+        def generate(*args: Any, **kwargs: Any) -> Generator[Any, Any, Any]:
+            with _hold(self._acquisition()):
+                return (yield from function(*args, **kwargs))
+
+        return cast(F, functools.wraps(function)(generate if inspect.isgeneratorfunction(function) else call))
+
+
+class AsyncLeaseBlock:
+    """Use it in one `async with` statement, or as the decorator of a coroutine function or an async generator."""
+
+    def __init__(self, transport: Transport, name: str, options: BlockOptions) -> None:
+        self._acquisition = functools.partial(Acquisition, transport, name, options, block=True)
+        self._entered: AbstractAsyncContextManager[AsyncLease] | None = None
+
+    async def __aenter__(self) -> AsyncLease:
+        if self._entered is not None:
+            raise RuntimeError(_USED)
+        self._entered = _hold_async(self._acquisition())
+        return await self._entered.__aenter__()
+
+    async def __aexit__(self, *error: Any) -> None:
+        assert self._entered is not None
+        await self._entered.__aexit__(*error)
+
+    def __call__(self, function: F) -> F:
+        if inspect.isgeneratorfunction(function):
+            raise _refusal(function, "it is not async; use Client.lease")
+
+        async def call(*args: Any, **kwargs: Any) -> Any:
+            async with _hold_async(self._acquisition()):
+                if not inspect.isawaitable(result := function(*args, **kwargs)):
+                    raise _refusal(function, "its result is not awaitable; use Client.lease, or `async with` inside it")
+                return await result
+
+        async def generate(*args: Any, **kwargs: Any) -> AsyncGenerator[Any, Any]:
+            async with _hold_async(self._acquisition()):
+                generator = function(*args, **kwargs)
+                step = generator.asend(None)
+                while True:  # `yield from` does not exist for async generators.
+                    try:
+                        value = await step
+                    except StopAsyncIteration:
+                        return
+                    try:
+                        sent = yield value
+                    except GeneratorExit:
+                        await generator.aclose()
+                        raise
+                    except BaseException as error:
+                        step = generator.athrow(error)
+                    else:
+                        step = generator.asend(sent)
+
+        return cast(F, functools.wraps(function)(generate if inspect.isasyncgenfunction(function) else call))
+
+
+def _finished(function: Callable[..., Any], result: object) -> object:
+    """Returns the result, unless it is work that has yet to run. Another decorator can hide that until the call."""
+    if inspect.iscoroutine(result):
+        result.close()
+    elif not inspect.isasyncgen(result):
+        inner = inspect.unwrap(function)
+        generates = inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner)
+        if not generates or not isinstance(result, Generator | AbstractContextManager | AbstractAsyncContextManager):
+            return result
+    raise _refusal(function, "its body would run after the release; put this decorator directly above the `def`")
+
+
+def _refusal(function: Callable[..., Any], reason: str) -> TypeError:
+    return TypeError(f"cannot hold a lease around {getattr(function, '__qualname__', function)}: {reason}")

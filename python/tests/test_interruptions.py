@@ -1,0 +1,124 @@
+"""Exceptions from signal handlers: they propagate, and leave no lease, place or connection behind."""
+
+import errno
+import gc
+import itertools
+import signal
+import sys
+import threading
+import warnings
+from unittest import mock
+
+from support import Case, Stub, forward, shared_member, until
+
+from leasehold import _http, _lanes
+
+
+class SoftTimeLimitExceeded(Exception):
+    pass
+
+
+ERRORS = (
+    TimeoutError,
+    lambda: TimeoutError(errno.ETIMEDOUT, "alarm"),
+    lambda: BlockingIOError(errno.EAGAIN, "alarm"),
+    InterruptedError,
+    ValueError,
+    RuntimeError,
+    SoftTimeLimitExceeded,
+    KeyboardInterrupt,
+)
+
+
+def interrupting(point, error, points):
+    """A profiler that raises at one of the points where Python runs signal handlers: around calls."""
+
+    def profile(frame, event, argument):
+        # An exception from a profiler skips the `except` clauses of a generator that is being resumed.
+        ours = frame.f_globals["__name__"].startswith("leasehold") and frame.f_code.co_name not in (
+            "_hold",
+            "<genexpr>",
+        )
+        if ours and event in ("call", "c_return"):
+            here = (frame.f_code, frame.f_lasti, event, frame.f_back.f_code)
+            points[here] = None
+            if here == point:
+                raise error
+
+    return profile
+
+
+class InterruptionTest(Case):
+    def assert_clean(self, client, name, where):
+        self.assertIsNone(client.get(name), where)
+        state = client._transport._state
+        lanes = [lane for lane in vars(state.lanes).values() if isinstance(lane, _lanes.Lane)]
+        self.assertEqual([lane for lane in lanes if lane.admitted or lane.queue] + [*state.lanes._by_target], [], where)
+        opened = {one for one in _http._connections if one._socket.fileno() >= 0} - self.others
+        self.assertEqual(opened - {one for idle in state.idle.values() for one in idle}, set(), where)
+
+    def setUp(self):
+        super().setUp()
+        self.member, self.others = shared_member(), set(_http._connections)
+
+    def test_at_every_point_of_a_block(self):
+        def work(name, profile):
+            client = self.connect(f"http://localhost:{self.member.port}")
+            sys.setprofile(profile)
+            try:
+                with client.lease(name, ttl=600, wait=60, renew_for=600) as lease:
+                    lease.renew()
+            except BaseException as error:
+                sys.setprofile(None)
+                return client, error
+            sys.setprofile(None)
+            return client, None
+
+        points = {}
+        work(self.name, interrupting(None, None, points))[0].close()
+        self.assertGreater(len(points), 200)
+        gc.disable()  # A finalizer would swallow the exception.
+        self.addCleanup(gc.enable)
+        for index, (point, make) in enumerate(zip(points, itertools.cycle(ERRORS))):
+            name, error, reached = f"{self.name}-{index}", make(), {}
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore")  # Of coroutines that never began.
+                client, caught = work(name, interrupting(point, error, reached))
+                self.assertIs(caught, error if point in reached else None, point)
+                error.__traceback__ = None  # As when a handler ends.
+            self.assert_clean(client, name, point)
+            client.close()
+
+    def test_while_json_is_encoded_or_decoded(self):
+        def interrupt(*_, **__):
+            raise error
+
+        client = self.connect(self.member.url)
+        for function in ("json.dumps", "json.loads"):
+            error = ValueError()
+            with mock.patch(function, interrupt), self.assertRaises(ValueError) as caught:
+                client.quota(self.name).try_take()
+            self.assertIs(caught.exception, error)
+
+    def test_a_real_signal_while_a_response_is_awaited(self):
+        def withhold(request):
+            if stage in request.split(b"\r\n")[0] and not fired:
+                if stage != b"/release":
+                    forward(self.member, request)
+                fired.append(True)
+                signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+                return b""
+            return forward(self.member, request)
+
+        def handler(*_):
+            raise error
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, handler))
+        client = self.connect(Stub(self, withhold).url)
+        for stage, make in itertools.product((b"PUT", b"/renew", b"/release"), ERRORS):
+            error, fired = make(), []
+            with self.assertRaises(type(error)) as caught, client.lease(self.name, ttl=600) as lease:
+                lease.renew()
+            self.assertIs(caught.exception, error)
+            until(lambda: "token" not in self.member.lease(self.name))
+            self.assert_clean(client, self.name, (stage, error))
