@@ -10,6 +10,7 @@ import { checked, invalidArgument, LeaseLostError } from '../errors.js'
 import type { Timeline } from '../time/clocks.js'
 import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
+import { currentContext } from '../util/context.js'
 import type { Grant, PendingRenewal, Renewer } from './grant.js'
 import { type RenewalDeps, startRenewal } from './renewals.js'
 
@@ -42,6 +43,8 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
   readonly #forMs: number
   readonly #from: Mark
   readonly #onLimit: (reason: LeaseLostError) => void
+  /** The work's async context, for the events of its renewals and for `onLimit`. */
+  readonly #context = currentContext()
   #renewal: PendingRenewal | null = null
 
   /** Starts at once. `onLimit` is called when `forMs` has passed, unless the grant has ended or `stop` was called. */
@@ -61,6 +64,10 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
   }
 
   override due(): void {
+    this.#context.runInAsyncScope(() => this.#check())
+  }
+
+  #check(): void {
     const { clocks, closing, drift, timeline, wheel } = this.#deps
     const grant = this.#grant
     const leftMs = grant.remainingMs()

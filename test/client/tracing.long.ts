@@ -1,6 +1,7 @@
 /** The events that spans are made from, and the async context of events and callbacks, in simulated time. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { once } from 'node:events'
 import { OP } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
 import { claim, failure } from './support/assertions.js'
@@ -66,6 +67,20 @@ claim('an acquire is one event that includes its wait, and a loss belongs to the
     { caller: 'd', state: 'released' },
   ])
   t.same([lostIn, Math.round((events[5]!.durationMs as number) / 1_000)], ['a', 2])
+})
+
+claim('the renewals of renewFor, and the abort at its limit, belong to the work', async (t, cluster) => {
+  const { storage, events } = record(t, 'request')
+  const client = cluster.client()
+  let abortedIn: string | undefined
+  const work = async (_: unknown, signal: AbortSignal) => {
+    signal.addEventListener('abort', () => (abortedIn = storage.getStore()))
+    await once(signal, 'abort')
+  }
+  const held = storage.run('a', () => client.withLease('n', { ttl: '1s', renewFor: '2s' }, work))
+  await cluster.until(held.catch(() => {}))
+  const renewals = events.filter(({ request }) => request === 'renew')
+  t.same([new Set(renewals.map(({ caller }) => caller)), abortedIn], [new Set(['a']), 'a'])
 })
 
 claim('every kind of take is one event in the context of its caller', async (t, cluster) => {
