@@ -174,22 +174,15 @@ export class Router {
       if (attempt > attempts) throw unavailable('attempts')
       if (attempt > 1 && !state.budget.spend(nowMs)) throw unavailable('budget')
       const controller = new AbortController()
-      let linked = false
-      const context = {
-        attempt,
-        get signal() {
-          if (!linked && signal !== undefined) followAbort(signal, controller)
-          linked = true
-          return controller.signal
-        },
-      }
+      const context =
+        signal === undefined ? { signal: controller.signal, attempt } : linkedAttempt(attempt, signal, controller)
       const run = async () => call(worker, context)
       const leftMs = untilMs - nowMs
       this.#addInFlight(worker.id, 1)
       try {
         const result = await runAttempt(clocks, run, controller, Math.min(attemptTimeoutMs, leftMs), signal)
         state.budget.success()
-        if (linked && signal !== undefined) retainWith(result, controller)
+        if (signal !== undefined) retainWith(result, controller)
         return result
       } catch (error) {
         if (signal?.aborted) throw abortedError(signal, 'unknown')
@@ -269,6 +262,19 @@ function checkRoute(deps: RouterDeps, call: unknown, options: RouteOptions) {
     attemptTimeoutMs: limitMs('attemptTimeout'),
     shardOptions: layer === undefined && size === undefined ? undefined : { layer, size },
   }))
+}
+
+/** The link to the caller's signal is costly, so it is made only if the call reads its own. */
+function linkedAttempt(attempt: number, caller: AbortSignal, controller: AbortController): RouteAttempt {
+  let linked = false
+  return {
+    attempt,
+    get signal() {
+      if (!linked) followAbort(caller, controller)
+      linked = true
+      return controller.signal
+    },
+  }
 }
 
 /** Rejects as soon as the limit passes or the caller aborts, even if `run` ignores the controller's signal. */
