@@ -13,8 +13,8 @@ import type { TestResult, Workspace } from './runner.js'
 const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
 const BUILD_LIMIT_MS = 120_000
 const OUTPUT_CHARS_MAX = 20_000
-/** Enough seeds to catch every mutant, and no time budget, so that a verdict does not depend on the machine. */
-const SIMULATIONS = { TEST_SIM_SEEDS: '216', TEST_SIM_MINUTES: '0' }
+/** Enough cases to catch every mutant, and no time budget, so that a verdict does not depend on the machine. */
+const EFFORT = { TEST_EFFORT: 'full', TEST_SIM_SEEDS: '216', TEST_SIM_MINUTES: '0' }
 const WORKSPACES = ['protocol', 'server', 'client', 'console']
 
 /** Runs Node to completion, and kills its whole process group on timeout. */
@@ -25,7 +25,7 @@ export function run(
 ): Promise<{ code: number | null; output: string; timedOut: boolean }> {
   return new Promise((resolve, reject) => {
     // Overrides tap's default timeout of 30 s.
-    const env = { ...process.env, ...SIMULATIONS, TAP_TIMEOUT: String(timeLimitMs / 1_000) }
+    const env = { ...process.env, ...EFFORT, TAP_TIMEOUT: String(timeLimitMs / 1_000) }
     const child = spawn(process.execPath, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
     let output = ''
     let timedOut = false
