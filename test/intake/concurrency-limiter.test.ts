@@ -3,6 +3,7 @@ import { CRITICALITY, OP } from '@leasehold/protocol'
 import { ConcurrencyLimiter } from '#server/intake/limiter/concurrency-limiter.js'
 import { LIMITER } from '#server/intake/limits.js'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { type MemberOptions, SimulatedMember } from './simulated-load.js'
 
 /** A container with a quarter of a core: the member runs for 25 ms of every 100 ms. */
@@ -23,29 +24,30 @@ const SLOW: MemberOptions = { ...CONTAINER, periodMs: 20, runMs: 5 }
 /** Writes per second that CONTAINER and SLOW sustain without a limiter at a p99 of 400 ms. */
 const MEASURED = 7_600
 
-const percentile = (sorted: readonly number[], share: number): number => sorted[Math.floor(sorted.length * share)]!
+const percentile = (all: readonly number[], share: number) =>
+  Float64Array.from(all).sort()[Math.floor(all.length * share)]!
 
 t.test('nothing is rejected at 0.9x capacity', async (t) => {
-  t.equal(new SimulatedMember(QUARTER).run(20, [{ perS: 0.9 * CAPACITY }]).rejected, 0)
-  t.equal(new SimulatedMember({ changeMs: 1 / 70 }).run(5, [{ perS: 63_000 }]).rejected, 0)
+  t.equal(new SimulatedMember(QUARTER).run(scaled(20, 5), [{ perS: 0.9 * CAPACITY }]).rejected, 0)
+  t.equal(new SimulatedMember({ changeMs: 1 / 70 }).run(scaled(5, 2), [{ perS: 63_000 }]).rejected, 0)
 })
 
 t.test('garbage collection pauses cause no rejections below capacity', async (t) => {
   for (const options of [CONTAINER, SLOW])
-    t.equal(new SimulatedMember(options).run(60, [{ perS: 0.8 * MEASURED }]).rejected, 0)
+    t.equal(new SimulatedMember(options).run(scaled(60), [{ perS: 0.8 * MEASURED }]).rejected, 0)
 })
 
 t.test('a disk that is slow from the start is not mistaken for queueing delay', async (t) => {
-  for (const flushMs of [20, 40, 80, 150])
+  for (const flushMs of scaled([20, 40, 80, 150], [150]))
     t.equal(new SimulatedMember({ changeMs: 1 / 70, flushMs }).run(10, [{ perS: 10_000 }]).rejected, 0, `${flushMs} ms`)
 })
 
 t.test('the p99 of admitted writes at 2x capacity is at most twice that at 0.9x', async (t) => {
   for (const options of [CONTAINER, SLOW]) {
-    const calm = new SimulatedMember(options).run(20, [{ perS: 0.9 * MEASURED }])
+    const calm = new SimulatedMember(options).run(scaled(20, 5), [{ perS: 0.9 * MEASURED }])
     const member = new SimulatedMember(options)
     member.run(3, [{ perS: 2 * MEASURED }])
-    const busy = member.run(20, [{ perS: 2 * MEASURED }])
+    const busy = member.run(scaled(20, 5), [{ perS: 2 * MEASURED }])
     t.ok(percentile(busy.latencyMs, 0.99) <= 2 * percentile(calm.latencyMs, 0.99))
   }
 })
@@ -57,7 +59,7 @@ t.test('goodput stays near capacity under overload', async (t) => {
   ] as const) {
     const member = new SimulatedMember(QUARTER)
     member.run(3, [{ perS: times * CAPACITY }])
-    const busy = member.run(20, [{ perS: times * CAPACITY }])
+    const busy = member.run(scaled(20, 5), [{ perS: times * CAPACITY }])
     t.ok(busy.goodputPerS >= least * CAPACITY, `${busy.goodputPerS} writes/s at ${times}x`)
   }
 })
@@ -112,10 +114,10 @@ t.test('the limit follows a member that slows down and speeds up again', async (
 t.test('network latency between members is not mistaken for queueing delay', async (t) => {
   const member = new SimulatedMember({ changeMs: 1 / 70, flushMs: 80 })
   member.run(3, [{ perS: 100 }])
-  t.equal(member.run(10, [{ perS: 20_000 }]).rejected, 0)
+  t.equal(member.run(scaled(10, 3), [{ perS: 20_000 }]).rejected, 0)
   const started = new SimulatedMember({ changeMs: 1 / 70, flushMs: 80 })
   started.run(5, [{ perS: 20_000 }])
-  t.equal(started.run(10, [{ perS: 20_000 }]).rejected, 0, 'also with full load from the start')
+  t.equal(started.run(scaled(10, 3), [{ perS: 20_000 }]).rejected, 0, 'also with full load from the start')
 })
 
 t.test('a heavy client takes little goodput from the others', async (t) => {
@@ -149,11 +151,8 @@ t.test(
     member.limiter.limit = LIMITER.inFlightMin
     const modest = member.limiter.register('other-49')
     for (let i = 0; i < LIMITER.inFlightMin; i++) member.limiter.begin(modest, 4)
-    t.equal(
-      member.limiter.check(OP.acquire, 1, CRITICALITY.default, modest, 1_000),
-      null,
-      'a burst, at the lowest limit',
-    )
+    const rejection = member.limiter.check(OP.acquire, 1, CRITICALITY.default, modest, 1_000)
+    t.equal(rejection, null, 'a burst, at the lowest limit')
   },
 )
 
@@ -245,11 +244,8 @@ t.test('requests of lower criticality are rejected first, writes and reads alike
   t.strictSame(decisions(50, OP.acquire, 2), ['busy', null, null], 'a retry is preferred to a first attempt')
   t.strictSame(decisions(900, OP.acquire), ['busy', 'busy', null])
   for (const op of [OP.get, OP.take]) {
-    t.strictSame(
-      decisions(900, op),
-      ['busy', null, null],
-      'a request that bypasses the log is rejected only if it is sheddable',
-    )
+    const whenBusy = decisions(900, op)
+    t.strictSame(whenBusy, ['busy', null, null], 'a request that bypasses the log is rejected only if it is sheddable')
     t.strictSame(decisions(0, op), [null, null, null])
   }
 })

@@ -110,7 +110,7 @@ export class SimulatedMember {
     const worstMsByPrincipal = new Map<string, number>()
     let rejected = 0
     while (this.nowMs < untilMs) {
-      this.#idle(Math.min(...senders.map(readableMs)))
+      this.#idle(senders.reduce((ms, one) => Math.min(ms, readableMs(one)), Number.POSITIVE_INFINITY))
       const readMs = this.nowMs
       if (senders.some((one) => readableMs(one) <= readMs)) limiter.noteArrival(readMs)
       for (const sender of senders) if (readableMs(sender) <= readMs) rejected += this.#read(sender, readMs)
@@ -124,14 +124,7 @@ export class SimulatedMember {
       }
     }
     for (const { load } of senders) limiter.unregister(load)
-    latencyMs.sort((a, b) => a - b)
-    return {
-      goodputPerS: latencyMs.length / seconds,
-      rejected,
-      latencyMs,
-      servedByPrincipal,
-      worstMsByPrincipal,
-    }
+    return { goodputPerS: latencyMs.length / seconds, rejected, latencyMs, servedByPrincipal, worstMsByPrincipal }
   }
 
   /** Returns the number of rejections. */

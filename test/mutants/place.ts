@@ -16,31 +16,18 @@ export interface MutatedFile {
 interface Source {
   readonly file: string
   readonly text: string
-  readonly bare: Bare
+  readonly bare: string
 }
 
-/** Text without its layout, and the original offset of each remaining character. */
-interface Bare {
-  readonly text: string
-  readonly at: readonly number[]
-}
+/** White space and trailing commas. */
+const LAYOUT = /\s+|,(?=\s*[)\]}])/g
+const bareOf = (text: string): string => text.replaceAll(LAYOUT, '')
 
-const CLOSING = new Set([')', ']', '}'])
-
-function bareOf(text: string): Bare {
-  const at: number[] = []
-  let bare = ''
-  for (let i = 0; i < text.length; i++) {
-    const char = text[i]!
-    if (char.trim() === '') continue
-    if (CLOSING.has(char) && bare.endsWith(',')) {
-      bare = bare.slice(0, -1)
-      at.pop()
-    }
-    bare += char
-    at.push(i)
-  }
-  return { text: bare, at }
+/** The offset in `text` of the character at `bareOffset` in its bare form. */
+function offsetIn(text: string, bareOffset: number): number {
+  let offset = bareOffset
+  for (const { index, 0: layout } of text.matchAll(LAYOUT)) if (index <= offset) offset += layout.length
+  return offset
 }
 
 /** Mutants apply to the product and to its checkers. This folder is excluded, because it quotes all their texts. */
@@ -71,20 +58,21 @@ export class Places {
     inFileWith = '',
     replace,
   }: Pick<Mutant, 'name' | 'find' | 'inFileWith' | 'replace'>): MutatedFile {
-    const wanted = bareOf(find).text
+    const wanted = bareOf(find)
     if (wanted === '') throw new Error(`${name}: the text to find is empty`)
     if (find === replace) throw new Error(`${name}: it changes nothing`)
-    const witness = bareOf(inFileWith).text
+    const witness = bareOf(inFileWith)
     const places = this.#sources.flatMap((source) =>
-      source.bare.text.includes(witness) ? startsOf(source.bare.text, wanted).map((start) => ({ source, start })) : [],
+      source.bare.includes(witness) ? startsOf(source.bare, wanted).map((start) => ({ source, start })) : [],
     )
     if (places.length !== 1) {
       const where = places.map(({ source }) => ` in ${source.file}`).join()
       throw new Error(`${name}: ${JSON.stringify(find)} occurs ${places.length} times, not once:${where}`)
     }
     const { source, start } = places[0]!
-    const { file, text: sound, bare } = source
-    const text = sound.slice(0, bare.at[start]) + replace + sound.slice(bare.at[start + wanted.length - 1]! + 1)
+    const { file, text: sound } = source
+    const text =
+      sound.slice(0, offsetIn(sound, start)) + replace + sound.slice(offsetIn(sound, start + wanted.length - 1) + 1)
     return { file, text, original: sound }
   }
 }

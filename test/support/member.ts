@@ -5,6 +5,7 @@ import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/m
 import type { Telemetry } from '@leasehold/server/ports'
 import type { Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
+import './schema-cache.js'
 import { assembleReplica } from './memory-member.js'
 import { RecordingTelemetry, realClock, realRandom } from './real.js'
 
@@ -49,18 +50,13 @@ export async function serve(
   const telemetry = new RecordingTelemetry()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
   const app = await createHttp({
+    ...setup,
     replica,
     clock: realClock,
     random: realRandom,
     telemetry,
     info: { version: '0.0.0' },
     limits: { drainMs: 500, graceMs: 100, ...setup.limits },
-    ...(setup.quotas !== undefined && { quotas: setup.quotas }),
-    ...(setup.peers !== undefined && { peers: setup.peers }),
-    ...(setup.askPeers !== undefined && { askPeers: setup.askPeers }),
-    ...(setup.loadConsole !== undefined && { loadConsole: setup.loadConsole }),
-    ...(setup.port !== undefined && { port: setup.port }),
-    ...(setup.auth !== undefined && { auth: setup.auth }),
   })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   return {

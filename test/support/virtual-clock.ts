@@ -50,12 +50,6 @@ export class VirtualClock implements Clock {
     return this.#timers.size
   }
 
-  /** Drops all timers and `soon` tasks, as a crash would. */
-  stopAll(): void {
-    this.#timers.clear()
-    this.#soon = []
-  }
-
   /** Sets only the wall clock, as an operator or NTP would. */
   setWall(wallMs: number): void {
     this.#wallMs = wallMs

@@ -18,6 +18,8 @@ export const TALLY = 99
 
 const root = join(import.meta.dirname, '..', '..', '..', '..')
 
+const isNeededToRun = (path: string): boolean => !/\.(?:map|d\.ts|tsbuildinfo)$/.test(path)
+
 interface Change {
   readonly find: string
   readonly inFileWith?: string
@@ -90,7 +92,7 @@ async function buildVersion(t: Test, formats: Formats, changes: readonly Change[
   }
   for (const name of ['protocol', 'server']) {
     for (const part of ['package.json', 'dist'])
-      cpSync(join(root, name, part), join(directory, name, part), { recursive: true })
+      cpSync(join(root, name, part), join(directory, name, part), { recursive: true, filter: isNeededToRun })
     symlinkSync(join(directory, name), join(packages, '@leasehold', name))
   }
   const compiled = ['protocol', 'server'].flatMap((name) =>
