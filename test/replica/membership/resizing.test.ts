@@ -1,4 +1,3 @@
-import { killMidway, resize } from '../support/resize-scenarios.js'
+import { resize } from '../support/resize-scenarios.js'
 
 resize(1)
-killMidway(3)

@@ -42,13 +42,7 @@ async function startPair(t: Test, a: Sockets, b: Sockets) {
   const [one, two] = [await fixture.member(A), await fixture.member(B)]
   for (const { transport } of [one, two]) transport.peers([one, two])
   const logged = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
-  return {
-    fixture,
-    one,
-    two,
-    logged,
-    linked: () => one.transport.isLinked(B) && two.transport.isLinked(A),
-  }
+  return { fixture, one, two, logged, linked: () => one.transport.isLinked(B) && two.transport.isLinked(A) }
 }
 
 t.test('a member with a wrong or untrusted certificate is rejected, whichever side dials', async (t) => {
