@@ -5,6 +5,7 @@ import { writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { LONG } from '../simulation/budget.js'
+import { scaled } from '../support/effort.js'
 import { isLong, type Job, WEIGHT } from './plan.js'
 import type { Output } from './tally.js'
 
@@ -15,6 +16,8 @@ const TIMEOUT_MS = { quick: 600_000, long: 1_500_000, background: LONG.timeout }
 const GRACE_MS = 60_000
 /** A larger young generation saves about a tenth of the CPU time. */
 const NODE_FLAGS = ['--enable-source-maps', '--max-semi-space-size=64']
+/** Short tests end before inlining repays its compilation, and leave no core idle for parallel garbage collection. */
+const QUICK_FLAGS = scaled([], ['--no-turbo-inlining', '--single-threaded-gc'])
 const NICEST = '19'
 
 const children = new Set<ChildProcess>()
@@ -36,7 +39,8 @@ async function lowerSessionPriority(pid: number): Promise<void> {
 export async function runJob({ files, weight }: Job, env: NodeJS.ProcessEnv): Promise<Output> {
   const background = weight === WEIGHT.background
   const timeoutMs = TIMEOUT_MS[background ? 'background' : files.some(isLong) ? 'long' : 'quick']
-  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...NODE_FLAGS, LOAD]
+  const flags = files.some(isLong) ? NODE_FLAGS : [...NODE_FLAGS, ...QUICK_FLAGS]
+  const command = [...(background ? ['nice', '-n', NICEST] : []), process.execPath, ...flags, LOAD]
   const child = spawn(command[0]!, [...command.slice(1), ...files], {
     env: { ...process.env, ...env, TAP_TIMEOUT: String(timeoutMs / 1_000) },
     stdio: ['ignore', 'pipe', 'pipe'],

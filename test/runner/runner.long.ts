@@ -82,6 +82,7 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
     'b/fails.test': "throw new Error('oops')",
     'b/program.test': skips('needs etcd'),
     'b/root.test': skips('network namespaces need root'),
+    'b/uncaught.test': "t.test('rejects', () => new Promise(() => void Promise.reject(new Error('stray'))))",
     'c/exits.long': `await ${PASSES}\nprocess.exit(0)`,
   }
   const paths = Object.keys(files).map((name) => `test/${name}.ts`)
@@ -94,8 +95,9 @@ t.test('failed tests, empty and cut-short files, and missing programs fail the r
       ...failed('b/empty.test', '  the file has no tests'),
       ...failed('b/fails.test', '  oops'),
       ...failed('b/program.test', '  inner: skipped: needs etcd'),
+      ...failed('b/uncaught.test', '  rejects'),
       ...failed('c/exits.long', '  the process ended with exit code 1', '  it exited before the end of a test file'),
-      'tests: 4 passed, 5 failed, 2 skipped',
+      'tests: 4 passed, 6 failed, 2 skipped',
     ],
   ])
 })
