@@ -6,6 +6,7 @@ import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import { CertificateAuthority } from '#server/tls/certificate-authority.js'
 import t, { type Test } from '#tap'
+import { scaled } from '../support/effort.js'
 import { listenOnFreePort } from '../support/listen.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -95,30 +96,19 @@ t.test('if client certificates are required, only health probes work without a v
     'is not valid yet': clients.issue('c', { fromMs: Date.now() + day, toMs: Date.now() + 2 * day }),
     'extended key usage': clients.issue('c', { uses: ['server'] }),
   }
+  const paths = ['/v1/leases/a', '/v1/leases', '/metrics', '/openapi.json', '/v1/cluster', '/nowhere']
   for (const [why, certificate] of Object.entries(presented)) {
     t.match(await fixture.get('/healthz', certificate), { status: 200 }, `${why}: probes need no certificate`)
     t.match(await fixture.get('/readyz', certificate), { status: 200 })
-    for (const path of ['/v1/leases/a', '/v1/leases', '/metrics', '/openapi.json', '/v1/cluster', '/nowhere']) {
-      t.match(
-        await fixture.get(path, certificate),
-        { status: 401, text: new RegExp(`${why}.*UNAUTHENTICATED`) },
-        `${why}: ${path}`,
-      )
-    }
+    const rejected = { status: 401, text: new RegExp(`${why}.*UNAUTHENTICATED`) }
+    for (const path of scaled(paths, ['/metrics']))
+      t.match(await fixture.get(path, certificate), rejected, `${why}: ${path}`)
   }
   const good = clients.issue('c')
   t.match(await fixture.get('/v1/leases', good), { status: 200 })
   await connectClient(t, fixture, good).acquire('a')
-  t.match(
-    await connectClient(t, fixture)
-      .acquire('b')
-      .catch((e) => e),
-    {
-      code: 'UNAUTHENTICATED',
-      executed: 'no',
-      message: /requires a client certificate: no certificate was presented/,
-    },
-  )
+  const message = /requires a client certificate: no certificate was presented/
+  await t.rejects(connectClient(t, fixture).acquire('b'), { code: 'UNAUTHENTICATED', executed: 'no', message })
 })
 
 /** Sends one request on a new connection. Returns the status, and the TLS session for a resumption attempt. */

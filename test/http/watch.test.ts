@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { ProtocolError } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
+import { scaled } from '../support/effort.js'
 import { event } from '../support/event.js'
 import { sentEvents } from '../support/events.js'
 import { type Served, serve } from '../support/member.js'
@@ -41,19 +42,17 @@ t.test('a watch streams new events that match its prefix', async (t) => {
 t.test('a watch resumes after a cursor, and Last-Event-ID takes precedence over the parameter', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  for (let i = 1; i <= 600; i++)
+  const count = scaled(600)
+  for (let i = 1; i <= count; i++)
     await served.app.inject({ method: 'PUT', url: `/v1/leases/n${i}`, payload: { holder: 'h' } })
-  const watch = await stream(t, served, '?after=c0ffee.590', { 'last-event-id': 'c0ffee.10' })
+  const watch = await stream(t, served, `?after=c0ffee.${count - 10}`, { 'last-event-id': 'c0ffee.10' })
   await watch.next()
   const seen: number[] = []
-  while (seen.length < 590) seen.push(JSON.parse((await watch.next())?.data ?? '').seq)
-  t.same(
-    seen,
-    Array.from({ length: 590 }, (_, i) => i + 11),
-    'over several pages, nothing lost and nothing twice',
-  )
+  while (seen.length < count - 10) seen.push(JSON.parse((await watch.next())?.data ?? '').seq)
+  const expected = Array.from({ length: count - 10 }, (_, i) => i + 11)
+  t.same(seen, expected, 'over several pages, nothing lost and nothing twice')
   await acquire(served, 'live')
-  t.match(await watch.next(), { id: 'c0ffee.601' }, 'and then it is live')
+  t.match(await watch.next(), { id: `c0ffee.${count + 1}` }, 'and then it is live')
 })
 
 t.test('a cursor that cannot be resumed is rejected before the stream begins', async (t) => {

@@ -1,6 +1,7 @@
 /** Defines the test that a server loses no acknowledged write across repeated SIGKILLs. */
 
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { scratch } from '../support/process.js'
 import { checkKillHistory } from './checker.js'
 import { runKillRounds } from './rounds.js'
@@ -11,7 +12,8 @@ export function defineKillTest(rounds: number, seed: number): void {
   const title = 'kill -9 under load: no acknowledged write is lost, fencing tokens increase, no lease ends early'
   t.test(title, { timeout: 600_000 }, async (t) => {
     const dataPath = scratch(t)
-    const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN })
+    const nodeFlags = scaled([], ['--no-opt'])
+    const result = await runKillRounds({ rounds, seed, dataPath, acknowledgedMin: ACKNOWLEDGED_MIN, nodeFlags })
     t.equal(result.rounds.length, rounds)
     for (const { acknowledged, unanswered } of result.rounds) {
       t.ok(acknowledged >= ACKNOWLEDGED_MIN, `${acknowledged} acknowledgements`)

@@ -167,8 +167,8 @@ t.test('detects a single fencing token that does not increase', async () => {
   )
 })
 
-t.test('checks 100,000 operations without overflowing the stack', async (t) => {
-  const shape = { operations: 100_000, processes: 4, unknownShare: 0 }
+t.test('checks a long history without overflowing the stack', async (t) => {
+  const shape = { operations: scaled(100_000, 20_000), processes: 4, unknownShare: 0 }
   const operations = parseAll(
     register,
     simulateHistory(referenceRegister(), randomRegisterRequest, shape, seededDraw(1)),

@@ -220,11 +220,8 @@ t.test('a listing is filtered by prefix, sorted and paginated', async (t) => {
   t.same(all('', 7), left)
   d.reload()
   t.same(all('', 7), left)
-  t.same(
-    d.machine.list({ prefix: 'jobs/1', after: 'a', limit: 1 }).leases.length,
-    1,
-    'a cursor before the prefix is ignored',
-  )
+  const listedCount = d.machine.list({ prefix: 'jobs/1', after: 'a', limit: 1 }).leases.length
+  t.same(listedCount, 1, 'a cursor before the prefix is ignored')
   d.at(10_002, ...left.map((name) => release(name, names.indexOf(name) + 1)))
   t.same(d.machine.list({ prefix: '', after: null, limit: 1 }), { leases: [], next: null })
 })
@@ -326,7 +323,7 @@ t.test('a live fencing token is found however unevenly the live tokens are sprea
     const reasons = Array.from({ length: tokens }, (_, at) => reasonOf(d.execute(20_000, renew('last', at + 1))))
     const expected = reasons.map((_, at) => (live.has(at + 1) ? 'unknown' : 'superseded'))
     t.same(reasons, expected, `${live.size} of ${tokens} tokens`)
-    for (const [token, name] of live) t.equal(d.execute(20_000, renew(name, token)).code, OK)
+    t.ok([...live].every(([token, name]) => d.execute(20_000, renew(name, token)).code === OK))
   }
 })
 

@@ -1,4 +1,5 @@
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import { type Host, OperatedCluster } from './operated-cluster.js'
 
 const NEVER = { mayBootstrap: false } as const
@@ -47,7 +48,7 @@ t.test('wiped members that are restarted with their original flags wait', async 
       pattern: /never/,
     },
   ]
-  for (const { title, size, first, wiped, flags, cut, pattern } of cases) {
+  for (const { title, size, first, wiped, flags, cut, pattern } of cases.filter(({ size }) => size <= scaled(5, 3))) {
     const sim = await OperatedCluster.grown(size, first)
     const hosts = sim.hosts.slice(0, wiped)
     for (const host of hosts) host.wipe()
@@ -55,10 +56,8 @@ t.test('wiped members that are restarted with their original flags wait', async 
     await sim.run(1_000)
     for (const host of hosts) host.start({ ...host.flags, ...flags })
     await sim.run(4_000)
-    t.notOk(
-      hosts.some(({ replica }) => replica !== null),
-      title,
-    )
+    const anyStarted = hosts.some(({ replica }) => replica !== null)
+    t.notOk(anyStarted, title)
     t.match(hosts[0]!.status, pattern, title)
   }
 })

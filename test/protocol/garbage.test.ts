@@ -20,6 +20,7 @@ import {
   RequestReader,
 } from '@leasehold/protocol'
 import t from '#tap'
+import { scaled } from '../support/effort.js'
 import fc from '../support/fast-check.js'
 import { commands } from './commands.js'
 import { assertProperty } from './support.js'
@@ -108,7 +109,7 @@ for (const [what, decode, sample] of samples) {
     const isHandled = (bytes: Uint8Array) => failsSafely(() => decode(bytes))
     t.doesNotThrow(() => decode(sample), 'the unmodified sample decodes')
     let handled = 0
-    for (let at = 0; at < sample.length; at++) {
+    for (let at = 0; at < sample.length; at += scaled(1, 5)) {
       if (isHandled(sample.subarray(0, at))) handled++
       for (let bit = 0; bit < 8; bit++) {
         const flipped = Uint8Array.from(sample)
@@ -119,7 +120,7 @@ for (const [what, decode, sample] of samples) {
         if (isHandled(sample.with(at, byte))) handled++
       }
     }
-    t.equal(handled, sample.length * 20)
+    t.equal(handled, Math.ceil(sample.length / scaled(1, 5)) * 20)
   })
 }
 

@@ -89,10 +89,8 @@ scenario('stocks leave half of the bucket to others, and an idle client goes qui
   const quotas = Array.from({ length: 8 }, () => fleet.client().quota('q'))
   for (const quota of quotas) fleet.tryTake(quota)
   await fleet.run(6_000)
-  t.equal(
-    quotas.reduce((sum, quota) => sum + quota.peek(), 0),
-    10,
-  )
+  const stocked = quotas.reduce((sum, quota) => sum + quota.peek(), 0)
+  t.equal(stocked, 10)
   await fleet.run(30_000)
   const { messages } = fleet
   await fleet.run(10_000)

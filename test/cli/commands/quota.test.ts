@@ -394,14 +394,9 @@ t.test('quota watch prints changes until it is interrupted or the quota is delet
   watching.child.kill('SIGINT')
   const { code, out } = await watching.done
   t.equal(code, 0, 'SIGINT is not a failure')
-  t.same(
-    out
-      .trim()
-      .split('\n')
-      .map((line) => JSON.parse(line).available),
-    [120, 119],
-    'what did not change is not shown again',
-  )
+  const lines = out.trim().split('\n')
+  const shown = lines.map((line) => JSON.parse(line).available)
+  t.same(shown, [120, 119], 'what did not change is not shown again')
 
   const lost = startLeasehold(['quota', 'watch', 'api', '--url', served.url])
   await lost.waitForOutput('available 119')

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
 import { parseTime } from '#server/cli/framework/value-parsers.js'
 import t from '#tap'
+import { scaled } from '../../support/effort.js'
 import { inProcess, leasehold, scratch } from '../../support/process.js'
 
 const sample = command({
@@ -128,11 +129,8 @@ t.test('a repeatable flag collects its values in order', async (t) => {
 t.test('unusual but valid spellings are accepted, and invalid ones are rejected', async (t) => {
   t.equal(resolveSettings(sample, ['--count', '-5'], {}).settings.count, -5, 'a negative number is a value')
   t.equal(resolveSettings(sample, ['--keep=5000'], {}).settings.keep, '5000', 'a bare number is milliseconds')
-  t.equal(
-    resolveSettings(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen,
-    '127.0.0.1:7420',
-    'empty counts as absent',
-  )
+  const listenIfEmpty = resolveSettings(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen
+  t.equal(listenIfEmpty, '127.0.0.1:7420', 'empty counts as absent')
   t.equal(resolveSettings(sample, [], { LEASEHOLD_INSECURE: '1' }).settings.insecure, true)
   t.equal(resolveSettings(sample, ['--insecure=false'], { LEASEHOLD_INSECURE: '1' }).settings.insecure, false)
   t.equal(resolveSettings(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'Go-style single dash')
@@ -143,11 +141,8 @@ t.test('unusual but valid spellings are accepted, and invalid ones are rejected'
     '"ls": unexpected argument',
     '--insecure expects true or false, got "perhaps"',
   ])
-  t.same(
-    problems(['a', '-o', 'wide']),
-    ['-o: unknown flag'],
-    'the possible value of an unknown flag is not reported separately',
-  )
+  const reported = problems(['a', '-o', 'wide'])
+  t.same(reported, ['-o: unknown flag'], 'the possible value of an unknown flag is not reported separately')
   t.same(problems(['--count', 'Infinity']), ['--count expects a whole number from -5 to 5, got "Infinity"'])
   t.same(problems(['--listen', '']), ['--listen must not be empty'])
   for (const listen of ['1.2.3.4', ':80', '1.2.3.4:65536', '[1.2.3.4]:1', 'fe80::1:80', '999.1.1.1:80', 'a b:1']) {
@@ -192,17 +187,18 @@ t.test('a usage error is explained and exits 2', async (t) => {
   const bare = await leasehold([])
   t.equal(bare.code, 2)
   t.match(bare.err, /usage: leasehold COMMAND/)
-  const unknown = await leasehold(['lease', 'steal'])
+  const run = scaled(leasehold, inProcess)
+  const unknown = await run(['lease', 'steal'])
   t.equal(unknown.code, 2)
   t.match(unknown.err, /unknown command "lease steal"/)
   t.match(unknown.err, /lease revoke NAME/, 'the commands of the group are listed')
-  const wrong = await leasehold(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
+  const wrong = await run(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
   t.equal(wrong.code, 2)
   t.equal(wrong.out, '')
   t.match(wrong.err, /NAME "a\/\/b"/)
   t.match(wrong.err, /--token expects a fencing token/)
   t.match(wrong.err, /--url expects a URL/)
-  t.match((await leasehold(['lease', 'renew', 'a'])).err, /--token is required/)
+  t.match((await run(['lease', 'renew', 'a'])).err, /--token is required/)
 })
 
 t.test('help exits 0', async (t) => {

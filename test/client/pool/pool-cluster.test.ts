@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { STALE_MS } from '@leasehold/client/internals'
 import { appendHistory, ERRORS, encodeMap, encodeStates, NO_HISTORY, OK, OP, type PoolMap } from '@leasehold/protocol'
 import t, { type Test } from '#tap'
+import { scaled } from '../../support/effort.js'
 import { poolMap, workers } from '../../support/pool-maps.js'
 import { error, type Received } from '../support/fake.js'
 import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
@@ -208,7 +209,7 @@ t.test('pool watchers return to their original member, at staggered times, once 
     await cluster.time.advance(60_000)
     return home.open.length
   }
-  for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'no client moves while all members are healthy')
+  for (let i = 0; i < scaled(12); i++) t.equal(await minute(), before, 'no client moves while all members are healthy')
   home.kill()
   for (let i = 0; i < 12; i++) await minute()
   t.equal(cluster.members.flatMap(({ open }) => open).length, 21)

@@ -62,17 +62,17 @@ function peakFraction(atMs: readonly number[]): number {
   return most / sorted.length
 }
 
-t.test('1,000 clients rejected together with the same hint spread out their retries', async (t) => {
+t.test('clients rejected together with the same hint spread out their retries', async (t) => {
   for (const hintMs of scaled([20, 300, 2_000], [300])) {
     const world = new FakeWorld()
-    const clients = Array.from({ length: 1_000 }, () => world.client())
+    const clients = Array.from({ length: scaled(1_000, 300) }, () => world.client())
     await Promise.all(clients.map((client) => client.ready()))
     world.answer = (request) => (request.attempt === 1 ? error('OVERLOADED', 'busy', hintMs) : world.obliging(request))
     const rejectedMs = world.time.nowMs
     await world.time.until(Promise.all(clients.map((client) => client.get('n'))))
     const again = world.got(OP.get).filter(({ attempt }) => attempt === 2)
     const afterMs = again.map(({ atMs }) => atMs - rejectedMs)
-    t.equal(again.length, 1_000)
+    t.equal(again.length, clients.length)
     t.ok(Math.min(...afterMs) >= hintMs, `none sooner than after ${hintMs} ms`)
     t.ok(peakFraction(afterMs) <= 0.2, `${Math.round(100 * peakFraction(afterMs))}% within 100 ms`)
     await world.time.until(Promise.all(clients.map((client) => client.close())))

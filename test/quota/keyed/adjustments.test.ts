@@ -3,7 +3,7 @@ import { ERRORS, EXCEEDED, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from '#tap'
 import { detailOf } from '../../support/replies.js'
-import { type Call, FakeCluster, PER_KEY } from './fixture.js'
+import { type Call, FakeCluster, PER_KEY, scaledLimit } from './fixture.js'
 
 const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
@@ -47,9 +47,9 @@ t.test('settling refunds unused tokens and charges extra ones, even into debt', 
     t.equal(left(cluster, 1), 7)
     t.match(until(cluster, cluster.adjust(at, 'k', 9, 'b')), { code: OK })
     t.equal(left(cluster, 2), 0)
-    cluster.clock.advance(2.5 * TOKEN_MS)
+    cluster.idle(2.5 * TOKEN_MS)
     t.equal(left(cluster, 2), 0, 'the debt was two tokens')
-    cluster.clock.advance(TOKEN_MS)
+    cluster.idle(TOKEN_MS)
     t.equal(left(cluster, 2), 1)
   }
 })
@@ -68,19 +68,14 @@ t.test('an adjustment is executed once per request token, even by the next leade
   cluster.replicas[2]!.partitioned = false
   cluster.clock.advance(2 * QUOTA_LIMITS.syncMs)
   cluster.elect(2)
-  t.match(
-    until(cluster, cluster.adjust(0, 'k', -3, 'a')),
-    { fields: [3, 10, Number, true] },
-    'the restarted member got the ID in a full sync',
-  )
-  t.match(
-    until(cluster, cluster.adjust(0, 'other', -3, 'a')),
-    { fields: [10, 10, 0, false] },
-    'request tokens are scoped to the key',
-  )
+  const repeated = until(cluster, cluster.adjust(0, 'k', -3, 'a'))
+  t.match(repeated, { fields: [3, 10, Number, true] }, 'the restarted member got the ID in a full sync')
+  const otherKey = until(cluster, cluster.adjust(0, 'other', -3, 'a'))
+  t.match(otherKey, { fields: [10, 10, 0, false] }, 'request tokens are scoped to the key')
   cluster.clock.advance(QUOTA_LIMITS.keyDedupMs)
+  const expired = until(cluster, cluster.adjust(0, 'k', -3, 'a'))
   t.match(
-    until(cluster, cluster.adjust(0, 'k', -3, 'a')),
+    expired,
     { fields: [7, 10, Number, false] },
     'the ID expires after ten minutes, in which one token was refilled',
   )
@@ -111,7 +106,7 @@ t.test('an adjustment succeeds only once the leader confirms it', async (t) => {
   cluster.elect(0)
   cluster.replicas[1]!.partitioned = true
   t.match(until(cluster, cluster.adjust(1, 'k', null, 'c')), { code: ERRORS.OUTCOME_UNKNOWN.wire })
-  const many = Array.from({ length: QUOTA_LIMITS.keyAdjustmentsMax + 1 }, (_, n) =>
+  const many = Array.from({ length: scaledLimit(t, 'keyAdjustmentsMax') + 1 }, (_, n) =>
     cluster.adjust(1, 'k', null, `d${n}`),
   )
   t.match(many.at(-1)!.outcome, { code: ERRORS.OVERLOADED.wire })
@@ -151,7 +146,7 @@ t.test('takes and peeks of a key in debt report when the debt is repaid', async 
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 15 * TOKEN_MS) < 2_000, 'fifteen tokens must be refilled')
     t.ok(Math.abs(retryAfterMs - 6 * TOKEN_MS) < 2_000, 'five of them are debt')
-    cluster.clock.advance(retryAfterMs)
+    cluster.idle(retryAfterMs)
     t.ok(cluster.admits(at, 'k'))
   }
 })

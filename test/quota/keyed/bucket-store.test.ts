@@ -98,13 +98,14 @@ t.test('steady traffic at the limit is admitted, and faster traffic gets no more
 })
 
 t.test('every key has its own bucket up to the capacity, and full buckets are removed', async (t) => {
-  const buckets = new BucketStore(200_000, SECRET)
+  const keys = scaled(200_000)
+  const buckets = new BucketStore(keys, SECRET)
   let given = 0
-  for (let n = 0; n < 200_000; n++) given += buckets.take(DAY, `customer-${n}`, want(10), 0).granted
-  t.equal(given, 2_000_000)
+  for (let n = 0; n < keys; n++) given += buckets.take(DAY, `customer-${n}`, want(10), 0).granted
+  t.equal(given, 10 * keys)
   let more = 0
-  for (let n = 0; n < 200_000; n += 7) more += buckets.take(DAY, `customer-${n}`, want(1), 1_000).granted
-  t.same([more, buckets.count, buckets.evicted], [0, 200_000, 0])
+  for (let n = 0; n < keys; n += 7) more += buckets.take(DAY, `customer-${n}`, want(1), 1_000).granted
+  t.same([more, buckets.count, buckets.evicted], [0, keys, 0])
   buckets.drainRows(MARK.replicate, Number.POSITIVE_INFINITY, 0, 0)
   for (let tick = 0; tick < 8; tick++) buckets.sweep(90_000_000)
   t.equal(buckets.count, 0)
@@ -203,17 +204,11 @@ t.test('persisted buckets survive a restart and file rotation, and corrupt files
   t.equal(later.buckets.take(DAY, 'k7', want(2, 1), 0).granted, 1, 'a tenth of a day has passed')
   const fifteen = viewOf([{ tokens: 15, perMs: 86_400_000 }], 2, 'day')
   const changed = await start(8_640_000, fifteen)
-  t.match(
-    changed.buckets.take(fifteen, 'k7', want(15, 1), 0),
-    { granted: 6 },
-    'ten of fifteen are used, and one was refilled',
-  )
+  const refilled = changed.buckets.take(fifteen, 'k7', want(15, 1), 0)
+  t.match(refilled, { granted: 6 }, 'ten of fifteen are used, and one was refilled')
   const before = await start(8_640_000, viewOf([{ tokens: 5, perMs: 86_400_000 }], 0, 'day'))
-  t.match(
-    before.buckets.take(DAY, 'k7', want(10, 1), 8_640_000),
-    { granted: 1 },
-    'the applied spec was older than the files',
-  )
+  const restored = before.buckets.take(DAY, 'k7', want(10, 1), 8_640_000)
+  t.match(restored, { granted: 1 }, 'the applied spec was older than the files')
   for (const bytes of files.all.values()) bytes[20]! ^= 1
   t.equal((await start(0)).found, false)
 })

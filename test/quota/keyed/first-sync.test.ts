@@ -1,7 +1,7 @@
 /** A member is ready only once it has the per-key buckets, and never waits for them forever. */
 import type { createQuotas } from '@leasehold/server/quota'
 import t from '#tap'
-import { FakeCluster, MemoryFiles } from './fixture.js'
+import { FakeCluster, MemoryFiles, scaledLimit } from './fixture.js'
 
 const DAILY = { bandwidths: [{ tokens: 10, perMs: 86_400_000 }], perKey: true }
 
@@ -38,17 +38,15 @@ for (const members of [2, 3])
 
 t.test('a sync that takes several ticks must be complete', async (t) => {
   const cluster = withExhaustedKey(2)
-  const keys = Array.from({ length: 60_000 }, (_, at) => `key-${at}`)
+  const keys = Array.from({ length: 1.2 * scaledLimit(t, 'keyRowsPerTick') }, (_, at) => `key-${at}`)
   for (const key of keys) cluster.take(0, [['q', key, 10]])
   cluster.clock.advance(3_000)
   await cluster.restartWith(1, new MemoryFiles())
   untilReady(cluster, 1)
   cluster.replicas[0]!.partitioned = true
   cluster.elect(1)
-  t.strictSame(
-    keys.filter((key, at) => at % 100 === 0 && cluster.admits(1, key)),
-    [],
-  )
+  const admitted = keys.filter((key, at) => at % 100 === 0 && cluster.admits(1, key))
+  t.strictSame(admitted, [])
 })
 
 t.test('an empty member that leads before its link is up still fetches the buckets', async (t) => {

@@ -5,6 +5,7 @@
 
 import { SeededRandom } from '@leasehold/client/testing'
 import {
+  type Configuration,
   checkQuotaSpec,
   clusterMs,
   ERRORS,
@@ -23,15 +24,24 @@ import {
   type Want,
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
-import { createQuotas, type QuotaService } from '@leasehold/server/quota'
+import { createQuotas, QUOTA_LIMITS, type QuotaService } from '@leasehold/server/quota'
 import type { DrawOutcome, DrawResult, Recipient, Replica } from '@leasehold/server/replica'
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
+import type { Test } from '#tap'
+import { scaled } from '../../support/effort.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 /** The real replica refuses to send a larger peer message. */
 const MESSAGE_BYTES_MAX = 131_072
 
 export const PER_KEY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }], perKey: true }
+
+/** Returns a limit, which at quick effort is lowered until the test ends. */
+export function scaledLimit(t: Test, name: keyof typeof QUOTA_LIMITS): number {
+  const full = QUOTA_LIMITS[name]
+  t.teardown(() => void Object.assign(QUOTA_LIMITS, { [name]: full }))
+  return Object.assign(QUOTA_LIMITS, { [name]: scaled(full) })[name]
+}
 
 /** The reply to a request. */
 export interface Outcome {
@@ -151,6 +161,7 @@ export class FakeCluster {
   /** By quota and key. */
   readonly keyPlans = new Map<string, string>()
   readonly replicas: readonly FakeReplica[]
+  readonly configuration: Configuration
   readonly services: QuotaService[]
   readonly sent: { from: PeerId; to: PeerId; bytes: Uint8Array }[] = []
   leader: PeerId | null
@@ -165,6 +176,9 @@ export class FakeCluster {
   constructor(members = 3, seed = 1) {
     this.random = new SeededRandom(seed)
     this.replicas = Array.from({ length: members }, (_, at) => new FakeReplica(peerIdOf(`n${at}`, 'd'), this))
+    const voters = this.replicas.map(({ peer }) => peer)
+    const addresses = Object.fromEntries(voters.map((peer) => [peer, 'a:1']))
+    this.configuration = { voters, outgoing: [], learners: [], addresses }
     this.leader = this.replicas[0]!.peer
     this.services = this.replicas.map((_, at) => this.#createService(at))
   }
@@ -173,9 +187,9 @@ export class FakeCluster {
     return this.clock.monotonicMs()
   }
 
-  get configuration() {
-    const voters = this.replicas.map(({ peer }) => peer)
-    return { voters, outgoing: [], learners: [], addresses: Object.fromEntries(voters.map((peer) => [peer, 'a:1'])) }
+  /** Lets idle time pass. At quick effort, each periodic timer runs only once. */
+  idle(ms: number): void {
+    this.clock[scaled('advance', 'stall')](ms)
   }
 
   set(name: string, spec: object = PER_KEY): void {

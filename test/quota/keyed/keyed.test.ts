@@ -110,7 +110,7 @@ t.test('a fast-refilling limit is exceeded by at most one burst per leader chang
 t.test('lost messages neither exceed the limit nor cause denials below it', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
-  const seconds = 20
+  const seconds = scaled(20, 8)
   const streams = [...spread('hot', 600), { key: 'half', at: 1, perS: 45 }]
   const tallies = play(cluster, streams, seconds * 1_000, (ms) => {
     cluster.replicas[1]!.partitioned = ms % 4_000 < 300
@@ -323,10 +323,7 @@ t.test('every member reports the top keys of the whole cluster', async (t) => {
   play(cluster, streams, 60_000)
   for (const service of cluster.services) {
     const { keys, totalPerS } = service.top({ name: 'q', limit: 2 })
-    t.match(
-      keys.map(({ key }) => key),
-      ['big', 'mid'],
-    )
+    t.match(keys, [{ key: 'big' }, { key: 'mid' }])
     const [big, mid] = keys
     t.ok(Math.abs(big!.ratePerS - 300) < 20 && Math.abs(mid!.ratePerS - 100) < 8, `${big!.ratePerS}, ${mid!.ratePerS}`)
     t.ok(Math.abs(totalPerS - 410) < 25, `${totalPerS}`)
@@ -340,7 +337,7 @@ t.test('every member reports the top keys of the whole cluster', async (t) => {
 t.test('a changed limit takes effect, and a deleted quota is forgotten', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
-  const streams = spread('hot', 900)
+  const streams = spread('hot', scaled(900, 300))
   play(cluster, streams, 5_000)
   cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
   const { admitted } = play(cluster, streams, 10_000).get('hot')!

@@ -6,6 +6,7 @@ import { oldGenerationBytes } from '#server/member/heap-limit.js'
 import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import t from '#tap'
 import { reloaded } from '../../machine/driver.js'
+import { scaled } from '../../support/effort.js'
 import type { MemoryMember } from '../../support/memory-member.js'
 import { RecordingTelemetry } from '../../support/real.js'
 import { detailOf, tokenOf } from '../../support/replies.js'
@@ -58,7 +59,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
   })
 }
 
-for (const count of [1, 3, 5]) {
+for (const count of scaled([1, 3, 5], [3])) {
   t.test(`${count} members: renewals, releases and reads continue, and releasing ends the rejections`, async (t) => {
     const cluster = await startCluster(count, 1, { stateBytesMax: BUDGET })
     const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)
@@ -103,11 +104,8 @@ t.test('past the budget, operators can still change and remove what exists', asy
   ]
   for (const [what, command, rejected] of cases) t.equal((await leader.call(command)).code === FULL, rejected, what)
   await fill(cluster, leader, GROWTH['records of revocations']!.command)
-  t.equal(
-    (await leader.call(revoke('leak/0', idempotencyKey('last')))).code,
-    OK,
-    'revoke, even with no room for records',
-  )
+  const revokeCode = (await leader.call(revoke('leak/0', idempotencyKey('last')))).code
+  t.equal(revokeCode, OK, 'revoke, even with no room for records')
 })
 
 const retries: [string, object, attempt: number][] = [
