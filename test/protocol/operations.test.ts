@@ -18,6 +18,7 @@ import {
   LEASE_VIEW,
   LIMITS,
   leaseInfoOf,
+  mayWait,
   OP,
   OPERATIONS,
   type Op,
@@ -264,4 +265,9 @@ t.test('a lease lists its oldest holder first', async (t) => {
 t.test('names that are not generated yet are converted all the same', async (t) => {
   const { toArray, toObject } = shapeOf(['b', 'a'])
   t.strictSame([toArray({ a: 1, b: 2 }), toObject([2, 1])], [[2, 1], { a: 1, b: 2 }])
+})
+
+t.test('an acquire may wait if it has waitMs or waitForever', async (t) => {
+  const waits = [{ waitMs: 0 }, { waitMs: 0, waitForever: false }, { waitMs: 1 }, { waitMs: 0, waitForever: true }]
+  t.same(waits.map(mayWait), [false, false, true, true])
 })

@@ -1,6 +1,6 @@
 /** `renewFor` and `wait: Infinity` over hours and days, and through failovers, in virtual time. */
 import type { TestTime } from '@leasehold/client/testing'
-import { OP } from '@leasehold/protocol'
+import { LIMITS, OP } from '@leasehold/protocol'
 import t from '#tap'
 import { pause, startServing } from '../../support/memory-cluster.js'
 import { claim, failure } from '../support/assertions.js'
@@ -40,13 +40,46 @@ t.test('renewFor holds for days at the largest TTL, and counts the time that the
   t.ok(days.length >= 6 && days.length <= 9 && days.every((day) => day < 3), days.join())
 })
 
+claim('hung work loses its lease by renewFor plus one TTL, and a killed holder after one TTL', async (t, cluster) => {
+  const { time } = cluster
+  await cluster.advance(LIMITS.holdMs)
+  const rival = cluster.client()
+  for (const ttl of [100, 700, 10_000]) {
+    for (const renewFor of [1, ttl / 2, ttl, 3.3 * ttl, 365 * DAY_MS].map(Math.round)) {
+      const name = `n/${ttl}/${renewFor}`
+      const machine = cluster.machine()
+      const client = cluster.client({ machine })
+      let fromMs = await cluster.until(
+        new Promise<number>((started) => {
+          void client.withLease(name, { ttl, renewFor }, () => new Promise(() => started(time.nowMs)))
+        }),
+      )
+      const grantedMs = rival.withLease(name, { wait: FOREVER }, () => time.nowMs)
+      const killed = renewFor > DAY_MS
+      if (killed) {
+        await cluster.advance(2.5 * ttl)
+        machine.sleep(ttl + 1_000)
+        fromMs = time.nowMs
+      } else fromMs += renewFor
+      const afterMs = (await cluster.until(grantedMs, MINUTE_MS)) - fromMs
+      // The cluster notices an expiry with its next entry.
+      t.ok(afterMs > ttl / 2 && afterMs <= ttl + LIMITS.beatMs, `${name}: replaced after ${afterMs} ms`)
+    }
+  }
+})
+
 t.test('a failover costs neither a lease under renewFor nor a place in the queue', async (t) => {
   for (const fault of ['crash', 'pause'] as const) {
     // The fault strikes early in the renewal cycle, or just before a renewal.
-    for (const afterMs of [0, 2_850]) {
+    for (const [ttl, afterMs] of [
+      [3_000, 0],
+      [3_000, 550],
+      [10_000, 0],
+      [10_000, 2_850],
+    ] as const) {
       const cluster = await startServing(t)
       const order: string[] = []
-      const work = cluster.client().withLease('n', { renewFor: '1m' }, async (_, signal) => {
+      const work = cluster.client().withLease('n', { ttl, renewFor: '1m' }, async (_, signal) => {
         await sleep(cluster.time, 16_000)
         order.push(signal.aborted ? 'aborted' : 'holder')
       })
@@ -59,10 +92,48 @@ t.test('a failover costs neither a lease under renewFor nor a place in the queue
       if (fault === 'crash') cluster.leader.kill()
       else pause(cluster, cluster.leader, 12_000)
       await cluster.until(Promise.all([work, ...waiters]))
-      t.same(order, ['holder', 'a', 'b', 'c'], `${fault} after ${afterMs} ms`)
+      t.same(order, ['holder', 'a', 'b', 'c'], `ttl ${ttl}, ${fault} after ${afterMs} ms`)
       await cluster.close()
     }
   }
+})
+
+claim('a cap holds for jobs that outlast the TTL', async (t, cluster) => {
+  const client = cluster.client()
+  let running = 0
+  let peak = 0
+  const job = (customer: string) => {
+    const limits = [{ name: `customer/${customer}`, slots: 3 }, 'total']
+    return client.withLeases(limits, { slots: 5, ttl: 500, wait: '1m', renewFor: '1m' }, async () => {
+      peak = Math.max(peak, ++running)
+      await sleep(cluster.time, 1_500)
+      running--
+    })
+  }
+  await cluster.until(Promise.all([...'aaaabbbbcccc'].map(job)))
+  t.same([peak, (await cluster.until(client.list())).leases], [5, []])
+})
+
+claim('an unlimited wait regains its place after an eviction, which a limited wait does not', async (t, cluster) => {
+  const held = await cluster.until(cluster.client().acquire('n', { ttl: '1h' }))
+  const machine = cluster.machine()
+  const order: string[] = []
+  const calls: Promise<unknown>[] = []
+  for (const [name, client, wait] of [
+    ['limited', cluster.client({ machine }), '1h'],
+    ['unlimited', cluster.client({ machine }), FOREVER],
+    ['connected', cluster.client(), '1h'],
+  ] as const) {
+    calls.push(client.withLease('n', { wait }, () => order.push(name)))
+    await cluster.advance(50)
+  }
+  machine.sleep(15_000)
+  await cluster.restart()
+  await cluster.advance(10_000)
+  t.equal(cluster.member!.replica.state.lease('n')!.waiters, 1)
+  await cluster.advance(10_000)
+  await cluster.until(Promise.all([held.release(), ...calls]))
+  t.same(order, ['unlimited', 'connected', 'limited'])
 })
 
 claim('unlimited waits keep their order beyond an hour, and through a long outage', async (t, cluster) => {

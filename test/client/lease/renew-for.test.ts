@@ -74,22 +74,6 @@ claim('a killed holder is replaced after one TTL, and a revoked one is aborted',
   t.match(await cluster.until(revoked, 100), { reason: 'revoked' })
 })
 
-claim('a cap holds for jobs that outlast the TTL', async (t, cluster) => {
-  const client = cluster.client()
-  let running = 0
-  let peak = 0
-  const job = (customer: string) => {
-    const limits = [{ name: `customer/${customer}`, slots: 3 }, 'total']
-    return client.withLeases(limits, { slots: 5, ttl: 500, wait: '1m', renewFor: '1m' }, async () => {
-      peak = Math.max(peak, ++running)
-      await sleep(cluster.time, 1_500)
-      running--
-    })
-  }
-  await cluster.until(Promise.all([...'aaaabbbbcccc'].map(job)))
-  t.same([peak, (await cluster.until(client.list())).leases], [5, []])
-})
-
 claim('a group reports the loss of one lease, and keeps the others until the work ends', async (t, cluster) => {
   const client = cluster.client()
   const held = async () => (await cluster.until(client.list())).leases.map(({ name }) => name)
@@ -145,6 +129,22 @@ t.test('no renewal is retried after renewFor', async (t) => {
   t.match(await time.until(work), { reason: 'expired', message: OVERRAN })
   t.ok(renewalTimes().length > 1 && renewalTimes().every((atMs) => atMs < 5_020))
   t.match(world.warnings, [OVERRAN])
+})
+
+t.test('a failed renewal is repeated, and a failed release does not hide the error of the work', async (t) => {
+  const { world, time, client, renewalTimes } = scripted()
+  world.answer = (request) =>
+    request.op === OP.release || (request.op === OP.renew && time.nowMs < 700)
+      ? error('FORBIDDEN')
+      : world.obliging(request)
+  const work = client.withLease('n', { ttl: 1_000, renewFor: '1m' }, async (lease) => {
+    await sleep(time, 2_000)
+    throw new Error(`failed, lost: ${lease.lost}`)
+  })
+  t.equal((await time.until(failure(work))).message, 'failed, lost: null')
+  const count = renewalTimes().length
+  await time.advance(2_000)
+  t.equal(renewalTimes().length, count)
 })
 
 t.test('work that returns after renewFor, but within the TTL, succeeds', async (t) => {

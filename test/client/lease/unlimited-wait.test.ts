@@ -1,32 +1,10 @@
 /** `wait: Infinity`. long-waits.long.ts has the hours and the failovers. */
 import { OP, QUEUED } from '@leasehold/protocol'
 import t from '#tap'
-import { claim, failure } from '../support/assertions.js'
+import { failure } from '../support/assertions.js'
 import { type Answer, acquireOf, error, FakeWorld, requestTokenOf } from '../support/fake.js'
 
 const FOREVER = { wait: Number.POSITIVE_INFINITY }
-
-claim('it regains its place after an eviction, which a limited wait does not', async (t, cluster) => {
-  const held = await cluster.until(cluster.client().acquire('n', { ttl: '1h' }))
-  const machine = cluster.machine()
-  const order: string[] = []
-  const calls: Promise<unknown>[] = []
-  for (const [name, client, wait] of [
-    ['limited', cluster.client({ machine }), '1h'],
-    ['unlimited', cluster.client({ machine }), FOREVER.wait],
-    ['connected', cluster.client(), '1h'],
-  ] as const) {
-    calls.push(client.withLease('n', { wait }, () => order.push(name)))
-    await cluster.advance(50)
-  }
-  machine.sleep(15_000)
-  await cluster.restart()
-  await cluster.advance(10_000)
-  t.equal(cluster.member!.replica.state.lease('n')!.waiters, 1)
-  await cluster.advance(10_000)
-  await cluster.until(Promise.all([held.release(), ...calls]))
-  t.same(order, ['unlimited', 'connected', 'limited'])
-})
 
 t.test('it sends a new request whenever one ends without the lease', async (t) => {
   const world = new FakeWorld()
