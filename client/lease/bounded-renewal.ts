@@ -83,7 +83,11 @@ export class BoundedRenewal extends WheelEntry implements Renewer {
     }
     if (!closing.signal.aborted) {
       const dueInMs = leftMs - validityMs(ttlMs, drift) * RENEW_AT
-      if (dueInMs <= 0 && grant.renewal === null) this.#renewal = startRenewal(this.#deps, grant, leftMs)
+      if (dueInMs <= 0 && grant.renewal === null) {
+        // The backoff after a failed renewal must not outlast the lease.
+        grant.notBeforeMs = Math.min(grant.notBeforeMs, clocks.monotonicMs() + leftMs / 4)
+        this.#renewal = startRenewal(this.#deps, grant, leftMs)
+      }
       delayMs = Math.min(delayMs, dueInMs > 0 ? dueInMs : Math.min(POLL_MS, ttlMs / 10))
     }
     wheel.set(this, clocks.monotonicMs() + Math.ceil(delayMs))
