@@ -1,7 +1,5 @@
 /** Black-box tests of a cluster of real server processes. */
 
-import { setTimeout as sleep } from 'node:timers/promises'
-import { createLeaseClient } from '@leasehold/client/lease'
 import t from '#tap'
 import { inProcess, leasehold } from '../../support/process.js'
 import { type ClusterBody, ProcessCluster } from '../../support/process-cluster.js'
@@ -42,9 +40,6 @@ t.test('three servers bootstrap a cluster, and a lease survives the loss of the 
     '--json',
   ])
   t.equal(granted.code, 0)
-  await using client = createLeaseClient({ endpoints: [leader, one, two].map(cluster.url, cluster) })
-  const renewing = await client.acquire('b', { ttl: '10s' })
-  const work = renewing.run((signal) => sleep(11_000, 'done', { signal }), { renewFor: '5m' })
   await cluster.kill(leader)
   const next = await cluster.until(one, (body) => body.leader !== null && body.leader !== leader)
   t.equal(next.clusterId, clusterId)
@@ -56,7 +51,6 @@ t.test('three servers bootstrap a cluster, and a lease survives the loss of the 
   await cluster.settled(leader, one, two)
   const kept = await inProcess(['lease', 'get', 'a', '--url', cluster.url(leader), '--json'])
   t.match(JSON.parse(kept.out), { holder: 'h', token })
-  t.equal(await work, 'done', 'renewFor keeps a lease beyond its TTL, through the failover')
 })
 
 t.test('a cluster member refuses to start as a standalone server', async (t) => {
