@@ -3,6 +3,7 @@
  * response. RateLimit headers name their quota, so they are sent only for a take from a single one.
  */
 import {
+  checkName,
   ERRORS,
   EXCEEDED,
   OK,
@@ -92,8 +93,10 @@ export function takeRoutes(app: App, context: Context): void {
 /** What sets a waiting take's place in its queue. Throws ProtocolError INVALID_ARGUMENT. */
 function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: number } {
   const ageMs = parseInteger(headers['leasehold-waited-ms'] ?? '0', 'Leasehold-Waited-Ms', 0, TAKE_AGE_MS_MAX)
-  // Processes that share a credential take turns if their names differ.
-  return { caller: `${span.principal} ${headers['leasehold-client']}`, ageMs }
+  // Leasehold-Client can be the principal, so replicas of a service share it.
+  const own = headers['leasehold-caller']
+  const name = own === undefined ? headers['leasehold-client'] : checkName(own, 'Leasehold-Caller')
+  return { caller: `${span.principal} ${name}`, ageMs }
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */

@@ -314,6 +314,7 @@ export const AcquireHeaders = Type.Object({
 })
 export const TakeHeaders = Type.Object({
   ...AcquireHeaders.properties,
+  'leasehold-caller': Header('With waitMs: who takes turns at a shared quota; default: Leasehold-Client'),
   'leasehold-waited-ms': Header('With waitMs: how long the take has already waited, which sets its place in the queue'),
 })
 
