@@ -70,6 +70,12 @@ class WaitingTakeTest(Case):
         self.assertEqual(self.served_order(stub.url, [10, 1, 10, 1], "a"), [0, 1, 2, 3])
         self.assertLess(sum(b"waitMs" in request for request in stub.requests), len(stub.requests) / 2)
 
+    def test_polling_outlasts_an_outage(self):
+        replies = [problem(400, "INVALID_ARGUMENT", detail="unknown field: waitMs")]
+        replies += [problem(503, "NO_QUORUM", retryAfterMs=60_000)] * 2
+        stub = Stub(self, lambda request: replies.pop(0) if replies else TAKEN)
+        self.assertTrue(self.connect(stub.url).quota(self.name).take(key="a"))
+
     def test_1500_takes_share_requests_and_pay_exactly(self):
         self.create(2000, 31 * 86400_000, perKey=True)
         stub = Stub(self, lambda request: forward(self.member, request))
@@ -187,7 +193,7 @@ class WaitingTakeTest(Case):
             self.assertTrue(all(take.result() for take in takes))
 
     def test_a_large_take_is_served_beside_a_client_that_takes_single_tokens(self):
-        for key in (None,):
+        for key in (None, "a"):
             self.name += "x"
             self.create(10, 100, perKey=key is not None)
 

@@ -212,10 +212,9 @@ class WaitingTake:
         try:
             return await self._send(self._waiter.take)
         except LeaseholdError as error:
-            if not error.retryable or time.monotonic() >= self._waiter.deadline:
+            if not error.retryable or (left := self._waiter.deadline - time.monotonic()) <= 0:
                 raise
-            self._state.poll_until = -math.inf  # A long poll outlasts the outage, which may be the member's upgrade.
-            await self._transport.runtime.sleep(jitter.uniform(0.05, 0.1))
+            await self._transport.runtime.sleep(min(left, jitter.uniform(0.1, 1.0)))
             return None
 
     async def _send(self, take: Take) -> Admission:
