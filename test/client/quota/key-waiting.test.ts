@@ -108,6 +108,19 @@ claim('a waiting take notices a reset, and many waiting keys poll less often', a
   t.match(await cluster.until(waiting[0]!, 2_100), { taken: 1 })
 })
 
+claim('a take that waits at the member does not poll, and outlasts a restart', async (t, cluster) => {
+  const { client, quota } = await setUp(cluster, 1, HOUR_MS)
+  await cluster.until(quota.take(1, { key: 'k' }))
+  const waiting = quota.take(1, { key: 'k', timeout: FOREVER })
+  await cluster.advance(100)
+  const before = requests(client)
+  await cluster.advance(3_000)
+  t.equal(requests(client), before)
+  await cluster.restart()
+  await cluster.until(cluster.client().resetKey('q', 'k'))
+  t.strictSame(await cluster.until(waiting, 2_000), { taken: 1, how: 'key' })
+})
+
 claim('plan and upTo apply to a key, and an invalid take fails alone', async (t, cluster) => {
   const plans = { pro: { bandwidths: [{ tokens: 9, perMs: HOUR_MS }] } }
   const { client, quota } = await setUp(cluster, 2, HOUR_MS, 2, { plans })
