@@ -111,6 +111,19 @@ async function holdLease(t: Test, name: ProxyName, { url }: RunningProxy): Promi
   }
 }
 
+/** Waits for a token through the proxy. The returned function provides it, and checks that the take still waited. */
+async function waitForToken(t: Test, name: ProxyName, { url, send }: RunningProxy): Promise<() => Promise<void>> {
+  const setRate = (perMs: number) =>
+    statusOf(send('PUT', `/v1/quotas/${name}`, AUTH, { bandwidths: [{ tokens: 1, perMs }], initial: 0 }))
+  await setRate(1_800_000)
+  const take = cli(url, 'quota', 'take', name, '--wait', '1h')
+  return async () => {
+    t.equal(await Promise.race([take, 'waiting']), 'waiting', `a take waits through ${name} across the restarts`)
+    await eventually(async () => (await setRate(100)) === 200)
+    t.match(await take, { code: 0, out: /^took 1;/ })
+  }
+}
+
 t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
   const cluster = await secureCluster(t)
   const proxies = new Map<ProxyName, RunningProxy>()
@@ -123,7 +136,7 @@ t.test('a secure cluster behind both proxies', options(...NAMES), async (t) => {
     })
   }
 
-  const checks = await Promise.all([...proxies].map(([name, proxy]) => holdLease(t, name, proxy)))
+  const checks = await Promise.all([...proxies].flatMap((one) => [holdLease(t, ...one), waitForToken(t, ...one)]))
   // The leader, after `checkCommands`.
   await cluster.stop(0, 'SIGKILL')
   for (const at of [1, 2]) await cluster.ready(at)
