@@ -229,7 +229,7 @@ const take = command({
     }),
   notes: [
     'Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.',
-    'With --wait, it is denied as soon as the tokens cannot arrive in time. An interrupted wait takes nothing.',
+    'With --wait, it is denied as soon as the tokens cannot arrive in time. An interrupt ends the wait.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
