@@ -1,5 +1,6 @@
 """Many concurrent calls within few open files, and waits through an outage."""
 
+import contextlib
 import importlib.util
 import math
 import re
@@ -74,6 +75,20 @@ class LanesTest(Case):
             with urgent.result():
                 self.assertEqual(order, [])
         self.assertEqual(order, list(range(9)))
+
+    def test_renewals_that_are_due_together_share_few_threads(self):
+        gate = threading.Event()
+        self.addCleanup(gate.set)
+        grant = response(200, {"token": 7, "ttlMs": 1_000_000, "remainingMs": 1_000_000})
+        stub = Stub(self, lambda request: (b"/renew" not in request or gate.wait()) and grant)
+        client, advance = self.small_client(stub.url), self.fast_forward()
+        with contextlib.ExitStack() as stack:
+            leases = [stack.enter_context(client.lease(f"n{i}", ttl=1000, renew_for=9000)) for i in range(20)]
+            advance(500)
+            until(lambda: len(client._transport.lanes.renewers._queue) == 19)
+            gate.set()
+            until(lambda: all(one.remaining > 700 for one in leases))
+        until(lambda: not client._transport.lanes.renewers._threads)
 
     def test_an_unlimited_wait_warns_once_of_an_outage_and_keeps_its_key(self):
         stub = Stub(self, lambda request: None)

@@ -18,6 +18,7 @@ from collections import OrderedDict
 from collections.abc import Hashable
 
 from ._runtime import Wakeup, lock
+from ._timers import Workers
 
 _FILES_MAX = 16384
 _POLL_MAX = 30.0  # Most proxies close a connection that is silent for 60 s.
@@ -63,6 +64,8 @@ class Lanes:
         self.waiting, self.joining, self.rotating = Lane(8 * unit), Lane(unit), Lane(unit)
         self.late = Lane(unit)
         """Connections that stay open for a late response."""
+        self.renewers, self.checkers = Workers(unit), Workers(unit)
+        """The threads for `renew_for` and for the loss signal. More would only wait for a connection."""
         self._by_target: dict[Hashable, Lane] = {}
 
     @property

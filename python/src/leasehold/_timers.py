@@ -1,4 +1,4 @@
-"""The timer thread of a process. It exists only while something is scheduled, and a forked child inherits nothing."""
+"""The timer thread and the worker threads. They exist only while they have work; a forked child inherits none."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import heapq
 import itertools
 import os
 import time
+from collections import deque
 from collections.abc import Callable
 
 from ._runtime import Wakeup, lock, run
@@ -23,6 +24,43 @@ def spawn(function: Callable[[], object]) -> bool:
             raise
         return False
     return True
+
+
+class Workers:
+    """Runs functions in order, in at most `size` threads. Unlike those of a ThreadPoolExecutor, they delay no exit."""
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+        self._queue: deque[Callable[[], None]] = deque()
+        self._threads: set[object] = set()
+
+    def submit(self, function: Callable[[], None]) -> bool:
+        """Returns False if no thread runs and none can be started."""
+        with lock():
+            self._start()
+            if self._threads:
+                self._queue.append(function)
+            return bool(self._threads)
+
+    def _start(self) -> None:
+        thread = object()
+        if len(self._threads) < self._size and spawn(lambda: self._run(thread)):
+            self._threads.add(thread)
+
+    def _run(self, thread: object) -> None:
+        try:
+            while True:
+                with lock():
+                    if not self._queue:
+                        self._threads.discard(thread)
+                        return
+                    function = self._queue.popleft()
+                function()
+        except BaseException:
+            with lock():
+                self._threads.discard(thread)
+                self._start()
+            raise
 
 
 class Timers:

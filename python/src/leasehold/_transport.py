@@ -187,6 +187,10 @@ class Transport:
         return self._state.runtime
 
     @property
+    def lanes(self) -> Lanes:
+        return self._state.lanes
+
+    @property
     def write_patience(self) -> float:
         return self._state.write_patience
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from ._config import Duration, check_seconds, log
 from ._runtime import lock, run
-from ._timers import spawn, timers
+from ._timers import timers
 from ._transport import jitter
 from .errors import LeaseholdError, LeaseLostError
 
@@ -133,10 +133,10 @@ class Watch:
         return self._latest.renew_until - self._grant.transport.clock.now()
 
     def _send_due(self, left: float) -> None:
-        now = time.monotonic()
+        now, lanes = time.monotonic(), self._grant.transport.lanes
         if self._limit() > 0 and left <= _RENEW_AT * self._grant.ttl and now >= self._renew_at:
-            self._renew_at = math.inf if spawn(self._renew) else now + self._grant.ttl / 10
-        if self._listeners and now >= self._check_at and spawn(self._check):
+            self._renew_at = math.inf if lanes.renewers.submit(self._renew) else now + self._grant.ttl / 10
+        if self._listeners and now >= self._check_at and lanes.checkers.submit(self._check):
             self._check_at = math.inf
 
     def _schedule(self, left: float) -> None:
@@ -152,7 +152,7 @@ class Watch:
     def _renew(self) -> None:
         grant = self._grant
         try:
-            if (limit := self._limit()) > 0:  # The thread may have started late.
+            if (limit := self._limit()) > 0:  # It may have waited for a thread.
                 run(grant.renew(limit, background=True))
         except LeaseholdError as error:
             log.debug("renewing %s failed: %s", grant.name, error)
