@@ -143,8 +143,11 @@ class LanesTest(Case):
 
 
 class CrowdTest(Case):
+    def test_1500_acquires_within_1024_open_files(self):
+        self.assertEqual(run_program("crowd.py", "burst", 1500, 1024, shared_member().url, self.name), {"served": 1500})
+
     def test_tasks_on_different_names(self):
-        self.assertEqual(run_program("crowd.py", "tasks", 1500, 1024, shared_member().url, self.name), {"served": 1500})
+        self.assertEqual(run_program("crowd.py", "tasks", 300, 200, shared_member().url, self.name), {"served": 300})
 
     def test_threads_on_few_names(self):
         self.assertEqual(run_program("crowd.py", "threads", 300, 200, shared_member().url, self.name), {"served": 300})

@@ -24,6 +24,12 @@ def open_files():
         os.close(descriptor)
 
 
+async def burst():
+    async with AsyncClient(url, **options) as client:
+        served.extend(await asyncio.gather(*(client.acquire(f"{prefix}/{i}", ttl=600) for i in range(CALLS))))
+        open_files()
+
+
 async def tasks():
     async def work(name):
         async with client.lease(name, ttl=600, wait=math.inf, renew_for=600):
@@ -88,7 +94,9 @@ def greenlets():
             assert client.get(prefix).waiters == 0
 
 
-if kind == "tasks":
+if kind == "burst":
+    asyncio.run(burst())
+elif kind == "tasks":
     asyncio.run(tasks())
 elif kind == "threads":
     threads(Client(url, **options))
