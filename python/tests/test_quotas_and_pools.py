@@ -159,4 +159,4 @@ class ReadmeTest(Case):
         with contextlib.redirect_stdout(io.StringIO()) as output:
             exec("".join(blocks).replace("http://127.0.0.1:7420", member.url), scope)
         scope["client"].close()
-        self.assertRegex(output.getvalue(), r"^(writing .*\n){3}leading .*\n\['w\d', 'w\d'\]\n$")
+        self.assertRegex(output.getvalue(), r"^writing .*\nmigrating\nleading .*\n\['w\d', 'w\d'\]\n$")
