@@ -127,6 +127,8 @@ class _Sending:
     wait: _Wait | None
     connection: Connection | None = None
     unanswered: list[_Unanswered] = field(default_factory=list)
+    timed_out: bool = False
+    """The last attempt got no response in time."""
 
     def end_attempt(self) -> None:
         if self.connection is not None:
@@ -274,7 +276,7 @@ class Transport:
                 raise LeaseholdError("CLOSED", "the client is closed; create a new one")
             if state.pid != os.getpid():  # Greenlets and tasks survive a fork.
                 raise LeaseholdError("CLOSED", "the call began before a fork, and continues only in the parent")
-            attempt += 1
+            attempt, sending.timed_out = attempt + 1, False
             endpoint, credential = state.endpoints[0], self._secrets.credential
             patience = min(4.0, call.patience * 2 ** min((attempt - 1) // len(state.endpoints), 4))
             patience = max(patience, state.write_patience if call.logged else 0.0)
@@ -312,7 +314,9 @@ class Transport:
             if error.code not in _FAILOVER or state.endpoints[0] in failed:
                 backoffs += 1
                 delay = error.retry_after + jitter.uniform(0, backoff_max(backoffs, call.persistent))
-            if time.monotonic() + delay >= sending.deadline or not (delay == 0 or call.persistent or self._spend()):
+            # One short stall times out a whole lane, which no budget covers. The lane and the patience limit that rate.
+            free = delay == 0 or call.persistent or sending.timed_out
+            if time.monotonic() + delay >= sending.deadline or not (free or self._spend()):
                 raise error
             if sending.wait is not None and time.monotonic() - started >= min(self.timeout, _WARNING_INTERVAL):
                 self._warn_of_outage(call, error)
@@ -425,6 +429,7 @@ class Transport:
         except OSError as error:
             if not is_io_failure(error):
                 raise
+            sending.timed_out = isinstance(error, DeadlineError)
             if sending.connection is not None and sent is not None:
                 endpoint.skip(sending.connection.address)
                 if call.logged and isinstance(error, DeadlineError):
