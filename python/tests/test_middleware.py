@@ -1,9 +1,11 @@
 """The middleware's decisions, called directly. test_frameworks.py runs it under real servers."""
 
 import asyncio
+import functools
 import json
 import logging
 import math
+import signal
 import time
 import uuid
 from unittest import mock
@@ -131,6 +133,20 @@ class DecisionTest(MiddlewareCase):
         self.assertEqual([get(self.limit(), "")[0] for _ in range(3)], [200, 200, 429])
         for choice, status in {"share": 429, "pass": 200, "refuse": 400}.items():
             self.assertEqual(get(self.limit(key=fail, without_key=choice))[0], status)
+
+    def test_an_exception_from_a_signal_handler_is_not_taken_for_that_of_a_callback(self):
+        def interrupted(_request):
+            signal.raise_signal(signal.SIGUSR1)
+
+        class Handler:
+            __call__ = fail
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
+        for handler in (fail, functools.partial(fail, 1), Handler(), Handler().__call__):
+            signal.signal(signal.SIGUSR1, handler)
+            for options in ({"plan": interrupted}, {"key": interrupted, "without_key": "pass"}):
+                with self.subTest(handler=handler, options=options), self.assertRaises(KeyError):
+                    get(self.limit(**options))
 
     def test_shared_shadow_blocked_and_missing_quotas(self):
         self.define(f"{self.name}-shared", tokens=1, perKey=False)

@@ -6,6 +6,8 @@ every `except OSError` in this package re-raises unless `is_io_failure` holds.
 
 from __future__ import annotations
 
+import functools
+import signal
 import socket
 import ssl
 import traceback
@@ -32,3 +34,15 @@ def is_interruption(error: BaseException) -> bool:
     """Whether code that this package does not call raised it. A signal handler leaves its frame in the traceback."""
     *_, (frame, _line) = traceback.walk_tb(error.__traceback__)
     return frame.f_globals.get("__name__", "").partition(".")[0] not in _PACKAGES_CALLED
+
+
+def is_from_signal_handler(error: BaseException) -> bool:
+    """Whether an installed signal handler raised it. Unlike `is_interruption`, it also works on application code."""
+    codes = {frame.f_code for frame, _line in traceback.walk_tb(error.__traceback__)}
+    for number in signal.valid_signals():
+        handler: object = signal.getsignal(number)
+        while isinstance(handler, functools.partial):
+            handler = handler.func
+        if any(getattr(one, "__code__", None) in codes for one in (handler, type(handler).__call__)):
+            return True
+    return False

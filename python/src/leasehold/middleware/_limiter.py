@@ -16,6 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from .._config import check_seconds, log
+from .._failures import is_from_signal_handler
 from .._takes import Admission, Take
 from .._transport import Call
 from ..errors import InvalidArgumentError, LeaseholdError
@@ -99,7 +100,7 @@ class Limiter:
         try:
             key = to_key(await self._call(options["key"], request))
         except Exception as error:
-            if options["without_key"] is None:
+            if options["without_key"] is None or is_from_signal_handler(error):
                 raise
             self._warn(f"key raised {error!r:.200}")
             key = None
@@ -216,6 +217,8 @@ class Limiter:
         try:
             return None if callback is None else await self._call(callback, *arguments)
         except Exception as error:
+            if is_from_signal_handler(error):
+                raise
             self._warn(f"{option} raised {error!r:.200}")
             return None
 
