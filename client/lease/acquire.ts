@@ -157,6 +157,10 @@ class AcquireCall extends Call {
     this.#reject = reject
   }
 
+  override enqueued(): void {
+    if (this.#waitForever) this.#deps.session.allowPassing(this.seq)
+  }
+
   override queuedForMs(): number {
     return Math.min(Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs()), LIMITS.waitMsMax)
   }

@@ -89,6 +89,8 @@ export abstract class Call extends Deadline {
   abstract answered(code: number, fields: readonly unknown[], mark: Mark): void
   /** Called if there will be no result. */
   abstract failed(error: LeaseholdError): void
+  /** Called whenever the cluster replies that it has queued the request. */
+  enqueued(): void {}
   /** How much longer the request may wait in a queue on the cluster. */
   queuedForMs(): number {
     return 0

@@ -304,6 +304,7 @@ export class PendingCalls implements CallTable {
   #queued(call: Call, attempt: number, nowMs: number): void {
     this.#accepted(call, nowMs)
     call.queued = true
+    call.enqueued()
     if (attempt !== call.attempt || call.state !== STATE.sent) return
     this.#outbox.setState(call, STATE.queued)
     this.#deps.connections.served()

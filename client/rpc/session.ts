@@ -2,7 +2,8 @@
  * The client's session, which outlives connections: its id, the sequence numbers of its writes, and the last known
  * cluster time. The three form a write's request token, by which the cluster deduplicates retries.
  *
- * Invariants: no sequence number is used twice, and `lowest` never passes a request whose outcome is still open.
+ * Invariants: no sequence number is used twice, and `lowest` never passes a request whose outcome is still open,
+ * except a queued unlimited wait, whose record the cluster keeps regardless.
  */
 
 import { LIMITS } from '@leasehold/protocol/core'
@@ -11,6 +12,12 @@ import type { Mark } from '../time/validity.js'
 
 /** A cluster time older than this is fetched again before it goes into a request. */
 const KNOWN_MS_MAX = LIMITS.retentionMs / 2
+
+/**
+ * `lowest` passes an unlimited wait that is this many requests behind, plus some for each such wait. Its record then
+ * stays for the whole retention period, so the waits of a busy queue, which end in turn, are not passed.
+ */
+const PASS_AFTER = { requests: 1_000, perWait: 10 } as const
 
 export class Session {
   /** 16 bytes, as 32 lower-case hex digits. */
@@ -21,6 +28,8 @@ export class Session {
   #next = 1
   #lowest = 1
   readonly #unanswered = new Set<number>()
+  /** The unlimited waits that are queued, including those that `lowest` has passed. */
+  readonly #passable = new Set<number>()
   #clusterId: string | null = null
   #knownMs = 0
   #known: Mark | null = null
@@ -42,14 +51,26 @@ export class Session {
   nextSeq(): number {
     const seq = this.#next++
     this.#unanswered.add(seq)
+    const passBelow = seq - PASS_AFTER.requests - PASS_AFTER.perWait * this.#passable.size
+    while (this.#lowest < passBelow && this.#passable.has(this.#lowest)) this.#acknowledge(this.#lowest)
     return seq
+  }
+
+  /** Lets `lowest` pass this request. Otherwise the records of later ones would pile up to the principal's limit. */
+  allowPassing(seq: number): void {
+    this.#passable.add(seq)
   }
 
   /** Marks a request as finished: it has its result, or its cancel was answered. */
   answered(seq: number): void {
+    this.#passable.delete(seq)
+    this.#acknowledge(seq)
+  }
+
+  #acknowledge(seq: number): void {
     this.#unanswered.delete(seq)
     if (seq !== this.#lowest) return
-    // An unlimited wait can be billions of requests behind, so the gap is not walked. The set is in ascending order.
+    // A long wait can be millions of requests behind, so the gap is not walked. The set is in ascending order.
     this.#lowest = this.#unanswered.has(seq + 1) ? seq + 1 : (this.#unanswered.values().next().value ?? this.#next)
   }
 

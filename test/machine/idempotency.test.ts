@@ -239,6 +239,22 @@ t.test('a waiter is removed when the ack mark passes its request', async (t) => 
   t.equal(d.machine.waiterCount, 0)
 })
 
+t.test('an unlimited wait keeps its place and its outcome when the ack mark passes it', async (t) => {
+  const d = new Driver()
+  const forever = (key: number) => attempt(key, { waitForever: true })
+  d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }), forever(1), forever(2), attempt(3, { name: 'b' }), waiterLost(1))
+  t.equal(d.at(15_000, timeEntry).settled.length, 1, 'the first is evicted')
+  t.same(d.at(15_001, attempt(4, { name: 'c' }, { lowest: 4 })).settled, [])
+  t.equal(count(d, 'records'), 3)
+  d.reload()
+  t.same(d.execute(15_002, forever(1)), { code: QUEUED, fields: [1] })
+  d.at(15_003, release('a', 1))
+  d.at(15_004, attempt(99, { name: 'd' }, { lowest: 99 }))
+  t.equal(d.execute(15_005, forever(1)).code, OFFERED)
+  t.same(d.execute(15_006, cancelWait('p', 's:1', 2)), { code: OK, fields: [true] })
+  t.equal(d.machine.waiterCount, 0)
+})
+
 t.test('a retry reconnects a disconnected waiter', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }))

@@ -62,7 +62,7 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   if ((before === null || before.mark === null) && state.scopes.isFull(principal)) return
   const scope = before ?? state.scopes.open(principal, request.scope)
   // The session has acknowledged these requests, so it no longer waits for their replies.
-  for (const id of state.records.dropBelow(scope, mark, request.lowest)) {
+  for (const id of state.records.dropBelow(scope, mark, request.lowest, state.waiters)) {
     state.waiters.remove(state.waiters.get(id)!)
     state.settle(id, staleReply())
   }

@@ -13,6 +13,10 @@ import { ExpiringTable } from './expiring-table.js'
 import { OUTCOME, type RequestRecord, recordKey, type Scope } from './record.js'
 import type { Scopes } from './scopes.js'
 
+interface WaiterDeadlines {
+  isUnlimited(waiterId: number): boolean
+}
+
 /** The expiry queue holds only records that have an outcome, oldest first. */
 export class RequestRecords extends ExpiringTable<RequestRecord> implements StoredTable<RequestRecord> {
   readonly name = 'records'
@@ -72,16 +76,20 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.#scopes.removeIfUnused(record.scope)
   }
 
-  /** Drops the records with keys in [from, mark). Returns the waiter ids of the queued ones, in key order. */
-  dropBelow(scope: Scope, from: number, mark: number): number[] {
+  /**
+   * Drops the records with keys in [from, mark), except those of unlimited waits. Returns the waiter ids of the queued
+   * ones, in key order.
+   */
+  dropBelow(scope: Scope, from: number, mark: number, table: WaiterDeadlines): number[] {
     const waiters: number[] = []
     const records = scope.records
     if (mark - from <= records.current.size) {
-      for (let key = from; key < mark; key++) this.#dropOne(records.current.get(key), waiters)
+      for (let key = from; key < mark; key++) this.#dropOne(records.current.get(key), table, waiters)
     } else {
       const below: number[] = []
-      for (const key of records.current.keys()) if (typeof key === 'number' && key < mark) below.push(key)
-      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.current.get(key), waiters)
+      for (const key of records.current.keys())
+        if (typeof key === 'number' && key >= from && key < mark) below.push(key)
+      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.current.get(key), table, waiters)
     }
     return waiters
   }
@@ -123,9 +131,12 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     return all.filter((record) => record.outcome === OUTCOME.queued)
   }
 
-  #dropOne(record: RequestRecord | undefined, waiters: number[]): void {
-    if (record === undefined) return
-    if (record.outcome === OUTCOME.queued) waiters.push(record.ref)
+  #dropOne(record: RequestRecord | undefined, table: WaiterDeadlines, waiters: number[]): void {
+    if (record === undefined || record.outcome === OUTCOME.displaced) return
+    if (record.outcome === OUTCOME.queued) {
+      if (table.isUnlimited(record.ref)) return
+      waiters.push(record.ref)
+    }
     this.#remove(record)
   }
 

@@ -5,7 +5,7 @@
 import { TimerWheel } from '../collections/timer-wheel.js'
 import { Table } from '../tables/table.js'
 import type { Backlog } from './backlog.js'
-import { type Waiter, waiterCodec } from './waiter.js'
+import { NO_DEADLINE, type Waiter, waiterCodec } from './waiter.js'
 
 /** The higher priority first, then the earlier arrival. */
 const precedes = (a: Waiter, b: Waiter) => a.priority > b.priority || (a.priority === b.priority && a.id < b.id)
@@ -42,6 +42,10 @@ export class WaitQueues {
 
   get(id: number): Waiter | undefined {
     return this.table.get(String(id))
+  }
+
+  isUnlimited(id: number): boolean {
+    return this.get(id)!.deadlineMs === NO_DEADLINE
   }
 
   countOf(name: string): number {

@@ -42,6 +42,27 @@ t.test('it keeps one request through rejections and an outage, and warns once', 
   }
 })
 
+t.test('the ack mark passes it, unless the cluster would then drop it', async (t) => {
+  for (const supported of [true, false]) {
+    const world = new FakeWorld()
+    world.answer = (request) => {
+      if (request.op !== OP.acquire || acquireOf(request).name !== 'n') return world.obliging(request)
+      return acquireOf(request).waitForever && !supported ? error('INVALID_ARGUMENT') : [QUEUED, 1]
+    }
+    const client = world.client()
+    void failure(client.acquire('n', FOREVER))
+    await world.time.advance(100)
+    const last = () => requestTokenOf(world.got(OP.acquire).at(-1)!)
+    const { key } = last()
+    await world.time.until(Promise.all(Array.from({ length: 1_020 }, (_, n) => client.acquire(`m${n}`))))
+    await world.time.until(client.acquire('m'))
+    t.equal(last().lowest, supported ? last().key : key)
+    world.connections[0]!.close()
+    await world.time.advance(2_000)
+    t.same([last().key, last().lowest], [key, key], 'its retry is still valid')
+  }
+})
+
 t.test('it ends on an abort, on close, and on an error that is not retryable', async (t) => {
   for (const code of ['ABORTED', 'CLOSED', 'FORBIDDEN', 'INVALID_ARGUMENT'] as const) {
     const world = new FakeWorld()
