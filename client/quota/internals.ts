@@ -19,6 +19,6 @@ export interface QuotaInternals {
   reservationOf(key: string, admission: Extract<Admission, { admitted: true }>): Reservation
   /** The middleware's access to its markers. Clients before 0.4.0 lack these three. */
   readonly clocks: Clocks
-  peek(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
+  check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
   adjust(key: string, tokens: number): Promise<unknown>
 }

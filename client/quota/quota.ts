@@ -48,8 +48,8 @@ export class Quota implements AsyncDisposable {
       connectionLost: () => this.#local.connectionLost(),
       reservationOf: (key, admission) => new Reservation(deps, name, key, chargedTokens(admission)),
       clocks: deps.clocks,
-      peek: async (key, cost, plan, timeoutMs) =>
-        sendTake(deps, TAKE.peek, [{ quota: name, key, cost, plan }], { timeoutMs }),
+      check: async (key, cost, plan, timeoutMs) =>
+        sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs }),
       adjust: async (key, tokens) =>
         adjustKey(deps, name, key, tokens, newAdjustmentId(deps), { timeoutMs: deps.timeoutMs }),
     }

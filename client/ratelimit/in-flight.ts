@@ -4,15 +4,16 @@
  * second bucket in the same quota, which every process can read.
  *
  * Invariants:
- * - Only a take from the key admits a request. A lost or stale mark changes a wait, never the limit.
+ * - Unless the quota fails open, only a take admits a request. A lost or stale mark changes a wait, never the limit.
  * - A request is marked before its take and unmarked after its refund, so an empty key without a mark is used up.
  * - A request marks only if it expects tokens, so rejected requests cannot keep each other waiting.
  */
 import { LIMITS } from '@leasehold/protocol'
+import type { LeaseholdError } from '../errors.js'
 import type { QuotaInternals } from '../quota/internals.js'
 import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
-import { rateLimitKey } from './key-and-cost.js'
+import { hashKey, MARKER_PREFIX } from './key-and-cost.js'
 
 /** How long a request waits for a decision if `wait` is not set. */
 export const DEFAULT_WAIT_MS = 250
@@ -20,6 +21,7 @@ export const DEFAULT_WAIT_MS = 250
 const RETRY_MS = 1_000
 const POLL_MS = 25
 const READ_MS_MAX = 5_000
+const OUTAGE_CODES: ReadonlySet<string> = new Set(['UNREACHABLE', 'NO_QUORUM'])
 /** A key has a new marker in each period, and only the last two are read, so the marks of a crashed process expire. */
 const PERIOD_MS = 60_000
 /** Marks are backdated by this much, for readers whose clocks are behind. */
@@ -44,21 +46,27 @@ export type MarkedAdmission = Admission & { readonly unmark?: () => void }
 type Charge = Readonly<{ key: string; cost: number }>
 
 /** The reads in flight, by quota handle. */
-const reads = new WeakMap<QuotaInternals, Map<string, Promise<Reading | null>>>()
+const reads = new WeakMap<QuotaInternals, Map<string, Promise<Reading | Admission | null>>>()
 
-const markerOf = (key: string, wallMs: number) => rateLimitKey(['(in flight)', Math.floor(wallMs / PERIOD_MS), key])
+const markerOf = (key: string, wallMs: number) => `${MARKER_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashKey(key)}`
 
-/** Returns null if the key needs no marker or cannot be read. The take then decides alone, and reports any error. */
+/**
+ * Returns null if the key needs no marker, and an admission if the quota fails open. Such a decision takes 1.5 s, so a
+ * take that followed would run out of time.
+ */
 async function read(quota: QuotaInternals, { key, cost }: Charge, plan: string | undefined, timeoutMs: number) {
   const wallMs = quota.clocks.wallMs()
   // Sent together, so that no request starts or ends between them.
-  const [own, current, previous] = await Promise.all([
-    quota.peek(key, cost, plan, timeoutMs),
-    quota.peek(markerOf(key, wallMs), 1, undefined, timeoutMs),
-    quota.peek(markerOf(key, wallMs - PERIOD_MS), 1, undefined, timeoutMs),
-  ]).catch(() => [])
-  if (!own?.windowMs || !current?.windowMs || (own.windowMs / own.limit) * cost <= RETRY_MS) return null
+  const checked = quota.check(key, cost, plan, timeoutMs)
+  const markers = Promise.all(
+    [wallMs, wallMs - PERIOD_MS].map((atMs) => quota.check(markerOf(key, atMs), 1, undefined, timeoutMs)),
+  ).catch(() => [])
+  const own = await checked
+  if (own.admitted && own.how === 'unavailable') return own
+  if (!own.windowMs || (own.windowMs / own.limit) * cost <= RETRY_MS) return null
   if (own.admitted ? own.how !== 'key' || own.shadow : own.reason) return null
+  const [current, previous] = await markers
+  if (!current?.windowMs) return null
   return {
     free: Math.max(cost, own.remaining),
     remaining: own.remaining,
@@ -89,7 +97,7 @@ export async function admitInFlight(
   const waitMs = wait === undefined ? 0 : parseWaitMs(wait, 'wait')
   const deadlineMs = clocks.monotonicMs() + waitMs
   const timeoutMs = Math.min(READ_MS_MAX, Math.max(waitMs, DEFAULT_WAIT_MS))
-  const pending = reads.get(quota) ?? new Map<string, Promise<Reading | null>>()
+  const pending = reads.get(quota) ?? new Map<string, Promise<Reading | Admission | null>>()
   reads.set(quota, pending)
   const id = JSON.stringify([key, cost, plan, timeoutMs])
 
@@ -99,12 +107,17 @@ export async function admitInFlight(
       const next = due.then(() => read(quota, charge, plan, timeoutMs)).finally(() => pending.delete(id))
       pending.set(id, next)
     }
-    const reading = await pending.get(id)
+    const reading = await pending.get(id)!.catch((error: LeaseholdError) => {
+      // An outage has used up the time. After any other failure the take decides alone, and reports any error.
+      if (OUTAGE_CODES.has(error.code) && deadlineMs - clocks.monotonicMs() < DEFAULT_WAIT_MS) throw error
+      return null
+    })
     const leftMs = Math.max(0, Math.ceil(deadlineMs - clocks.monotonicMs()))
     // The last take still needs time for its decision.
     const rest =
       wait === undefined ? options : { ...options, wait: Math.max(leftMs, Math.min(waitMs, DEFAULT_WAIT_MS)) }
     if (!reading || signal?.aborted) return admit(rest)
+    if ('admitted' in reading) return reading
 
     const { free, remaining, retryAfterMs, marked } = reading
     const expects = retryAfterMs <= leftMs && free >= cost

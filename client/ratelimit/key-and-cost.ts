@@ -11,6 +11,9 @@ const SKIPPED: KeyAndCost = Object.freeze({ cost: 0, key: undefined })
 /** Key of the bucket shared by all requests that have no key. */
 export const NO_KEY = '(no key)'
 
+/** The start of the keys that in-flight.ts uses. No request's key has it. */
+export const MARKER_PREFIX = '(in flight) '
+
 export type Awaitable<T> = T | PromiseLike<T>
 
 /** A rate-limit key, such as a header value or an ID, or a list of parts. A nullish or blank value means no key. */
@@ -124,14 +127,16 @@ export function rateLimitKey(key: Key): string {
   return toKey(key) ?? NO_KEY
 }
 
-/** Converts a value to a valid quota key. A string that is too long or is not well-formed Unicode is hashed. */
+/** Converts a value to a valid quota key. A string that is too long, reserved or not well-formed Unicode is hashed. */
 function toKey(value: unknown): string | null {
   const text = stringifyKey(value)
   if (text === null || text.trim() === '') return null
-  if (text.length <= LIMITS.quotaKeyBytesMax && utf8Bytes(text) <= LIMITS.quotaKeyBytesMax && isWellFormed(text))
-    return text
-  return `sha256:${createHash('sha256').update(text, 'utf16le').digest('base64url')}`
+  const fits = text.length <= LIMITS.quotaKeyBytesMax && utf8Bytes(text) <= LIMITS.quotaKeyBytesMax
+  return fits && isWellFormed(text) && !text.startsWith(MARKER_PREFIX) ? text : hashKey(text)
 }
+
+export const hashKey = (text: string): string =>
+  `sha256:${createHash('sha256').update(text, 'utf16le').digest('base64url')}`
 
 function stringifyKey(value: unknown): string | null {
   if (typeof value === 'string') return value

@@ -92,6 +92,7 @@ class DecisionTest(MiddlewareCase):
         self.assertEqual(rate_limit_key(("a,%", None, 7)), "a%2C%25, , 7")
         self.assertEqual(rate_limit_key([" ", None]), "(no key)")
         self.assertEqual(rate_limit_key(uuid.UUID(int=1)), "00000000-0000-0000-0000-000000000001")
+        self.assertRegex(rate_limit_key("(in flight) 1 a"), "^sha256:")
         self.assertEqual(rate_limit_key("é" * 128), "sha256:ecLEfRKhH9imWFATvbQZprUHq0zl5E6GtACoEIghJjU")
         self.assertEqual(rate_limit_key("\ud800"), "sha256:IFAi40KLfIJ2zyR7NuTlEttWUeXLNHLCU9nuiTqKx1A")
 

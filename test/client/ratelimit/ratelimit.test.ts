@@ -12,10 +12,12 @@ import {
   rateLimitMiddleware,
 } from '@leasehold/client/ratelimit'
 import type { TestCluster } from '@leasehold/client/testing'
+import { decodeRequest, OK, OP, OPERATIONS, TAKE, TAKEN } from '@leasehold/protocol'
 import fastify, { type FastifyRequest } from 'fastify'
 import t, { containing, type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { captureWarnings, claim } from '../support/assertions.js'
+import { FakeWorld } from '../support/fake.js'
 
 const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
 
@@ -267,6 +269,30 @@ claim('count takes statuses, and rateLimitKey names the bucket of any key', asyn
   }
   for (const count of [[], ['401'], [40], 401] as never[])
     t.throws(() => rateLimitFetch(client, 'logins', { key: () => 'a', count }), /count must be/)
+})
+
+claim('count does not lengthen the wait in an outage, and no request can name a marker', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('logins', { ...FIVE, perKey: true }))
+  cluster.partition()
+  for (const wait of [undefined, 2_000]) {
+    const route = rateLimitFetch(client, 'logins', { key: () => 'a', count: [401], wait })(() => new Response())
+    const startMs = cluster.time.nowMs
+    t.equal((await cluster.until(route(new Request('http://api.test/')))).status, 503)
+    t.ok(cluster.time.nowMs - startMs < (wait ?? 250) + 50)
+  }
+  t.match(rateLimitKey(`(in flight) 1 ${rateLimitKey('x'.repeat(300))}`), /^sha256:/)
+})
+
+t.test('count follows a quota that fails open, although its decision takes most of the wait', async (t) => {
+  const world = new FakeWorld()
+  const fields = TAKEN.encode({ taken: 0, remaining: 0, limit: 5, resetMs: 0, how: 'unavailable' })
+  world.answer = (request) => (request.op === OP.take ? [OK, ...fields] : world.obliging(request))
+  const options = { key: () => 'a', count: [401], wait: '2s' } as const
+  const route = rateLimitFetch(world.client(), 'logins', options)(() => new Response())
+  t.equal((await world.time.until(route(new Request('http://api.test/')))).status, 200)
+  const modes = world.got(OP.take).map(({ fields }) => decodeRequest(OPERATIONS.take, fields).take.mode)
+  t.strictSame(modes, [TAKE.check, TAKE.check, TAKE.check], 'no take waits for the same decision again')
 })
 
 claim("an unknown plan falls back to the quota's own limit", async (t, cluster) => {

@@ -96,13 +96,14 @@ def rate_limit_key(key: RequestKey) -> str:
 
 
 def to_key(value: RequestKey) -> str | None:
-    """Joins the parts, and hashes a key that is too long or is not valid Unicode."""
+    """Joins the parts, and hashes a key that is too long, reserved or not valid Unicode."""
     parts = ["" if part is None else key_text(part) for part in (value if isinstance(value, tuple | list) else [value])]
     if not any(part.strip() for part in parts):
         return None
     # The separator is escaped, so that a caller who controls one part cannot reach another caller's bucket.
     text = parts[0] if len(parts) == 1 else ", ".join(part.replace("%", "%25").replace(",", "%2C") for part in parts)
-    if is_valid_key(text):
+    # The Node.js middleware keeps its own buckets under this prefix.
+    if is_valid_key(text) and not text.startswith("(in flight) "):
         return text
     digest = hashlib.sha256(text.encode("utf-16-le", "surrogatepass")).digest()
     return f"sha256:{base64.urlsafe_b64encode(digest).decode().rstrip('=')}"
