@@ -72,6 +72,7 @@ export class KeyWaiters {
   #leader: PeerId | null = null
   #link: Stream<WaitRequest> | Source | null = null
   #lastId = 0
+  /** When the leader last responded, or if later, when this member began to wait for it. */
   #heardMs = 0
   #pingedMs = 0
   #tickedMs = 0
@@ -192,7 +193,7 @@ export class KeyWaiters {
       if (!this.#closed) this.#run()
     })
     if (this.#stopTicking !== null) return
-    this.#tickedMs = clock.monotonicMs()
+    this.#tickedMs = this.#heardMs = clock.monotonicMs()
     this.#stopTicking = clock.every(L.keyWaitTickMs, () => this.#tick())
   }
 
@@ -270,10 +271,13 @@ export class KeyWaiters {
     replies.batch(() => {
       for (const take of this.#undecided) this.#finish(take, UNDECIDED)
       if (nowMs - this.#heardMs < L.unavailableMs) return
-      for (const take of this.#live()) if (nowMs - take.addedMs >= L.unavailableMs) this.#finish(take, null)
+      // Behind a load balancer, a take may spend less than `unavailableMs` at each member, so its age counts.
+      for (const take of this.#live())
+        if (nowMs - take.sinceMs >= L.unavailableMs && nowMs - take.addedMs >= L.keyResendMs) this.#finish(take, null)
     })
     const busy = this.#unsent.size + this.#sent.size > 0 || (this.#link instanceof Stream && !this.#link.isIdle)
-    if (busy || !this.queues.isEmpty) return
+    // Without a leader, ticks continue so that the length of the outage is known.
+    if (busy || this.#link === null || !this.queues.isEmpty) return
     this.#stopTicking?.()
     this.#stopTicking = null
   }
