@@ -182,6 +182,42 @@ scenario('a client that polls gets turns beside waiting takes', [1, 10, 1], asyn
   t.ok(polled >= 4 && takes.length >= 15, `${polled} tokens for the poller, and ${takes.length} takes that wait`)
 })
 
+for (const [title, burst, least] of [
+  ['a client that polls late still gets turns', 5, 2],
+  ['a client that polls late does not hold up a bucket without room', 1, 0],
+] as const)
+  scenario(title, [1, 5, burst], async (t, { fleet }) => {
+    const busy = fleet.client().quota('q')
+    let [served, polled] = [0, 0]
+    const wait = async () => {
+      for (; ; served++) await busy.take(1, { key: 'k', timeout: '1h' })
+    }
+    for (let index = 0; index < 4; index++) void wait()
+    void (async () => {
+      for (;;) {
+        const admission = await fleet.admin.admit('q', 'k')
+        if (admission.admitted) polled++
+        else await fleet.sleep(admission.retryAfterMs + 600)
+      }
+    })()
+    await fleet.run(5_000)
+    t.ok(polled >= least && served + polled >= 23, `${polled} tokens for the poller, and ${served} for the others`)
+  })
+
+scenario('a take whose polls reach each member in turn follows whenUnavailable', [3, 1, 1], async (t, scene) => {
+  const { fleet, at, http } = scene
+  await fleet.set('open', { ...keyed(1, 1), whenUnavailable: 'allow' })
+  await fleet.run(100)
+  for (const member of fleet.cluster.members) member.isolate()
+  await fleet.run(3_000)
+  const polls = { members: [at[1], at[2]], pollMs: 500 }
+  const takes = [http(polls), watch(fleet.httpTake('open', { caller: 'c', key: 'k', ...polls }))]
+  await fleet.run(1_400)
+  t.strictSame(now(...takes), ['waiting', 'waiting'])
+  await fleet.run(1_100)
+  t.strictSame(now(...takes), ['NO_QUORUM', 'unavailable'])
+})
+
 const limits = { waitingMax: 8 }
 scenario('at the limit of waiters, acquires still wait, and clients poll', [1, 1, 1, { limits }], async (t, scene) => {
   const { fleet, http, node } = scene

@@ -54,6 +54,11 @@ interface PollPlace {
   ahead: number
   /** Tokens are kept for it only after a second denial, which shows that someone retries. */
   active: boolean
+  /** The largest take that can be served while its tokens are kept. */
+  readonly room: number
+  /** Whether the last retry came before `dueMs`. Only then is a larger take held up, and only until `dueMs`. */
+  prompt: boolean
+  dueMs: number
   untilMs: number
 }
 
@@ -116,12 +121,16 @@ export class LeaderQueues {
       const turn = { ...request, returned: 0, wanted: Math.min(wanted, place.tokens), kept: place.ahead }
       result = { ...buckets.take(view, key, turn, nowMs), remaining: result.remaining }
     }
-    const untilMs = nowMs + result.retryAfterMs * (1 + L.jitterRatio) + L.keyPollGraceMs
+    const dueMs = nowMs + result.retryAfterMs * (1 + L.jitterRatio) + L.keyPollGraceMs
+    const times = { dueMs, untilMs: dueMs + L.keyPollLateMs }
     if (result.granted > 0) {
       queue.place = null
       if (place?.active) this.#wake(queue)
-    } else if (inTurn) Object.assign(place, { active: true, untilMs })
-    else queue.place ??= { sinceMs: nowMs, tokens: least, ahead: queue.tokens, active: false, untilMs }
+    } else if (inTurn) Object.assign(place, { active: true, prompt: nowMs < place.dueMs, ...times })
+    else {
+      const state = { active: false, prompt: false, room: result.limit - least }
+      queue.place ??= { sinceMs: nowMs, tokens: least, ahead: queue.tokens, ...state, ...times }
+    }
     return result
   }
 
@@ -283,14 +292,18 @@ export class LeaderQueues {
     const { key } = queue.item
     const place = queue.place?.active ? queue.place : null
     // Its turn may have come early, and must not hold up the queue until the time that was promised.
-    if (place?.ahead === 0 && buckets.inspect(view, key, nowMs).remaining >= place.tokens)
-      place.untilMs = Math.min(place.untilMs, nowMs + POLL_GAP_MS)
+    if (place?.ahead === 0 && buckets.inspect(view, key, nowMs).remaining >= place.tokens) {
+      place.dueMs = Math.min(place.dueMs, nowMs + POLL_GAP_MS)
+      place.untilMs = Math.min(place.untilMs, place.dueMs + L.keyPollLateMs)
+    }
+    const holdsUp = place?.prompt === true && nowMs < place.dueMs
     let stalled = 0
     for (const waiter of queue.waiters) {
       if (waiter.ended) continue
       const { source, plan } = waiter
       const { least, wanted, sinceMs, untilMs } = waiter.request
-      const kept = stalled + (place !== null && sinceMs > place.sinceMs ? place.tokens : 0)
+      const yields = place !== null && sinceMs > place.sinceMs && (least <= place.room || holdsUp)
+      const kept = stalled + (yields ? place.tokens : 0)
       const request = { least, wanted: source.ready ? wanted : 0, returned: 0, plan, kept }
       const result = buckets.take(view, key, request, nowMs)
       if (result.granted > 0) this.#end(waiter, result)
