@@ -326,6 +326,7 @@ t.test('a waiter without a time limit never times out, and regains its place aft
   t.equal(d.execute(1e9 + 600_000, forever('h4', 3)).code, codeOf('STALE'))
   d.reload()
   t.same(holders(d, 2e9, 3), ['h2', 'h3', 'free'])
+  t.same(d.machine.waiters('a', 2), { waiters: [], count: 0 })
 })
 
 t.test('a pending expiry is processed before a cancellation', async (t) => {
