@@ -173,6 +173,17 @@ class WaitingTakeTest(Case):
         errors = self.run_async(Stub(self, lambda request: None).url, scenario)
         self.assertEqual([error.code for error in errors], ["UNREACHABLE"] * 3)
 
+    def test_a_quota_that_fails_open_admits_the_whole_queue(self):
+        stub = Stub(self, lambda request: response(200, {"taken": 1, "how": "unavailable", "limit": 2}))
+
+        def scenario(quota):
+            others = (quota.take(3, key="a"), quota.take(key="a", plan="pro"))
+            return asyncio.gather(*(quota.take(key="a") for _ in range(20)), *others, quota.take(2, key="a"))
+
+        self.assertTrue(all(self.run_async(stub.url, scenario)))
+        sent = [(body["cost"], body.get("plan")) for body in map(body_of, stub.requests)]
+        self.assertEqual(sent, [(1, None), (3, None), (1, "pro")])
+
     def test_threads_wait_on_one_connection_and_a_forked_child_on_its_own(self):
         release = threading.Event()
         stub = Stub(self, lambda request: TAKEN if body_of(request)["cost"] == 2 or release.wait(60) else None)

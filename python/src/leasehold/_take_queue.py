@@ -56,6 +56,16 @@ class _Queue:
             if take.key is None and admission.reset > 0:
                 rate = (admission.limit - admission.remaining) / admission.reset
                 self.turn = min(int(rate * _TURN), admission.limit // 2)
+            if admission._failed_open:
+                self._admit_all(admission)
+
+    def _admit_all(self, admission: Admission) -> None:
+        """The member would admit each valid take unchecked, but only after waiting for the leader again."""
+        with lock():
+            for waiter in self.waiters:
+                if waiter.take.plan == self.plan and waiter.take.cost <= admission.limit:
+                    waiter.admission = admission
+                    waiter.wakeup.set()
 
     @property
     def first(self) -> _Waiter | None:

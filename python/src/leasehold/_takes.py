@@ -35,6 +35,7 @@ class Admission:
     """The quota that denied a `take_all`."""
     headers: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """RateLimit, RateLimit-Policy and Retry-After, by lowercase name, for the response to your own caller."""
+    _failed_open: bool = field(default=False, compare=False, repr=False)
 
     def __bool__(self) -> bool:
         return self.admitted
@@ -105,4 +106,5 @@ def admission_of(reply: Reply) -> Admission:
         reason=get("reason"),
         quota=get("quota"),
         headers={name: reply.headers[name] for name in names if name in reply.headers},
+        _failed_open=get("how") == "unavailable",
     )
