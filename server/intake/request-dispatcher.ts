@@ -194,6 +194,18 @@ export class RequestDispatcher implements Recipient, ClientSession {
     if (!this.#closed && this.#revision >= CONTROLS_REVISION) this.#sink.notify?.(['paused', quota, pausedMs])
   }
 
+  /** Rejects the waiting takes whose permission has been removed. The state machine does the same for acquires. */
+  reauthorize(): void {
+    for (const entry of this.#table.queued()) {
+      const quota = entry.take?.items[0]?.quota
+      if (quota === undefined || this.#auth.may('quota:take', quota)) continue
+      const { code, message: detail } = this.#auth.deniedError('quota:take', quota)
+      this.#intake.quotas.withdraw(this, ticketOf(entry))
+      this.reply(ticketOf(entry), entry.attempt, ERRORS[code].wire, FAILURE.encode({ detail, retryAfterMs: 0 }))
+    }
+    if (this.#needsFlush) this.flush()
+  }
+
   /** The sender disconnected: sends no more replies. The replica keeps its waiters for a while, in case it retries. */
   close(): void {
     if (this.#closed) return

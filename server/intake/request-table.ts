@@ -81,6 +81,10 @@ export class RequestTable {
     return entry !== undefined && entry.op !== 0 && ticketOf(entry) === ticket ? entry : undefined
   }
 
+  queued(): Iterable<Entry> {
+    return this.#queued.values()
+  }
+
   isQueued(key: number | string): boolean {
     return this.#queued.has(key)
   }

@@ -107,7 +107,10 @@ export class Session implements SocketHandle, ReplySink {
   reauthorize(): void {
     if (this.auth === null) return
     if (this.auth.isInvalid()) this.close(CLOSE.policy, 'the credential is no longer valid; authenticate again')
-    else this.#watches.reauthorize(this.auth)
+    else {
+      this.#watches.reauthorize(this.auth)
+      this.#dispatcher?.reauthorize()
+    }
   }
 
   /** Sends an error frame and closes the session. */

@@ -47,3 +47,23 @@ t.test('with a second key, a rotating client keeps its place, and the revoked ke
   t.match(await stale, { status: 401 })
   await t.resolves(rotating)
 })
+
+t.test("removing a right ends a session's waiting takes, for that quota only", async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  const { key } = await fixture.key('taker', 'quota:take')
+  const client = fixture.client({ credential: key })
+  const spec = { perKey: true, bandwidths: [{ tokens: 1, perMs: 600_000 }] }
+  for (const name of ['lost', 'kept']) {
+    await fixture.asAdmin(`PUT /v1/quotas/${name}`, spec)
+    await client.admit(name, 'k')
+  }
+  const [lost, kept] = ['lost', 'kept'].map((name) => client.quota(name).take(1, { key: 'k', timeout: '1h' }))
+  const rejected = t.rejects(lost!, { code: 'FORBIDDEN' })
+  // The retry time of a peek counts the tokens that are owed to waiters.
+  const peek = () => fixture.request(fixture.admin, 'POST /v1/quotas/lost/take', { key: 'k', peek: true })
+  await eventually(async () => (await peek()).body.retryAfterMs > 900_000)
+  await fixture.allow('taker', 'quota:take=kept')
+  await rejected
+  await fixture.asAdmin('POST /v1/quotas/kept/keys/k/reset')
+  await t.resolves(kept!)
+})
