@@ -15,6 +15,7 @@ import {
   HELD,
   LIMITS,
   LOST,
+  mayWait,
   OFFERED,
   OK,
   OP,
@@ -65,6 +66,9 @@ function submit({ pending }: Context, request: FastifyRequest, operation: Operat
 export async function dispatch(context: Context, request: FastifyRequest, operation: Operation) {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
+  // A caller that gives up its wait gets no result, and must not be logged as a slow request.
+  span.waited =
+    operation.op === OP.take ? Boolean(operation.take.waitMs) : operation.op === OP.acquire && mayWait(operation)
   const result = await submit(context, request, operation)
   span.answeredMs = context.clock.monotonicMs()
   if (result === null) return null
