@@ -14,6 +14,7 @@ from support import Case, Stub, forward, problem, response, shared_member
 
 from leasehold import AsyncClient, Client
 from leasehold.middleware import ASGIRateLimit, WSGIRateLimit, address_key, rate_limit_key
+from leasehold.middleware._breaker import CircuitBreaker
 
 
 def hello(environ, start_response):
@@ -236,6 +237,16 @@ class OutageTest(MiddlewareCase):
             now[0] += 2.1
         stub.handle = lambda request: forward(self.member, request)
         self.assertEqual([get(app)[0] for _ in range(3)], [200, 200, 429])
+
+    def test_parallel_requests_all_reach_the_cluster_after_a_time_without_requests(self):
+        now = [100.0]
+        self.enter(mock.patch("time.monotonic", lambda: now[0]))
+        breaker = CircuitBreaker(timeout=0.25)
+        for idle, probes in ((1, [True, False, False]), (15, [True, True, True]), (0, [False, False, False])):
+            breaker.failed(started=now[0])
+            breaker.failed(started=now[0])
+            now[0] += idle
+            self.assertEqual([breaker.start_probe() for _ in probes], probes)
 
     def test_a_frozen_member_costs_the_timeout_of_the_middleware(self):
         for wait in (0, 0.05):

@@ -27,12 +27,14 @@ class CircuitBreaker:
         return self._failures >= _FAILURES_TO_OPEN
 
     def start_probe(self) -> bool:
-        """Whether this request is the probe. If it is canceled, the next is due after its timeout."""
+        """Whether this request is a probe. If it is canceled, the next is due after its timeout."""
         with lock():
             now = time.monotonic()
             if now < self._probe_at:
                 return False
-            self._probe_at = now + self._timeout + _PAUSE_MIN
+            # After a time without requests the outage may be long over, so all of them probe until one fails.
+            if now < self._probe_at + _PAUSE_MAX:
+                self._probe_at = now + self._timeout + _PAUSE_MIN
             return True
 
     def succeeded(self) -> None:
