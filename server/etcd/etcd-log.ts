@@ -279,6 +279,7 @@ export class EtcdLog implements ReplicatedLog {
       ? this.#peers.reachable.find((peer) => (to ? peer === to : eligible(peer)))
       : undefined
     if (successor === undefined) return false
+    this.#links.barrier()
     this.#input(() => this.#stepDown(successor))
     return true
   }

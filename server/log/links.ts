@@ -93,6 +93,11 @@ export class Links implements TransportListener {
     return this.#transport.send(to, CHANNEL.forward, encodeForward(message))
   }
 
+  /** Call before a leadership transfer: a peer that has seen the next term drops what was forwarded in this one. */
+  barrier(): void {
+    this.#transport?.barrier?.()
+  }
+
   /** The format negotiated with the peer, or null if there is no link. */
   formatOf(peer: PeerId): number | null {
     if (this.#transport?.isLinked(peer) !== true) return null

@@ -246,6 +246,7 @@ export class RaftLog implements ReplicatedLog, Voters {
   transferLeadership(to: PeerId | null, eligible: (peer: PeerId) => boolean = () => true): boolean {
     const target = this.leading ? (to ?? chooseSuccessor(this.#core.status, eligible)) : null
     if (target === null) return false
+    this.#links.barrier()
     let started = false
     this.#input(() => {
       started = this.#core.transferLeadership(target)

@@ -30,12 +30,21 @@ class ChannelBuffer {
     this.messagesMax = messagesMax
     this.bytesMax = bytesMax
   }
+
+  /** Counts a message as part of the next write, and returns the size of its frame. */
+  countTaken(body: Uint8Array): number {
+    this.takenMessages++
+    this.takenBytes += body.length
+    return body.length + FRAME_HEADER_BYTES
+  }
 }
 
 export class LinkOutbox {
   readonly #limits: PeerLimits
   readonly #channels: readonly ChannelBuffer[]
   readonly #control: Control[] = []
+  /** Messages that were queued before a barrier, in send order. */
+  readonly #ahead: { readonly state: ChannelBuffer; readonly body: Uint8Array }[] = []
 
   constructor(limits: PeerLimits) {
     this.#limits = limits
@@ -68,13 +77,22 @@ export class LinkOutbox {
     this.#control.push(kind)
   }
 
+  /** Sends the queued messages, except bulk ones, before any that are added later, whatever their priority. */
+  barrier(): void {
+    for (const state of this.#channels) {
+      if (state.channel === CHANNEL.bulk) continue
+      for (const body of state.queue.splice(state.next)) this.#ahead.push({ state, body })
+    }
+  }
+
   get bytes(): number {
     return this.#channels.reduce((sum, state) => sum + state.bytes, 0)
   }
 
   /** Whether there is nothing left to take. */
   get empty(): boolean {
-    return this.#control.length === 0 && this.#channels.every((state) => state.next === state.queue.length)
+    if (this.#control.length + this.#ahead.length > 0) return false
+    return this.#channels.every((state) => state.next === state.queue.length)
   }
 
   /** Returns the next write's buffers: at most `flushBytesMax` plus one message. Call `settle` after the write. */
@@ -82,12 +100,15 @@ export class LinkOutbox {
     const out: { kind: Channel | Control; body: Uint8Array }[] = []
     for (const kind of this.#control.splice(0)) out.push({ kind, body: EMPTY })
     let total = 0
+    while (this.#ahead.length > 0 && total < this.#limits.flushBytesMax) {
+      const { state, body } = this.#ahead.shift()!
+      total += state.countTaken(body)
+      out.push({ kind: state.channel, body })
+    }
     for (const state of this.#channels) {
       while (state.next < state.queue.length && total < this.#limits.flushBytesMax) {
         const body = state.queue[state.next++]!
-        state.takenMessages++
-        state.takenBytes += body.length
-        total += body.length + FRAME_HEADER_BYTES
+        total += state.countTaken(body)
         out.push({ kind: state.channel, body })
       }
       // Release taken messages, in amortized constant time.

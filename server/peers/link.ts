@@ -77,6 +77,11 @@ export class Link {
     return true
   }
 
+  /** See `Transport.barrier`. */
+  barrier(): void {
+    this.#outbox.barrier()
+  }
+
   /** Consumes bytes from the socket, or those that followed the handshake. */
   receive(chunk: Uint8Array): void {
     this.#receivedSinceTick = true

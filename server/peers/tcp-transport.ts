@@ -178,6 +178,10 @@ export class TcpTransport implements Transport {
     return this.#connections.get(to)?.link?.send(channel, bytes) ?? false
   }
 
+  barrier(): void {
+    for (const { link } of this.#connections.values()) link?.barrier()
+  }
+
   isLinked(peer: PeerId): boolean {
     return (this.#connections.get(peer)?.link ?? null) !== null
   }

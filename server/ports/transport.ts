@@ -44,6 +44,8 @@ export interface Transport {
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean
   /** Writes queued messages now instead of at the end of the event-loop iteration. Does not call the listener. */
   flush(): void
+  /** Keeps later messages from overtaking those queued on `raft` and `forward`. Needed only if channels have priorities. */
+  barrier?(): void
   isLinked(peer: PeerId): boolean
   /** The format negotiated with a linked peer, whatever the cluster uses. Absent if all peers run this version. */
   linkFormat?(peer: PeerId): number | undefined

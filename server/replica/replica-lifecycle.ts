@@ -69,6 +69,7 @@ export class ReplicaLifecycle implements Replica {
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
   readonly #ticks: Ticks
   readonly #clockRate: ClockRateMonitor
+  readonly #transferListeners = new Set<() => void>()
   #state: State = 'starting'
   #reportedMs = Number.NEGATIVE_INFINITY
   #transferredMs = Number.NEGATIVE_INFINITY
@@ -224,7 +225,13 @@ export class ReplicaLifecycle implements Replica {
   transferLeadership(member: string): boolean {
     const voters = this.state.configuration?.voters ?? []
     const peer = voters.find((one) => one === member || memberOf(one) === member)
-    return peer !== undefined && this.#log.transferLeadership(peer)
+    if (peer === undefined) return false
+    for (const listener of this.#transferListeners) listener()
+    return this.#log.transferLeadership(peer)
+  }
+  onTransfer(listener: () => void): () => void {
+    this.#transferListeners.add(listener)
+    return () => this.#transferListeners.delete(listener)
   }
 
   readBarrier(): Promise<void> {

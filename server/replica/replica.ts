@@ -112,6 +112,8 @@ export interface Replica {
   changeMembers(change: MembershipChange): Promise<void>
   /** Leader only. Starts a leadership transfer to `member`; returns false if that is not possible now. */
   transferLeadership(member: string): boolean
+  /** Called as `transferLeadership` starts. What the listener sends to the successor arrives before it takes over. */
+  onTransfer(listener: () => void): () => void
   /** Resolves once a read of the state sees everything acknowledged before the call. */
   readBarrier(): Promise<void>
   /** This process's incarnation; null until it is registered. */

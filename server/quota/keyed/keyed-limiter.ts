@@ -48,7 +48,7 @@ export class KeyedLimiter {
   readonly #sync: PeriodicSync
   readonly #firstSync: FirstSync
   readonly #persistence: BucketPersistence
-  readonly #unsubscribe: () => void
+  readonly #unsubscribe: readonly (() => void)[]
   #cancelSend: (() => void) | null = null
 
   constructor(deps: KeyedLimiterDeps) {
@@ -62,7 +62,10 @@ export class KeyedLimiter {
     this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
     this.#sync = new PeriodicSync(replica, this.#accounts, this.#persistence, clock, telemetry)
     this.#firstSync = new FirstSync(deps, this.#sync)
-    this.#unsubscribe = replica.onPeerMessage((from, message) => this.#handleMessage(from, message))
+    this.#unsubscribe = [
+      replica.onPeerMessage((from, message) => this.#handleMessage(from, message)),
+      replica.onTransfer(() => this.#sync.handOver(clock.monotonicMs())),
+    ]
   }
 
   /** Loads the persisted buckets. Must be called before the first request. */
@@ -159,7 +162,7 @@ export class KeyedLimiter {
   }
 
   async close(nowMs: number): Promise<void> {
-    this.#unsubscribe()
+    for (const unsubscribe of this.#unsubscribe) unsubscribe()
     this.#cancelSend?.()
     this.#firstSync.close()
     this.#sync.close(nowMs)

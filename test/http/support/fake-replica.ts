@@ -176,6 +176,9 @@ export class FakeReplica implements Replica {
   sendToPeer(): boolean {
     return false
   }
+  onTransfer(): () => void {
+    return () => {}
+  }
   onPeerMessage(): () => void {
     return () => {}
   }

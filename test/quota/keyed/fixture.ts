@@ -136,6 +136,9 @@ class FakeReplica implements Peering, Drawing {
   }
   /** Cumulative tokens drawn per quota. */
   readonly #drawnTotals = new Map<string, number>()
+  onTransfer(): () => void {
+    return () => {}
+  }
   onPeerMessage(listener: (from: PeerId, message: Uint8Array) => void): () => void {
     this.#peerListeners.add(listener)
     return () => this.#peerListeners.delete(listener)

@@ -98,11 +98,11 @@ export class LeaderCatchUp {
   }
 
   /** Sends the changed buckets to all members, if this member's copy is authoritative. */
-  replicate(nowMs: number): void {
+  replicate(nowMs: number, skipWithinMs?: number): void {
     if (this.#state.name !== 'replicating' || !this.#replica.leads) return
     this.awaitsFirstSync = false
     this.#buckets.copyVersion = Math.max(this.#buckets.copyVersion + 1, this.#term * VERSIONS_PER_TERM)
-    this.#sendUpdates(this.peers, nowMs)
+    this.#sendUpdates(this.peers, nowMs, skipWithinMs)
   }
 
   handleMessage(from: PeerId, message: ReplicationMessage, nowMs: number): void {
@@ -196,8 +196,8 @@ export class LeaderCatchUp {
     }
   }
 
-  #sendUpdates(peers: readonly PeerId[], nowMs: number): void {
-    const messages = this.#sender.tick(nowMs)
+  #sendUpdates(peers: readonly PeerId[], nowMs: number, skipWithinMs?: number): void {
+    const messages = this.#sender.tick(nowMs, skipWithinMs)
     for (const peer of peers) for (const message of messages) this.#replica.sendToPeer(peer, message)
   }
 }

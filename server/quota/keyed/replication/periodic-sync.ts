@@ -44,9 +44,14 @@ export class PeriodicSync {
     this.#stopTimer ??= this.#clock.every(L.syncMs, () => this.#tick())
   }
 
-  /** Stops the timer. A leader first replicates what has changed since its last tick. */
+  /** On the leader, replicates what has changed since its last tick, including buckets that are nearly full. */
+  handOver(nowMs: number): void {
+    if (this.#stopTimer !== null) this.catchUp.replicate(nowMs, 0)
+  }
+
+  /** Hands over, and stops the timer. */
   close(nowMs: number): void {
-    if (this.#stopTimer !== null) this.catchUp.replicate(nowMs)
+    this.handOver(nowMs)
     this.#stopTimer?.()
     this.#stopTimer = null
   }

@@ -26,9 +26,9 @@ export class BucketSender {
   }
 
   /** Returns the messages of one tick, in the order in which they must be sent. */
-  tick(nowMs: number): readonly Uint8Array[] {
+  tick(nowMs: number, skipWithinMs: number = L.keyReplicateMsMin): readonly Uint8Array[] {
     const first = this.needsFullSync ? [this.#startRound()] : []
-    const rows = this.#drainRows(nowMs)
+    const rows = this.#drainRows(skipWithinMs, nowMs)
     const ids = this.#buckets.dedup.drainUnsent(L.keyRowsPerTick)
     const messages = [...rows.flatMap((one) => this.#encodeRows(one)), ...this.#encodeDedup(ids)]
     this.#messages += messages.length
@@ -58,8 +58,8 @@ export class BucketSender {
   }
 
   /** Changes go before the full sync, so a long sync does not add to what a leader change can lose. */
-  #drainRows(nowMs: number): readonly BucketRows[] {
-    const changed = this.#buckets.drainRows(MARK.replicate, L.keyRowsPerTick, L.keyReplicateMsMin, nowMs)
+  #drainRows(skipWithinMs: number, nowMs: number): readonly BucketRows[] {
+    const changed = this.#buckets.drainRows(MARK.replicate, L.keyRowsPerTick, skipWithinMs, nowMs)
     const budget = L.keyRowsPerTick - countRows(changed)
     if (!this.#syncing || budget <= 0) return changed
     const synced = this.#buckets.drainRows(MARK.resync, budget, L.keyReplicateMsMin, nowMs)
