@@ -41,12 +41,7 @@ async function startPair(t: Test, a: Sockets, b: Sockets) {
   t.teardown(() => fixture.close())
   const [one, two] = [await fixture.member(A), await fixture.member(B)]
   for (const { transport } of [one, two]) transport.peers([one, two])
-  // On a busy machine, a handshake can time out before the one that decides.
-  const decided = () => telemetry.logs.filter(({ fields }) => fields?.reason !== 'TLS handshake timeout')
-  const logged = (event: string) =>
-    decided()
-      .filter((log) => log.event === event)
-      .map(({ fields }) => fields)
+  const logged = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
   return { fixture, one, two, logged, linked: () => one.transport.isLinked(B) && two.transport.isLinked(A) }
 }
 

@@ -58,9 +58,8 @@ t.test('replies', async (t) => {
     INVALID_ARGUMENT: protocol.FAILURE,
   }
   for (const { reply, hex, values } of golden.replies) {
-    // A later release may add fields, which these vectors lack.
-    const decoded = Object.entries(codecs[reply]!.decode(arrayOf(hex)) as object)
-    t.match(Object.fromEntries(decoded.filter(([, value]) => value !== undefined)), values, reply)
+    const addedSince = reply === 'cancelWait' ? { matched: undefined } : {}
+    t.match(codecs[reply]!.decode(arrayOf(hex)), { ...values, ...addedSince }, reply)
     t.equal(hexOf(pack(codecs[reply]!.encode(values))), hex, reply)
   }
 })
