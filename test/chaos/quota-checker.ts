@@ -42,14 +42,21 @@ const SLACK = 1e-6
 /** Only tries windows that start at one take and end at another, because no other window can be worse. */
 function worstWindow({ tokens, perMs, burst }: Bandwidth, takes: readonly Take[]) {
   const byEnd = takes.toSorted(([, , , a], [, , , b]) => a - b)
+  // A long run has a billion windows. Reading tuples for each would take minutes.
+  const column = (field: 1 | 2 | 3) => Float64Array.from(byEnd, (take) => take[field])
+  const [counts, starts, ends] = [column(1), column(2), column(3)]
   let worst: { tokens: number; admitted: number; fromMs: number; untilMs: number } | null = null
-  for (const fromMs of new Set(takes.map(([, , from]) => from))) {
-    let admitted = 0
-    for (const [, count, from, untilMs] of byEnd) {
-      if (from < fromMs) continue
-      admitted += count
-      const excess = admitted - burst - ((untilMs - fromMs) * tokens) / perMs
-      if (excess > SLACK * burst && excess > (worst?.tokens ?? 0)) worst = { tokens: excess, admitted, fromMs, untilMs }
+  let worstExcess = SLACK * burst
+  let first = 0
+  for (const fromMs of new Set(starts.toSorted())) {
+    while (ends[first]! < fromMs) first++
+    for (let at = first, admitted = 0; at < ends.length; at++) {
+      if (starts[at]! < fromMs) continue
+      admitted += counts[at]!
+      const excess = admitted - burst - ((ends[at]! - fromMs) * tokens) / perMs
+      if (excess <= worstExcess) continue
+      worstExcess = excess
+      worst = { tokens: excess, admitted, fromMs, untilMs: ends[at]! }
     }
   }
   return worst
