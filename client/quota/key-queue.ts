@@ -298,7 +298,7 @@ export class KeyQueue {
     while (waiting.first !== null && rejectIfLate(waiting.first));
   }
 
-  /** While the oldest take waits, no reply would tell a take with an earlier deadline that it is hopeless. */
+  /** Rejects a take early if it must miss its deadline. While an older take waits, no other reply would show that. */
   #peekFor(take: Queued<KeyTake>): void {
     const { call, first } = this.#inFlight ?? {}
     if (this.#peeking || !take.waiting || !call?.waits || take.timeout.deadlineMs >= first!.timeout.deadlineMs) return

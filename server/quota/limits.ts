@@ -87,7 +87,7 @@ export const QUOTA_LIMITS = {
   keyQueuesPerSweep: 2_000,
   /** A follower's takes leave the leader's queues if it is silent for this long. */
   keyFollowerSilenceMs: 1_000,
-  /** Takes that poll stop holding up a key's queue if they retry this much later than they were told to. */
+  /** Takes that poll stop holding up a key's queue if they retry this long after their retry time. */
   keyPollGraceMs: 250,
   /** How much longer they keep their place. Python 0.3.0 adds up to 1 s of jitter to its retries. */
   keyPollLateMs: 1_000,

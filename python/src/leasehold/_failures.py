@@ -1,4 +1,4 @@
-"""Tells failures of the network and of files from exceptions that interrupt a call.
+"""Distinguishes failures of the network and of files from exceptions that interrupt a call.
 
 A signal handler can raise any exception at any point, and often raises an OSError such as TimeoutError. Invariant:
 every `except OSError` in this package re-raises unless `is_io_failure` holds.

@@ -108,7 +108,7 @@ class WaitingTake:
         except BaseException:
             self._leave()  # A signal handler may have interrupted the first.
             raise
-        # The member has the last word. A queue that was only slow denies nothing, and an outage is reported as one.
+        # After a timeout, one last request decides, so that a slow queue or an outage is not reported as a denial.
         return await self._send(self._waiter.take) if admission is None else admission
 
     async def _wait_in_queue(self) -> Admission | None:
