@@ -7,6 +7,7 @@ import { type ConsoleFixture, MEMBERS, pollNow, signIn } from '../fixture.js'
 
 /** Longer than the interval at which the overview polls. */
 const QUIET_MS = 3_500
+const LISTED_WITHIN_MS = 30_000
 
 const banner = (page: Page): Locator => page.getByRole('alert').getByText('may be out of date')
 const signInForm = (page: Page): Locator => page.getByRole('heading', { name: 'Sign in to Leasehold' })
@@ -105,6 +106,9 @@ export async function navigation(t: Test, fixture: ConsoleFixture): Promise<void
   const sent = `performance.getEntriesByType('resource').filter(({ startTime }) => startTime > ${hiddenAt}).length`
   t.equal(await page.evaluate(sent), 0, 'a hidden tab sends nothing')
   await Promise.all([page.waitForResponse('**/v1/cluster'), setHidden(false)])
+  // The browser lists a request only some time after its response has arrived.
+  const untilMs = performance.now() + LISTED_WITHIN_MS
+  while ((await page.evaluate(sent)) === 0 && performance.now() < untilMs) await sleep(20)
   t.not(await page.evaluate(sent), 0, 'and resumes when it is shown')
 }
 
