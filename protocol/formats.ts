@@ -100,5 +100,8 @@ export const OFFER_EXTENSION_FORMAT = 5
 /** Lets takes wait for a key in a queue at the leader. */
 export const KEY_QUEUE_FORMAT = 5
 
+/** Adds allowances, their usage, and the anchors of keys. */
+export const ALLOWANCE_FORMAT = 5
+
 /** The active format of a cluster until all of its members support a later one. */
 export const FIRST_FORMAT = 1

@@ -51,6 +51,12 @@ export const LIMITS = {
   quotaPlansMax: 100,
   /** Keys with an assigned plan, across all quotas. */
   keyPlansMax: 100_000,
+  /** Keys with an anchor, across all quotas. */
+  keyAnchorsMax: 100_000,
+  /** The size of an allowance, and of a grant of extra tokens. Their sum is still an integer in a RateLimit header. */
+  allowanceTokensMax: 100_000_000_000_000,
+  /** Takes whose IDs are remembered, so that a retry is not charged again. Settles, resets and grants have as many. */
+  usageRequestsMax: 524_288,
   /** Blocked keys, across all quotas. */
   keyBlocksMax: 100_000,
   /** The longest pause of a quota or block of a key. */

@@ -48,7 +48,8 @@ export function reply<F extends Readonly<Record<string, ReplyField>>>(fields: F)
   const required = all.length - omissions.length
   const nested = all.flatMap((field, at) => (field.nested === undefined ? [] : [{ at, codec: field.nested }]))
   const absents = all.map(({ omission }) => omission?.absent)
-  const needsCopy = nested.length > 0 || absents.some((absent) => absent !== undefined)
+  /** A reply up to this length has nothing to convert or fill in. */
+  const plainLength = absents.some((absent) => absent !== undefined) ? -1 : (nested[0]?.at ?? Number.POSITIVE_INFINITY)
   return {
     fields,
     encode(named) {
@@ -58,7 +59,7 @@ export function reply<F extends Readonly<Record<string, ReplyField>>>(fields: F)
       return values
     },
     decode(encoded) {
-      if (!needsCopy) return shape.toObject(encoded) as ValuesOf<F>
+      if (encoded.length <= plainLength) return shape.toObject(encoded) as ValuesOf<F>
       const values = absents.map((absent, at) => (at < encoded.length ? encoded[at] : absent))
       for (const { at, codec } of nested) if (at < encoded.length) values[at] = codec.decode(values[at])
       return shape.toObject(values) as ValuesOf<F>
@@ -74,6 +75,18 @@ export const oneOf = <const T extends string>(values: readonly T[], description:
 
 /** A field that older members omit, or that applies only sometimes. No required field may follow it. */
 export const optional = <T>(field: ReplyField<T>) => ({ ...field, omission: {} })
+
+/** An optional field that may be absent while a later one is present. It is then sent as null. */
+export function skippable<T>(field: ReplyField<T>) {
+  const { encode = (one: T): unknown => one, decode = (encoded: unknown) => encoded as T } = field.nested ?? {}
+  return optional<T>({
+    schema: field.schema,
+    nested: {
+      encode: (one) => (one === undefined ? null : encode(one)),
+      decode: (encoded) => (encoded === null ? (undefined as T) : decode(encoded)),
+    },
+  })
+}
 
 /** A field that is not sent if it has the value `absent`, unless a later field is, or the one that it is `joined` to. */
 export const omittedIf = <T>(field: Field<T> | ReplyField<T>, absent: T, presence?: 'joined') => ({

@@ -43,6 +43,11 @@ export const OP = {
   shardSizeSet: 39,
   backupRecord: 40,
   cancelTake: 41,
+  usageTake: 42,
+  usageAdjust: 43,
+  keyAnchorSet: 44,
+  keyGrant: 45,
+  quotaUsage: 46,
 } as const
 
 /** Operations that only members append to the log. */
@@ -83,6 +88,9 @@ export const CHANGES: ReadonlySet<number> = new Set([
   OP.workerCordon,
   OP.shardSizeSet,
   OP.backupRecord,
+  OP.usageTake,
+  OP.usageAdjust,
+  OP.keyAnchorSet,
 ])
 
 export const WORK_CLASSES = {
@@ -126,6 +134,11 @@ export const WORK_CLASSES = {
   [OP.shardSizeSet]: 4,
   [OP.backupRecord]: 4,
   [OP.cancelTake]: 2,
+  [OP.usageTake]: 4,
+  [OP.usageAdjust]: 4,
+  [OP.keyAnchorSet]: 4,
+  [OP.keyGrant]: 4,
+  [OP.quotaUsage]: 6,
 } as const
 
 // biome-ignore format: one line for each function
@@ -146,9 +159,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.detail, o.retryAfterMs, o.cost, o.most],
     toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], cost: v[2], most: v[3] }),
   },
-  'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs': {
-    toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs],
-    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], remaining: v[2], limit: v[3], resetMs: v[4], quota: v[5], windowMs: v[6], reason: v[7], blockedMs: v[8] }),
+  'detail retryAfterMs remaining limit resetMs quota windowMs reason blockedMs limits': {
+    toArray: (o) => [o.detail, o.retryAfterMs, o.remaining, o.limit, o.resetMs, o.quota, o.windowMs, o.reason, o.blockedMs, o.limits],
+    toObject: (v) => ({ detail: v[0], retryAfterMs: v[1], remaining: v[2], limit: v[3], resetMs: v[4], quota: v[5], windowMs: v[6], reason: v[7], blockedMs: v[8], limits: v[9] }),
   },
   'epoch': {
     toArray: (o) => [o.epoch],
@@ -173,6 +186,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'incarnation': {
     toArray: (o) => [o.incarnation],
     toObject: (v) => ({ incarnation: v[0] }),
+  },
+  'key per startMs endMs used granted plan': {
+    toArray: (o) => [o.key, o.per, o.startMs, o.endMs, o.used, o.granted, o.plan],
+    toObject: (v) => ({ key: v[0], per: v[1], startMs: v[2], endMs: v[3], used: v[4], granted: v[5], plan: v[6] }),
   },
   'key ratePerS errorPerS': {
     toArray: (o) => [o.key, o.ratePerS, o.errorPerS],
@@ -201,6 +218,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'name holder token ttlMs remainingMs state waiters meta slot slots holderCount others': {
     toArray: (o) => [o.name, o.holder, o.token, o.ttlMs, o.remainingMs, o.state, o.waiters, o.meta, o.slot, o.slots, o.holderCount, o.others],
     toObject: (v) => ({ name: v[0], holder: v[1], token: v[2], ttlMs: v[3], remainingMs: v[4], state: v[5], waiters: v[6], meta: v[7], slot: v[8], slots: v[9], holderCount: v[10], others: v[11] }),
+  },
+  'name kind limit windowMs remaining resetMs exhausted used resetAtMs': {
+    toArray: (o) => [o.name, o.kind, o.limit, o.windowMs, o.remaining, o.resetMs, o.exhausted, o.used, o.resetAtMs],
+    toObject: (v) => ({ name: v[0], kind: v[1], limit: v[2], windowMs: v[3], remaining: v[4], resetMs: v[5], exhausted: v[6], used: v[7], resetAtMs: v[8] }),
   },
   'name version available outstanding spec pausedMs': {
     toArray: (o) => [o.name, o.version, o.available, o.outstanding, o.spec, o.pausedMs],
@@ -254,6 +275,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.name, o.tenant],
     toObject: (v) => ({ op: v[0], name: v[1], tenant: v[2] }),
   },
+  'op name window per after limit': {
+    toArray: (o) => [o.op, o.name, o.window, o.per, o.after, o.limit],
+    toObject: (v) => ({ op: v[0], name: v[1], window: v[2], per: v[3], after: v[4], limit: v[5] }),
+  },
   'op prefix after limit': {
     toArray: (o) => [o.op, o.prefix, o.after, o.limit],
     toObject: (v) => ({ op: v[0], prefix: v[1], after: v[2], limit: v[3] }),
@@ -266,6 +291,14 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.principal, o.change],
     toObject: (v) => ({ op: v[0], principal: v[1], change: v[2] }),
   },
+  'op principal id check attempt upTo items': {
+    toArray: (o) => [o.op, o.principal, o.id, o.check, o.attempt, o.upTo, o.items],
+    toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], check: v[3], attempt: v[4], upTo: v[5], items: v[6] }),
+  },
+  'op principal id check kind per takenAtMs item': {
+    toArray: (o) => [o.op, o.principal, o.id, o.check, o.kind, o.per, o.takenAtMs, o.item],
+    toObject: (v) => ({ op: v[0], principal: v[1], id: v[2], check: v[3], kind: v[4], per: v[5], takenAtMs: v[6], item: v[7] }),
+  },
   'op principal name durationMs request': {
     toArray: (o) => [o.op, o.principal, o.name, o.durationMs, o.request],
     toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], durationMs: v[3], request: v[4] }),
@@ -273,6 +306,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'op principal name holder ttlMs waitMs priority lockDelayMs meta request': {
     toArray: (o) => [o.op, o.principal, o.name, o.holder, o.ttlMs, o.waitMs, o.priority, o.lockDelayMs, o.meta, o.request],
     toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], holder: v[3], ttlMs: v[4], waitMs: v[5], priority: v[6], lockDelayMs: v[7], meta: v[8], request: v[9] }),
+  },
+  'op principal name key anchor request': {
+    toArray: (o) => [o.op, o.principal, o.name, o.key, o.anchor, o.request],
+    toObject: (v) => ({ op: v[0], principal: v[1], name: v[2], key: v[3], anchor: v[4], request: v[5] }),
   },
   'op principal name key durationMs request': {
     toArray: (o) => [o.op, o.principal, o.name, o.key, o.durationMs, o.request],
@@ -326,6 +363,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.principal, o.takenAtMs],
     toObject: (v) => ({ op: v[0], principal: v[1], takenAtMs: v[2] }),
   },
+  'op quota key tokens per request': {
+    toArray: (o) => [o.op, o.quota, o.key, o.tokens, o.per, o.request],
+    toObject: (v) => ({ op: v[0], quota: v[1], key: v[2], tokens: v[3], per: v[4], request: v[5] }),
+  },
   'op quota key tokens request': {
     toArray: (o) => [o.op, o.quota, o.key, o.tokens, o.request],
     toObject: (v) => ({ op: v[0], quota: v[1], key: v[2], tokens: v[3], request: v[4] }),
@@ -354,6 +395,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.op, o.watchId],
     toObject: (v) => ({ op: v[0], watchId: v[1] }),
   },
+  'outcome replayed taken atMs item usage': {
+    toArray: (o) => [o.outcome, o.replayed, o.taken, o.atMs, o.item, o.usage],
+    toObject: (v) => ({ outcome: v[0], replayed: v[1], taken: v[2], atMs: v[3], item: v[4], usage: v[5] }),
+  },
   'pool': {
     toArray: (o) => [o.pool],
     toObject: (v) => ({ pool: v[0] }),
@@ -370,9 +415,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.quotas, o.next],
     toObject: (v) => ({ quotas: v[0], next: v[1] }),
   },
-  'remaining limit resetMs replayed': {
-    toArray: (o) => [o.remaining, o.limit, o.resetMs, o.replayed],
-    toObject: (v) => ({ remaining: v[0], limit: v[1], resetMs: v[2], replayed: v[3] }),
+  'remaining limit resetMs replayed limits': {
+    toArray: (o) => [o.remaining, o.limit, o.resetMs, o.replayed, o.limits],
+    toObject: (v) => ({ remaining: v[0], limit: v[1], resetMs: v[2], replayed: v[3], limits: v[4] }),
   },
   'remainingMs replayed': {
     toArray: (o) => [o.remainingMs, o.replayed],
@@ -386,9 +431,9 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
     toArray: (o) => [o.subject],
     toObject: (v) => ({ subject: v[0] }),
   },
-  'taken remaining limit resetMs how nextMs windowMs shadow': {
-    toArray: (o) => [o.taken, o.remaining, o.limit, o.resetMs, o.how, o.nextMs, o.windowMs, o.shadow],
-    toObject: (v) => ({ taken: v[0], remaining: v[1], limit: v[2], resetMs: v[3], how: v[4], nextMs: v[5], windowMs: v[6], shadow: v[7] }),
+  'taken remaining limit resetMs how nextMs windowMs shadow limits takenAtMs': {
+    toArray: (o) => [o.taken, o.remaining, o.limit, o.resetMs, o.how, o.nextMs, o.windowMs, o.shadow, o.limits, o.takenAtMs],
+    toObject: (v) => ({ taken: v[0], remaining: v[1], limit: v[2], resetMs: v[3], how: v[4], nextMs: v[5], windowMs: v[6], shadow: v[7], limits: v[8], takenAtMs: v[9] }),
   },
   'token claimWithinMs ttlMs replayed slot slots': {
     toArray: (o) => [o.token, o.claimWithinMs, o.ttlMs, o.replayed, o.slot, o.slots],
@@ -405,6 +450,10 @@ export const SHAPES: Readonly<Record<string, Shape>> = {
   'token ttlMs remainingMs replayed holder clusterMs slot slots': {
     toArray: (o) => [o.token, o.ttlMs, o.remainingMs, o.replayed, o.holder, o.clusterMs, o.slot, o.slots],
     toObject: (v) => ({ token: v[0], ttlMs: v[1], remainingMs: v[2], replayed: v[3], holder: v[4], clusterMs: v[5], slot: v[6], slots: v[7] }),
+  },
+  'usage next': {
+    toArray: (o) => [o.usage, o.next],
+    toObject: (v) => ({ usage: v[0], next: v[1] }),
   },
   'version replayed': {
     toArray: (o) => [o.version, o.replayed],

@@ -4,6 +4,7 @@ import { isAbsent } from '../codec/optional.js'
 import type { Named } from '../codec/shape.js'
 import type { Op } from '../ops.js'
 import { invalidArgument } from '../protocol-error.js'
+import { ALLOWANCE_OPS } from './allowances.js'
 import { CLUSTER_OPS, INTERNAL_OPS } from './cluster.js'
 import { LEASE_OPS } from './leases.js'
 import type { CommandOperation, Decoded, Operation, QueryOperation } from './operation.js'
@@ -15,6 +16,7 @@ import { WORKER_OPS } from './workers.js'
 /** Written out, or the compiler would repeat the type of every field in this module's declaration file. */
 type Operations = typeof LEASE_OPS &
   typeof QUOTA_OPS &
+  typeof ALLOWANCE_OPS &
   typeof POOL_OPS &
   typeof WORKER_OPS &
   typeof WATCH_OPS &
@@ -24,6 +26,7 @@ type Operations = typeof LEASE_OPS &
 export const OPERATIONS: Operations = {
   ...LEASE_OPS,
   ...QUOTA_OPS,
+  ...ALLOWANCE_OPS,
   ...POOL_OPS,
   ...WORKER_OPS,
   ...WATCH_OPS,

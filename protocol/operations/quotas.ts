@@ -1,11 +1,13 @@
 /** Operations on quotas and their keys. */
-import { listOf, nested, oneOf, optional, type ReplyOf, reply, value } from '../codec/reply.js'
-import { CONDITION_FORMAT, KEY_FORMAT, QUOTA_CONTROL_FORMAT, QUOTA_FORMAT } from '../formats.js'
+import { listOf, nested, oneOf, optional, type ReplyOf, reply, skippable, value } from '../codec/reply.js'
+import { ALLOWANCE_FORMAT, CONDITION_FORMAT, KEY_FORMAT, QUOTA_CONTROL_FORMAT, QUOTA_FORMAT } from '../formats.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument } from '../protocol-error.js'
+import { LIMIT_STATE } from '../quota/limit-state.js'
 import {
   checkQuotaKey,
   checkQuotaSpec,
+  hasAllowanceFields,
   type QuotaSpec,
   quotaFields,
   quotaOfFields,
@@ -38,19 +40,31 @@ const QUOTA_SPEC: Field<QuotaSpec> = {
       return spec
     },
   }),
-  formatOf: ({ plans }) => (Object.keys(plans).length > 0 ? KEY_FORMAT : QUOTA_FORMAT),
+  formatOf(spec) {
+    if (hasAllowanceFields(spec)) return ALLOWANCE_FORMAT
+    return Object.keys(spec.plans).length > 0 ? KEY_FORMAT : QUOTA_FORMAT
+  },
 }
 const CONDITION = { ...trailing(IF_VERSION, { format: CONDITION_FORMAT }), from: 'http' } as const
-const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
+export const KEY = text(`Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`, checkQuotaKey)
 const DURATION_MS = integer(0, LIMITS.suspensionMsMax, 'How long to reject takes; 0 ends the pause or the block')
 
+export const ADJUSTMENT_ID = text('A repeat with the same ID is not applied again', (id, name) =>
+  checkVisible(id, name, LIMITS.changeNameBytesMax),
+)
+/** The plan whose allowances an adjustment's reply shows. Requires ALLOWANCES_REVISION. */
+export const NAMED_PLAN = tagged(NAME, { tag: 1, format: ALLOWANCE_FORMAT })
+
+/** Describes all of a key's limits together: `remaining` and `limit` are the smallest among them. */
 export const BUCKET = {
   remaining: natural('Whole tokens left, as far as the responding member knows'),
   limit: natural('The most tokens that can be taken at once'),
   resetMs: natural('Time until the bucket is full again if nothing more is taken'),
 }
-/** The time that an empty bucket takes to fill. Older members omit it. */
+/** The `windowMs` of the limit whose size is `limit`. Older members omit it. */
 const WINDOW_MS = optional(value<number>())
+/** Rates in the order of the spec, then allowances, shortest period first. Absent if the only limit is one rate. */
+const EACH_LIMIT = skippable(listOf(LIMIT_STATE))
 
 /**
  * Why a take was admitted.
@@ -74,7 +88,10 @@ export const TAKEN = reply({
   nextMs: optional(value<number>()),
   windowMs: WINDOW_MS,
   /** Present if the quota is in shadow mode, also when it had the tokens. */
-  shadow: optional(value<true>()),
+  shadow: skippable(value<true>()),
+  limits: EACH_LIMIT,
+  /** Present if the take was counted in calendar windows, also over a shadow quota's limit. Pass it to the settle. */
+  takenAtMs: optional(value<number>()),
 })
 
 /** Why a take was rejected whatever its buckets hold. `blocked` takes precedence if both apply. */
@@ -88,10 +105,15 @@ export const EXCEEDED = reply({
   /** The requested quota that is exhausted. Older members omit it. */
   quota: optional(NAME),
   windowMs: WINDOW_MS,
-  reason: optional(value<SuspensionReason>()),
+  reason: skippable(value<SuspensionReason>()),
   /** With `reason`: the rest of the block alone, or 0. */
-  blockedMs: optional(value<number>()),
+  blockedMs: skippable(value<number>()),
+  /** Only from ALLOWANCES_REVISION on, because older clients would mistake a skipped `reason` for one. */
+  limits: EACH_LIMIT,
 })
+
+/** A key after a settle, a reset or a grant. */
+export const ADJUSTED = reply({ ...BUCKET, replayed: REPLAYED, limits: EACH_LIMIT })
 
 /** The client's allotment of a quota from this member. */
 export const DRAWN = reply({
@@ -135,6 +157,7 @@ const QUOTA_ROW = reply({
 
 export type Taken = ReplyOf<typeof TAKEN>
 export type Exceeded = ReplyOf<typeof EXCEEDED>
+export type Adjusted = ReplyOf<typeof ADJUSTED>
 export type Drawn = ReplyOf<typeof DRAWN>
 export type QuotaRow = ReplyOf<typeof QUOTA_ROW>
 
@@ -271,11 +294,15 @@ export const QUOTA_OPS = {
       key: KEY,
       /** Null resets the key to a full bucket. */
       tokens: nullable(integer(-LIMITS.quotaTokensMax, LIMITS.quotaTokensMax, 'Tokens to charge, or to refund')),
-      request: text('A repeat with the same ID is not applied again', (id, name) =>
-        checkVisible(id, name, LIMITS.changeNameBytesMax),
-      ),
+      request: ADJUSTMENT_ID,
+      plan: NAMED_PLAN,
+      /** From the reply to the take. Without it, a settle goes to the current windows of the key's allowances. */
+      takenAtMs: tagged(integer(1, Number.MAX_SAFE_INTEGER, 'The takenAtMs of the take that is settled'), {
+        tag: 2,
+        format: ALLOWANCE_FORMAT,
+      }),
     },
-    reply: reply({ ...BUCKET, replayed: REPLAYED }),
+    reply: ADJUSTED,
     permissions: ['quota:take', 'quota:set'],
   }),
   quotaGet: query({

@@ -6,12 +6,19 @@
  *    n × (tokens, perMs, burst), n × (key, quota)]
  *
  * From format 3, if there are plans, this is followed by [true, n × (name, n × (tokens, perMs, burst))].
+ *
+ * From format 5, if `allowances` or `timeZone` is given, [false, timeZone, complete, n × (limit, n × (tokens, per))]
+ * follows. Limit 0 is the quota's own, and its plans count from 1. A limit that is not listed has `allowances: []` if
+ * `complete` is true, and otherwise omits them.
  */
 
+import { ArrayReader } from '../codec/array-reader.js'
 import { LIMITS } from '../limits.js'
 import { invalidArgument, invalidValue } from '../protocol-error.js'
 import { checkArray, checkBoolean, checkInteger, checkNatural, checkString, checkText } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
+import { type Allowance, checkAllowances, checkTimeZone, DEFAULT_TIME_ZONE, PERIODS, type Period } from './allowance.js'
+import { parseRateForm } from './short-forms.js'
 
 /**
  * One rate limit, enforced as a token bucket that refills continuously at `tokens` per `perMs` and holds up to `burst`.
@@ -42,8 +49,18 @@ export type WhenUnavailable = 'deny' | 'allow'
 
 /** The settings of a quota: its rate limits, and how it shares a parent quota with its siblings. */
 export interface QuotaSpec {
-  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
+  /** Up to four rate limits, each with a different `perMs`. A take must fit all of them. Required without `allowances`. */
   readonly bandwidths: readonly Bandwidth[]
+  /**
+   * Per-key quotas only: limits on each key's usage in calendar windows, each with a different `per`.
+   * @defaultValue none
+   */
+  readonly allowances?: readonly Allowance[]
+  /**
+   * The IANA time zone in which the windows of `allowances` start.
+   * @defaultValue `'UTC'`
+   */
+  readonly timeZone?: string
   /**
    * The parent quota. A take is charged atomically to this quota and to all of its ancestors.
    * @defaultValue `null`
@@ -97,10 +114,12 @@ export interface QuotaSpec {
   readonly plans: Readonly<Record<string, QuotaPlan>>
 }
 
-/** A named set of limits for the keys of a per-key quota. */
+/** A named set of limits for the keys of a per-key quota. It replaces both the quota's rates and its allowances. */
 export interface QuotaPlan {
-  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
+  /** Up to four rate limits, each with a different `perMs`. A take must fit all of them. Required without `allowances`. */
   readonly bandwidths: readonly Bandwidth[]
+  /** Limits on a key's usage in calendar windows, each with a different `per`. */
+  readonly allowances?: readonly Allowance[]
 }
 
 /** A quota's spec and current usage. */
@@ -141,6 +160,66 @@ export const QUOTA_DEFAULTS = {
   plans: {},
 } as const satisfies Partial<QuotaSpec>
 
+/**
+ * Stands in for the bandwidths of a limit that has only allowances, in every checked spec. Clients up to 0.3.0 cannot
+ * read a limit without one, and may write back what they read. `shownSpec` removes it.
+ */
+const NO_RATE: Bandwidth = { tokens: LIMITS.quotaTokensMax, perMs: 1, burst: LIMITS.quotaTokensMax }
+
+/** The bandwidths of a quota or a plan, without the stand-in for none. */
+export function ratesOf({ bandwidths, allowances = [] }: QuotaPlan): readonly Bandwidth[] {
+  const { tokens, perMs, burst } = bandwidths[0]!
+  const isStandIn = bandwidths.length === 1 && perMs === NO_RATE.perMs && Math.min(tokens, burst) === NO_RATE.tokens
+  return isStandIn && allowances.length > 0 ? [] : bandwidths
+}
+
+/** The quota's own limit, and then those of its plans. */
+export const limitsOf = (spec: QuotaSpec): readonly QuotaPlan[] => [spec, ...Object.values(spec.plans)]
+
+const periodsBySpec = new WeakMap<QuotaSpec, readonly Period[]>()
+
+/** The periods in which a quota counts every key's usage: those of its own allowances and of any plan's. */
+export function periodsOf(spec: QuotaSpec): readonly Period[] {
+  let periods = periodsBySpec.get(spec)
+  if (periods === undefined) {
+    const allowances = limitsOf(spec).flatMap((limit) => limit.allowances ?? [])
+    periods = PERIODS.filter((period) => allowances.some(({ per }) => per === period))
+    periodsBySpec.set(spec, periods)
+  }
+  return periods
+}
+
+/** Applies `change` to the quota's own limit, and to each plan with its name. */
+export function mapLimits(spec: QuotaSpec, change: (limit: QuotaPlan, plan?: string) => QuotaPlan): QuotaSpec {
+  const { bandwidths, allowances, ...rest } = spec
+  const plans = Object.entries(spec.plans).map(([name, plan]) => [name, change(plan, name)] as const)
+  return { ...change({ bandwidths, ...(allowances && { allowances }) }), ...rest, plans: Object.fromEntries(plans) }
+}
+
+/** A checked spec as users see it: a limit that has only allowances has no bandwidths. */
+export const shownSpec = (spec: QuotaSpec): QuotaSpec =>
+  mapLimits(spec, (limit) => ({ ...limit, bandwidths: ratesOf(limit) }))
+
+/**
+ * Removes empty `allowances` and the default `timeZone`, as in a stored spec. In a change, by contrast, an omitted
+ * field keeps its stored value, because programs that predate allowances set their quotas at startup.
+ */
+export function withoutAllowanceDefaults({ timeZone = DEFAULT_TIME_ZONE, ...spec }: QuotaSpec): QuotaSpec {
+  return {
+    ...mapLimits(spec, ({ bandwidths, allowances }) => ({ bandwidths, ...(allowances?.length && { allowances }) })),
+    ...(timeZone !== DEFAULT_TIME_ZONE && { timeZone }),
+  }
+}
+
+/** Fills in `allowances` and `timeZone`, so that a change replaces them. */
+export const withAllowanceDefaults = (spec: QuotaSpec): QuotaSpec => ({
+  timeZone: DEFAULT_TIME_ZONE,
+  ...mapLimits(spec, (limit) => ({ allowances: [], ...limit })),
+})
+
+export const hasAllowanceFields = (spec: QuotaSpec): boolean =>
+  spec.timeZone !== undefined || limitsOf(spec).some(({ allowances }) => allowances !== undefined)
+
 /** The smallest burst, which is the most that one take can cost. */
 export function burstOf({ bandwidths }: QuotaSpec): number {
   let least = Number.POSITIVE_INFINITY
@@ -166,14 +245,15 @@ export function checkQuotaSpec(value: unknown): QuotaSpec {
     throw invalidValue('quota', 'an object', value)
   const given = value as Record<string, unknown>
   for (const field of Object.keys(given)) {
-    if (field !== 'bandwidths' && !Object.hasOwn(QUOTA_DEFAULTS, field)) {
+    if (!['bandwidths', 'allowances', 'timeZone'].includes(field) && !Object.hasOwn(QUOTA_DEFAULTS, field)) {
       throw invalidArgument(`${field} is not a quota field`)
     }
   }
   const defined = Object.fromEntries(Object.entries(given).filter(([, field]) => field !== undefined))
   const spec = { ...QUOTA_DEFAULTS, ...defined } as Record<keyof QuotaSpec, unknown>
   return checkConstraints({
-    bandwidths: checkBandwidths(spec.bandwidths, 'bandwidths'),
+    ...checkLimit(spec.bandwidths, spec.allowances, ''),
+    ...(spec.timeZone !== undefined && { timeZone: checkTimeZone(spec.timeZone) }),
     parent: spec.parent === null ? null : checkName(spec.parent, 'parent'),
     weight: checkInteger(spec.weight, 'weight', 1, LIMITS.quotaWeightMax),
     guaranteedPercent: checkInteger(spec.guaranteedPercent, 'guaranteedPercent', 0, 100),
@@ -212,6 +292,17 @@ export function quotaFields(spec: QuotaSpec): (string | number | boolean | null)
     fields.push(name, bandwidths.length)
     for (const { tokens, perMs, burst } of bandwidths) fields.push(tokens, perMs, burst)
   }
+  if (!hasAllowanceFields(spec)) return fields
+  const limits = limitsOf(spec)
+  const complete = limits.every(({ allowances }) => allowances !== undefined)
+  const listed = [...limits.entries()].filter(
+    ([, { allowances }]) => allowances && (allowances.length > 0 || !complete),
+  )
+  fields.push(false, spec.timeZone ?? null, complete, listed.length)
+  for (const [index, { allowances }] of listed) {
+    fields.push(index, allowances!.length)
+    for (const { tokens, per } of allowances!) fields.push(tokens, per)
+  }
   return fields
 }
 
@@ -229,16 +320,28 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
   const keys: unknown[] = []
   for (let left = checkNatural(f[at++], 'keys'); left > 0 && at < f.length; left--, at += 2)
     keys.push([f[at], f[at + 1]])
-  const plans: [string, unknown][] = []
+  const plans: [string, Record<string, unknown>][] = []
   if (f[at] === true) {
     at++
     for (let left = checkNatural(f[at++], 'plans'); left > 0 && at < f.length; left--)
       plans.push([checkText(f[at++], 'plan'), { bandwidths: readBandwidths() }])
   }
+  const own: Record<string, unknown> = { bandwidths }
+  if (f[at] === false) {
+    const reader = new ArrayReader(f, at + 1)
+    const limits = [own, ...plans.map(([, plan]) => plan)]
+    own.timeZone = reader.next() ?? undefined
+    if (checkBoolean(reader.next(), 'complete')) for (const limit of limits) limit.allowances = []
+    reader.list(() => {
+      const limit = limits[checkInteger(reader.next(), 'limit', 0, plans.length)]!
+      limit.allowances = reader.list(() => ({ tokens: reader.next(), per: reader.next() }))
+    })
+    at = reader.at
+  }
   if (at > f.length) throw invalidArgument('quota spec is truncated')
   const spec = checkQuotaSpec({
     plans: Object.fromEntries(plans),
-    bandwidths,
+    ...own,
     keys,
     parent: f[from],
     weight: f[from + 1],
@@ -250,6 +353,14 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
     whenUnavailable: f[from + 7],
   })
   return { spec, end: at }
+}
+
+function checkLimit(bandwidths: unknown, givenAllowances: unknown, prefix: string): QuotaPlan {
+  const field = `${prefix}bandwidths`
+  if (givenAllowances === undefined) return { bandwidths: checkBandwidths(bandwidths, field) }
+  const allowances = checkAllowances(givenAllowances, `${prefix}allowances`)
+  const hasNoRate = allowances.length > 0 && checkArray(bandwidths ?? [], field).length === 0
+  return { bandwidths: hasNoRate ? [NO_RATE] : checkBandwidths(bandwidths, field), allowances }
 }
 
 function checkBandwidths(value: unknown, field: string): readonly Bandwidth[] {
@@ -267,14 +378,19 @@ function checkPlans(value: unknown): QuotaSpec['plans'] {
   const plans = Object.entries(value).map(([name, plan]) => {
     const field = `plans.${checkName(name, 'plan name')}`
     if (typeof plan !== 'object' || plan === null) throw invalidValue(field, 'an object', plan)
-    const { bandwidths, ...rest } = plan as Record<string, unknown>
+    const { bandwidths, allowances, ...rest } = plan as Record<string, unknown>
     for (const other of Object.keys(rest)) throw invalidArgument(`${field}.${other} is not a plan field`)
-    return [name, { bandwidths: checkBandwidths(bandwidths, `${field}.bandwidths`) }] as const
+    return [name, checkLimit(bandwidths, allowances, `${field}.`)] as const
   })
   return Object.fromEntries(plans)
 }
 
 function checkBandwidth(value: unknown, field: string): Bandwidth {
+  if (typeof value === 'string') {
+    const rate = parseRateForm(value)
+    if (rate === null) throw invalidValue(field, 'TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s', value)
+    return { ...rate, burst: rate.burst || rate.tokens }
+  }
   if (typeof value !== 'object' || value === null || Array.isArray(value)) throw invalidValue(field, 'an object', value)
   const { tokens, perMs, burst, ...rest } = value as Record<string, unknown>
   for (const name of Object.keys(rest)) {
@@ -313,6 +429,11 @@ function checkConstraints(spec: QuotaSpec): QuotaSpec {
     [keys.length > LIMITS.quotaKeysMax, `keys must have at most ${LIMITS.quotaKeysMax} entries`],
     [new Set(keys.map(([key]) => key)).size < keys.length, 'keys must be unique'],
     [!spec.perKey && plans > 0, 'plans must be empty unless perKey is true'],
+    [!spec.perKey && Boolean(spec.allowances?.length), 'allowances must be empty unless perKey is true'],
+    [
+      !spec.perKey && (spec.timeZone ?? DEFAULT_TIME_ZONE) !== DEFAULT_TIME_ZONE,
+      'timeZone must be UTC unless perKey is true',
+    ],
     [plans > LIMITS.quotaPlansMax, `plans must have at most ${LIMITS.quotaPlansMax} entries`],
     [spec.parent === null && spec.guaranteedPercent > 0, 'guaranteedPercent must be 0 without a parent'],
     [!spec.borrow && spec.guaranteedPercent === 0, 'borrow must be true if guaranteedPercent is 0'],

@@ -38,6 +38,10 @@ export interface TakeRequest {
   readonly ageMs?: number | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
+  /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */
+  readonly idempotencyKey?: string | undefined
+  /** The sender numbers its attempts, so attempt 1 is not a retry. Set by the member. */
+  readonly countsAttempts?: boolean
   /** Called when a queued take is about to be served. It may still withdraw the take. Never sent either. */
   readonly onTurn?: () => void
 }

@@ -17,6 +17,9 @@ export const CONTROLS_REVISION = 2
 /** Adds takes that wait at the member, and `cancelTake`. */
 export const WAITING_TAKES_REVISION = 3
 
+/** Adds allowances, and the state of each limit in replies. */
+export const ALLOWANCES_REVISION = 3
+
 /** The newest revision that this release speaks. */
 export const REVISION = WAITING_TAKES_REVISION
 

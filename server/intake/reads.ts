@@ -91,6 +91,8 @@ function executeRead(
     }
     case OP.quotaTop:
       return OPERATIONS.quotaTop.reply.encode(intake.quotas.top(query))
+    case OP.quotaUsage:
+      return OPERATIONS.quotaUsage.reply.encode(intake.quotas.usage(query))
     case OP.poolGet: {
       const pool = state.pool(query.name)
       if (pool === null) return notFound('POOL_NOT_FOUND', `there is no pool ${query.name}`)

@@ -3,16 +3,20 @@
  * and the quota service. A request never gets two final replies, and nothing is retained after the final one.
  */
 import {
+  ALLOWANCE_FORMAT,
+  ALLOWANCES_REVISION,
   type ClientCommand,
   CONTROLS_REVISION,
   classOf,
   type DrawRequest,
   ERRORS,
   type ErrorCode,
+  EXCEEDED,
   errorOfWire,
   FAILURE,
   isChange,
   type KeyChange,
+  type KeyGrant,
   type Message,
   type MessageWith,
   mayWait,
@@ -29,9 +33,10 @@ import {
   type Sender,
   TAKE_WAIT_MS_MIN,
   type TakeRequest,
+  withoutAllowanceDefaults,
 } from '@leasehold/protocol'
 import type { RejectionCause } from '../ports/index.js'
-import type { ClientSession } from '../quota/index.js'
+import { type ClientSession, checkKnownTimeZone } from '../quota/index.js'
 import { DISK_LOW, ETCD_LOW, type Recipient } from '../replica/index.js'
 import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
@@ -139,10 +144,11 @@ export class RequestDispatcher implements Recipient, ClientSession {
 
   #route(request: ClientCommand | Query, header: Header): void {
     if (isChange(request.op)) this.#submit(request as ClientCommand, header)
-    else if (request.op === OP.take) this.#submitTake(takeOf(request), header)
+    else if (request.op === OP.take) this.#submitTake(this.#takeOf(request, header), header)
     else if (request.op === OP.cancelTake) this.#cancelTake(request.id, header)
     else if (request.op === OP.draw) this.#submitDraw(request, header)
     else if (request.op === OP.keyChange) this.#submitKeyChange(request, header)
+    else if (request.op === OP.keyGrant) this.#submitGrant(request, header)
     else this.#queueRead(request as ReadQuery, header)
   }
 
@@ -180,8 +186,14 @@ export class RequestDispatcher implements Recipient, ClientSession {
     if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
     this.#table.release(entry)
     const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
-    const shown = denied ? redactDenial(this.#auth, take, fields, this.#intake.replica.state) : fields
-    this.#sink.answer(id, attempt, code, shown)
+    this.#sink.answer(id, attempt, code, denied ? this.#shownDenial(take, fields) : fields)
+  }
+
+  #shownDenial(take: TakeRequest, fields: readonly unknown[]): readonly unknown[] {
+    const shown = redactDenial(this.#auth, take, fields, this.#intake.replica.state)
+    return this.#revision >= ALLOWANCES_REVISION
+      ? shown
+      : EXCEEDED.encode({ ...EXCEEDED.decode(shown), limits: undefined })
   }
 
   flush(): void {
@@ -238,8 +250,9 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED if too many wait, INVALID_ARGUMENT for an unsupported command. */
-  #submit(command: ClientCommand, header: Header): void {
-    authorizeCommand(this.#auth, command, this.#intake.replica.state)
+  #submit(given: ClientCommand, header: Header): void {
+    authorizeCommand(this.#auth, given, this.#intake.replica.state)
+    const command = given.op === OP.quotaSet ? this.#checkQuotaSet(given) : given
     const key = waiterKey(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(OP.acquire, key)
     const entry = this.#table.occupy(command.op, header, this.#nowMs)
@@ -254,6 +267,23 @@ export class RequestDispatcher implements Recipient, ClientSession {
       header.attempt,
       entry.dueMs,
     )
+  }
+
+  /** Before ALLOWANCE_FORMAT there are no allowances to keep, so empty ones can be omitted. */
+  #checkQuotaSet(command: Message<'quotaSet'>): ClientCommand {
+    const { spec } = command
+    if (spec.timeZone !== undefined) checkKnownTimeZone(spec.timeZone)
+    return this.#intake.replica.state.format < ALLOWANCE_FORMAT
+      ? { ...command, spec: withoutAllowanceDefaults(spec) }
+      : command
+  }
+
+  /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
+  #takeOf({ take, waitMs, ageMs }: Message<'take'>, { id }: Header): TakeRequest {
+    if (this.#sink.notify === undefined) return take
+    const { principal, scope } = this.#sender
+    const { mode, items } = take
+    return { mode, items, waitMs, ageMs, idempotencyKey: `${principal} ${scope} ${id}`, countsAttempts: true }
   }
 
   #submitDraw(request: DrawRequest, header: Header): void {
@@ -280,17 +310,37 @@ export class RequestDispatcher implements Recipient, ClientSession {
     else this.reply(ticket, header.attempt, QUEUED, [])
   }
 
+  /** A take that is already in the log is answered first, so that its client can refund it. */
   #cancelTake(id: number, header: Header): void {
-    this.#table.dequeue(takeKey(id))
-    this.reply(ticketOf(this.#table.occupy(OP.cancelTake, header, this.#nowMs)), header.attempt, OK, [])
+    const ticket = ticketOf(this.#table.occupy(OP.cancelTake, header, this.#nowMs))
+    const cancel = (): void => {
+      this.#table.dequeue(takeKey(id))
+      this.reply(ticket, header.attempt, OK, [])
+    }
+    const cancelLater = (): void => {
+      if (!isInLog()) cancel()
+      this.flush()
+    }
+    const isInLog = (): boolean => {
+      const entry = this.#table.findQueued(takeKey(id))
+      return entry !== undefined && this.#intake.quotas.afterCommit(this, ticketOf(entry), cancelLater)
+    }
+    if (!isInLog()) cancel()
   }
 
-  #submitKeyChange({ quota, key, tokens, request }: KeyChange, header: Header): void {
-    const change = { quota, key, tokens, request }
+  #submitKeyChange({ quota, key, tokens, request, plan, takenAtMs }: KeyChange, header: Header): void {
+    const change = { quota, key, tokens, request, ...(plan && { plan }), ...(takenAtMs && { takenAtMs }) }
     authorizeKeyChange(this.#auth, change)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#table.occupy(OP.keyChange, header, this.#nowMs))
-    this.#intake.quotas.change(change, this, ticket, header.attempt)
+    this.#intake.quotas.change(change, this, ticket, header.attempt, this.#sender.principal)
+  }
+
+  #submitGrant(grant: KeyGrant, header: Header): void {
+    authorizeOp(this.#auth, OP.keyGrant, grant.quota)
+    this.#usesQuotas = true
+    const ticket = ticketOf(this.#table.occupy(OP.keyGrant, header, this.#nowMs))
+    this.#intake.quotas.grant(grant, this, ticket, header.attempt, this.#sender.principal)
   }
 
   /** A retry that takes over its own place in a queue does not count as a new waiter. */
@@ -298,7 +348,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
     const { limits, waiting } = this.#intake
     const share = op === OP.take ? limits.waitingTakesShare : 1
     if (this.#table.waiting < share * limits.waitingPerSessionMax && waiting < share * limits.waitingMax) return
-    if (this.#table.isQueued(key)) return
+    if (this.#table.findQueued(key) !== undefined) return
     this.#intake.requestLog.countRejected(op, 1, 'bound', this.#sender)
     throw new ProtocolError('LIMIT_REACHED', `too many ${opName(op)}s are waiting; nothing was executed`)
   }
@@ -393,9 +443,6 @@ function waiterKey(command: ClientCommand): number | string | null {
 }
 
 const takeKey = (id: number): string => `take ${id}`
-
-/** A session sends `waitMs` and `ageMs` beside the take. */
-const takeOf = ({ take, waitMs, ageMs }: Message<'take'>): TakeRequest => (waitMs ? { ...take, waitMs, ageMs } : take)
 
 /** Only executed writes are latency samples: a rejection does not show how long the log takes. */
 const isExecuted = (code: number): boolean => code <= QUEUED || ERRORS[errorOfWire(code)].status < 500

@@ -85,8 +85,8 @@ export class RequestTable {
     return this.#queued.values()
   }
 
-  isQueued(key: number | string): boolean {
-    return this.#queued.has(key)
+  findQueued(key: number | string): Entry | undefined {
+    return this.#queued.get(key)
   }
 
   occupy(op: Op, header: Header, nowMs: number): Entry {

@@ -20,6 +20,12 @@ export const ROW_BYTES = {
   /** Includes the longest plan name, since the plan changes in place. */
   keyPlan: 512,
   suspension: 768,
+  anchor: 160,
+  /** Includes the longest key, which the sweep stores in place. */
+  window: 1_024,
+  /** A key's usage, with its first counter and its share of the sorted blocks. */
+  usage: 88,
+  usageCounter: 48,
   /** Includes the longest principal, zones and meta, since they change in place. */
   worker: 1_600,
   assignment: 320,
@@ -52,8 +58,8 @@ export function textBytes(text: string | null): number {
 export function specBytes({ keys, plans }: QuotaSpec): number {
   let bytes = 0
   for (const [key, quota] of keys) bytes += OBJECT_BYTES + textBytes(key) + nameBytes(quota)
-  for (const [name, { bandwidths }] of Object.entries(plans)) {
-    bytes += nameBytes(name) + (3 + bandwidths.length) * OBJECT_BYTES
+  for (const [name, { bandwidths, allowances }] of Object.entries(plans)) {
+    bytes += nameBytes(name) + (3 + bandwidths.length + (allowances?.length ?? 0)) * OBJECT_BYTES
   }
   return bytes
 }

@@ -27,6 +27,12 @@ export const MACHINE_LIMITS = {
   quotaRetiredMax: LIMITS.quotaRetiredMax,
   quotaGrantMs: LIMITS.quotaGrantMs,
   keyPlansMax: LIMITS.keyPlansMax,
+  keyAnchorsMax: LIMITS.keyAnchorsMax,
+  usageRequestsMax: LIMITS.usageRequestsMax,
+  /** A key's counters for one period. It has two or three, unless cluster time lags far behind the date. */
+  usageWindowsPerPeriodMax: 8,
+  /** Rows that one page of a usage report reads, which is a few milliseconds of work. */
+  usageReadsPerPageMax: 10_000,
   keyBlocksMax: LIMITS.keyBlocksMax,
   accessKeysMax: LIMITS.accessKeysMax,
   rolesMax: LIMITS.rolesMax,

@@ -27,13 +27,18 @@ import {
   type Reply,
   type ShardView,
   type Term,
+  type UsageItem,
+  type WindowUsage,
   type WorkerView,
 } from '@leasehold/protocol'
 import type { AccessView } from './access.js'
+import type { Fingerprint } from './allowances/recent-requests.js'
+import type { DateFloor, UsagePage, UsagePageQuery } from './allowances/usage.js'
 import type { MemberView } from './cluster/members.js'
 import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
+import { keyAnchorSet, usageAdjust, usageOf, usageTake } from './commands/allowances.js'
 import { type BackupView, recordBackup } from './commands/backup.js'
 import { cancelWait } from './commands/cancel.js'
 import {
@@ -114,8 +119,11 @@ export class Machine {
       state.access.roleTable,
       state.backlog.revokes,
       state.issuerKeySets.table,
+      state.anchors.table,
     ]
-    this.tables = tables
+    const { usage, recentTakes, recentAdjustments } = state
+    // Usage has a budget of its own. Recent requests are bounded in number, and mostly outside the heap.
+    this.tables = [...tables, usage.windows, usage.table, recentTakes.table, recentAdjustments.table]
     this.#sizedTables = tables
   }
 
@@ -265,6 +273,42 @@ export class Machine {
   /** The number of keys that are assigned to this plan of the quota. */
   assignedKeys(quota: string, plan: string): number {
     return this.#state.keyPlans.count(quota, plan)
+  }
+
+  /** The day on which the key's months start, or null if it has no anchor. */
+  keyAnchor(quota: string, key: string): number | null {
+    return this.#state.anchors.get(quota, key)
+  }
+
+  /** The key's usage in each of the item's windows. The quota must exist. */
+  usageOf(item: UsageItem): readonly WindowUsage[] {
+    return usageOf(this.#state, item)
+  }
+
+  /** Whether the key has a counter for any window. */
+  hasUsage(quota: string, key: string): boolean {
+    return this.#state.usage.table.get(quota, key) !== undefined
+  }
+
+  /** Lists a quota's usage by key, also in periods that it no longer counts. */
+  listUsage(quota: string, query: UsagePageQuery): UsagePage {
+    return this.#state.usage.list(quota, query)
+  }
+
+  /** Null if the quota has no windows from which the date follows. */
+  dateFloor(quota: string): DateFloor | null {
+    return this.#state.usage.floorOf(quota)
+  }
+
+  /** Whether a take with this fingerprint is known to have been charged. */
+  wasTaken(fingerprint: Fingerprint): boolean {
+    return (this.#state.recentTakes.find(fingerprint)?.outcome ?? 0) > 0
+  }
+
+  /** The number of keys that have usage, and its estimated heap size. That is not part of `stateBytes`. */
+  get usageSize(): { readonly keys: number; readonly bytes: number } {
+    const { table, windows } = this.#state.usage
+    return { keys: table.size, bytes: table.bytes + windows.bytes }
   }
 
   /** False if no quota is paused and no key is blocked. */
@@ -426,6 +470,12 @@ function execute(state: State, command: Command): Reply {
       return quotaDelete(state, command)
     case OP.keyPlanSet:
       return keyPlanSet(state, command)
+    case OP.keyAnchorSet:
+      return keyAnchorSet(state, command)
+    case OP.usageTake:
+      return usageTake(state, command)
+    case OP.usageAdjust:
+      return usageAdjust(state, command)
     case OP.quotaPause:
     case OP.keyBlock:
       return suspend(state, command)

@@ -1,6 +1,9 @@
 /** Holds all of the machine's tables, and the output of the entry being applied. It contains no rules. */
 import type { Reply, WaiterId } from '@leasehold/protocol'
 import { Access } from './access.js'
+import { Anchors } from './allowances/anchors.js'
+import { RecentRequests } from './allowances/recent-requests.js'
+import { Usage } from './allowances/usage.js'
 import { ConfigurationTable } from './cluster/configuration.js'
 import { Members } from './cluster/members.js'
 import { MetaTable } from './cluster/meta.js'
@@ -33,6 +36,10 @@ export class State {
   readonly members: Members
   readonly quotas: Quotas
   readonly keyPlans = new KeyPlans()
+  readonly anchors = new Anchors()
+  readonly usage: Usage
+  readonly recentTakes: RecentRequests
+  readonly recentAdjustments: RecentRequests
   readonly pools: Pools
   readonly access = new Access()
   readonly issuerKeySets = new IssuerKeySets()
@@ -56,6 +63,9 @@ export class State {
     this.records = new RequestRecords(limits, this.meta, this.scopes)
     this.members = new Members(limits, this.meta)
     this.quotas = new Quotas(limits, this.meta, this.members)
+    this.usage = new Usage(limits, this.meta, () => this.nextToken())
+    this.recentTakes = new RecentRequests('takes', limits, this.meta)
+    this.recentAdjustments = new RecentRequests('adjustments', limits, this.meta)
     this.pools = new Pools(limits, this.meta)
   }
 
@@ -79,6 +89,9 @@ export class State {
     this.scopes.buildIndexes()
     this.quotas.buildIndexes()
     this.keyPlans.buildIndexes()
+    this.usage.buildIndexes()
+    this.recentTakes.buildIndexes()
+    this.recentAdjustments.buildIndexes()
     this.pools.buildIndexes()
     for (const record of this.records.buildIndexes()) this.waiters.get(record.ref)!.record = record
   }

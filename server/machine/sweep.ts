@@ -1,6 +1,6 @@
 /**
  * The expiry sweep, which does a bounded number of steps per entry. The order is API keys, leases, waiters, idempotency
- * records, ack marks, tombstones, quotas, suspensions, pools. It must depend only on the state and the entry, or members
+ * records, ack marks, tombstones, quotas, suspensions, pools, recent takes and usage. It must depend only on the state and the entry, or members
  * would diverge.
  */
 
@@ -29,8 +29,11 @@ export function sweep(state: State, wallMs: number): void {
     else if (state.quotas.suspensions.due) state.quotas.suspensions.sweepOne()
     else {
       const pool = state.pools.due()
-      if (pool === null) return
-      reconcile(state, pool)
+      if (pool !== null) reconcile(state, pool)
+      else if (state.recentTakes.due) state.recentTakes.sweepOne()
+      else if (state.recentAdjustments.due) state.recentAdjustments.sweepOne()
+      else if (state.usage.due) state.usage.sweepOne()
+      else return
     }
   }
 }
@@ -47,6 +50,9 @@ export function sweepDue(state: State, wallMs: number): boolean {
     state.tombstones.due(nowMs) ||
     state.quotas.due ||
     state.quotas.suspensions.due ||
-    state.pools.due() !== null
+    state.pools.due() !== null ||
+    state.recentTakes.due ||
+    state.recentAdjustments.due ||
+    state.usage.due
   )
 }

@@ -11,6 +11,8 @@ interface Unconfirmed {
   readonly target: ReplyTarget
   /** Runs the request again after the barrier. That result is final. */
   readonly retry: () => void
+  /** Called instead if the barrier fails. */
+  readonly fail: (failure: Rejection) => void
 }
 
 export class ConfirmedRejections {
@@ -31,7 +33,12 @@ export class ConfirmedRejections {
       this.#replies.reject(target, rejection)
       return
     }
-    this.#unconfirmed.push({ target, retry })
+    this.confirm(target, retry, (failure) => this.#replies.reject(target, failure))
+  }
+
+  /** Calls `retry` after a barrier, or `fail` if there is none. Their replies are flushed. */
+  confirm(target: ReplyTarget, retry: () => void, fail: Unconfirmed['fail']): void {
+    this.#unconfirmed.push({ target, retry, fail })
     if (!this.#confirming) void this.#confirm()
   }
 
@@ -51,9 +58,9 @@ export class ConfirmedRejections {
       const confirmed = this.#unconfirmed.filter((request) => batch.has(request))
       this.#unconfirmed = this.#unconfirmed.filter((request) => !batch.has(request))
       this.#replies.batch(() => {
-        for (const { target, retry } of confirmed) {
+        for (const { retry, fail } of confirmed) {
           if (failure === null) retry()
-          else this.#replies.reject(target, failure)
+          else fail(failure)
         }
       })
     }

@@ -1,3 +1,4 @@
+export { checkKnownTimeZone } from './allowances/calendar.js'
 export * from './keyed/messages.js'
 export { BucketStore } from './keyed/store/bucket-store.js'
 export { MARK } from './keyed/store/gcra-table.js'

@@ -115,6 +115,17 @@ export const QUOTA_LIMITS = {
   topKeyHalfLifeMs: 30_000,
   /** Maximum number of keys in the summary sent to other members. */
   topKeysSentMax: 1_024,
+
+  // Allowances
+
+  /** Maximum number of takes and adjustments that a member has in the log. The rest of its queue is for leases. */
+  usageCommandsMax: 8_192,
+  /** Interval at which takes that wait for a new window check for a grant, a refund or a changed limit. */
+  allowanceRecheckMs: 500,
+  /** Clocks that are behind the date that follows from cluster time by more than this have moved backward. */
+  dateSkewMs: 2_000,
+  /** The share of this member's elapsed time that has certainly passed. */
+  dateFloorRate: 0.995,
 } as const
 
 const l = QUOTA_LIMITS

@@ -1,20 +1,27 @@
 /**
  * A member's quota service. It validates requests, and holds those that wait for tokens. The tokens come from
- * SharedLimiter or KeyedLimiter, depending on the kind of quota; one take may need both.
+ * SharedLimiter or KeyedLimiter, depending on the kind of quota; one take may need both. Takes whose usage is
+ * counted pass through CountedTakes first, which comes back here for their rates.
  */
 import {
   type DrawRequest,
   KEY_QUEUE_FORMAT,
   type KeyChange,
+  type KeyGrant,
   type QuotaView,
   TAKE,
   TAKE_WAIT_MS_MIN,
   type TakeItem,
   type TakeRequest,
   type TopQuery,
+  type UsageQuery,
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
+import { type Adjustment, CountedAdjustments } from './allowances/counted-adjustments.js'
+import { CountedTake, CountedTakes } from './allowances/counted-takes.js'
+import { UsageLog } from './allowances/usage-log.js'
+import { listUsage } from './allowances/usage-report.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
 import { Dispenser, failsOpen } from './dispenser.js'
 import type { AdjustmentOutcome } from './keyed/adjustment-forwarder.js'
@@ -25,7 +32,7 @@ import type { KeyFiles } from './keyed/store/persistence.js'
 import { isUndecided } from './keyed/waiting/leader-queues.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenRequest } from './pending-requests.js'
-import type { ClientSession, QuotaService, Top } from './quota-service.js'
+import type { ClientSession, QuotaService, Top, UsageReport } from './quota-service.js'
 import {
   DEADLINE_PASSED,
   LEADER_UNAVAILABLE,
@@ -61,6 +68,10 @@ export class MemberQuotas implements QuotaService {
   readonly #dispenser: Dispenser
   readonly #keyed: KeyedLimiter
   readonly #shared: SharedLimiter
+  readonly #usageLog: UsageLog
+  readonly #counted: CountedTakes
+  readonly #adjustments: CountedAdjustments
+  readonly #random: Random
   #stopTicking: (() => void) | null = null
 
   constructor(options: QuotasOptions) {
@@ -93,6 +104,30 @@ export class MemberQuotas implements QuotaService {
       replyIfSuspended: (request, nowMs) => this.#replyIfSuspended(request, nowMs),
       dropSuspended: (nowMs) => this.#dropSuspended(nowMs),
     })
+    this.#random = random
+    this.#usageLog = new UsageLog(replica, clock, this.#replies)
+    const counting = { replica, replies: this.#replies, log: this.#usageLog }
+    this.#counted = new CountedTakes({
+      ...counting,
+      clock,
+      validator: this.#validator,
+      rejections: this.#rejections,
+      rates: {
+        take: (...args) => this.take(...args),
+        withdraw: (to, id) => this.withdraw(to, id),
+        refund: (item, tokens) => this.#refund(item, tokens),
+        recordDemand: (item) => this.#keyed.recordDemand(item, clock.monotonicMs()),
+        recordAdmission: (how) => {
+          this.#dispenser[`${how}Admissions`]++
+          this.#startTicking()
+        },
+      },
+    })
+    this.#adjustments = new CountedAdjustments({
+      ...counting,
+      adjustRates: (change, done) => this.#adjustRates(change, done),
+      take: (request, to) => this.take(request, to, 0, 1, Number.POSITIVE_INFINITY),
+    })
   }
 
   /** `confirmed` is true when the request is retried after a read barrier; see ConfirmedRejections. */
@@ -105,6 +140,10 @@ export class MemberQuotas implements QuotaService {
     if (rejection !== null) {
       const retry = confirmed ? null : () => this.take(request, to, id, attempt, deadlineMs, true)
       this.#rejections.reject(target, rejection, retry)
+      return
+    }
+    if (!(to instanceof CountedTake) && items.some(this.#isCounted)) {
+      this.#counted.take({ ...request, items }, target, deadlineMs, nowMs)
       return
     }
     if (request.waitMs && this.#enqueue({ ...request, items }, target, nowMs)) return
@@ -160,23 +199,25 @@ export class MemberQuotas implements QuotaService {
     this.#shared.draw(request, tooLarge, session, target, deadlineMs, nowMs)
   }
 
-  change(change: KeyChange, to: Recipient, id: number, attempt: number, confirmed = false): void {
-    this.#startTicking()
-    const target = { to, id, attempt }
-    const rejection = this.#validator.validateAdjustment(change)
-    if (rejection !== null) {
-      this.#rejections.reject(target, rejection, confirmed ? null : () => this.change(change, to, id, attempt, true))
-      return
-    }
-    this.#replies.whenDone<AdjustmentOutcome>(
-      (done) => this.#keyed.adjust(change, this.#clock.monotonicMs(), done),
-      (outcome) =>
-        'code' in outcome ? this.#replies.reject(target, outcome) : this.#replies.adjusted(target, outcome),
-    )
+  change(change: KeyChange, to: Recipient, id: number, attempt: number, principal = ''): void {
+    this.#adjust(change, principal, { to, id, attempt }, false)
+  }
+
+  grant(grant: KeyGrant, to: Recipient, id: number, attempt: number, principal: string): void {
+    this.#adjust(grant, principal, { to, id, attempt }, false)
+  }
+
+  usage(query: UsageQuery): UsageReport {
+    return listUsage(this.#replica, this.#usageLog, query)
+  }
+
+  afterCommit(to: Recipient, id: number, then: () => void): boolean {
+    return this.#counted.afterCommit(to, id, then)
   }
 
   withdraw(to: Recipient, id: number): void {
     this.#pending.removeIf(({ target }) => target.to === to && target.id === id)
+    this.#counted.withdraw(to, id)
     this.#keyed.waiters.withdraw(to, id)
     this.#shared.takes.withdraw(to, id)
     this.#rejections.forget(to, id)
@@ -185,6 +226,7 @@ export class MemberQuotas implements QuotaService {
   detach(to: Recipient): void {
     this.#pending.removeIf(({ target }) => target.to === to)
     this.#shared.queues.detach(to)
+    this.#counted.withdraw(to)
     this.#keyed.waiters.withdraw(to)
     this.#shared.takes.withdraw(to)
     this.#dispenser.allotments.forget(to)
@@ -208,14 +250,47 @@ export class MemberQuotas implements QuotaService {
 
   async close(untilMs: number): Promise<void> {
     const nowMs = this.#clock.monotonicMs()
-    this.#pending.removeIf((pending) => {
-      this.#replies.reject(pending.target, SHUTTING_DOWN)
-      return true
+    this.#replies.batch(() => {
+      this.#counted.close()
+      this.#pending.removeIf((pending) => {
+        this.#replies.reject(pending.target, SHUTTING_DOWN)
+        return true
+      })
     })
     this.#replies.batch(() => this.#keyed.waiters.close((target) => this.#replies.reject(target, SHUTTING_DOWN)))
     await this.#shared.close(untilMs, nowMs)
     this.#stopTicking?.()
     await this.#keyed.close(this.#clock.monotonicMs())
+  }
+
+  readonly #isCounted = (item: TakeItem): boolean => this.#usageLog.counts(item)
+
+  #adjust(adjustment: Adjustment, principal: string, target: ReplyTarget, confirmed: boolean): void {
+    const { quota, key } = adjustment
+    const restart = () => this.#adjust(adjustment, principal, target, true)
+    const isGrant = 'per' in adjustment
+    const rejection =
+      this.#validator.validateAdjustment(adjustment) ?? (isGrant ? this.#adjustments.validateGrant(adjustment) : null)
+    if (rejection !== null) this.#rejections.reject(target, rejection, confirmed ? null : restart)
+    else if (isGrant || this.#isCounted({ quota, key, cost: 1 }))
+      this.#adjustments.adjust(adjustment, principal, target, restart)
+    else
+      this.#adjustRates(adjustment, (outcome) =>
+        'code' in outcome ? this.#replies.reject(target, outcome) : this.#replies.adjusted(target, outcome),
+      )
+  }
+
+  #adjustRates(change: KeyChange, done: (outcome: AdjustmentOutcome) => void): void {
+    const rejection = this.#validator.validateAdjustment(change)
+    this.#startTicking()
+    if (rejection !== null) done(rejection)
+    else this.#replies.whenDone((then) => this.#keyed.adjust(change, this.#clock.monotonicMs(), then), done)
+  }
+
+  /** A refund that fails leaves the bucket charged, which errs on the side of the limit. */
+  #refund({ quota, key }: TakeItem, tokens: number): void {
+    const request = Buffer.from(this.#random.bytes(12)).toString('hex')
+    this.#adjustRates({ quota, key: key!, tokens: -tokens, request }, () => {})
   }
 
   /** Queues a valid take that has `waitMs`. Returns false if it cannot wait, and must be decided like any other. */

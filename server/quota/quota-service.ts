@@ -1,5 +1,5 @@
 /** The interface through which admission control calls a member's quotas. */
-import type { DrawRequest, KeyChange, TakeRequest, TopQuery } from '@leasehold/protocol'
+import type { DrawRequest, KeyChange, KeyGrant, KeyUsage, TakeRequest, TopQuery, UsageQuery } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 
 /** A client that draws tokens. Its identity owns its allotments. */
@@ -36,8 +36,14 @@ export interface QuotaService {
    * Settles or resets a key, at most once per request token. Replies OK with the bucket, with an error as `take`
    * does, or with OUTCOME_UNKNOWN if the adjustment may have been executed.
    */
-  change(change: KeyChange, to: Recipient, id: number, attempt: number): void
-  /** Drops one waiting take, which gets no reply and takes nothing. */
+  change(change: KeyChange, to: Recipient, id: number, attempt: number, principal?: string): void
+  /** Adds tokens to a key's allowances for their current windows. Replies as `change` does. */
+  grant(grant: KeyGrant, to: Recipient, id: number, attempt: number, principal: string): void
+  /** A page of the usage of a quota's keys. Throws ProtocolError. */
+  usage(query: UsageQuery): UsageReport
+  /** If the take is in the log and so cannot be withdrawn, returns true, and calls `then` once it is out again. */
+  afterCommit(to: Recipient, id: number, then: () => void): boolean
+  /** Drops one waiting take, which gets no reply and takes nothing unless it is in the log. */
   withdraw(to: Recipient, id: number): void
   /** Drops the waiting requests of a recipient that has disconnected. */
   detach(to: Recipient): void
@@ -48,6 +54,11 @@ export interface QuotaService {
   top(query: TopQuery): Top
   /** Returns free tokens if there is a leader, waiting until `untilMs` on the monotonic clock. Safe to call twice. */
   close(untilMs: number): Promise<void>
+}
+
+export interface UsageReport {
+  readonly usage: readonly KeyUsage[]
+  readonly next: string | null
 }
 
 export interface TopKey {

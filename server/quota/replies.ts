@@ -55,11 +55,20 @@ export class QuotaReplies {
 
   /** Runs `work`, and then flushes every recipient that it replied to. A nested batch leaves that to the outer one. */
   batch(work: () => void): void {
+    this.collect(work)
+    this.flush()
+  }
+
+  /** Runs `work`, and leaves its replies for a later `flush`. */
+  collect(work: () => void): void {
     const nested = this.#batching
     this.#batching = true
     work()
-    if (nested) return
-    this.#batching = false
+    this.#batching = nested
+  }
+
+  flush(): void {
+    if (this.#batching) return
     for (const to of this.#unflushed) to.flush()
     this.#unflushed.clear()
   }
@@ -114,10 +123,14 @@ export class QuotaReplies {
     this.send(target, OK, QUOTA_OPS.keyChange.reply.encode({ remaining, limit, resetMs: fullMs, replayed }))
   }
 
+  /** Spreads the retries of clients that are rejected together. */
+  withJitter(retryAfterMs: number): number {
+    return Math.ceil(retryAfterMs + this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio))
+  }
+
   /** Replies QUOTA_EXCEEDED, with jitter added to the retry time. */
   exceeded(target: ReplyTarget, view: QuotaView, retryAfterMs: number, remaining: number, resetMs?: number): void {
-    const jitterMs = this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio)
-    const laterMs = Math.ceil(retryAfterMs + jitterMs)
+    const laterMs = this.withJitter(retryAfterMs)
     const detail = `${view.name} is used up; nothing was taken`
     // The bucket cannot be full before the requested tokens are available.
     const fullMs = Math.max(laterMs, resetMs ?? fullInMs(view, remaining))

@@ -38,7 +38,7 @@ export class QuotaValidator {
   }
 
   /** Validates a settle or reset. The key must have a bucket of its own in this quota. */
-  validateAdjustment({ quota, key }: KeyChange): Rejection | null {
+  validateAdjustment({ quota, key }: Pick<KeyChange, 'quota' | 'key'>): Rejection | null {
     if (this.#replica.state.format < KEY_FORMAT) return this.#upgradePending(KEY_FORMAT)
     const item = { quota, cost: 1, key }
     const rejection = this.validate([item])

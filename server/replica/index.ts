@@ -1,5 +1,13 @@
 /** The public interface of the replica module. */
-export type { DrawOutcome, DrawResult, Revocation } from '../machine/index.js'
+export {
+  type DrawOutcome,
+  type DrawResult,
+  digestOf,
+  type Fingerprint,
+  type Revocation,
+  tokensBefore,
+  tokensLeft,
+} from '../machine/index.js'
 export { DISK_LOW, ETCD_LOW } from './disk/space-guard.js'
 export { ETCD_UNUSABLE } from './etcd-rejection.js'
 export { holdsFormat, upgradePendingDetail } from './format-hold.js'

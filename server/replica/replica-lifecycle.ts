@@ -175,6 +175,14 @@ export class ReplicaLifecycle implements Replica {
     return this.#applier.sealedMs
   }
 
+  dateMs(_floorMs: number | null): number | null {
+    return Math.floor(this.#clock.wallMs())
+  }
+
+  usageRejection(_isNewKey: () => boolean): string | null {
+    return null
+  }
+
   get latencyMs(): number {
     return this.#log.latencyMs
   }

@@ -98,6 +98,13 @@ export interface Replica {
   readonly appliedAtMs: number
   /** See `ReplicatedLog.latencyMs`. */
   readonly latencyMs: number
+  /**
+   * The Unix time by the members' clocks, in whole milliseconds, such that one wrong clock does not change it. `floorMs`
+   * is a time that is known to have passed, if there is one. Returns null while the time cannot be determined.
+   */
+  dateMs(floorMs: number | null): number | null
+  /** Why usage cannot be recorded now, or null if it can. `isNewKey` is called only if the answer depends on it. */
+  usageRejection(isNewKey: () => boolean): string | null
   /** Commands accepted and not yet answered, excluding queued acquires. */
   readonly inFlight: number
   /**

@@ -128,6 +128,9 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   quotaSet: [[[...ONCE, ...quotaFields(checkQuotaSpec(QUOTA))], 'quota:set']],
   quotaDelete: [[ONCE, 'quota:set']],
   keyPlanSet: [[[...ONCE, 'k', null], 'quota:set']],
+  keyAnchorSet: [[[...ONCE, 'k', 15], 'quota:set']],
+  keyGrant: [[['x', 'k', 1, null, 'r'], 'quota:set']],
+  quotaUsage: [[['x', 'current', null, null, 10], 'quota:read']],
   quotaPause: [[[...ONCE, 1_000], 'quota:control', 'quota:set']],
   keyBlock: [[[...ONCE, 'k', 1_000], 'quota:control', 'quota:set']],
   keyChange: [
@@ -166,6 +169,8 @@ const CASES: Record<keyof typeof OP, readonly Case[]> = {
   time: [[[]]],
   accessChange: [],
   backupRecord: [],
+  usageTake: [],
+  usageAdjust: [],
 }
 
 t.test('each session operation requires its verb on its name, according to the current role', async (t) => {

@@ -65,6 +65,8 @@ const quotaInput: Unset<Main.QuotaInput> = {
   whenUnavailable: _,
   keys: _,
   plans: _,
+  allowances: _,
+  timeZone: _,
 }
 const take: Unset<Main.TakeOptions> = { ...wait, upTo: _, key: _, plan: _ }
 const admit: Unset<Main.AdmitOptions> = { ...wait, plan: _ }

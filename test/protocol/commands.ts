@@ -8,6 +8,7 @@ import {
   LIMITS,
   OPERATIONS,
   type Operation,
+  PERIODS,
   VERBS,
 } from '@leasehold/protocol'
 import { isAbsent } from '#protocol/codec/optional.js'
@@ -42,10 +43,23 @@ export const draws = record({
   wants: few(record({ quota: names, demands: few(fc.tuple(naturals, positives, naturals)) })),
 })
 const takeItems = record({ quota: names, cost: fc.integer({ min: 1, max: 9 }), key: fc.option(names), plan: names })
+const usageItems = record({
+  quota: names,
+  key: texts,
+  plan: fc.option(names),
+  tokens: fc.maxSafeInteger(),
+  version: naturals,
+  anchor: naturals,
+  atMs: naturals,
+  held: fc.boolean(),
+  windows: few(record({ per: fc.constantFrom(...PERIODS), startMs: naturals, endMs: naturals, nextEndMs: naturals })),
+})
 
 /** The fields whose schema does not describe their values. */
 const COMPOSITES: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
   'quotaSet.spec': quotaSpecs,
+  'usageTake.items': few(usageItems),
+  'usageAdjust.item': usageItems,
   'poolSet.spec': fc.constantFrom({}, { metaBytesMax: 64 }, { class: 'isolated' }).map(checkPoolSpec),
   'take.take': record({ mode: fc.constant(0), items: few(takeItems, 1) }),
   'accessChange.change': accessChanges,
@@ -67,6 +81,7 @@ function succeeds(check: () => unknown): boolean {
 
 function valuesOf(schema: Field['schema']): fc.Arbitrary<unknown> {
   const { type, anyOf, minimum: min, maximum: max = Number.MAX_SAFE_INTEGER } = schema
+  if ('const' in schema) return fc.constant(schema.const)
   if (Array.isArray(anyOf)) return fc.oneof(...anyOf.map(valuesOf))
   if (type === 'integer') return fc.oneof(fc.integer({ min: Number(min), max: Number(max) }), fc.constantFrom(min, max))
   if (type === 'string') return fc.oneof(names, texts, fc.constantFrom('n'.repeat(255), '€'.repeat(341)))

@@ -8,6 +8,13 @@ export class EmptyState implements AppliedState {
   members: readonly MemberView[] = []
   timeMs = clusterMs(0)
   hasTimers = false
+  usageSize = { keys: 0, bytes: 0 }
+  keyAnchor: AppliedState['keyAnchor'] = () => null
+  usageOf: AppliedState['usageOf'] = () => []
+  hasUsage: AppliedState['hasUsage'] = () => false
+  listUsage: AppliedState['listUsage'] = () => ({ usage: [], next: null })
+  dateFloor: AppliedState['dateFloor'] = () => null
+  wasTaken: AppliedState['wasTaken'] = () => false
   access = new Machine().access
   issuerKeySets: AppliedState['issuerKeySets'] = []
   leaseCount = 0

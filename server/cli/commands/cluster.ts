@@ -1,12 +1,12 @@
 /** `leasehold cluster ...`: show and change membership. Any member accepts a change and forwards it to the leader. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { parseDuration } from '@leasehold/protocol'
 import { parseMember } from '../../member/cluster-list.js'
 import type { Body } from '../api/bodies.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
 import { jsonLine, table } from '../io/output.js'
 
 export type ClusterBody = Body<'Cluster'>

@@ -1,11 +1,12 @@
 /** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
+import { parseDuration } from '@leasehold/protocol'
 import type { AnyOf, Body } from '../api/bodies.js'
 import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
 import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
 import { type Command, command, type Io } from '../framework/command.js'
-import { parseDuration, parseWait } from '../framework/value-parsers.js'
+import { parseWait } from '../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, table } from '../io/output.js'
 import { acquireLease } from './lease-acquire.js'
 

@@ -1,7 +1,7 @@
 /** `leasehold recover etcd` resumes a cluster after its etcd was moved without loss. */
+import { parseDuration } from '@leasehold/protocol'
 import { etcdConnectionFlags, toEtcdSettings, validateEtcdSettings } from '../flags/etcd.js'
 import { CliError, command, EXIT, UsageError } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
 
 const EXIT_CODES: Readonly<Record<string, number>> = {
   EtcdClusterError: EXIT.rejected,

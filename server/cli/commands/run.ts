@@ -2,9 +2,10 @@
  * Definition of `leasehold run NAME -- CMD`. The implementation is in `run/`, which is loaded only for this command.
  */
 
+import { parseDuration } from '@leasehold/protocol'
 import { acquireFlags, clientFlags, defaultName } from '../flags/client.js'
 import { command } from '../framework/command.js'
-import { parseDuration, parseWait } from '../framework/value-parsers.js'
+import { parseWait } from '../framework/value-parsers.js'
 
 export const run = command({
   name: 'run',

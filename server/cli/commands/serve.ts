@@ -1,5 +1,5 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
-import { FIRST_FORMAT, FORMATS } from '@leasehold/protocol'
+import { FIRST_FORMAT, FORMATS, parseDuration } from '@leasehold/protocol'
 import closeWithGrace from 'close-with-grace'
 import { GATEWAY_LIMITS } from '../../gateway/limits.js'
 import type { ServerTelemetry } from '../../http/index.js'
@@ -13,7 +13,6 @@ import { gatewayFlags, toGatewayConfig, validateGatewaySettings } from '../flags
 import { lifecycleFlags, logLevelFlag, memberFlags, peerAdvertiseFlag, peerListenFlag } from '../flags/member.js'
 import { fileFlag, tlsFlags, toTlsOptions, validateTlsSettings } from '../flags/tls.js'
 import { CliError, command, EXIT, type Io, type Settings } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
 import { deprioritizeCompaction } from '../process/compaction-priority.js'
 import { tuneHeapGrowth } from '../process/heap-growth.js'
 import { reportToParent } from '../process/parent-channel.js'

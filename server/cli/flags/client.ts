@@ -1,10 +1,10 @@
 /** Flags shared by all commands that call a server, and the HTTP client built from them. */
 import { hostname, userInfo } from 'node:os'
-import { LIMITS } from '@leasehold/protocol'
+import { LIMITS, parseDuration } from '@leasehold/protocol'
 import { credentialReader } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
 import type { Io, Settings } from '../framework/command.js'
-import { parseDuration, parseUrls } from '../framework/value-parsers.js'
+import { parseUrls } from '../framework/value-parsers.js'
 import { fileFlag } from './tls.js'
 
 export const DEFAULT_URL = 'http://127.0.0.1:7420'

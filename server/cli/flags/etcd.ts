@@ -1,7 +1,7 @@
 /** The flags of `serve` that select and configure the etcd engine. */
+import { parseDuration } from '@leasehold/protocol'
 import type { EtcdSettings } from '../../member/etcd-engine.js'
 import type { Settings } from '../framework/command.js'
-import { parseDuration } from '../framework/value-parsers.js'
 import { parseEtcdEndpoints } from './etcd-endpoints.js'
 import { fileFlag } from './tls.js'
 

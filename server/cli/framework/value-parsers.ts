@@ -16,10 +16,11 @@ import {
   checkTtlMs,
   checkWaitMs,
   checkZone,
-  durationMs,
   LEASE_OPS,
   LIMITS,
   ProtocolError,
+  parseDuration,
+  parseRateForm,
   splitPrincipals,
 } from '@leasehold/protocol'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
@@ -61,16 +62,6 @@ const keyId: Check = (text) => {
 }
 
 /** Spelled-out units. Each starts with its one-letter abbreviation. */
-const UNIT_WORDS = /(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])/g
-
-/** Parses `10s`, `250ms`, `1h30m`, `5min`, `2days` or a bare `5000` into milliseconds. Throws ProtocolError. */
-export function parseDuration(input: string, field = 'it'): number {
-  const text = input.replace(UNIT_WORDS, ([letter = '']) => letter)
-  const parts = text.match(/\d+(\.\d+)?[a-z]+/g) ?? []
-  if (parts.length > 1 && parts.join('') === text) return parts.reduce((ms, part) => ms + durationMs(part, field), 0)
-  return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
-}
-
 /** Parses `--wait`: a duration up to the protocol's limit, or `forever` for Infinity. Throws ProtocolError. */
 export function parseWait(text: string): number {
   return /^(forever|infinity)$/i.test(text) ? Number.POSITIVE_INFINITY : checkWaitMs(parseDuration(text), 'it')
@@ -107,28 +98,14 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   return ms
 }
 
-const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
-
 /**
  * Parses `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50). The burst is 0 if omitted. Throws ProtocolError, or an
  * Error whose message is meant to follow the flag's name.
  */
 export function parseRate(text: string): Bandwidth {
-  const [, tokens, per = '', burst] = RATE.exec(text) ?? []
-  if (tokens === undefined) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
-  const perMs = parsePeriod(per)
-  checkInteger(perMs, 'TIME', 1, LIMITS.quotaPerMsMax)
-  const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
-  return { tokens: whole(tokens, 'TOKENS'), perMs, burst: burst === undefined ? 0 : whole(burst, 'BURST') }
-}
-
-function parsePeriod(text: string): number {
-  try {
-    return parseDuration(/^\d/.test(text) ? text : `1${text}`)
-  } catch {
-    const message = `TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
-    throw new ProtocolError('INVALID_ARGUMENT', message)
-  }
+  const rate = parseRateForm(text)
+  if (rate === null) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
+  return rate
 }
 
 /** Parses `KEY=QUOTA`. A key may contain `=`, a quota name may not. Throws like `parseRate`. */

@@ -146,7 +146,8 @@ async function adjustKey(
   const result = await dispatch(context, request, { op: OP.keyChange, principal: request.span.principal, ...change })
   if (result === null) return reply.hijack()
   if (result.code !== OK) return sendFailure(request, reply, result)
-  return sendOk(request, reply, { key: change.key, ...OPERATIONS.keyChange.reply.decode(result.fields) })
+  const { limits: _, ...bucket } = OPERATIONS.keyChange.reply.decode(result.fields)
+  return sendOk(request, reply, { key: change.key, ...bucket })
 }
 
 /** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */

@@ -108,7 +108,7 @@ export const TakeManyBody = Exact({
 })
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow')),
+  ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs')),
 })
 
 export const KeyParams = Type.Object({ name: Name, key: KeyName })

@@ -4,8 +4,10 @@
  */
 import {
   type KeyPlanSet,
+  mapLimits,
   missingQuotaRight,
   OP,
+  periodsOf,
   planOf,
   type QuotaDelete,
   type QuotaSet,
@@ -14,6 +16,7 @@ import {
   RATE_FORMAT,
   type Reply,
   RIGHTS_FORMAT,
+  withoutAllowanceDefaults,
 } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
@@ -28,7 +31,10 @@ import { noSuch, replayChange, succeeded, versionConflict } from './versioned.js
 const replay = replayChange('quota')
 
 export function quotaSet(state: State, command: QuotaSet): Reply {
-  const fields = quotaFields(command.spec).map((field) => (typeof field === 'boolean' ? String(field) : field))
+  // A member drops the defaults before format 5, and a retry must match after the format has risen.
+  const fields = quotaFields(withoutAllowanceDefaults(command.spec)).map((field) =>
+    typeof field === 'boolean' ? String(field) : field,
+  )
   return once(state, command, digestOf([OP.quotaSet, command.name, ...fields, ...conditionOf(command)]), replay, set)
 }
 
@@ -51,12 +57,33 @@ function checkRights(
   return missing === null ? null : rejected('FORBIDDEN', `${principal} ${missing}`)
 }
 
+/** The spec to store: `given`, with the stored `allowances` and `timeZone` wherever it omits them. */
+function withKeptAllowances(given: QuotaSpec, before: QuotaSpec | undefined): QuotaSpec {
+  if (before === undefined) return withoutAllowanceDefaults(given)
+  const spec = mapLimits(given, (limit, plan) => {
+    const { allowances = [] } = (plan === undefined ? before : planOf(before, plan)) ?? {}
+    return { allowances, ...limit }
+  })
+  const { timeZone } = before
+  return withoutAllowanceDefaults(given.perKey && timeZone !== undefined ? { timeZone, ...spec } : spec)
+}
+
+/** Call when the quota is deleted or is no longer per-key. */
+function removeKeys({ keyPlans, anchors, usage }: State, name: string): void {
+  keyPlans.removeAll(name)
+  anchors.removeAll(name)
+  usage.removeAll(name)
+}
+
 function set(state: State, command: QuotaSet, record: RequestRecord | null): Reply {
-  const { name, spec, principal } = command
+  const { name, principal } = command
   const { quotas, limits } = state
   const before = quotas.get(name)
+  const spec = withKeptAllowances(command.spec, before?.spec)
   const rejection = checkRights(state, command, spec) ?? versionConflict('quota', before?.version ?? 0, command)
   if (rejection !== null) return rejection
+  if (!spec.perKey && periodsOf(spec).length > 0)
+    return rejected('QUOTA_CONFLICT', `${name} has allowances, which need perKey; to remove them, set allowances to []`)
   // A quota that was set before RATE_FORMAT keeps its old refill rate until it is set again.
   const exact = state.meta.row.format >= RATE_FORMAT
   if (before !== null && before.exact === exact && isSameSpec(before.spec, spec))
@@ -80,7 +107,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     quotas.move(quota, spec.parent)
   }
   if (!spec.perKey) {
-    state.keyPlans.removeAll(name)
+    removeKeys(state, name)
     quotas.suspensions.removeBlocks(name)
   }
   const bytesBefore = quotas.table.bytesOf(quota)
@@ -110,7 +137,7 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   if (use !== null) return rejected('QUOTA_CONFLICT', use)
   quotas.refill(quota)
   quotas.remove(quota)
-  state.keyPlans.removeAll(name)
+  removeKeys(state, name)
   state.events.emitQuota('quotaDeleted', name, quota.version, principal)
   return succeeded(state, 'quota', quota.version, record)
 }

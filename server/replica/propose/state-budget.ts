@@ -99,6 +99,11 @@ function addsRows(state: AppliedState, command: GrowingCommand): boolean {
     }
     case OP.keyPlanSet:
       return command.plan !== null && state.keyPlan(command.name, command.key) === null
+    case OP.keyAnchorSet:
+      return command.anchor !== null && state.keyAnchor(command.name, command.key) === null
+    case OP.usageTake:
+    case OP.usageAdjust:
+      return false // Usage has a budget of its own.
     case OP.keyBlock:
       return command.durationMs > 0 && state.blockedMs(command.name, command.key) === 0
     case OP.poolSet:

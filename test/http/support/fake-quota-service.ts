@@ -45,6 +45,11 @@ export class FakeQuotaService implements QuotaService {
   draw(): void {
     throw new Error('unexpected draw: HTTP never prefetches tokens')
   }
+  grant(): void {
+    throw new Error('unexpected grant')
+  }
+  usage: QuotaService['usage'] = () => ({ usage: [], next: null })
+  readonly afterCommit = (): boolean => false
   withdraw(): void {}
   detach(to: Recipient): void {
     this.detached.push(to)

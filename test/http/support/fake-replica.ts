@@ -56,6 +56,8 @@ function pageOf<Row>(all: ReadonlyMap<string, Row>, { prefix, after, limit }: Qu
 }
 
 export class FakeReplica implements Replica {
+  readonly dateMs = (): number => Date.now()
+  readonly usageRejection = (): null => null
   readonly state = new FakeState()
   readonly submitted: Submitted[] = []
   readonly detached: Recipient[] = []

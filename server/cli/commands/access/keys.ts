@@ -4,14 +4,13 @@
  */
 
 import { rmSync, writeFileSync } from 'node:fs'
-import { isToken, keyIdOf } from '@leasehold/protocol'
+import { isToken, keyIdOf, parseDuration } from '@leasehold/protocol'
 import { hashKey, newKey } from '../../../access/keys.js'
 import type { Body } from '../../api/bodies.js'
 import { readCredential } from '../../api/credential.js'
 import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
-import { parseDuration } from '../../framework/value-parsers.js'
 import { jsonLine, table } from '../../io/output.js'
 
 const expiryText = ({ expiresAt, expired }: Body<'Key'>): string =>

@@ -1,12 +1,11 @@
 /** `leasehold backup`: saves a cluster's state, or verifies a saved backup. */
 import { basename } from 'node:path'
-import { BACKUP_COMPRESSION_FORMAT, BACKUP_RECORD_FORMAT } from '@leasehold/protocol'
+import { BACKUP_COMPRESSION_FORMAT, BACKUP_RECORD_FORMAT, parseDuration } from '@leasehold/protocol'
 import { STANDALONE } from '../../../member/peering.js'
 import type { BackupSummary, BackupVerifier } from '../../../storage/index.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
-import { parseDuration } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs } from '../../io/output.js'
 import { newClusterOptions } from '../recover.js'
 import { ageOf, describeTime, readBackup } from './input.js'

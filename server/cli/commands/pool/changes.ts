@@ -1,13 +1,12 @@
 /** `leasehold pool set | delete | join | leave | cordon | uncordon | resize`: the commands that change a pool. */
 
-import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
+import { LIMITS, POOL_DEFAULTS, type PoolSpec, parseDuration } from '@leasehold/protocol'
 import type { Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
 import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { type Command, command, type Settings } from '../../framework/command.js'
-import { parseDuration } from '../../framework/value-parsers.js'
 import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
 import { containmentWarning, describePool, poolPath } from './format.js'
 import { blastRadius, explain, get, listPools, shard, sizes, workers } from './reads.js'

@@ -1,10 +1,10 @@
 /** `leasehold quota pause | resume | block | unblock | blocks`: stop takes for a time. */
+import { parseDuration } from '@leasehold/protocol'
 import type { AnyOf, Body } from '../../api/bodies.js'
 import { idempotent } from '../../api/http-client.js'
 import { list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { type Command, command, type Io, type Settings } from '../../framework/command.js'
-import { parseDuration } from '../../framework/value-parsers.js'
 import { formatDuration, jsonLine, keyText } from '../../io/output.js'
 import { quotaPath } from './format.js'
 

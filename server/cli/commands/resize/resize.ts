@@ -1,11 +1,12 @@
 /** `leasehold cluster resize`: adds, promotes and removes members, one at a time, until the voters match a list. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
+import { parseDuration } from '@leasehold/protocol'
 import { parseCluster } from '../../../member/cluster-list.js'
 import { formatAddress } from '../../../peers/index.js'
 import type { ApiRequest, ApiResponse, HttpClient } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
-import { parseDuration } from '../../framework/value-parsers.js'
 import { type ClusterBody, FORWARDED, FORWARDING_NOTE, memberPath, printMembers } from '../cluster.js'
 import { allSteps, keptVoters, type Member, nextSteps, peerOf, type ResizeGoal, type ResizeStep } from './plan.js'
 

@@ -1,0 +1,56 @@
+/** The state of one rate or allowance, as replies report it for a key that has several limits. */
+import { optional, reply, value } from '../codec/reply.js'
+
+/** One of a key's rates or allowances. */
+export interface LimitState {
+  /** An allowance's period, such as `month`, or a rate's, such as `1m` or `30d`. Unique among a key's limits. */
+  readonly name: string
+  readonly kind: 'rate' | 'allowance'
+  /** A rate's burst, or an allowance's tokens plus those granted for this window. */
+  readonly limit: number
+  /** The time that a rate's empty bucket takes to fill, or the length of an allowance's current window. */
+  readonly windowMs: number
+  readonly remaining: number
+  /** Time until a rate's bucket is full again, or until an allowance's window ends. */
+  readonly resetMs: number
+  /** True if this limit has too few tokens for the request that was denied. For a read, if it has none. */
+  readonly exhausted: boolean
+  /** Allowances only: the tokens used in this window. A settle or a change of plan can put it above `limit`. */
+  readonly used?: number | undefined
+  /** Allowances only: the Unix time in milliseconds at which the window ends. */
+  readonly resetAtMs?: number | undefined
+}
+
+const FIELDS = reply({
+  name: value<string>(),
+  kind: value<LimitState['kind']>(),
+  limit: value<number>(),
+  windowMs: value<number>(),
+  remaining: value<number>(),
+  resetMs: value<number>(),
+  exhausted: value<boolean>(),
+  used: optional(value<number>()),
+  resetAtMs: optional(value<number>()),
+})
+
+export const LIMIT_STATE = {
+  encode: (state: LimitState): readonly unknown[] => FIELDS.encode(state),
+  decode(encoded: readonly unknown[]): LimitState {
+    const { used, resetAtMs, ...common } = FIELDS.decode(encoded)
+    return used === undefined ? common : { ...common, used, resetAtMs }
+  },
+}
+
+const UNITS = [
+  ['d', 86_400_000],
+  ['h', 3_600_000],
+  ['m', 60_000],
+  ['s', 1_000],
+  ['ms', 1],
+] as const
+
+/** The `name` of the rate that has this period. */
+export function rateName(perMs: number): string {
+  const [unit, unitMs] = UNITS.find(([, ms]) => perMs % ms === 0)!
+  return `${perMs / unitMs}${unit}`
+}

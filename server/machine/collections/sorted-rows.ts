@@ -1,0 +1,66 @@
+/**
+ * Rows in the order of their keys, in blocks of a few hundred. Unlike a Map beside a sorted index, it needs about 12
+ * bytes per row, and never pauses to rehash.
+ */
+
+const BLOCK_MAX = 256
+
+type Keyed = { readonly key: string }
+
+/** The index of the first row whose key is not below `key`. */
+function lowerBound(rows: readonly Keyed[], key: string): number {
+  let [low, high] = [0, rows.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (rows[middle]!.key < key) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+interface Block<R> extends Keyed {
+  /** `key` is at most the key of any of these, and above those of the block before. */
+  rows: R[]
+}
+
+export class SortedRows<R extends Keyed> {
+  readonly #blocks: Block<R>[] = [{ key: '', rows: [] }]
+
+  get(key: string): R | undefined {
+    const { rows } = this.#blocks[this.#blockOf(key)]!
+    const row = rows[lowerBound(rows, key)]
+    return row?.key === key ? row : undefined
+  }
+
+  /** No row may have the same key. */
+  add(row: R): void {
+    const at = this.#blockOf(row.key)
+    const block = this.#blocks[at]!
+    const { rows } = block
+    rows.splice(lowerBound(rows, row.key), 0, row)
+    if (rows.length < BLOCK_MAX) return
+    // Both halves are copied, which frees the spare capacity.
+    block.rows = rows.slice(0, BLOCK_MAX / 2)
+    this.#blocks.splice(at + 1, 0, { key: rows[BLOCK_MAX / 2]!.key, rows: rows.slice(BLOCK_MAX / 2) })
+  }
+
+  /** The key must have a row. */
+  delete(key: string): void {
+    const at = this.#blockOf(key)
+    const { rows } = this.#blocks[at]!
+    rows.splice(lowerBound(rows, key), 1)
+    if (rows.length === 0 && at > 0) this.#blocks.splice(at, 1)
+  }
+
+  /** Yields the rows whose keys are above `key`, in order. No row may be added or deleted meanwhile. */
+  *after(key: string): Generator<R, void> {
+    const first = this.#blockOf(key)
+    for (const row of this.#blocks[first]!.rows) if (row.key > key) yield row
+    for (let at = first + 1; at < this.#blocks.length; at++) yield* this.#blocks[at]!.rows
+  }
+
+  #blockOf(key: string): number {
+    const at = lowerBound(this.#blocks, key)
+    return this.#blocks[at]?.key === key ? at : at - 1
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * Handles the commands that charge and adjust the usage of keys, and KeyAnchorSet.
+ *
+ * Invariant: a take raises a key's usage only if it stays within every allowance of the key's plan, unless the quota is
+ * in shadow mode. A request with a fingerprint is executed at most once while it is among the recent requests.
+ */
+import {
+  DEFAULT_ANCHOR,
+  type KeyAnchorSet,
+  LIMITS,
+  OP,
+  planOf,
+  type Reply,
+  USAGE_OUTCOME,
+  type UsageAdjust,
+  type UsageItem,
+  type UsageOutcome,
+  type UsageTake,
+  type WindowUsage,
+} from '@leasehold/protocol'
+import type { Counter } from '../allowances/usage-table.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import type { RequestRecord } from '../idempotency/record.js'
+import { atClusterLimit, ok, rejected } from '../replies.js'
+import type { State } from '../state.js'
+import { once } from './once.js'
+import { noSuch, replayChange, succeeded } from './versioned.js'
+
+const NOTHING: UsageOutcome = { outcome: 'done', replayed: false, taken: 0, atMs: 0, item: 0, usage: [] }
+const replyWith = (outcome: Partial<UsageOutcome>): Reply => ok(USAGE_OUTCOME, { ...NOTHING, ...outcome })
+const clamp = (value: number, max: number): number => Math.max(0, Math.min(max, value))
+
+/** The key's usage in each of the item's windows. The quota must exist. */
+export function usageOf(state: State, item: UsageItem): readonly WindowUsage[] {
+  const { quota, key, atMs, windows } = item
+  const row = state.usage.table.get(quota, key)
+  const counters = windows.map(
+    (calendar) =>
+      state.usage.find(row, calendar.per, atMs) ?? { window: state.usage.nextWindow(row, calendar, atMs), used: 0 },
+  )
+  return describe(state, item, counters)
+}
+
+type Counted = Pick<Counter, 'used' | 'granted'> & { readonly window: Omit<WindowUsage, 'limit' | 'used'> }
+
+function describe({ quotas, keyPlans }: State, item: UsageItem, counters: readonly Counted[]): readonly WindowUsage[] {
+  const { spec } = quotas.get(item.quota)!
+  const plan = keyPlans.get(item.quota, item.key) ?? item.plan
+  const { allowances = [] } = (plan !== null && planOf(spec, plan)) || spec
+  return counters.map(({ window: { per, startMs, endMs }, used, granted = 0 }) => {
+    const allowance = allowances.find((one) => one.per === per)
+    return { per, limit: allowance === undefined ? null : allowance.tokens + granted, used, startMs, endMs }
+  })
+}
+
+/** The tokens that all of a key's allowances have left. */
+export function tokensLeft(usage: readonly WindowUsage[]): number {
+  let left = Number.POSITIVE_INFINITY
+  for (const { limit, used } of usage) if (limit !== null) left = Math.min(left, limit - used)
+  return Math.max(0, left)
+}
+
+/** The tokens that earlier items of the same take need from the same key. */
+export function tokensBefore(items: readonly UsageItem[], index: number): number {
+  const { quota, key } = items[index]!
+  let tokens = 0
+  for (let at = 0; at < index; at++)
+    if (items[at]!.quota === quota && items[at]!.key === key) tokens += items[at]!.tokens
+  return tokens
+}
+
+function isCurrent({ quotas, anchors }: State, { quota, key, version, anchor }: UsageItem): boolean {
+  return quotas.get(quota)?.version === version && (anchors.get(quota, key) ?? DEFAULT_ANCHOR) === anchor
+}
+
+export function usageTake(state: State, command: UsageTake): Reply {
+  const { attempt, upTo, items } = command
+  const earlier = state.recentTakes.find(command)
+  if (earlier !== null && earlier.outcome > 0)
+    return replyWith({ replayed: true, taken: earlier.outcome, atMs: earlier.atMs })
+  if (earlier !== null && attempt < -earlier.outcome) return replyWith({ outcome: 'superseded' })
+  const refuse = (outcome: Partial<UsageOutcome>): Reply => {
+    if (attempt > 1) state.recentTakes.add(command, -attempt, 0)
+    return replyWith(outcome)
+  }
+  const [first] = items
+  if (first === undefined) return refuse({ outcome: 'unknown' })
+  if (!items.every((item) => isCurrent(state, item))) return replyWith({ outcome: 'outdated' })
+  let taken = first.tokens
+  for (const [index, item] of items.entries()) {
+    if (state.quotas.get(item.quota)!.spec.shadow) continue
+    const usage = usageOf(state, item)
+    const left = tokensLeft(usage) - tokensBefore(items, index)
+    if (left < (upTo ? 1 : item.tokens)) return refuse({ outcome: 'denied', item: index, usage })
+    if (upTo) taken = Math.min(taken, left)
+  }
+  const usage = items.map((item) => describe(state, item, charge(state.usage.open(item), upTo ? taken : item.tokens)))
+  state.recentTakes.add(command, taken, first.atMs)
+  return replyWith({ taken, atMs: first.atMs, usage: usage[0]! })
+}
+
+function charge(counters: readonly Counter[], tokens: number): readonly Counter[] {
+  for (const counter of counters) counter.used = clamp(counter.used + tokens, Number.MAX_SAFE_INTEGER)
+  return counters
+}
+
+export function usageAdjust(state: State, command: UsageAdjust): Reply {
+  const { kind, per, item, principal } = command
+  if (state.recentAdjustments.find(command) !== null) return replyWith({ replayed: true })
+  if (!isCurrent(state, item)) return replyWith({ outcome: 'outdated' })
+  const counters = countersToAdjust(state, command)
+  if (kind === 'grant') {
+    for (const counter of counters)
+      if ((per ?? counter.window.per) === counter.window.per)
+        counter.granted = clamp((counter.granted ?? 0) + item.tokens, LIMITS.allowanceTokensMax)
+  } else charge(counters, kind === 'reset' ? Number.NEGATIVE_INFINITY : item.tokens)
+  // These change what a customer is billed, and are an operator's doing.
+  if (kind !== 'settle') state.events.emitQuota('quotaSet', item.quota, item.version, principal, item.key)
+  state.recentAdjustments.add(command, 0, item.atMs)
+  return replyWith({})
+}
+
+/** Only an addition to the current windows creates counters. A settle for a window that has been dropped is ignored. */
+function countersToAdjust({ usage }: State, { item, takenAtMs }: UsageAdjust): readonly Counter[] {
+  if (takenAtMs === 0 && item.tokens > 0) return usage.open(item)
+  const row = usage.table.get(item.quota, item.key)
+  if (row !== undefined) usage.table.touch(row)
+  return item.windows.flatMap(({ per }) => usage.find(row, per, takenAtMs || item.atMs) ?? [])
+}
+
+export function keyAnchorSet(state: State, command: KeyAnchorSet): Reply {
+  const { name, key, anchor } = command
+  return once(state, command, digestOf([OP.keyAnchorSet, name, key, anchor]), replayChange('quota'), setAnchor)
+}
+
+function setAnchor(state: State, { name, key, anchor, principal }: KeyAnchorSet, record: RequestRecord | null): Reply {
+  const { quotas, anchors, limits } = state
+  const quota = quotas.get(name)
+  if (quota === null) return noSuch('quota', name)
+  if (!quota.spec.perKey) return rejected('QUOTA_CONFLICT', `${name} is not a per-key quota`)
+  const before = anchors.get(name, key)
+  if (before !== anchor) {
+    if (before === null && anchors.table.size >= limits.keyAnchorsMax)
+      return atClusterLimit('anchor', limits.keyAnchorsMax)
+    anchors.set(name, key, anchor)
+    state.events.emitQuota('quotaSet', name, quota.version, principal, key)
+  }
+  return succeeded(state, 'quota', quota.version, record)
+}

@@ -1,0 +1,100 @@
+/**
+ * Settles, resets and grants for keys whose usage is counted. The usage changes first, through the log, and then the
+ * key's bucket. Each step is executed once per request ID, so a retry completes an adjustment that failed in between.
+ */
+import {
+  ADJUSTED,
+  ERRORS,
+  EXCEEDED,
+  type KeyChange,
+  type KeyGrant,
+  limitsOf,
+  OK,
+  OP,
+  periodsOf,
+  planOf,
+  ratesOf,
+  TAKE,
+  TAKEN,
+  type TakeItem,
+  type TakeRequest,
+} from '@leasehold/protocol'
+import type { Recipient, Replica } from '../../replica/index.js'
+import type { AdjustmentOutcome } from '../keyed/adjustment-forwarder.js'
+import type { QuotaReplies, Rejection, ReplyTarget } from '../replies.js'
+import { keyStateOf } from './key-state.js'
+import { fingerprintOf, type UsageLog } from './usage-log.js'
+
+const INCOMPLETE: Rejection = {
+  code: 'OUTCOME_UNKNOWN',
+  message: "the key's allowances were adjusted, but its rates may not be; retry with the same idempotency key",
+}
+
+export type Adjustment = KeyChange | KeyGrant
+
+interface CountedAdjustmentsDeps {
+  readonly replica: Replica
+  readonly replies: QuotaReplies
+  readonly log: UsageLog
+  adjustRates(change: KeyChange, done: (outcome: AdjustmentOutcome) => void): void
+  /** QuotaService.take. */
+  take(request: TakeRequest, to: Recipient): void
+}
+
+export class CountedAdjustments {
+  readonly #deps: CountedAdjustmentsDeps
+
+  constructor(deps: CountedAdjustmentsDeps) {
+    this.#deps = deps
+  }
+
+  /** Why a grant is invalid for its quota, which must exist. */
+  validateGrant({ quota, per }: KeyGrant): Rejection | null {
+    const periods = periodsOf(this.#deps.replica.state.quota(quota)!.spec)
+    if (per === null ? periods.length > 0 : periods.includes(per)) return null
+    const message = `${quota} has no allowance${per === null ? '' : ` per ${per}`}, so no tokens can be granted`
+    return { code: 'INVALID_ARGUMENT', message }
+  }
+
+  /** The key's usage must be counted. `restart` is called if the quota changes first. */
+  adjust(adjustment: Adjustment, principal: string, target: ReplyTarget, restart: () => void): void {
+    const { replica, replies, log } = this.#deps
+    const { quota, key, tokens, request, plan } = adjustment
+    const { spec } = replica.state.quota(quota)!
+    // A plan that was removed since the take must not fail its settle.
+    const item: TakeItem = { quota, key, cost: 1, ...(plan !== undefined && planOf(spec, plan) && { plan }) }
+    const dated = log.prepare(item, tokens ?? 0)
+    const isGrant = 'per' in adjustment
+    const takenAtMs = isGrant || tokens === null ? 0 : (adjustment.takenAtMs ?? 0)
+    // What was admitted must be settled, and an operator's change made, even if there is no room.
+    const rejection = 'code' in dated ? dated : !isGrant && takenAtMs === 0 && dated.tokens > 0 && log.checkRoom(dated)
+    if (rejection || 'code' in dated) {
+      replies.reject(target, rejection as Rejection)
+      return
+    }
+    const kind = isGrant ? 'grant' : tokens === null ? 'reset' : 'settle'
+    const fields = { kind, per: isGrant ? adjustment.per : null, takenAtMs, item: dated } as const
+    const command = { op: OP.usageAdjust, principal, ...fingerprintOf([request, quota, key, kind]), ...fields }
+    log.submit(command, Number.POSITIVE_INFINITY, (outcome) => {
+      if ('code' in outcome) replies.reject(target, outcome)
+      else if (outcome.outcome === 'outdated') restart()
+      else if (isGrant || limitsOf(spec).every((limit) => ratesOf(limit).length === 0))
+        this.#reply(item, outcome.replayed, target)
+      else
+        this.#deps.adjustRates({ quota, key, tokens, request }, (result) => {
+          if ('code' in result) replies.reject(target, INCOMPLETE)
+          else this.#reply(item, outcome.replayed, target)
+        })
+    })
+  }
+
+  /** The adjustment has succeeded, even if the key cannot be read. */
+  #reply(item: TakeItem, replayed: boolean, target: ReplyTarget): void {
+    const reply = (_id: number, _attempt: number, code: number, fields: readonly unknown[]): void => {
+      const codec = code === OK ? TAKEN : code === ERRORS.QUOTA_EXCEEDED.wire ? EXCEEDED : null
+      const { remaining, limit, resetMs, limits } = codec?.decode(fields) ?? keyStateOf([])
+      this.#deps.replies.send(target, OK, ADJUSTED.encode({ remaining, limit, resetMs, replayed, limits }))
+    }
+    this.#deps.take({ mode: TAKE.peek, items: [item] }, { reply, flush() {} })
+  }
+}

@@ -1,0 +1,523 @@
+/**
+ * Decides the takes whose usage is counted: first against this member's applied usage, then against the rates, and last
+ * in the log. See README.md in this folder.
+ *
+ * Invariants: an admission is sent only after its usage has committed, unless the quota fails open. A take that is
+ * denied has no usage, also from its earlier attempts. Rates that were charged for it are refunded.
+ */
+import {
+  ERRORS,
+  EXCEEDED,
+  type Exceeded,
+  type LimitState,
+  OK,
+  OP,
+  type Reply,
+  ratesOf,
+  TAKE,
+  TAKE_WAIT_MS_MIN,
+  TAKEN,
+  type TakeItem,
+  type Taken,
+  type TakeRequest,
+  type UsageItem,
+  type UsageOutcome,
+  type WindowUsage,
+} from '@leasehold/protocol'
+import type { Clock } from '../../ports/index.js'
+import type { Recipient, Replica } from '../../replica/index.js'
+import { type Fingerprint, tokensBefore, tokensLeft } from '../../replica/index.js'
+import type { ConfirmedRejections } from '../confirmed-rejections.js'
+import { failsOpen } from '../dispenser.js'
+import { resolveKeyOverride, withPlan } from '../keyed/plans.js'
+import { QUOTA_LIMITS as L } from '../limits.js'
+import { type QuotaReplies, type Rejection, type ReplyTarget, SHUTTING_DOWN, TOO_MANY_WAITING } from '../replies.js'
+import { suspensionOf } from '../suspensions.js'
+import type { QuotaValidator } from '../validation.js'
+import { allowancesIn, keyStateOf, ratesIn, renewalMs } from './key-state.js'
+import { fingerprintOf, NO_FINGERPRINT, type UsageLog } from './usage-log.js'
+
+const SUPERSEDED: Rejection = { code: 'STALE', message: 'a later attempt of this take was denied; nothing was taken' }
+
+/** The rest of the member's quota service, which knows only rates. */
+export interface Rates {
+  take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void
+  withdraw(to: Recipient, id: number): void
+  refund(item: TakeItem, tokens: number): void
+  /** Counts a take that does not reach the key's bucket in the top keys. */
+  recordDemand(item: TakeItem): void
+  recordAdmission(how: 'shadow' | 'unavailable'): void
+}
+
+export interface CountedTakesDeps {
+  readonly replica: Replica
+  readonly clock: Clock
+  readonly replies: QuotaReplies
+  readonly validator: QuotaValidator
+  readonly rejections: ConfirmedRejections
+  readonly log: UsageLog
+  readonly rates: Rates
+}
+
+type OnRates = (code: number, fields: readonly unknown[]) => void
+
+/** One take. It is also the recipient of the rates' replies, which keeps them from being counted again. */
+export class CountedTake implements Recipient {
+  readonly request: TakeRequest
+  readonly target: ReplyTarget
+  readonly fingerprint: Fingerprint
+  readonly deadlineMs: number
+  readonly sinceMs: number
+  readonly untilMs: number
+  /** Set while it waits for the rates. */
+  onRates: OnRates | null = null
+  /** Set while it is in the log: what to call once it has been answered, or would go on waiting. */
+  afterCommit: (() => void)[] | null = null
+  /** This member has caught up with the leader since the take arrived. */
+  confirmed = false
+  /** The log has shown that no earlier attempt was charged, or will be. */
+  fenced = false
+  ended = false
+
+  constructor(request: TakeRequest, target: ReplyTarget, deadlineMs: number, nowMs: number) {
+    const { mode, items, waitMs = 0, ageMs = 0, idempotencyKey } = request
+    this.request = request
+    this.target = target
+    this.fingerprint = NO_FINGERPRINT
+    if (idempotencyKey !== undefined && mode <= TAKE.upTo) {
+      const fields: (string | number | null)[] = [idempotencyKey]
+      // The cost of an `upTo` take depends on the burst at the time.
+      for (const { quota, key, cost } of items) fields.push(quota, key, mode === TAKE.all ? cost : 0)
+      this.fingerprint = fingerprintOf(fields)
+    }
+    this.deadlineMs = waitMs > 0 ? Number.POSITIVE_INFINITY : deadlineMs
+    this.sinceMs = nowMs - ageMs
+    this.untilMs = waitMs > TAKE_WAIT_MS_MIN ? nowMs + waitMs : 0
+  }
+
+  get isRead(): boolean {
+    return this.request.mode > TAKE.upTo
+  }
+
+  /** The fewest tokens that the item must get. */
+  leastOf({ cost }: TakeItem): number {
+    return this.request.mode === TAKE.upTo ? 1 : cost
+  }
+
+  reply(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
+    const { onRates } = this
+    this.onRates = null
+    onRates?.(code, fields)
+  }
+
+  flush(): void {}
+}
+
+/** The usage of one item of a take, as this member has applied it. */
+interface Standing {
+  readonly item: TakeItem
+  readonly dated: UsageItem
+  readonly usage: readonly WindowUsage[]
+  /** The tokens that it needs, with those of earlier items for the same key. */
+  readonly needed: number
+  readonly shadow: boolean
+}
+
+const isShort = ({ usage, needed }: Standing): boolean => tokensLeft(usage) < needed
+const allowancesOf = ({ usage, dated, needed }: Standing) => allowancesIn(usage, dated.atMs, needed)
+const isExhausted = ({ exhausted }: LimitState): boolean => exhausted
+
+export class CountedTakes {
+  readonly #deps: CountedTakesDeps
+  readonly #takes = new Map<Recipient, Map<number, CountedTake>>()
+  /** Takes that wait for a new window, or for a grant, a refund or a larger plan before that. */
+  readonly #parked = new Set<CountedTake>()
+  #timer: { readonly atMs: number; readonly cancel: () => void } | null = null
+
+  constructor(deps: CountedTakesDeps) {
+    this.#deps = deps
+  }
+
+  /** The request must be valid. Like QuotaService.take, it may reply during the call. */
+  take(request: TakeRequest, target: ReplyTarget, deadlineMs: number, nowMs: number): void {
+    const take = new CountedTake(request, target, deadlineMs, nowMs)
+    this.#takes.set(target.to, (this.#takes.get(target.to) ?? new Map()).set(target.id, take))
+    this.#decide(take)
+  }
+
+  /** See QuotaService.afterCommit. */
+  afterCommit(to: Recipient, id: number, then: () => void): boolean {
+    return this.#takes.get(to)?.get(id)?.afterCommit?.push(then) !== undefined
+  }
+
+  /** Withdraws one take of a recipient, or all of them. One that is already in the log may still be charged. */
+  withdraw(to: Recipient, id?: number): void {
+    const takes = this.#takes.get(to)
+    for (const take of id === undefined ? (takes?.values() ?? []) : [takes?.get(id)]) {
+      if (take === undefined) continue
+      this.#end(take)
+      if (take.onRates !== null) this.#deps.rates.withdraw(take, 0)
+    }
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+    for (const take of this.#parked) this.#reject(take, SHUTTING_DOWN)
+  }
+
+  /** Starts over from the current state. */
+  #restart(take: CountedTake): void {
+    if (take.ended) return
+    const rejection = this.#deps.validator.validate(take.request.items)
+    if (rejection === null) this.#decide(take)
+    else this.#reject(take, rejection)
+  }
+
+  #decide(take: CountedTake): void {
+    const { replica, log } = this.#deps
+    if (!take.fenced && replica.state.wasTaken(take.fingerprint)) this.#fence(take, () => this.#restart(take))
+    else if (take.isRead && !take.confirmed && !replica.leads) this.#confirm(take, () => this.#restart(take))
+    else {
+      const standings = this.#standingsOf(take)
+      if ('code' in standings) this.#fail(take, standings)
+      else if (take.isRead) this.#read(take, standings)
+      else if (standings.some((one) => !one.shadow && isShort(one))) this.#refuse(take, standings)
+      else if (log.isFull) this.#reject(take, TOO_MANY_WAITING)
+      else this.#takeRates(take, standings)
+    }
+  }
+
+  #standingsOf(take: CountedTake): readonly Standing[] | Rejection {
+    const { replica, log } = this.#deps
+    const standings: Standing[] = []
+    const all: UsageItem[] = []
+    for (const item of take.request.items) {
+      if (!log.counts(item)) continue
+      const dated = log.prepare(item, item.cost)
+      if ('code' in dated) return dated
+      const needed = take.leastOf(item) + tokensBefore(all, all.push(dated) - 1)
+      const { shadow } = replica.state.quota(item.quota)!.spec
+      standings.push({ item, dated, usage: replica.state.usageOf(dated), needed, shadow })
+    }
+    return standings
+  }
+
+  #ratesOf(item: TakeItem) {
+    const { replica } = this.#deps
+    const view = replica.state.quota(item.quota)
+    return view === null ? [] : ratesOf(withPlan(view, resolveKeyOverride(replica, item).plan).spec)
+  }
+
+  /** Whether only allowances decide these items, so that the leader's buckets need not be asked. */
+  #lacksRates(items: readonly TakeItem[]): boolean {
+    const { replica, clock } = this.#deps
+    if (items.length > 1 || this.#ratesOf(items[0]!).length > 0) return false
+    return suspensionOf(replica, items, clock.monotonicMs()) === null
+  }
+
+  #askRates(take: CountedTake, request: TakeRequest, onRates: OnRates): void {
+    take.onRates = onRates
+    this.#deps.rates.take(request, take, 0, take.target.attempt, take.deadlineMs)
+  }
+
+  #takeRates(take: CountedTake, standings: readonly Standing[]): void {
+    const { log, rates, clock } = this.#deps
+    const { request, sinceMs, untilMs } = take
+    const [first] = standings
+    for (const { dated } of standings) {
+      const rejection = log.checkRoom(dated)
+      if (rejection === null) continue
+      this.#fail(take, rejection)
+      return
+    }
+    const left =
+      request.mode === TAKE.upTo && first?.shadow === false ? tokensLeft(first.usage) : Number.POSITIVE_INFINITY
+    const items = left < request.items[0]!.cost ? [{ ...request.items[0]!, cost: left }] : request.items
+    if (this.#lacksRates(items)) {
+      request.onTurn?.()
+      rates.recordDemand(items[0]!)
+      if (!take.ended) this.#commit(take, null, standings)
+      return
+    }
+    const nowMs = clock.monotonicMs()
+    const wait = request.waitMs && { waitMs: Math.max(TAKE_WAIT_MS_MIN, untilMs - nowMs), ageMs: nowMs - sinceMs }
+    let isImmediate = true
+    this.#askRates(take, { ...request, items, ...wait }, (code, fields) => {
+      if (code === ERRORS.QUOTA_EXCEEDED.wire) this.#denyByRates(take, EXCEEDED.decode(fields))
+      else if (code !== OK) this.#send(take, code, fields)
+      // The window may have turned while it waited.
+      else this.#commit(take, TAKEN.decode(fields), isImmediate ? standings : null)
+    })
+    isImmediate = false
+  }
+
+  /** `granted` is the reply of the rates, or null if there are none. */
+  #commit(take: CountedTake, granted: Taken | null, known: readonly Standing[] | null): void {
+    const { mode, items } = take.request
+    const standings = known ?? this.#deps.validator.validate(items) ?? this.#standingsOf(take)
+    if ('code' in standings) {
+      this.#fail(take, standings, granted)
+      return
+    }
+    if (granted !== null && (granted.how === 'unavailable' || standings.length === 0)) {
+      this.#send(take, OK, TAKEN.encode(granted))
+      return
+    }
+    const upTo = mode === TAKE.upTo
+    const dated = standings.map(({ dated }) => (upTo && granted ? { ...dated, tokens: granted.taken } : dated))
+    this.#submit(take, dated, (outcome) => {
+      if ('code' in outcome) this.#fail(take, outcome, granted)
+      else if (outcome.outcome === 'done' && !outcome.replayed) this.#admit(take, granted, standings[0]!, outcome)
+      else {
+        this.#refund(take, granted)
+        // This member has now applied whatever made the outcome differ from its own decision.
+        take.confirmed = true
+        take.fenced ||= outcome.outcome === 'denied'
+        this.#afterLookup(take, outcome, () => this.#restart(take))
+      }
+    })
+  }
+
+  #submit(take: CountedTake, items: readonly UsageItem[], done: (outcome: UsageOutcome | Rejection) => void): void {
+    const { fingerprint, target, request, deadlineMs } = take
+    const upTo = request.mode === TAKE.upTo
+    const command = { op: OP.usageTake, principal: '', ...fingerprint, attempt: target.attempt, upTo, items }
+    const listeners: (() => void)[] = []
+    take.afterCommit = listeners
+    this.#deps.log.submit(command, deadlineMs, (outcome) => {
+      take.afterCommit = null
+      done(outcome)
+      for (const listener of listeners) listener()
+    })
+  }
+
+  /** Looks for an earlier attempt in the log's order, and keeps one that is still on its way from being charged. */
+  #fence(take: CountedTake, otherwise: () => void): void {
+    this.#submit(take, [], (outcome) => {
+      take.confirmed = take.fenced = true
+      if ('code' in outcome) this.#reject(take, outcome)
+      else this.#afterLookup(take, outcome, otherwise)
+    })
+  }
+
+  #afterLookup(take: CountedTake, { outcome, taken, atMs }: UsageOutcome, otherwise: () => void): void {
+    if (outcome === 'superseded') this.#reject(take, SUPERSEDED)
+    else if (outcome !== 'done') otherwise()
+    else if (!take.ended) {
+      const { mode, items } = take.request
+      const item = items[0]!
+      this.#describe(take, item, (limits) => {
+        const replay = { taken: mode === TAKE.upTo ? taken : item.cost, how: 'key', takenAtMs: atMs } as const
+        this.#sendAdmission(take, replay, limits)
+      })
+    }
+  }
+
+  /** Waits until this member has caught up. If it cannot, what it has applied decides. */
+  #confirm(take: CountedTake, then: () => void): void {
+    take.confirmed = true
+    this.#deps.rejections.confirm({ to: take, id: 0, attempt: 1 }, then, then)
+  }
+
+  /** Calls `deny` once no earlier attempt can have been charged. */
+  #beforeDenial(take: CountedTake, deny: () => void): void {
+    const { fingerprint, target, request } = take
+    if (take.fenced || fingerprint === NO_FINGERPRINT) deny()
+    else if (target.attempt > 1) this.#fence(take, deny)
+    // Over HTTP, a retry need not say that it is one.
+    else if (take.confirmed || request.countsAttempts) deny()
+    else this.#confirm(take, () => (this.#deps.replica.state.wasTaken(fingerprint) ? this.#fence(take, deny) : deny()))
+  }
+
+  #denyByRates(take: CountedTake, denial: Exceeded): void {
+    this.#beforeDenial(take, () => {
+      const item = take.request.items.find(({ quota }) => quota === denial.quota)
+      const standing = item && this.#standingOf(take, item)
+      if (!standing) this.#send(take, ERRORS.QUOTA_EXCEEDED.wire, EXCEEDED.encode(denial))
+      else this.#sendDenial(take, item, denial, [...ratesIn(denial, this.#ratesOf(item)), ...allowancesOf(standing)])
+    })
+  }
+
+  /** An allowance has too few tokens. */
+  #refuse(take: CountedTake, standings: readonly Standing[]): void {
+    const { replica, clock, rates } = this.#deps
+    const standing = standings.find((one) => !one.shadow && isShort(one))!
+    const allowances = allowancesOf(standing)
+    const dueMs = clock.monotonicMs() + renewalMs(allowances, isExhausted)
+    if (dueMs < take.untilMs && allowances.every(({ limit }) => limit >= standing.needed)) this.#park(take, dueMs)
+    else if (!take.confirmed && !replica.leads) this.#confirm(take, () => this.#restart(take))
+    else {
+      rates.recordDemand(standing.item)
+      const item = { ...standing.item, cost: take.leastOf(standing.item) }
+      this.#beforeDenial(take, () =>
+        this.#peekRates(take, item, TAKE.peek, (limits, reply) => {
+          this.#sendDenial(take, item, reply && 'retryAfterMs' in reply ? reply : null, [...limits, ...allowances])
+        }),
+      )
+    }
+  }
+
+  #park(take: CountedTake, dueMs: number): void {
+    const { clock, replies } = this.#deps
+    const atMs = Math.min(dueMs, clock.monotonicMs() + L.allowanceRecheckMs)
+    this.#parked.add(take)
+    if (this.#timer !== null && this.#timer.atMs <= atMs) return
+    this.#timer?.cancel()
+    const cancel = clock.after(Math.ceil(atMs - clock.monotonicMs()), () => {
+      const takes = [...this.#parked].sort((a, b) => a.sinceMs - b.sinceMs)
+      this.#parked.clear()
+      this.#timer = null
+      replies.batch(() => {
+        for (const one of takes) this.#restart(one)
+      })
+    })
+    this.#timer = { atMs, cancel }
+  }
+
+  /** Answers a peek or a check. */
+  #read(take: CountedTake, [standing]: readonly Standing[]): void {
+    const { mode, items } = take.request
+    const item = items[0]!
+    const allowances = standing === undefined ? [] : allowancesOf(standing)
+    const isDenied = allowances.some(isExhausted)
+    this.#peekRates(take, item, mode, (rates, reply, failure) => {
+      const limits = [...rates, ...allowances]
+      if (reply !== null && 'retryAfterMs' in reply) this.#sendDenial(take, item, reply, limits)
+      else if (isDenied && !standing!.shadow) this.#sendDenial(take, item, null, limits)
+      else if (failure !== undefined) this.#send(take, failure.code, failure.fields)
+      else this.#sendAdmission(take, { taken: 0, how: isDenied ? 'shadow' : (reply?.how ?? 'key') }, limits, reply)
+    })
+  }
+
+  /** Reads the state of the item's rates. It has none if they cannot be read. */
+  #peekRates(
+    take: CountedTake,
+    item: TakeItem,
+    mode: TakeRequest['mode'],
+    done: (rates: readonly LimitState[], reply: Taken | Exceeded | null, failure?: Reply) => void,
+  ): void {
+    if (take.ended) return
+    if (this.#lacksRates([item])) {
+      done([], null)
+      return
+    }
+    this.#askRates(take, { mode, items: [item] }, (code, fields) => {
+      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return done([], null, { code, fields })
+      const reply = (code === OK ? TAKEN : EXCEEDED).decode(fields)
+      return done(ratesIn(reply, this.#ratesOf(item)), reply)
+    })
+  }
+
+  /** Null if the item's usage is not counted, or cannot be dated. */
+  #standingOf(take: CountedTake, item: TakeItem): Standing | null {
+    const standings = this.#deps.validator.validate(take.request.items) ?? this.#standingsOf(take)
+    return 'code' in standings ? null : (standings.find((one) => one.item === item) ?? null)
+  }
+
+  /** Reads all of the item's limits. */
+  #describe(take: CountedTake, item: TakeItem, done: (limits: readonly LimitState[]) => void): void {
+    this.#peekRates(take, item, TAKE.peek, (rates) => {
+      const standing = this.#standingOf(take, item)
+      const allowances = standing === null ? [] : allowancesOf({ ...standing, needed: 0 })
+      done([...rates.map((rate) => ({ ...rate, exhausted: false })), ...allowances])
+    })
+  }
+
+  #admit(take: CountedTake, granted: Taken | null, { item }: Standing, { taken, atMs, usage }: UsageOutcome): void {
+    const { items } = take.request
+    if (item !== items[0]) {
+      this.#send(take, OK, TAKEN.encode({ ...granted!, takenAtMs: atMs }))
+      return
+    }
+    const surplus = granted?.how === 'key' ? granted.taken - taken : 0
+    if (surplus > 0) this.#deps.rates.refund(item, surplus)
+    const isOver = usage.some(({ limit, used }) => limit !== null && used > limit)
+    if (isOver && granted?.how !== 'shadow') this.#deps.rates.recordAdmission('shadow')
+    const rates = granted === null ? [] : ratesIn(granted, this.#ratesOf(item))
+    const admission = { taken, how: isOver ? 'shadow' : (granted?.how ?? 'key'), takenAtMs: atMs } as const
+    this.#sendAdmission(take, admission, [...rates, ...allowancesIn(usage, atMs, 0)], granted)
+  }
+
+  /** Tokens of a shared quota cannot be returned once they are spent. */
+  #refund({ request: { mode, items } }: CountedTake, granted: Taken | null): void {
+    if (granted?.how !== 'key') return
+    for (const item of items)
+      if (item.key !== null) this.#deps.rates.refund(item, mode === TAKE.upTo ? granted.taken : item.cost)
+  }
+
+  /** The take cannot be counted. LIMIT_REACHED never fails open, since anyone who chooses keys can cause it. */
+  #fail(take: CountedTake, rejection: Rejection, granted: Taken | null = null): void {
+    const { replica, rates } = this.#deps
+    const { mode, items } = take.request
+    const { code } = rejection
+    const isOutage = mode !== TAKE.peek && (code === 'NO_QUORUM' || code === 'OUTCOME_UNKNOWN')
+    const admits = items.every(({ quota }) => {
+      const view = replica.state.quota(quota)
+      return view !== null && (isOutage ? failsOpen(view) : code === 'LIMIT_REACHED' && view.spec.shadow)
+    })
+    if (admits) {
+      const how = isOutage ? 'unavailable' : 'shadow'
+      const standing = this.#standingOf(take, items[0]!)
+      const limits = granted === null ? [] : ratesIn(granted, this.#ratesOf(items[0]!))
+      const taken = take.isRead ? 0 : (granted?.taken ?? items[0]!.cost)
+      rates.recordAdmission(how)
+      this.#sendAdmission(take, { taken, how }, [
+        ...limits,
+        ...(standing ? allowancesOf({ ...standing, needed: 0 }) : []),
+      ])
+      return
+    }
+    // If it was charged, a retry is admitted without asking the rates again.
+    if (code !== 'OUTCOME_UNKNOWN') this.#refund(take, granted)
+    this.#reject(take, rejection)
+  }
+
+  #sendAdmission(
+    take: CountedTake,
+    admission: Pick<Taken, 'taken' | 'how' | 'takenAtMs'>,
+    limits: readonly LimitState[],
+    rates: Taken | null = null,
+  ): void {
+    const state = keyStateOf(limits)
+    const hasRates = limits[0]?.kind === 'rate' && rates !== null && rates.remaining <= state.remaining
+    const windowEndMs = renewalMs(limits, ({ remaining }) => remaining <= state.remaining)
+    const nextMs = Math.max(hasRates ? (rates.nextMs ?? 0) : 0, windowEndMs)
+    const shadow = this.#deps.replica.state.quota(take.request.items[0]!.quota)?.spec.shadow || undefined
+    this.#send(take, OK, TAKEN.encode({ ...admission, ...state, nextMs, shadow }))
+  }
+
+  /** `denial` is the reply of the rates, if they deny the take too. */
+  #sendDenial(take: CountedTake, { quota }: TakeItem, denial: Exceeded | null, limits: readonly LimitState[]): void {
+    const state = keyStateOf(limits)
+    const windowEndMs = renewalMs(limits, isExhausted)
+    const retryAfterMs = Math.max(denial?.retryAfterMs ?? 0, this.#deps.replies.withJitter(windowEndMs))
+    const per = limits.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')?.name
+    const detail = `${quota} has too little of its allowance for this ${per} left; nothing was taken`
+    const resetMs = Math.max(state.resetMs, retryAfterMs)
+    // A pause or a block takes precedence, and its retry time is its own.
+    const fields = denial?.reason
+      ? { ...denial, limit: state.limit, windowMs: state.windowMs, limits: state.limits }
+      : { detail: per === undefined ? denial!.detail : detail, retryAfterMs, ...state, resetMs, quota }
+    this.#send(take, ERRORS.QUOTA_EXCEEDED.wire, EXCEEDED.encode(fields))
+  }
+
+  #send(take: CountedTake, code: number, fields: readonly unknown[]): void {
+    if (this.#end(take)) this.#deps.replies.send(take.target, code, fields)
+  }
+
+  #reject(take: CountedTake, rejection: Rejection): void {
+    if (this.#end(take)) this.#deps.replies.reject(take.target, rejection)
+  }
+
+  /** Returns false if it has already ended. */
+  #end(take: CountedTake): boolean {
+    if (take.ended) return false
+    const { to, id } = take.target
+    const takes = this.#takes.get(to)!
+    take.ended = true
+    takes.delete(id)
+    if (takes.size === 0) this.#takes.delete(to)
+    this.#parked.delete(take)
+    return true
+  }
+}

@@ -1,0 +1,65 @@
+/** Combines the state of a key's rates with the usage of its allowances, for replies. */
+import {
+  type Bandwidth,
+  type Exceeded,
+  LIMITS,
+  type LimitState,
+  rateName,
+  type Taken,
+  type WindowUsage,
+} from '@leasehold/protocol'
+
+/** The fields that describe a key in the reply to a take. */
+export type KeyState = Pick<Taken, 'remaining' | 'limit' | 'resetMs' | 'windowMs' | 'limits'>
+
+/** The rates in a reply from a key's bucket, which lists them only if there are several. */
+export function ratesIn(reply: Taken | Exceeded, rates: readonly Bandwidth[]): readonly LimitState[] {
+  if (rates.length === 0) return []
+  const { limit, windowMs = 0, remaining, resetMs, limits } = reply
+  const exhausted = 'retryAfterMs' in reply && reply.reason === undefined
+  return limits ?? [{ name: rateName(rates[0]!.perMs), kind: 'rate', limit, windowMs, remaining, resetMs, exhausted }]
+}
+
+/** Those with fewer than `needed` tokens are marked as exhausted. */
+export function allowancesIn(usage: readonly WindowUsage[], atMs: number, needed: number): readonly LimitState[] {
+  const limits: LimitState[] = []
+  for (const { per, limit, used, startMs, endMs } of usage) {
+    if (limit === null) continue
+    const remaining = Math.max(0, limit - used)
+    const [windowMs, resetMs, exhausted] = [endMs - startMs, endMs - atMs, remaining < needed]
+    limits.push({
+      name: per,
+      kind: 'allowance',
+      limit,
+      windowMs,
+      remaining,
+      resetMs,
+      exhausted,
+      used,
+      resetAtMs: endMs,
+    })
+  }
+  return limits
+}
+
+/** `remaining` and `limit` are the smallest of all limits, and `resetMs` is the time until they are equal again. */
+export function keyStateOf(limits: readonly LimitState[]): KeyState {
+  let smallest = limits[0]
+  if (smallest === undefined) return { remaining: 0, limit: LIMITS.quotaTokensMax, resetMs: 0 }
+  for (const one of limits) if (one.limit < smallest.limit) smallest = one
+  const { limit, windowMs } = smallest
+  let [remaining, resetMs] = [limit, 0]
+  for (const one of limits) {
+    remaining = Math.min(remaining, one.remaining)
+    if (one.kind === 'rate' || one.remaining < limit || one.exhausted) resetMs = Math.max(resetMs, one.resetMs)
+  }
+  const isOneRate = limits.length === 1 && smallest.kind === 'rate'
+  return { remaining, limit, resetMs, windowMs, limits: isOneRate ? undefined : limits }
+}
+
+/** The time until every allowance that has too few tokens starts a new window. 0 if there is none. */
+export function renewalMs(limits: readonly LimitState[], lacks: (one: LimitState) => boolean): number {
+  let ms = 0
+  for (const one of limits) if (one.kind === 'allowance' && lacks(one)) ms = Math.max(ms, one.resetMs)
+  return ms
+}

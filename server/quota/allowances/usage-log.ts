@@ -1,0 +1,123 @@
+/** Prepares the commands that change a key's usage, submits them to the log, and passes on their outcomes. */
+import {
+  DEFAULT_ANCHOR,
+  DEFAULT_TIME_ZONE,
+  errorOfWire,
+  FAILURE,
+  OK,
+  ProtocolError,
+  periodsOf,
+  type TakeItem,
+  USAGE_OUTCOME,
+  type UsageAdjust,
+  type UsageItem,
+  type UsageOutcome,
+  type UsageTake,
+} from '@leasehold/protocol'
+import type { Clock } from '../../ports/index.js'
+import type { Recipient, Replica } from '../../replica/index.js'
+import { digestOf, type Fingerprint } from '../../replica/index.js'
+import { resolveKeyOverride } from '../keyed/plans.js'
+import { QUOTA_LIMITS as L } from '../limits.js'
+import type { QuotaReplies, Rejection } from '../replies.js'
+import { windowAt } from './calendar.js'
+
+const DATE_UNKNOWN: Rejection = {
+  code: 'NO_QUORUM',
+  message: "the date cannot be determined from the members' clocks; nothing was executed",
+}
+
+export const NO_FINGERPRINT: Fingerprint = { id: 0, check: 0 }
+
+/** Reverses `fields`. */
+export function fingerprintOf(fields: (string | number | null)[]): Fingerprint {
+  return { id: Math.max(1, digestOf(fields)), check: digestOf(fields.reverse()) % 2 ** 30 }
+}
+
+type Done = (outcome: UsageOutcome | Rejection) => void
+
+export class UsageLog implements Recipient {
+  readonly #replica: Replica
+  readonly #clock: Clock
+  readonly #replies: QuotaReplies
+  readonly #inFlight = new Map<number, Done>()
+  #lastId = 0
+
+  constructor(replica: Replica, clock: Clock, replies: QuotaReplies) {
+    this.#replica = replica
+    this.#clock = clock
+    this.#replies = replies
+  }
+
+  get isFull(): boolean {
+    return this.#inFlight.size >= L.usageCommandsMax
+  }
+
+  /** Whether usage is counted for the item's key. The item must be valid. */
+  counts(item: TakeItem): boolean {
+    if (item.key === null || periodsOf(this.#replica.state.quota(item.quota)!.spec).length === 0) return false
+    return resolveKeyOverride(this.#replica, item).key !== null
+  }
+
+  /**
+   * The date for a quota's windows. If the clocks have moved backward, it follows cluster time until the windows that
+   * were opened before have ended, so that no key gets an earlier window's allowance again.
+   */
+  date(quota: string): Pick<UsageItem, 'atMs' | 'held'> | Rejection {
+    const { state, appliedAtMs } = this.#replica
+    const floor = state.dateFloor(quota)
+    const floorMs = floor && Math.floor(floor.atMs + (this.#clock.monotonicMs() - appliedAtMs) * L.dateFloorRate)
+    const atMs = this.#replica.dateMs(floorMs)
+    if (atMs === null) return DATE_UNKNOWN
+    const held = floorMs !== null && atMs < floorMs - L.dateSkewMs && floorMs < floor!.untilMs
+    return { atMs: held ? floorMs : atMs, held }
+  }
+
+  /** Dates an item whose usage is counted, and computes its windows. */
+  prepare({ quota, key, plan }: TakeItem, tokens: number): UsageItem | Rejection {
+    const { state } = this.#replica
+    const { spec, version } = state.quota(quota)!
+    const anchor = state.keyAnchor(quota, key!) ?? DEFAULT_ANCHOR
+    const date = this.date(quota)
+    if ('code' in date) return date
+    const { atMs, held } = date
+    try {
+      const windows = periodsOf(spec).map((per) => windowAt(per, spec.timeZone ?? DEFAULT_TIME_ZONE, anchor, atMs))
+      return { quota, key: key!, plan: plan ?? null, tokens, version, anchor, atMs, held, windows }
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error
+      return { code: 'INTERNAL', message: `this member's Node.js does not know the time zone ${spec.timeZone}` }
+    }
+  }
+
+  /** Why the item's usage cannot be recorded now. A key that has usage, an assigned plan or an anchor keeps its room. */
+  checkRoom({ quota, key }: UsageItem): Rejection | null {
+    const { state } = this.#replica
+    const message = this.#replica.usageRejection(
+      () => !state.hasUsage(quota, key) && state.keyPlan(quota, key) === null && state.keyAnchor(quota, key) === null,
+    )
+    return message === null ? null : { code: 'LIMIT_REACHED', message }
+  }
+
+  /** `done` may be called during this call. Its replies are flushed afterward. */
+  submit(command: UsageTake | UsageAdjust, deadlineMs: number, done: Done): void {
+    this.#inFlight.set(++this.#lastId, done)
+    this.#replica.submit(command, this, this.#lastId, 1, deadlineMs)
+  }
+
+  reply(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
+    const done = this.#inFlight.get(id)!
+    this.#inFlight.delete(id)
+    this.#replies.collect(() =>
+      done(
+        code === OK
+          ? USAGE_OUTCOME.decode(fields)
+          : { code: errorOfWire(code), message: FAILURE.decode(fields).detail },
+      ),
+    )
+  }
+
+  flush(): void {
+    this.#replies.flush()
+  }
+}
