@@ -2,6 +2,7 @@
  * Formats the RateLimit, RateLimit-Policy (IETF draft, structured fields) and Retry-After headers. Quota names contain
  * no characters that need escaping in a quoted string.
  */
+import type { LimitState } from './limit-state.js'
 
 /** The state of a bucket, as reported in rate limit headers. */
 export interface RateLimitState {
@@ -13,6 +14,37 @@ export interface RateLimitState {
   readonly resetMs: number
   /** Time until more tokens are available; after a denial, enough for the denied request. */
   readonly nextMs?: number | undefined
+  /** The time in which an empty bucket fills, if known. */
+  readonly windowMs?: number | undefined
+  /** Each rate and allowance, unless the only limit is one rate. */
+  readonly limits?: readonly LimitState[] | undefined
+}
+
+/**
+ * The values of the RateLimit and RateLimit-Policy headers. The first item of each describes all limits together. One
+ * item per limit follows, such as `"api:1m"` or `"api:month"`, whose `t` is the time until that limit is whole again.
+ */
+export function rateLimitHeaderValues(
+  name: string,
+  state: RateLimitState,
+): { readonly rateLimit: string; readonly policy: string } {
+  const { limit, windowMs, limits = [] } = state
+  const smallest = limits.find((one) => one.limit === limit && one.windowMs === windowMs)
+  let [states, policies] = [rateLimit(name, state), policyItem(name, smallest ?? state)]
+  for (const one of limits) {
+    states += `, ${rateLimit(`${name}:${one.name}`, one)}`
+    policies += `, ${policyItem(`${name}:${one.name}`, one)}`
+  }
+  return { rateLimit: states, policy: policies }
+}
+
+function policyItem(
+  name: string,
+  { kind, limit, windowMs }: Pick<RateLimitState, 'limit' | 'windowMs'> & Partial<Pick<LimitState, 'kind'>>,
+): string {
+  if (!windowMs) return rateLimitPolicy(name, limit, null)
+  if (kind === 'allowance' || limit === 0) return `"${name}";q=${integer(limit)};w=${wholeSeconds(windowMs)}`
+  return rateLimitPolicy(name, limit, limit / windowMs)
 }
 
 /** The RateLimit header. `r`: tokens left. `t`: seconds until more are available, or else until the bucket is full. */
@@ -20,7 +52,7 @@ export function rateLimit(
   name: string,
   { remaining, resetMs, nextMs = resetMs }: Pick<RateLimitState, 'remaining' | 'resetMs' | 'nextMs'>,
 ): string {
-  return `"${name}";r=${Math.max(0, Math.floor(remaining))};t=${wholeSeconds(nextMs)}`
+  return `"${name}";r=${integer(remaining)};t=${wholeSeconds(nextMs)}`
 }
 
 /** Floating-point error in a rate must not change a whole number. */
@@ -34,7 +66,7 @@ const ACCURACY = 0.99
  * a second gets a longer window, with all the tokens of that window. Without a rate, only the burst is stated.
  */
 export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number | null): string {
-  if (tokensPerMs === null) return `"${name}";q=${limit}`
+  if (!tokensPerMs) return `"${name}";q=${integer(limit)}`
   const perSecond = tokensPerMs * 1_000
   let [tokens, q, w] = [limit, 0, 0]
   // Terminates by 100 tokens, where rounding loses less than 1%.
@@ -42,7 +74,8 @@ export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number
     w = Math.max(1, Math.ceil((tokens / perSecond) * (1 - EPSILON)))
     q = Math.max(tokens++, Math.floor(w * perSecond * (1 + EPSILON)))
   } while (q < ACCURACY * w * perSecond)
-  return `"${name}";q=${q};w=${w}`
+  if (w > INTEGER_MAX) [q, w] = [Math.floor(INTEGER_MAX * perSecond), INTEGER_MAX]
+  return `"${name}";q=${integer(q)};w=${w}`
 }
 
 /** The Retry-After header: seconds, rounded up, and at least 1. */
@@ -50,4 +83,9 @@ export function retryAfter(ms: number): string {
   return String(Math.max(1, wholeSeconds(ms)))
 }
 
-const wholeSeconds = (ms: number): number => Math.ceil(ms / 1_000)
+/** The largest integer in a structured field (RFC 9651). */
+const INTEGER_MAX = 999_999_999_999_999
+
+const integer = (value: number): number => Math.min(INTEGER_MAX, Math.max(0, Math.floor(value)))
+
+const wholeSeconds = (ms: number): number => integer(Math.ceil(ms / 1_000))

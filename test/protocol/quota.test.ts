@@ -19,6 +19,7 @@ import {
   quotaFields,
   quotaOfFields,
   rateLimit,
+  rateLimitHeaderValues,
   rateLimitPolicy,
   retryAfter,
   rowsOf,
@@ -204,6 +205,29 @@ t.test('RateLimit-Policy states the sustained rate to within 1%, and never more'
     }
   }
   t.same(wrong, [])
+})
+
+t.test('the headers describe all limits together, and then each by itself', async (t) => {
+  const rate = { limit: 60, windowMs: 60_000, remaining: 59, resetMs: 1_000 }
+  const minute = { ...rate, name: '1m', kind: 'rate', exhausted: false } as const
+  const month = (limit: number) =>
+    ({ ...minute, name: 'month', kind: 'allowance', limit, remaining: limit, windowMs: 2_682_000_000 }) as const
+  t.strictSame(rateLimitHeaderValues('a', rate), { rateLimit: '"a";r=59;t=1', policy: '"a";q=60;w=60' })
+  t.strictSame(rateLimitHeaderValues('a', { ...rate, nextMs: 2_000, limits: [minute, month(1_000)] }), {
+    rateLimit: '"a";r=59;t=2, "a:1m";r=59;t=1, "a:month";r=1000;t=1',
+    policy: '"a";q=60;w=60, "a:1m";q=60;w=60, "a:month";q=1000;w=2682000',
+  })
+  for (const limit of [0, 1, 100_000_000_000_000]) {
+    const { policy } = rateLimitHeaderValues('a', { ...month(limit), limits: [month(limit)] })
+    t.equal(policy, `"a";q=${limit};w=2682000, "a:month";q=${limit};w=2682000`)
+  }
+  t.equal(rateLimitHeaderValues('a', { ...rate, limit: 0 }).policy, '"a";q=0;w=60')
+  t.equal(rateLimitHeaderValues('a', { ...rate, windowMs: undefined }).policy, '"a";q=60')
+  const slowest = { limit: 1e9, remaining: 0, windowMs: 2_678_400e12, resetMs: 2_678_400e12 }
+  t.strictSame(rateLimitHeaderValues('a', slowest), {
+    rateLimit: '"a";r=0;t=999999999999999',
+    policy: '"a";q=373357228;w=999999999999999',
+  })
 })
 
 t.test('the RateLimit, RateLimit-Policy and Retry-After headers are formatted correctly', async (t) => {
