@@ -19,7 +19,8 @@ import {
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Recipient, Replica } from '../replica/index.js'
 import { type Adjustment, CountedAdjustments } from './allowances/counted-adjustments.js'
-import { CountedTake, CountedTakes } from './allowances/counted-takes.js'
+import { CountedTake } from './allowances/counted-take.js'
+import { CountedTakes } from './allowances/counted-takes.js'
 import { UsageLog } from './allowances/usage-log.js'
 import { listUsage } from './allowances/usage-report.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
@@ -118,7 +119,8 @@ export class MemberQuotas implements QuotaService {
         refund: (item, tokens) => this.#refund(item, tokens),
         recordDemand: (item) => this.#keyed.recordDemand(item, clock.monotonicMs()),
         recordAdmission: (how) => {
-          this.#dispenser[`${how}Admissions`]++
+          if (how === 'shadow') this.#dispenser.shadowAdmissions++
+          else this.#dispenser.unavailableAdmissions++
           this.#startTicking()
         },
       },
@@ -126,7 +128,7 @@ export class MemberQuotas implements QuotaService {
     this.#adjustments = new CountedAdjustments({
       ...counting,
       adjustRates: (change, done) => this.#adjustRates(change, done),
-      take: (request, to) => this.take(request, to, 0, 1, Number.POSITIVE_INFINITY),
+      take: (request, to) => this.take(request, to, 0, 1, Number.POSITIVE_INFINITY, true),
     })
   }
 
@@ -143,7 +145,7 @@ export class MemberQuotas implements QuotaService {
       return
     }
     if (!(to instanceof CountedTake) && items.some(this.#isCounted)) {
-      this.#counted.take({ ...request, items }, target, deadlineMs, nowMs)
+      this.#counted.take({ ...request, items }, target, deadlineMs, confirmed)
       return
     }
     if (request.waitMs && this.#enqueue({ ...request, items }, target, nowMs)) return

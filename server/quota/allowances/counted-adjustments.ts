@@ -37,7 +37,7 @@ interface CountedAdjustmentsDeps {
   readonly replies: QuotaReplies
   readonly log: UsageLog
   adjustRates(change: KeyChange, done: (outcome: AdjustmentOutcome) => void): void
-  /** QuotaService.take. */
+  /** QuotaService.take, for a member that has just caught up. */
   take(request: TakeRequest, to: Recipient): void
 }
 
@@ -66,10 +66,14 @@ export class CountedAdjustments {
     const dated = log.prepare(item, tokens ?? 0)
     const isGrant = 'per' in adjustment
     const takenAtMs = isGrant || tokens === null ? 0 : (adjustment.takenAtMs ?? 0)
+    if ('code' in dated) {
+      replies.reject(target, dated)
+      return
+    }
     // What was admitted must be settled, and an operator's change made, even if there is no room.
-    const rejection = 'code' in dated ? dated : !isGrant && takenAtMs === 0 && dated.tokens > 0 && log.checkRoom(dated)
-    if (rejection || 'code' in dated) {
-      replies.reject(target, rejection as Rejection)
+    const noRoom = !isGrant && takenAtMs === 0 && dated.tokens > 0 ? log.checkRoom(dated) : null
+    if (noRoom !== null) {
+      replies.reject(target, noRoom)
       return
     }
     const kind = isGrant ? 'grant' : tokens === null ? 'reset' : 'settle'

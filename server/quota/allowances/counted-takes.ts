@@ -26,7 +26,7 @@ import {
 } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import type { Recipient, Replica } from '../../replica/index.js'
-import { type Fingerprint, tokensBefore, tokensLeft } from '../../replica/index.js'
+import { tokensBefore, tokensLeft } from '../../replica/index.js'
 import type { ConfirmedRejections } from '../confirmed-rejections.js'
 import { failsOpen } from '../dispenser.js'
 import { resolveKeyOverride, withPlan } from '../keyed/plans.js'
@@ -34,8 +34,9 @@ import { QUOTA_LIMITS as L } from '../limits.js'
 import { type QuotaReplies, type Rejection, type ReplyTarget, SHUTTING_DOWN, TOO_MANY_WAITING } from '../replies.js'
 import { suspensionOf } from '../suspensions.js'
 import type { QuotaValidator } from '../validation.js'
-import { allowancesIn, keyStateOf, ratesIn, renewalMs } from './key-state.js'
-import { fingerprintOf, NO_FINGERPRINT, type UsageLog } from './usage-log.js'
+import { CountedTake, type OnRates } from './counted-take.js'
+import { type Admission, admissionFields, allowancesIn, denialFields, ratesIn, renewalMs } from './key-state.js'
+import { NO_FINGERPRINT, type UsageLog } from './usage-log.js'
 
 const SUPERSEDED: Rejection = { code: 'STALE', message: 'a later attempt of this take was denied; nothing was taken' }
 
@@ -57,60 +58,6 @@ export interface CountedTakesDeps {
   readonly rejections: ConfirmedRejections
   readonly log: UsageLog
   readonly rates: Rates
-}
-
-type OnRates = (code: number, fields: readonly unknown[]) => void
-
-/** One take. It is also the recipient of the rates' replies, which keeps them from being counted again. */
-export class CountedTake implements Recipient {
-  readonly request: TakeRequest
-  readonly target: ReplyTarget
-  readonly fingerprint: Fingerprint
-  readonly deadlineMs: number
-  readonly sinceMs: number
-  readonly untilMs: number
-  /** Set while it waits for the rates. */
-  onRates: OnRates | null = null
-  /** Set while it is in the log: what to call once it has been answered, or would go on waiting. */
-  afterCommit: (() => void)[] | null = null
-  /** This member has caught up with the leader since the take arrived. */
-  confirmed = false
-  /** The log has shown that no earlier attempt was charged, or will be. */
-  fenced = false
-  ended = false
-
-  constructor(request: TakeRequest, target: ReplyTarget, deadlineMs: number, nowMs: number) {
-    const { mode, items, waitMs = 0, ageMs = 0, idempotencyKey } = request
-    this.request = request
-    this.target = target
-    this.fingerprint = NO_FINGERPRINT
-    if (idempotencyKey !== undefined && mode <= TAKE.upTo) {
-      const fields: (string | number | null)[] = [idempotencyKey]
-      // The cost of an `upTo` take depends on the burst at the time.
-      for (const { quota, key, cost } of items) fields.push(quota, key, mode === TAKE.all ? cost : 0)
-      this.fingerprint = fingerprintOf(fields)
-    }
-    this.deadlineMs = waitMs > 0 ? Number.POSITIVE_INFINITY : deadlineMs
-    this.sinceMs = nowMs - ageMs
-    this.untilMs = waitMs > TAKE_WAIT_MS_MIN ? nowMs + waitMs : 0
-  }
-
-  get isRead(): boolean {
-    return this.request.mode > TAKE.upTo
-  }
-
-  /** The fewest tokens that the item must get. */
-  leastOf({ cost }: TakeItem): number {
-    return this.request.mode === TAKE.upTo ? 1 : cost
-  }
-
-  reply(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
-    const { onRates } = this
-    this.onRates = null
-    onRates?.(code, fields)
-  }
-
-  flush(): void {}
 }
 
 /** The usage of one item of a take, as this member has applied it. */
@@ -138,9 +85,10 @@ export class CountedTakes {
     this.#deps = deps
   }
 
-  /** The request must be valid. Like QuotaService.take, it may reply during the call. */
-  take(request: TakeRequest, target: ReplyTarget, deadlineMs: number, nowMs: number): void {
-    const take = new CountedTake(request, target, deadlineMs, nowMs)
+  /** The request must be valid. It may reply during the call. `confirmed` is true if this member has just caught up. */
+  take(request: TakeRequest, target: ReplyTarget, deadlineMs: number, confirmed: boolean): void {
+    const take = new CountedTake(request, target, deadlineMs, this.#deps.clock.monotonicMs())
+    take.confirmed = confirmed
     this.#takes.set(target.to, (this.#takes.get(target.to) ?? new Map()).set(target.id, take))
     this.#decide(take)
   }
@@ -176,7 +124,8 @@ export class CountedTakes {
   #decide(take: CountedTake): void {
     const { replica, log } = this.#deps
     if (!take.fenced && replica.state.wasTaken(take.fingerprint)) this.#fence(take, () => this.#restart(take))
-    else if (take.isRead && !take.confirmed && !replica.leads) this.#confirm(take, () => this.#restart(take))
+    else if (take.isRead && !take.confirmed && (take.request.mode === TAKE.peek || !replica.leads))
+      this.#confirm(take, () => this.#restart(take))
     else {
       const standings = this.#standingsOf(take)
       if ('code' in standings) this.#fail(take, standings)
@@ -210,8 +159,8 @@ export class CountedTakes {
 
   /** Whether only allowances decide these items, so that the leader's buckets need not be asked. */
   #lacksRates(items: readonly TakeItem[]): boolean {
-    const { replica, clock } = this.#deps
-    if (items.length > 1 || this.#ratesOf(items[0]!).length > 0) return false
+    const { replica, clock, log } = this.#deps
+    if (items.length > 1 || this.#ratesOf(items[0]!).length > 0 || !log.counts(items[0]!)) return false
     return suspensionOf(replica, items, clock.monotonicMs()) === null
   }
 
@@ -316,7 +265,10 @@ export class CountedTakes {
   /** Waits until this member has caught up. If it cannot, what it has applied decides. */
   #confirm(take: CountedTake, then: () => void): void {
     take.confirmed = true
-    this.#deps.rejections.confirm({ to: take, id: 0, attempt: 1 }, then, then)
+    this.#deps.rejections.confirm({ to: take, id: 0, attempt: 1 }, then, (outage) => {
+      take.outage = outage
+      then()
+    })
   }
 
   /** Calls `deny` once no earlier attempt can have been charged. */
@@ -380,6 +332,10 @@ export class CountedTakes {
     const item = items[0]!
     const allowances = standing === undefined ? [] : allowancesOf(standing)
     const isDenied = allowances.some(isExhausted)
+    if (take.outage !== null && (mode === TAKE.peek || !isDenied)) {
+      this.#fail(take, take.outage)
+      return
+    }
     this.#peekRates(take, item, mode, (rates, reply, failure) => {
       const limits = [...rates, ...allowances]
       if (reply !== null && 'retryAfterMs' in reply) this.#sendDenial(take, item, reply, limits)
@@ -397,7 +353,7 @@ export class CountedTakes {
     done: (rates: readonly LimitState[], reply: Taken | Exceeded | null, failure?: Reply) => void,
   ): void {
     if (take.ended) return
-    if (this.#lacksRates([item])) {
+    if (take.outage !== null || this.#lacksRates([item])) {
       done([], null)
       return
     }
@@ -424,12 +380,12 @@ export class CountedTakes {
   }
 
   #admit(take: CountedTake, granted: Taken | null, { item }: Standing, { taken, atMs, usage }: UsageOutcome): void {
-    const { items } = take.request
+    const { mode, items } = take.request
     if (item !== items[0]) {
       this.#send(take, OK, TAKEN.encode({ ...granted!, takenAtMs: atMs }))
       return
     }
-    const surplus = granted?.how === 'key' ? granted.taken - taken : 0
+    const surplus = mode === TAKE.upTo && granted?.how === 'key' ? granted.taken - taken : 0
     if (surplus > 0) this.#deps.rates.refund(item, surplus)
     const isOver = usage.some(({ limit, used }) => limit !== null && used > limit)
     if (isOver && granted?.how !== 'shadow') this.#deps.rates.recordAdmission('shadow')
@@ -474,31 +430,18 @@ export class CountedTakes {
 
   #sendAdmission(
     take: CountedTake,
-    admission: Pick<Taken, 'taken' | 'how' | 'takenAtMs'>,
+    admission: Admission,
     limits: readonly LimitState[],
     rates: Taken | null = null,
   ): void {
-    const state = keyStateOf(limits)
-    const hasRates = limits[0]?.kind === 'rate' && rates !== null && rates.remaining <= state.remaining
-    const windowEndMs = renewalMs(limits, ({ remaining }) => remaining <= state.remaining)
-    const nextMs = Math.max(hasRates ? (rates.nextMs ?? 0) : 0, windowEndMs)
     const shadow = this.#deps.replica.state.quota(take.request.items[0]!.quota)?.spec.shadow || undefined
-    this.#send(take, OK, TAKEN.encode({ ...admission, ...state, nextMs, shadow }))
+    this.#send(take, OK, admissionFields({ ...admission, shadow }, limits, rates))
   }
 
   /** `denial` is the reply of the rates, if they deny the take too. */
   #sendDenial(take: CountedTake, { quota }: TakeItem, denial: Exceeded | null, limits: readonly LimitState[]): void {
-    const state = keyStateOf(limits)
-    const windowEndMs = renewalMs(limits, isExhausted)
-    const retryAfterMs = Math.max(denial?.retryAfterMs ?? 0, this.#deps.replies.withJitter(windowEndMs))
-    const per = limits.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')?.name
-    const detail = `${quota} has too little of its allowance for this ${per} left; nothing was taken`
-    const resetMs = Math.max(state.resetMs, retryAfterMs)
-    // A pause or a block takes precedence, and its retry time is its own.
-    const fields = denial?.reason
-      ? { ...denial, limit: state.limit, windowMs: state.windowMs, limits: state.limits }
-      : { detail: per === undefined ? denial!.detail : detail, retryAfterMs, ...state, resetMs, quota }
-    this.#send(take, ERRORS.QUOTA_EXCEEDED.wire, EXCEEDED.encode(fields))
+    const renewsInMs = this.#deps.replies.withJitter(renewalMs(limits, isExhausted))
+    this.#send(take, ERRORS.QUOTA_EXCEEDED.wire, denialFields(quota, limits, denial, renewsInMs))
   }
 
   #send(take: CountedTake, code: number, fields: readonly unknown[]): void {

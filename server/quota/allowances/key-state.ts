@@ -1,16 +1,20 @@
 /** Combines the state of a key's rates with the usage of its allowances, for replies. */
 import {
   type Bandwidth,
+  EXCEEDED,
   type Exceeded,
-  LIMITS,
   type LimitState,
   rateName,
+  TAKEN,
   type Taken,
   type WindowUsage,
 } from '@leasehold/protocol'
 
 /** The fields that describe a key in the reply to a take. */
-export type KeyState = Pick<Taken, 'remaining' | 'limit' | 'resetMs' | 'windowMs' | 'limits'>
+type KeyState = Pick<Taken, 'remaining' | 'limit' | 'resetMs' | 'windowMs' | 'limits'>
+
+/** A key whose limits cannot be read. */
+const UNKNOWN: KeyState = { remaining: 0, limit: 0, resetMs: 0, windowMs: 0 }
 
 /** The rates in a reply from a key's bucket, which lists them only if there are several. */
 export function ratesIn(reply: Taken | Exceeded, rates: readonly Bandwidth[]): readonly LimitState[] {
@@ -45,7 +49,7 @@ export function allowancesIn(usage: readonly WindowUsage[], atMs: number, needed
 /** `remaining` and `limit` are the smallest of all limits, and `resetMs` is the time until they are equal again. */
 export function keyStateOf(limits: readonly LimitState[]): KeyState {
   let smallest = limits[0]
-  if (smallest === undefined) return { remaining: 0, limit: LIMITS.quotaTokensMax, resetMs: 0 }
+  if (smallest === undefined) return UNKNOWN
   for (const one of limits) if (one.limit < smallest.limit) smallest = one
   const { limit, windowMs } = smallest
   let [remaining, resetMs] = [limit, 0]
@@ -62,4 +66,36 @@ export function renewalMs(limits: readonly LimitState[], lacks: (one: LimitState
   let ms = 0
   for (const one of limits) if (one.kind === 'allowance' && lacks(one)) ms = Math.max(ms, one.resetMs)
   return ms
+}
+
+export type Admission = Pick<Taken, 'taken' | 'how' | 'takenAtMs' | 'shadow'>
+
+/** Encodes TAKEN. `rates` is the reply of the key's bucket, if it has one. */
+export function admissionFields(
+  { taken, how, takenAtMs, shadow }: Admission,
+  all: readonly LimitState[],
+  rates: Taken | null,
+): readonly unknown[] {
+  const { remaining, limit, resetMs, windowMs, limits } = keyStateOf(all)
+  const isLimitedByRate = all[0]?.kind === 'rate' && rates !== null && rates.remaining <= remaining
+  const windowEndMs = renewalMs(all, (one) => one.remaining <= remaining)
+  const nextMs = Math.max(isLimitedByRate ? (rates.nextMs ?? 0) : 0, windowEndMs)
+  return TAKEN.encode({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs })
+}
+
+/** Encodes EXCEEDED. `rates` is the denial by the key's bucket, if any. `renewsInMs` is 0 unless an allowance denies. */
+export function denialFields(
+  quota: string,
+  all: readonly LimitState[],
+  rates: Exceeded | null,
+  renewsInMs: number,
+): readonly unknown[] {
+  const { remaining, limit, resetMs, windowMs, limits } = keyStateOf(all)
+  // A pause or a block takes precedence, and has a retry time of its own.
+  if (rates?.reason) return EXCEEDED.encode({ ...rates, limit, windowMs, limits })
+  const per = all.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')?.name
+  const detail = per ? `the key's allowance for this ${per} in ${quota} is used up; nothing was taken` : rates!.detail
+  const retryAfterMs = Math.max(rates?.retryAfterMs ?? 0, renewsInMs)
+  const bucket = { remaining, limit, resetMs: Math.max(resetMs, retryAfterMs) }
+  return EXCEEDED.encode({ detail, retryAfterMs, ...bucket, quota, windowMs, limits })
 }

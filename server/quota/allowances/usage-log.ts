@@ -53,10 +53,10 @@ export class UsageLog implements Recipient {
     return this.#inFlight.size >= L.usageCommandsMax
   }
 
-  /** Whether usage is counted for the item's key. The item must be valid. */
+  /** Whether usage is counted for the item's key. */
   counts(item: TakeItem): boolean {
-    if (item.key === null || periodsOf(this.#replica.state.quota(item.quota)!.spec).length === 0) return false
-    return resolveKeyOverride(this.#replica, item).key !== null
+    const view = item.key === null ? null : this.#replica.state.quota(item.quota)
+    return view !== null && periodsOf(view.spec).length > 0 && resolveKeyOverride(this.#replica, item).key !== null
   }
 
   /**
