@@ -7,32 +7,28 @@ import {
   ERRORS,
   type ErrorCode,
   type Exceeded,
-  rateLimit,
-  rateLimitPolicy,
+  rateLimitHeaderValues,
   retryAfter,
   type Taken,
 } from '@leasehold/protocol'
 import { corsHeaders } from './cors.js'
 
-const policyOf = (quota: string, limit: number, windowMs: number | undefined): string =>
-  rateLimitPolicy(quota, limit, windowMs === undefined ? null : limit / windowMs)
-
 export function sendAdmitted(response: ServerResponse, quota: string, taken: Taken): void {
-  const { remaining, limit, resetMs, nextMs, windowMs, shadow } = taken
-  if (shadow) {
+  if (taken.shadow) {
     response.writeHead(204).end()
     return
   }
-  const state = rateLimit(quota, { remaining, resetMs, nextMs })
-  response.writeHead(204, ['RateLimit', state, 'RateLimit-Policy', policyOf(quota, limit, windowMs)]).end()
+  const { rateLimit, policy } = rateLimitHeaderValues(quota, taken)
+  response.writeHead(204, ['RateLimit', rateLimit, 'RateLimit-Policy', policy]).end()
 }
 
 export function sendDenied(response: ServerResponse, quota: string, exceeded: Exceeded): void {
-  const { retryAfterMs, remaining, limit, resetMs, windowMs, reason } = exceeded
+  const { retryAfterMs, reason } = exceeded
+  const { rateLimit, policy } = rateLimitHeaderValues(quota, { ...exceeded, nextMs: Math.max(1, retryAfterMs) })
   sendRejection(response, 'QUOTA_EXCEEDED', {
     'Retry-After': retryAfter(retryAfterMs),
-    RateLimit: rateLimit(quota, { remaining, resetMs, nextMs: Math.max(1, retryAfterMs) }),
-    'RateLimit-Policy': policyOf(quota, limit, windowMs),
+    RateLimit: rateLimit,
+    'RateLimit-Policy': policy,
     ...(reason !== undefined && { 'Leasehold-Reason': reason }),
   })
 }

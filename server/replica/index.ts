@@ -7,6 +7,7 @@ export {
   type Revocation,
   tokensBefore,
   tokensLeft,
+  withKeptAllowances,
 } from '../machine/index.js'
 export { DISK_LOW, ETCD_LOW } from './disk/space-guard.js'
 export { ETCD_UNUSABLE } from './etcd-rejection.js'

@@ -13,7 +13,9 @@ import {
   type Reply,
   SHARD,
   SUSPENDED,
+  shownSpec,
 } from '@leasehold/protocol'
+import { withKeptAllowances } from '../../replica/index.js'
 import type { Context } from '../context.js'
 import type { Body } from '../schemas/bodies.js'
 import { policyBody, shardBody } from './pool-responses.js'
@@ -29,6 +31,7 @@ export interface ResultNames {
   [OP.quotaSet]: 'QuotaSetResponse'
   [OP.quotaDelete]: 'QuotaDeleted'
   [OP.keyPlanSet]: 'KeyPlan'
+  [OP.keyAnchorSet]: 'KeyAnchor'
   [OP.quotaPause]: 'Paused'
   [OP.keyBlock]: 'Blocked'
   [OP.poolSet]: 'PoolSetResponse'
@@ -58,9 +61,11 @@ const BUILDERS: { readonly [Op in ResultOp]: Builder<Op> } = {
     canceled: true,
     matched: OPERATIONS.cancelWait.reply.decode(fields).matched === true,
   }),
-  [OP.quotaSet]: (fields, { name, spec }) => setBody(fields, name, specBody(spec)),
+  [OP.quotaSet]: (fields, { name, spec }, { replica }) =>
+    setBody(fields, name, specBody(withKeptAllowances(spec, replica.state.quota(name)?.spec))),
   [OP.quotaDelete]: (fields) => ({ deleted: true, ...CHANGED.decode(fields) }),
   [OP.keyPlanSet]: (fields, { key, plan }) => ({ key, plan, replayed: CHANGED.decode(fields).replayed }),
+  [OP.keyAnchorSet]: (fields, { key, anchor }) => ({ key, anchor, replayed: CHANGED.decode(fields).replayed }),
   [OP.quotaPause]: (fields, { name }) => {
     const { remainingMs, replayed } = SUSPENDED.decode(fields)
     return { name, pausedMs: remainingMs, replayed }
@@ -109,9 +114,11 @@ function setBody<Spec extends object>(fields: Fields, name: string, spec: Spec) 
   return { name, version, ...spec, replayed }
 }
 
-/** A quota spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
+/** A stored spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
 export function specBody(spec: QuotaSpec) {
-  const { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
-  const body = { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
-  return Object.keys(spec.plans).length > 0 ? { ...body, plans: spec.plans } : body
+  const { bandwidths, allowances, timeZone, plans } = shownSpec(spec)
+  const { parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
+  const limits = { bandwidths, ...(allowances && { allowances }), ...(timeZone !== undefined && { timeZone }) }
+  const body = { ...limits, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
+  return Object.keys(plans).length > 0 ? { ...body, plans } : body
 }

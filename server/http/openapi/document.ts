@@ -20,8 +20,12 @@ const header = (description: string, type = 'string') => ({ description, schema:
 const RESPONSE_HEADERS = {
   ETag: header('Identifies this state of the resource, for If-Match or If-None-Match'),
   Location: header('The same request at the leader'),
-  RateLimit: header('"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds'),
-  'RateLimit-Policy': header('"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds'),
+  RateLimit: header(
+    '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month"',
+  ),
+  'RateLimit-Policy': header(
+    '"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds, with the same items as RateLimit',
+  ),
   'Retry-After': header('Seconds to wait before retrying; retryAfterMs is more precise', 'integer'),
   'WWW-Authenticate': header('The authentication scheme: Bearer'),
   'X-Request-Id': header('Identifies the request in the server log'),

@@ -1,13 +1,18 @@
 /**
- * Routes for one key of a per-key quota: get, reset, settle, and assign a plan. The leader holds the buckets, so every
- * member returns the same result.
+ * Routes for the keys of a per-key quota: get, reset, settle, grant, list usage, and assign a plan or an anchor. The
+ * leader holds the buckets and usage is replicated, so every member returns the same result.
  */
 import {
+  ADJUSTED,
   checkIdempotencyKey,
+  checkName,
   checkQuotaKey,
   ERRORS,
   EXCEEDED,
   type KeyChange,
+  type KeyGrant,
+  type KeyUsage,
+  LIMITS,
   OK,
   OP,
   OPERATIONS,
@@ -21,15 +26,34 @@ import { dispatch, execute, sendFailure } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
-import { KeyChanged, KeyParams, KeyPlan, KeyPlanBody, KeyQuery, KeyState, SettleBody } from '../schemas/quota.js'
+import {
+  GrantBody,
+  KeyAnchor,
+  KeyAnchorBody,
+  KeyChanged,
+  KeyParams,
+  KeyPlan,
+  KeyPlanBody,
+  KeyQuery,
+  KeyState,
+  KeyUsagePage,
+  KeyUsageQuery,
+  SettleBody,
+} from '../schemas/quota.js'
 import { QUOTA_WRITE_ERRORS } from './quotas.js'
 
 const READ_ERRORS = ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN', 'TOO_LARGE'] as const
 const PLAN_ERRORS = [...QUOTA_WRITE_ERRORS, 'QUOTA_NOT_FOUND', 'QUOTA_CONFLICT'] as const
-const ADJUST_ERRORS = [...READ_ERRORS, 'UNSUPPORTED_MEDIA_TYPE'] as const
+const ADJUST_ERRORS = [...READ_ERRORS, 'UNSUPPORTED_MEDIA_TYPE', 'LIMIT_REACHED'] as const
+
+type Adjustment =
+  | ({ readonly op: typeof OP.keyChange } & Omit<KeyChange, 'request'>)
+  | ({ readonly op: typeof OP.keyGrant } & Omit<KeyGrant, 'request'>)
 
 export function keyRoutes(app: App, context: Context): void {
   planRoutes(app, context)
+  anchorRoutes(app, context)
+  allowanceRoutes(app, context)
   app.get(
     '/v1/quotas/:name/keys/:key',
     {
@@ -53,11 +77,14 @@ export function keyRoutes(app: App, context: Context): void {
       const { code, fields } = result
       // An exhausted key is not an error for a read.
       if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-      const { remaining, limit, resetMs } = (code === OK ? TAKEN : EXCEEDED).decode(fields)
+      const { remaining, limit, resetMs, limits } = (code === OK ? TAKEN : EXCEEDED).decode(fields)
       const { state } = context.replica
       const [blockedMs, pausedMs] = [state.blockedMs(name, key), state.pausedMs(name)]
       const suspension = { ...(blockedMs > 0 && { blockedMs }), ...(pausedMs > 0 && { pausedMs }) }
-      return sendOk(request, reply, { key, remaining, limit, resetMs, plan: state.keyPlan(name, key), ...suspension })
+      const anchor = state.keyAnchor(name, key)
+      const tokens = { remaining, limit, resetMs, ...(limits && { limits }) }
+      const assigned = { plan: state.keyPlan(name, key), ...(anchor !== null && { anchor }) }
+      return sendOk(request, reply, { key, ...tokens, ...assigned, ...suspension })
     },
   )
   app.post(
@@ -66,7 +93,7 @@ export function keyRoutes(app: App, context: Context): void {
       config: { op: OP.keyChange },
       schema: {
         operationId: 'resetQuotaKey',
-        summary: "Reset a rate-limit key's bucket to full",
+        summary: "Refill a rate-limit key's buckets, and erase its usage in the current windows",
         params: KeyParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -75,7 +102,7 @@ export function keyRoutes(app: App, context: Context): void {
     },
     (request, reply) => {
       const { name, key } = request.params
-      return adjustKey(context, request, reply, { quota: name, key, tokens: null })
+      return adjustKey(context, request, reply, { op: OP.keyChange, quota: name, key, tokens: null })
     },
   )
   app.post(
@@ -94,9 +121,92 @@ export function keyRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const { key, reserved, actual } = request.body
-      return adjustKey(context, request, reply, { quota: request.params.name, key, tokens: actual - reserved })
+      const { reserved, actual, ...fields } = request.body
+      const settle = { op: OP.keyChange, quota: request.params.name, tokens: actual - reserved, ...fields }
+      return adjustKey(context, request, reply, settle)
     },
+  )
+}
+
+function allowanceRoutes(app: App, context: Context): void {
+  app.post(
+    '/v1/quotas/:name/keys/:key/grant',
+    {
+      config: { op: OP.keyGrant },
+      schema: {
+        operationId: 'grantKeyTokens',
+        summary: "Add tokens to a rate-limit key's allowances until their current windows end",
+        params: KeyParams,
+        querystring: NoQuery,
+        headers: IdempotentHeaders,
+        body: GrantBody,
+        response: responses({ 200: KeyChanged }, ADJUST_ERRORS),
+      },
+    },
+    (request, reply) => {
+      const { name, key } = request.params
+      return adjustKey(context, request, reply, { op: OP.keyGrant, quota: name, key, per: null, ...request.body })
+    },
+  )
+  app.get(
+    '/v1/quotas/:name/keys',
+    {
+      config: { op: OP.quotaUsage },
+      schema: {
+        operationId: 'listKeyUsage',
+        summary: "List each key's usage in its current or previous calendar windows",
+        description: 'All pages show the same windows. A page may be empty although next is not null.',
+        params: NameParams,
+        querystring: KeyUsageQuery,
+        response: responses({ 200: KeyUsagePage }, ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'TOO_LARGE']),
+      },
+    },
+    async (request, reply) => {
+      const { window = 'current', per = null, after = null, limit = LIMITS.pageDefault } = request.query
+      const query = { name: checkName(request.params.name, 'name'), window, per, after, limit }
+      const { usage, next } = await readState(context, request, () => context.intake.quotas.usage(query))
+      return sendOk(request, reply, { usage: usage.map(usageBody), next })
+    },
+  )
+}
+
+function usageBody({ key, per, startMs, endMs, used, granted, plan }: KeyUsage) {
+  return { key, per, start: new Date(startMs).toISOString(), end: new Date(endMs).toISOString(), used, granted, plan }
+}
+
+function anchorRoutes(app: App, context: Context): void {
+  const schema = {
+    params: KeyParams,
+    querystring: NoQuery,
+    headers: IdempotentHeaders,
+    response: responses({ 200: KeyAnchor }, PLAN_ERRORS),
+  }
+  app.put(
+    '/v1/quotas/:name/keys/:key/anchor',
+    {
+      config: { op: OP.keyAnchorSet },
+      schema: {
+        operationId: 'setKeyAnchor',
+        summary: "Set the day on which a rate-limit key's months start",
+        description: 'If the key has usage in its current month, the change takes effect when that month ends.',
+        ...schema,
+        body: KeyAnchorBody,
+      },
+    },
+    (request, reply) =>
+      execute(context, request, reply, OPERATIONS.keyAnchorSet, { ...request.body, ...request.params }),
+  )
+  app.delete(
+    '/v1/quotas/:name/keys/:key/anchor',
+    {
+      config: { op: OP.keyAnchorSet },
+      schema: {
+        operationId: 'deleteKeyAnchor',
+        summary: "Start a rate-limit key's months on the 1st again",
+        ...schema,
+      },
+    },
+    (request, reply) => execute(context, request, reply, OPERATIONS.keyAnchorSet, { ...request.params, anchor: null }),
   )
 }
 
@@ -139,15 +249,17 @@ async function adjustKey(
   context: Context,
   request: FastifyRequest,
   reply: RouteReply<typeof KeyChanged>,
-  adjustment: Omit<KeyChange, 'request'>,
+  adjustment: Adjustment,
 ): Promise<FastifyReply> {
-  const { quota, key } = takeItem(adjustment.quota, 1, checkQuotaKey(adjustment.key))
-  const change = { ...adjustment, quota, key: key!, request: adjustmentId(context, request) }
-  const result = await dispatch(context, request, { op: OP.keyChange, principal: request.span.principal, ...change })
+  const { quota, key, plan = null } = adjustment
+  // Throws if a name or the key is invalid.
+  takeItem(quota, 1, key, plan)
+  const operation = { ...adjustment, principal: request.span.principal, request: adjustmentId(context, request) }
+  const result = await dispatch(context, request, operation)
   if (result === null) return reply.hijack()
   if (result.code !== OK) return sendFailure(request, reply, result)
-  const { limits: _, ...bucket } = OPERATIONS.keyChange.reply.decode(result.fields)
-  return sendOk(request, reply, { key: change.key, ...bucket })
+  const { limits, replayed, ...bucket } = ADJUSTED.decode(result.fields)
+  return sendOk(request, reply, { key, ...bucket, ...(limits && { limits }), replayed })
 }
 
 /** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */

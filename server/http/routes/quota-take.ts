@@ -10,8 +10,7 @@ import {
   OP,
   ProtocolError,
   type RateLimitState,
-  rateLimit,
-  rateLimitPolicy,
+  rateLimitHeaderValues,
   TAKE,
   TAKE_AGE_MS_MAX,
   TAKEN,
@@ -26,7 +25,7 @@ import { dispatch, sendFailure } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
 import { defaultToEmptyBody, type RouteReply, sendOk } from '../request/content-negotiation.js'
 import { parseInteger } from '../request/load-shedding-headers.js'
-import { BODY_ERRORS, Headers, NameParams, NoQuery, responses, TakeHeaders } from '../schemas/common.js'
+import { BODY_ERRORS, IdempotentHeaders, NameParams, NoQuery, responses, TakeHeaders } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
 const TAKE_ERRORS = [
@@ -37,6 +36,7 @@ const TAKE_ERRORS = [
   'LIMIT_REACHED',
   'UPGRADE_PENDING',
   'OUTCOME_UNKNOWN',
+  'STALE',
 ] as const
 
 export function takeRoutes(app: App, context: Context): void {
@@ -75,7 +75,7 @@ export function takeRoutes(app: App, context: Context): void {
         summary: 'Take tokens from several quotas, all or nothing',
         description: 'Sets the RateLimit headers only if there is one item.',
         querystring: NoQuery,
-        headers: Headers,
+        headers: IdempotentHeaders,
         body: TakeManyBody,
         response: responses({ 200: Taken }, TAKE_ERRORS),
       },
@@ -99,6 +99,13 @@ function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: nu
   return { caller: `${span.principal} ${name}`, ageMs }
 }
 
+/** What identifies the take's retries. Any key is valid, because only its digest is kept. */
+function identityOf({ headers, span }: FastifyRequest): Pick<TakeRequest, 'idempotencyKey' | 'countsAttempts'> {
+  const key = headers['idempotency-key']
+  if (!key) return {}
+  return { idempotencyKey: `${span.principal}!${key}`, countsAttempts: headers['leasehold-attempt'] !== undefined }
+}
+
 /** Throws ProtocolError INVALID_ARGUMENT. */
 function takeMode(upTo: boolean, peek: boolean): TakeMode {
   if (upTo && peek) throw new ProtocolError('INVALID_ARGUMENT', 'upTo and peek cannot be combined')
@@ -114,42 +121,37 @@ async function take(
   soleQuota: string | null,
 ): Promise<FastifyReply> {
   const { principal } = request.span
-  const result = await dispatch(context, request, { op: OP.take, principal, take: takeRequest })
+  const operation = { op: OP.take, principal, take: { ...takeRequest, ...identityOf(request) } }
+  const result = await dispatch(context, request, operation)
   if (result === null) return reply.hijack()
   const { code, fields } = result
   if (code === OK) {
-    const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow } = TAKEN.decode(fields)
+    const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs } = TAKEN.decode(fields)
     // Callers that pace themselves by the headers would obey a limit that is only being tried out.
-    if (!shadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
-    return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how })
+    if (!shadow) setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
+    const optional = { ...(limits && { limits }), ...(takenAtMs !== undefined && { takenAtMs }) }
+    return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how, ...optional })
   }
   if (code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
-  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason } = EXCEEDED.decode(fields)
+  const { detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, limits } = EXCEEDED.decode(fields)
   const nextMs = Math.max(1, retryAfterMs)
-  setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
+  setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs, windowMs, limits })
   const extra = {
     remaining,
     limit,
     resetMs,
     ...(quota !== undefined && { quota }),
     ...(reason !== undefined && { reason }),
+    ...(limits && { limits, exhausted: limits.filter(({ exhausted }) => exhausted).map(({ name }) => name) }),
   }
   return sendProblem(request, reply, 'QUOTA_EXCEEDED', detail, extra, nextMs)
 }
 
-/** `windowMs` is the time in which the bucket refills. It reflects the key's plan, if there is one. */
-function setRateLimitHeaders(
-  context: Context,
-  reply: FastifyReply,
-  name: string | null,
-  state: RateLimitState,
-  windowMs: number | undefined,
-): void {
+function setRateLimitHeaders(context: Context, reply: FastifyReply, name: string | null, state: RateLimitState): void {
   if (name === null) return
-  const { limit } = state
-  reply.header('ratelimit', rateLimit(name, state))
   const quota = context.replica.state.quota(name)
-  if (quota === null) return
-  const tokensPerMs = windowMs === undefined ? tokensPerMsOf(quota.spec) : limit / windowMs
-  reply.header('ratelimit-policy', rateLimitPolicy(name, limit, tokensPerMs))
+  const windowMs = state.windowMs ?? (quota === null ? undefined : state.limit / tokensPerMsOf(quota.spec))
+  const { rateLimit, policy } = rateLimitHeaderValues(name, { ...state, windowMs })
+  reply.header('ratelimit', rateLimit)
+  if (quota !== null) reply.header('ratelimit-policy', policy)
 }

@@ -47,7 +47,8 @@ function writeRoutes(app: App, context: Context): void {
         operationId: 'setQuota',
         responseHeaders: ['ETag'],
         summary: 'Create a quota or replace its settings',
-        description: 'Omitted fields take their defaults.',
+        description:
+          'Omitted fields take their defaults, except that allowances and timeZone keep their stored values.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,

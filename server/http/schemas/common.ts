@@ -246,6 +246,23 @@ export const Ready = Type.Object({ ready: Type.Literal(true) })
 
 export const bucketState = responseProperties(BUCKET)
 
+/** A number that is left out of the body if it is undefined. */
+const Unset = (schema: TSchema) => Type.Unsafe<number | undefined>(schema)
+export const LimitState = Type.Object({
+  name: Type.String({ description: "An allowance's period, such as month, or a rate's, such as 1m or 30d" }),
+  kind: Enum(['rate', 'allowance'], 'A bandwidth, or an allowance'),
+  limit: Count("A rate's burst, or an allowance's tokens plus those granted for this window"),
+  windowMs: Type.Number({ description: "Time that a rate's empty bucket takes to fill, or the length of the window" }),
+  remaining: Count('Whole tokens left'),
+  resetMs: Ms("Time until a rate's bucket is full again, or until an allowance's window ends"),
+  exhausted: Type.Boolean({ description: 'Whether it has too few tokens for the denied take; in a read, none' }),
+  used: Type.Optional(Unset(Count('Allowances only: tokens used in this window, which can exceed limit'))),
+  resetAtMs: Type.Optional(Unset(Ms('Allowances only: Unix time at which the window ends'))),
+})
+export const Limits = Type.Optional(
+  Type.Array(LimitState, { description: 'Each rate, then each allowance. Absent if the only limit is one rate' }),
+)
+
 /** A field that only problems with this code have. */
 const Only = <Schema extends TSchema>(code: ErrorCode, schema: Schema, description: string) =>
   Type.Optional<Schema>({ ...schema, description: `${code}: ${description}` })
@@ -275,6 +292,8 @@ export const Problem = Type.Object(
     remaining: Only('QUOTA_EXCEEDED', bucketState.remaining, 'whole tokens left'),
     limit: Only('QUOTA_EXCEEDED', bucketState.limit, 'the most tokens that can be taken at once'),
     resetMs: Only('QUOTA_EXCEEDED', bucketState.resetMs, 'time until the bucket is full again'),
+    limits: Only('QUOTA_EXCEEDED', Type.Array(LimitState), 'each rate and allowance, unless there is only one rate'),
+    exhausted: Only('QUOTA_EXCEEDED', Type.Array(Type.String()), 'the names of the limits that ran out, with limits'),
   },
   { description: 'An error, as a problem document (RFC 9457)' },
 )

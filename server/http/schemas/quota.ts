@@ -1,9 +1,9 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
-import { LIMITS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
+import { ANCHOR_MAX, KEY_USAGE, LIMITS, OPERATIONS, PERIODS, QUOTA_DEFAULTS, TAKEN } from '@leasehold/protocol'
 import type { TSchema } from 'typebox'
 import { Type } from './builder.js'
-import { bucketState, Count, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
-import { omit, responseProperties } from './declared.js'
+import { bucketState, Count, Enum, Exact, IntegerField, Limits, Name, Next, Nullable, Replayed } from './common.js'
+import { omit, requestProperties, responseProperties } from './declared.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
@@ -18,6 +18,12 @@ const bandwidth = {
   perMs: Type.Integer({ minimum: 1, maximum: LIMITS.quotaPerMsMax, description: 'Length of the period' }),
 }
 const burst = Tokens('Bucket capacity; default: the value of tokens')
+
+const Period = (description: string) => Enum(PERIODS, description)
+const allowance = {
+  tokens: Type.Integer({ minimum: 0, maximum: LIMITS.allowanceTokensMax, description: 'Tokens per key and window' }),
+  per: Period('Length of the calendar window. Weeks start on Monday'),
+}
 
 const spec = {
   parent: Nullable(Type.String({ description: 'A quota that every take from this one also takes from' })),
@@ -48,28 +54,47 @@ const spec = {
   }),
 }
 
-const PLANS = `Per-key quotas only: up to ${LIMITS.quotaPlansMax} named limits to use instead of bandwidths`
+const PLANS = `Per-key quotas only: up to ${LIMITS.quotaPlansMax} named limits to use instead of bandwidths and allowances`
 const Plans = <Plan extends TSchema>(plan: Plan) =>
   Type.Optional(Type.Record(Type.String(), plan, { description: PLANS }))
 const GivenBandwidth = Exact({ ...bandwidth, burst: Type.Optional(burst) })
 const StoredBandwidth = Type.Object({ ...bandwidth, burst })
 
+const givenLimit = {
+  bandwidths: Type.Optional(
+    Type.Array(GivenBandwidth, {
+      maxItems: LIMITS.quotaBandwidthsMax,
+      description: 'Rate limits that must all admit a take, each with a different perMs. Required without allowances',
+    }),
+  ),
+  allowances: Type.Optional(
+    Type.Array(Exact(allowance), {
+      maxItems: PERIODS.length,
+      description: 'Per-key quotas only: limits in calendar windows. If omitted, the stored ones are kept',
+    }),
+  ),
+}
+const storedLimit = {
+  bandwidths: Type.Array(StoredBandwidth, { description: 'Empty if there are only allowances' }),
+  allowances: Type.Optional(Type.Array(Type.Object(allowance), { description: 'Absent if there are none' })),
+}
+const TimeZone = (rule: string) =>
+  Type.Optional(Type.String({ description: `IANA time zone in which the windows of allowances start. ${rule}` }))
+
 export const QuotaBody = Exact({
-  bandwidths: Type.Array(GivenBandwidth, {
-    minItems: 1,
-    maxItems: LIMITS.quotaBandwidthsMax,
-    description: 'Rate limits that must all admit a take. Each needs a different perMs',
-  }),
+  ...givenLimit,
+  timeZone: TimeZone('If omitted, the stored one is kept, which is UTC at first'),
   ...Type.Partial(Type.Object(spec)).properties,
-  plans: Plans(Exact({ bandwidths: Type.Array(GivenBandwidth, { minItems: 1 }) })),
+  plans: Plans(Exact(givenLimit)),
 })
 
 const storedSpec = {
   name: Name,
   version: Version,
-  bandwidths: Type.Array(StoredBandwidth),
+  ...storedLimit,
+  timeZone: TimeZone('Absent for UTC'),
   ...spec,
-  plans: Plans(Type.Object({ bandwidths: Type.Array(StoredBandwidth, { minItems: 1 }) })),
+  plans: Plans(Type.Object(storedLimit)),
 }
 
 export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })
@@ -106,9 +131,13 @@ export const TakeManyBody = Exact({
     },
   ),
 })
+const TakenAtMs = (description: string) =>
+  Type.Optional(Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER, description }))
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
   ...responseProperties(omit(TAKEN.fields, 'nextMs', 'windowMs', 'shadow', 'limits', 'takenAtMs')),
+  limits: Limits,
+  takenAtMs: TakenAtMs('Present if the take was counted in calendar windows. Pass it to the settle'),
 })
 
 export const KeyParams = Type.Object({ name: Name, key: KeyName })
@@ -116,20 +145,57 @@ export const KeyQuery = Exact({ plan: Type.Optional(Plan) })
 const OwnPlan = Nullable(Type.String({ description: 'The plan assigned to the key; it overrides the plan in a take' }))
 export const KeyPlanBody = Exact({ plan: Plan })
 export const KeyPlan = Type.Object({ key: KeyName, plan: OwnPlan, replayed: Replayed })
+const Anchor = Type.Integer({
+  minimum: 1,
+  maximum: ANCHOR_MAX,
+  description: "Day on which the key's months start; shorter months use their last day",
+})
+export const KeyAnchorBody = Exact({ anchor: Anchor })
+export const KeyAnchor = Type.Object({ key: KeyName, anchor: Nullable(Anchor), replayed: Replayed })
 export const KeyState = Type.Object({
   key: KeyName,
   ...bucketState,
+  limits: Limits,
   plan: OwnPlan,
+  anchor: Type.Optional(Anchor),
   blockedMs: Type.Optional(BlockedMs),
   pausedMs: Type.Optional(PausedMs),
 })
-export const KeyChanged = Type.Object({ key: KeyName, ...bucketState, replayed: Replayed })
+export const KeyChanged = Type.Object({ key: KeyName, ...bucketState, limits: Limits, replayed: Replayed })
+const ShownPlan = Type.Optional(
+  Type.String({ description: 'The plan that takes name, whose limits the response shows' }),
+)
 const Used = (description: string) => Type.Integer({ minimum: 0, maximum: LIMITS.quotaTokensMax, description })
 export const SettleBody = Exact({
   key: KeyName,
   reserved: Used('Tokens that were taken before the work'),
   actual: Used('Tokens that the work actually cost'),
+  takenAtMs: TakenAtMs("From the take's response, to settle in its calendar windows; default: the current windows"),
+  plan: ShownPlan,
 })
+export const GrantBody = Exact({
+  tokens: Type.Integer({
+    minimum: -LIMITS.allowanceTokensMax,
+    maximum: LIMITS.allowanceTokensMax,
+    description: 'Extra tokens until the current window ends. A negative number takes granted tokens back',
+  }),
+  per: Type.Optional(Nullable(Period('The allowance that gets them; default: all'))),
+  plan: ShownPlan,
+})
+
+export const KeyUsageQuery = Exact({
+  ...requestProperties({ window: OPERATIONS.quotaUsage.fields.window }),
+  per: Type.Optional(Period('List only this period')),
+  after: Type.Optional(Type.String({ description: 'The `next` of the previous page' })),
+  limit: Type.Optional(IntegerField(1, LIMITS.pageMax, LIMITS.pageDefault, 'Maximum number of keys')),
+})
+export const KeyUsage = Type.Object({
+  ...responseProperties(omit(KEY_USAGE.fields, 'startMs', 'endMs', 'plan')),
+  start: Type.String({ description: 'Start of the window, in ISO 8601' }),
+  end: Type.String({ description: 'Start of the next window, in ISO 8601' }),
+  plan: OwnPlan,
+})
+export const KeyUsagePage = Type.Object({ usage: Type.Array(KeyUsage), next: Next })
 
 export const DurationBody = Exact({
   durationMs: Type.Integer({

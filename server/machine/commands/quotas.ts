@@ -58,7 +58,7 @@ function checkRights(
 }
 
 /** The spec to store: `given`, with the stored `allowances` and `timeZone` wherever it omits them. */
-function withKeptAllowances(given: QuotaSpec, before: QuotaSpec | undefined): QuotaSpec {
+export function withKeptAllowances(given: QuotaSpec, before: QuotaSpec | undefined): QuotaSpec {
   if (before === undefined) return withoutAllowanceDefaults(given)
   const spec = mapLimits(given, (limit, plan) => {
     const { allowances = [] } = (plan === undefined ? before : planOf(before, plan)) ?? {}
