@@ -10,21 +10,26 @@ import { PoolFrameRouter } from './pool/frame-router.js'
 import type { Pool } from './pool/pool.js'
 import { PoolApi } from './pool/pool-api.js'
 import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './pool/types.js'
+import { grantTokens, listUsage, setKeyAnchor } from './quota/allowance-requests.js'
 import type { Quota } from './quota/quota.js'
 import { QuotaApi } from './quota/quota-api.js'
 import type {
   Admission,
   AdmitOptions,
   CheckOptions,
+  GrantOptions,
+  GrantResult,
   KeyInfo,
   KeyState,
   QuotaInfo,
-  QuotaInput,
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
+  QuotaSpecInput,
   TopKeys,
   TopKeysOptions,
+  UsageListOptions,
+  UsagePage,
   WaitingAdmitOptions,
 } from './quota/types.js'
 import { parseCallOptions, WAIT_OPTIONS } from './rpc/call-options.js'
@@ -222,18 +227,20 @@ export class Client extends LeaseClient {
    * Creates a quota or replaces its whole specification. Omitted fields get their defaults. A change never adds tokens.
    *
    * @returns The version of the specification.
-   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent.
+   * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if the specification does not fit other quotas, such as its parent,
+   * or `UPGRADE_PENDING` if it has allowances and a member is older than 0.4.0.
    * @example
    * ```ts
    * await client.setQuota('api/per-user', { bandwidths: [{ tokens: 100, perMs: 60_000 }], perKey: true })
+   * await client.setQuota('api', { perKey: true, bandwidths: ['60/m'], allowances: ['1000/month'] })
    * ```
    */
-  async setQuota(name: string, spec: QuotaInput, options: WaitOptions = {}): Promise<number> {
+  async setQuota(name: string, spec: QuotaSpecInput, options: WaitOptions = {}): Promise<number> {
     return this.#quotas.set(name, spec, options)
   }
 
   /**
-   * Deletes a quota.
+   * Deletes a quota, with the usage of its allowances.
    *
    * @returns False if it did not exist.
    * @throws {@link LeaseholdError} `QUOTA_CONFLICT` if another quota depends on it.
@@ -261,13 +268,13 @@ export class Client extends LeaseClient {
     return this.#quotas.top(name, { ...others, ...own })
   }
 
-  /** Reads a key's bucket in a per-key quota without taking from it. Every member returns the leader's view. */
+  /** Reads a key's limits in a per-key quota without taking from it. Every member returns the leader's view. */
   async getKey(name: string, key: string, options: AdmitOptions = {}): Promise<KeyState> {
     return this.#quotas.getKey(name, key, options)
   }
 
-  /** Refills a key's bucket in a per-key quota. */
-  async resetKey(name: string, key: string, options: WaitOptions = {}): Promise<KeyInfo> {
+  /** Refills a key's rates, and erases its usage in the current windows. `plan` only selects the limits in the result. */
+  async resetKey(name: string, key: string, options: AdmitOptions = {}): Promise<KeyInfo> {
     return this.#quotas.resetKey(name, key, options)
   }
 
@@ -276,6 +283,40 @@ export class Client extends LeaseClient {
    */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions = {}): Promise<void> {
     return this.#quotas.setKeyPlan(name, key, plan, options)
+  }
+
+  /**
+   * Sets the day on which a key's months start, from 1 to 31. Shorter months use their last day. Null restores the 1st.
+   * If the key has usage in its current month, the change takes effect when that ends.
+   */
+  async setKeyAnchor(name: string, key: string, anchor: number | null, options: WaitOptions = {}): Promise<void> {
+    return setKeyAnchor(this.#core, name, key, anchor, options)
+  }
+
+  /**
+   * Adds tokens to a key's allowances until their current windows end. A negative number takes granted tokens back.
+   *
+   * @throws {@link LeaseholdError} `QUOTA_NOT_FOUND`, or `INVALID_ARGUMENT` if the quota has no such allowance.
+   * @example
+   * ```ts
+   * await client.grantTokens('api', 'customer-42', 500, { per: 'month', idempotencyKey: 'payment-981' })
+   * ```
+   */
+  async grantTokens(name: string, key: string, tokens: number, options: GrantOptions = {}): Promise<GrantResult> {
+    return grantTokens(this.#core, name, key, tokens, options)
+  }
+
+  /**
+   * Lists one page of the usage that a quota's allowances have counted, ordered by key. All pages of a listing show the
+   * same windows, even if one ends meanwhile.
+   *
+   * @example
+   * ```ts
+   * const { usage, next } = await client.listUsage('api', { window: 'previous', per: 'month' })
+   * ```
+   */
+  async listUsage(name: string, options: UsageListOptions = {}): Promise<UsagePage> {
+    return listUsage(this.#core, name, options)
   }
 
   /**

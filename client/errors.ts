@@ -4,6 +4,7 @@
  * Invariant: an error has `executed: 'no'` only if every attempt of the request was rejected, or none was sent.
  */
 
+import type { LimitState } from '@leasehold/protocol'
 import { ERRORS, type ErrorCode, type LossReason, ProtocolError, type SuspensionReason } from '@leasehold/protocol/core'
 
 /**
@@ -60,6 +61,8 @@ export class LeaseholdError extends Error {
   readonly retryAfterMs?: number
   /** For `QUOTA_EXCEEDED`: `paused` or `blocked`, and absent if the tokens ran out. See also {@link LeaseLostError}. */
   declare readonly reason?: SuspensionReason | LossReason
+  /** For `QUOTA_EXCEEDED`: each limit of the key, unless it has only one rate. Those that ran out are `exhausted`. */
+  declare readonly limits?: readonly LimitState[]
 
   constructor(code: ErrorCode, detail: string | null, details: ErrorDetails) {
     const text = detail === null || detail === '' ? `${ERRORS[code].title}. ${ERRORS[code].help}` : detail

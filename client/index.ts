@@ -1,5 +1,17 @@
 /** The Leasehold client: fenced leases, quotas and shuffle shards, all checked locally on the critical path. */
-export type { Bandwidth, ChainedEvent, PoolClass, PoolSpec, QuotaSpec, SuspensionReason } from '@leasehold/protocol'
+export type {
+  Allowance,
+  Bandwidth,
+  ChainedEvent,
+  KeyUsage,
+  LimitState,
+  Period,
+  PoolClass,
+  PoolSpec,
+  QuotaPlan,
+  QuotaSpec,
+  SuspensionReason,
+} from '@leasehold/protocol'
 export { Client, createClient } from './client.js'
 export * from './deprecated.js'
 export { NeverAdmittedError } from './errors.js'

@@ -16,7 +16,7 @@ export interface QuotaInternals {
   /** The member that would push a pause is gone. */
   connectionLost(): void
   /** Turns an admission of `client.admit()` into a reservation, so that the middleware can refund it. */
-  reservationOf(key: string, admission: Extract<Admission, { admitted: true }>): Reservation
+  reservationOf(key: string, admission: Extract<Admission, { admitted: true }>, plan?: string): Reservation
   /** The middleware's access to its markers. Clients before 0.4.0 lack these three. */
   readonly clocks: Clocks
   check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>

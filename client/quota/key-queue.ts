@@ -16,7 +16,7 @@ import type { ConnectionManager } from '../transport/connection-manager.js'
 import { onAbort } from '../util/abort.js'
 import { NO_CONTEXT } from '../util/context.js'
 import { CURRENT_MS } from './exhaustion-cache.js'
-import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import { adjustKey, chargedTokens, sendTake } from './key-requests.js'
 import { canWait, KeyTakeCall } from './key-take-call.js'
 import { exceededError, unreachableError } from './results.js'
 import { type Queued, TakeQueue, type TakeRequest } from './take-queue.js'
@@ -243,13 +243,14 @@ export class KeyQueue {
         take.done({ ...admission, taken, remaining: Math.min(admission.limit, admission.remaining + rest) })
       else unused += taken
     }
-    if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused)
+    if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused, batch[0]!.plan, admission.takenAtMs)
   }
 
   /** A refund that fails leaves the tokens charged, which errs on the side of the limit. */
-  #refund(tokens: number): void {
+  #refund(tokens: number, plan: string | undefined, takenAtMs: number | undefined): void {
     const deps = this.#deps
-    adjustKey(deps, this.#owner.quota, this.#key, -tokens, newAdjustmentId(deps), { timeoutMs: deps.timeoutMs }).then(
+    const refund = { quota: this.#owner.quota, key: this.#key, tokens: -tokens, plan, takenAtMs }
+    adjustKey(deps, refund, { timeoutMs: deps.timeoutMs }).then(
       () => {
         if (this.size > 0) this.wake()
       },

@@ -1,9 +1,10 @@
 /**
- * Quota requests that a member decides, one round trip each: takes, including per-key takes, and adjustments to a key's
- * bucket (settle and reset).
+ * Quota requests that a member decides, one round trip each: takes, including per-key takes, and adjustments to a key
+ * (settle and reset).
  */
 
 import {
+  type Adjusted,
   checkName,
   checkQuotaKey,
   ERRORS,
@@ -17,6 +18,7 @@ import { checked } from '../errors.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import { outcomeError, type RequestDeps, type RequestOptions, sendRequest } from '../rpc/request.js'
 import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
+import { knowsAllowances, type MemberDeps } from './allowance-support.js'
 import type { Admission, KeyInfo, QuotaItem } from './types.js'
 
 const ITEM_OPTIONS: KnownOptions<QuotaItem> = { quota: true, cost: true, key: true, plan: true }
@@ -39,22 +41,44 @@ export function sendTake(
   return sendRequest(deps, options, { operation: QUOTA_OPS.take, args, ok: admissionOf, error: denialOf })
 }
 
-export function admissionOf({ taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow }: Taken): Admission {
+export function admissionOf(reply: Taken): Admission {
+  const { taken, remaining, limit, resetMs, how, nextMs, windowMs, shadow, limits, takenAtMs } = reply
   const optional = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
-  return { admitted: true, taken, remaining, limit, resetMs, how, ...optional, ...(shadow && { shadow }) }
+  const admission = {
+    admitted: true,
+    taken,
+    remaining,
+    limit,
+    resetMs,
+    how,
+    ...optional,
+    ...(shadow && { shadow }),
+  } as const
+  if (limits === undefined && takenAtMs === undefined) return admission
+  return { ...admission, ...(limits && { limits }), ...(takenAtMs !== undefined && { takenAtMs }) }
 }
 
 export function denialOf(code: number, fields: readonly unknown[]): Admission {
   if (code !== ERRORS.QUOTA_EXCEEDED.wire) throw outcomeError(code, fields)
-  const { retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0 } = EXCEEDED.decode(fields)
+  const denial = EXCEEDED.decode(fields)
+  const { retryAfterMs, remaining, limit, resetMs, quota, windowMs, reason, blockedMs = 0, limits } = denial
   const optional = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }
   const suspension = reason !== undefined && { reason, blockedMs }
-  return { admitted: false, retryAfterMs, remaining, limit, resetMs, ...optional, ...suspension }
+  return {
+    admitted: false,
+    retryAfterMs,
+    remaining,
+    limit,
+    resetMs,
+    ...optional,
+    ...suspension,
+    ...(limits && { limits }),
+  }
 }
 
-/** The tokens that an admission cost: none if it was admitted by `shadow` or `whenUnavailable: 'allow'`. */
-export function chargedTokens({ how, taken }: Extract<Admission, { admitted: true }>): number {
-  return how === 'key' || how === 'exact' ? taken : 0
+/** The tokens that an admission cost. `shadow` and `whenUnavailable: 'allow'` admit for free, unless usage was counted. */
+export function chargedTokens({ how, taken, takenAtMs }: Extract<Admission, { admitted: true }>): number {
+  return how === 'key' || how === 'exact' || takenAtMs !== undefined ? taken : 0
 }
 
 /** Returns a unique id for an adjustment, so that the cluster applies it once however often it is sent. */
@@ -65,18 +89,38 @@ export function newAdjustmentId({ session }: RequestDeps): string {
   return `${session.id}:${seq}`
 }
 
-/** Charges a key `tokens` more, or refunds it if negative. Null resets the key's bucket. */
+/** A change to one key. */
+export interface Adjustment {
+  readonly quota: string
+  readonly key: string
+  /** Charged, or refunded if negative. Null resets the key. */
+  readonly tokens: number | null
+  /** The plan of the take that is settled. */
+  readonly plan?: string | undefined
+  /** From the admission that is settled, so that its windows are adjusted even if they have ended. */
+  readonly takenAtMs?: number | undefined
+}
+
 export function adjustKey(
-  deps: RequestDeps,
-  name: string,
-  key: string,
-  tokens: number | null,
-  adjustmentId: string,
+  deps: MemberDeps,
+  { quota, key, tokens, plan, takenAtMs }: Adjustment,
   options: RequestOptions,
+  request = newAdjustmentId(deps),
 ): Promise<KeyInfo> {
+  const args = checked(() => ({ quota: checkName(quota, 'name'), key: checkQuotaKey(key), tokens, request }))
+  const newer = checked(() => ({
+    ...(plan !== undefined && plan !== null && { plan: checkName(plan, 'plan') }),
+    ...(takenAtMs !== undefined && { takenAtMs }),
+  }))
   return sendRequest(deps, options, {
     operation: QUOTA_OPS.keyChange,
-    args: checked(() => ({ quota: checkName(name, 'name'), key: checkQuotaKey(key), tokens, request: adjustmentId })),
-    ok: ({ remaining, limit, resetMs }) => ({ remaining, limit, resetMs }),
+    get args() {
+      return knowsAllowances(deps) ? { ...args, ...newer } : args
+    },
+    ok: keyInfoOf,
   })
+}
+
+export function keyInfoOf({ remaining, limit, resetMs, limits }: Omit<Adjusted, 'replayed'>): KeyInfo {
+  return { remaining, limit, resetMs, ...(limits && { limits }) }
 }

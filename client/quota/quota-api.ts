@@ -8,6 +8,7 @@ import {
   QUOTA_OPS,
   type QuotaRow,
   quotaOfFields,
+  shownSpec,
   TAKE,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
@@ -18,8 +19,9 @@ import { needingUpgrade } from '../rpc/older-member.js'
 import { ignore, nullIf, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
+import { sendIfSupported, specForMember } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
-import { adjustKey, newAdjustmentId, sendTake } from './key-requests.js'
+import { adjustKey, keyInfoOf, sendTake } from './key-requests.js'
 import { Quota } from './quota.js'
 import type { QuotaDeps } from './quota-state.js'
 import { traceTake } from './take-events.js'
@@ -30,10 +32,10 @@ import type {
   KeyInfo,
   KeyState,
   QuotaInfo,
-  QuotaInput,
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
+  QuotaSpecInput,
   TopKeys,
   TopKeysOptions,
   WaitingAdmitOptions,
@@ -114,10 +116,15 @@ export class QuotaApi {
     return traceTake(stats, { method: 'takeAll', quota: items.map((item) => item?.quota).join() }, run)
   }
 
-  async set(name: string, spec: QuotaInput, options: WaitOptions): Promise<number> {
-    return sendRequest(this.#deps, parseCallOptions(this.#deps, 'setQuota', options), {
+  async set(name: string, spec: QuotaSpecInput, options: WaitOptions): Promise<number> {
+    const callOptions = parseCallOptions(this.#deps, 'setQuota', options)
+    const args = checked(() => ({ name: checkName(name, 'name'), spec: checkQuotaSpec(spec) }))
+    return sendIfSupported(this.#deps, callOptions, {
       operation: QUOTA_OPS.quotaSet,
-      args: checked(() => ({ name: checkName(name, 'name'), spec: checkQuotaSpec(spec) })),
+      argsNow: () => {
+        const accepted = specForMember(this.#deps, args.spec)
+        return accepted && { name, spec: accepted }
+      },
       ok: ({ version }) => version,
     })
   }
@@ -160,13 +167,12 @@ export class QuotaApi {
     const callOptions = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
     const items = [{ quota: name, key, plan: options.plan }]
     const admission = await sendTake(this.#deps, TAKE.peek, items, callOptions)
-    const { remaining, limit, resetMs } = admission
-    return { remaining, limit, resetMs, blockedMs: admission.admitted ? 0 : (admission.blockedMs ?? 0) }
+    return { ...keyInfoOf(admission), blockedMs: admission.admitted ? 0 : (admission.blockedMs ?? 0) }
   }
 
-  resetKey(name: string, key: string, options: WaitOptions): Promise<KeyInfo> {
-    const callOptions = parseCallOptions(this.#deps, 'resetKey', options)
-    return adjustKey(this.#deps, name, key, null, newAdjustmentId(this.#deps), callOptions)
+  resetKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
+    const callOptions = parseCallOptions(this.#deps, 'resetKey', options, ADMIT_OPTIONS)
+    return adjustKey(this.#deps, { quota: name, key, tokens: null, plan: options.plan }, callOptions)
   }
 
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
@@ -181,5 +187,5 @@ export class QuotaApi {
 }
 
 function infoOf({ spec, pausedMs = 0, ...row }: QuotaRow): QuotaInfo {
-  return { ...row, pausedMs, ...quotaOfFields(spec, 0).spec }
+  return { ...row, pausedMs, ...shownSpec(quotaOfFields(spec, 0).spec) }
 }

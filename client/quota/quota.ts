@@ -7,7 +7,7 @@ import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS, type QuotaInternals } from './internals.js'
 import { KeyQueues } from './key-queues.js'
-import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import { adjustKey, sendTake } from './key-requests.js'
 import { LocalQuota } from './local-quota.js'
 import { type QuotaDeps, QuotaState } from './quota-state.js'
 import { Reservation, reserve } from './reservation.js'
@@ -46,12 +46,11 @@ export class Quota implements AsyncDisposable {
       keys: this.#keys,
       paused: (pausedMs) => this.#local.paused(pausedMs),
       connectionLost: () => this.#local.connectionLost(),
-      reservationOf: (key, admission) => new Reservation(deps, name, key, chargedTokens(admission)),
+      reservationOf: (key, admission, plan) => new Reservation(deps, name, key, admission, plan),
       clocks: deps.clocks,
       check: async (key, cost, plan, timeoutMs) =>
         sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs }),
-      adjust: async (key, tokens) =>
-        adjustKey(deps, name, key, tokens, newAdjustmentId(deps), { timeoutMs: deps.timeoutMs }),
+      adjust: async (key, tokens) => adjustKey(deps, { quota: name, key, tokens }, { timeoutMs: deps.timeoutMs }),
     }
   }
 
@@ -110,7 +109,7 @@ export class Quota implements AsyncDisposable {
     if (this.#state.closed) throw closedError('no')
     if (key !== undefined && key !== null) {
       const admission = await this.#keys.take(key, { tokens, upTo, plan }, callOptions)
-      if (!admission.admitted) throw exceededError(this.name, admission.retryAfterMs, admission.reason)
+      if (!admission.admitted) throw exceededError(this.name, admission.retryAfterMs, admission)
       return { taken: admission.taken, how: admission.how }
     }
     if (plan !== undefined) throw invalidArgument(`plan ${plan} needs a key: call take(${tokens}, { key, plan })`)

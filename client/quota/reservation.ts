@@ -2,12 +2,13 @@
 
 import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
-import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
-import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import type { MemberDeps } from './allowance-support.js'
+import { type Adjustment, adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
 import { exceededError } from './results.js'
-import type { KeyInfo, ReserveOptions } from './types.js'
+import type { Admission, KeyInfo, ReserveOptions } from './types.js'
 
 const OPTIONS: KnownOptions<ReserveOptions> = { ...WAIT_OPTIONS, key: true, plan: true }
 
@@ -17,35 +18,45 @@ export class Reservation {
   readonly quota: string
   /** The rate-limit key that was charged. */
   readonly key: string
-  /** The tokens taken. 0 if the work was admitted without tokens (`shadow` or `whenUnavailable: 'allow'`). */
+  /** The tokens taken. 0 if `shadow` or `whenUnavailable: 'allow'` admitted the work without counting it. */
   readonly tokens: number
-  readonly #deps: RpcDeps
+  readonly #deps: MemberDeps
   readonly #adjustmentId: string
+  readonly #take: Pick<Adjustment, 'plan' | 'takenAtMs'>
 
   /** Internal. Use `Quota.reserve()`. */
-  constructor(deps: RpcDeps, quota: string, key: string, tokens: number) {
+  constructor(
+    deps: MemberDeps,
+    quota: string,
+    key: string,
+    admission: Extract<Admission, { admitted: true }>,
+    plan?: string,
+  ) {
     this.#deps = deps
     this.#adjustmentId = newAdjustmentId(deps)
     this.quota = quota
     this.key = key
-    this.tokens = tokens
+    this.tokens = chargedTokens(admission)
+    this.#take = { plan, takenAtMs: admission.takenAtMs }
   }
 
   /**
    * Reports the real cost. Unused tokens are refunded. Extra tokens are charged, even if that makes the key's balance
-   * negative. The settlement is applied only once, so it is safe to call this again after an error.
+   * negative. Allowances are corrected in the windows of the reservation, even if those have ended.
+   * The settlement is applied only once, so it is safe to call this again after an error.
    *
-   * @returns The state of the key's bucket afterwards.
+   * @returns The state of the key afterwards.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
     const callOptions = parseCallOptions(this.#deps, 'settle', options)
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
-    return adjustKey(this.#deps, this.quota, this.key, actual - this.tokens, this.#adjustmentId, callOptions)
+    const adjustment = { quota: this.quota, key: this.key, tokens: actual - this.tokens, ...this.#take }
+    return adjustKey(this.#deps, adjustment, callOptions, this.#adjustmentId)
   }
 }
 
 export async function reserve(
-  deps: RpcDeps,
+  deps: MemberDeps,
   quota: string,
   tokens: number,
   options: ReserveOptions,
@@ -55,6 +66,6 @@ export async function reserve(
   if (typeof key !== 'string') throw invalidArgument(`missing key for quota ${quota}: call reserve(${tokens}, { key })`)
   const callOptions = parseCallOptions(deps, 'reserve', options, OPTIONS)
   const admission = await sendTake(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], callOptions)
-  if (!admission.admitted) throw exceededError(quota, admission.retryAfterMs, admission.reason)
-  return new Reservation(deps, quota, key, chargedTokens(admission))
+  if (!admission.admitted) throw exceededError(quota, admission.retryAfterMs, admission)
+  return new Reservation(deps, quota, key, admission, plan)
 }

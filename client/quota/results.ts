@@ -2,7 +2,7 @@
  * The results and errors of local takes. The successful results are shared constants, because they are on the hot path.
  */
 
-import type { SuspensionReason } from '@leasehold/protocol'
+import type { LimitState, SuspensionReason } from '@leasehold/protocol'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { TryTakeResult } from './types.js'
 
@@ -14,14 +14,25 @@ export function denied(reason: Exclude<TryTakeResult, { ok: true }>['reason'], r
   return { ok: false, reason, retryAfterMs: Math.ceil(retryAfterMs) }
 }
 
-export function describeRejection(name: string, reason: SuspensionReason | undefined): string {
-  return reason === 'blocked' ? `this key of ${name} is blocked` : `${name} is ${reason ?? 'used up'}`
+/** What a denial shows of its cause. */
+export interface Cause {
+  readonly reason?: SuspensionReason | undefined
+  readonly limits?: readonly LimitState[] | undefined
 }
 
-export function exceededError(name: string, retryAfterMs: number, reason?: SuspensionReason): LeaseholdError {
+export function describeRejection(name: string, { reason, limits }: Cause): string {
+  if (reason === 'blocked') return `this key of ${name} is blocked`
+  const allowance = limits?.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')
+  if (reason === undefined && allowance) return `the allowance of ${name} for this ${allowance.name} is used up`
+  return `${name} is ${reason ?? 'used up'}`
+}
+
+export function exceededError(name: string, retryAfterMs: number, cause: Cause = {}): LeaseholdError {
+  const { reason, limits } = cause
   const afterMs = Math.max(1, Math.ceil(retryAfterMs))
-  const detail = `${describeRejection(name, reason)} for ${afterMs} ms; nothing was taken`
-  return new LeaseholdError('QUOTA_EXCEEDED', detail, { executed: 'no', retryAfterMs: afterMs, reason })
+  const detail = `${describeRejection(name, cause)} for ${afterMs} ms; nothing was taken`
+  const error = new LeaseholdError('QUOTA_EXCEEDED', detail, { executed: 'no', retryAfterMs: afterMs, reason })
+  return limits === undefined ? error : Object.assign(error, { limits })
 }
 
 export function neverAdmittedError(name: string, tokens: number, limit: number): LeaseholdError {

@@ -1,6 +1,16 @@
 /** Public option and result types for quotas. */
 
-import type { Bandwidth, Duration, QuotaSpec, SuspensionReason, TakenHow } from '@leasehold/protocol'
+import type {
+  Allowance,
+  Bandwidth,
+  Duration,
+  KeyUsage,
+  LimitState,
+  Period,
+  QuotaSpec,
+  SuspensionReason,
+  TakenHow,
+} from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 
 /**
@@ -54,7 +64,10 @@ export interface QuotaCounts {
   unavailable: number
 }
 
-/** A member's decision, as returned by `admit()`, `check()` and `takeAll()`. Older members omit the optional fields. */
+/**
+ * A member's decision, as returned by `admit()`, `check()` and `takeAll()`. Older members omit the optional fields.
+ * With several limits, `remaining` and `limit` are the smallest among them.
+ */
 export type Admission =
   | {
       readonly admitted: true
@@ -73,6 +86,10 @@ export type Admission =
       readonly windowMs?: number
       /** Present if the quota has `shadow: true`, also when it had the tokens. */
       readonly shadow?: true
+      /** Each rate and allowance. Absent if the only limit is one rate. */
+      readonly limits?: readonly LimitState[]
+      /** Present if the take was counted in calendar windows: its Unix time in milliseconds, which selects them. */
+      readonly takenAtMs?: number
     }
   | {
       readonly admitted: false
@@ -88,13 +105,15 @@ export type Admission =
       readonly reason?: SuspensionReason
       /** Present with `reason`: the rest of the key's block, or 0. */
       readonly blockedMs?: number
+      /** Each rate and allowance; those that ran out are `exhausted`. Absent if the only limit is one rate. */
+      readonly limits?: readonly LimitState[]
     }
 
 /** Options of requests about a key, such as `getKey()`. */
 export interface AdmitOptions extends WaitOptions {
   /**
    * Selects one of the quota's `plans` as the key's limit. A plan set with `setKeyPlan()` takes precedence.
-   * @defaultValue the quota's own `bandwidths`
+   * @defaultValue the quota's own `bandwidths` and `allowances`
    */
   readonly plan?: string | undefined
 }
@@ -109,7 +128,7 @@ export interface WaitingAdmitOptions extends AdmitOptions {
   readonly wait?: Duration | undefined
 }
 
-/** The state of one key's bucket in a per-key quota. */
+/** The state of one key of a per-key quota. With several limits, `remaining` and `limit` are the smallest among them. */
 export interface KeyInfo {
   /** Tokens left in the bucket. */
   readonly remaining: number
@@ -117,6 +136,58 @@ export interface KeyInfo {
   readonly limit: number
   /** Time until the bucket is full. */
   readonly resetMs: number
+  /** Each rate and allowance. Absent if the only limit is one rate. */
+  readonly limits?: readonly LimitState[]
+}
+
+/** Options of `grantTokens()`. `plan` only selects the limits that the result shows. */
+export interface GrantOptions extends AdmitOptions {
+  /**
+   * The allowance that gets the tokens.
+   * @defaultValue all of them
+   */
+  readonly per?: Period | undefined
+  /**
+   * Identifies the grant, for example by a payment's ID: 1 to 255 visible ASCII characters. A repeat for the same key
+   * within 10 minutes grants nothing, whichever process sends it.
+   * @defaultValue each call is a new grant
+   */
+  readonly idempotencyKey?: string | undefined
+}
+
+/** The result of `grantTokens()`. */
+export interface GrantResult extends KeyInfo {
+  /** True if an earlier attempt, or an earlier call with this `idempotencyKey`, made the grant. */
+  readonly replayed: boolean
+}
+
+/** Options of `listUsage()`. */
+export interface UsageListOptions extends WaitOptions {
+  /**
+   * Each key's current window, or the one before it.
+   * @defaultValue `'current'`
+   */
+  readonly window?: 'current' | 'previous' | undefined
+  /**
+   * Lists only windows of this length.
+   * @defaultValue every period that the quota counts
+   */
+  readonly per?: Period | undefined
+  /** The `next` of the previous page. */
+  readonly after?: string | undefined
+  /**
+   * The most keys in a page: 1 to 1000.
+   * @defaultValue `100`
+   */
+  readonly limit?: number | undefined
+}
+
+/** One page of `listUsage()`. */
+export interface UsagePage {
+  /** One entry for each key and period. Empty only on the last page. */
+  readonly usage: readonly KeyUsage[]
+  /** Pass this as `after` to get the next page. Null on the last page. */
+  readonly next: string | null
 }
 
 /** The result of `getKey()`. `remaining` is 0 during a block or a pause. */
@@ -157,14 +228,26 @@ export interface QuotaItem {
 
 /**
  * A quota's specification for `setQuota()`. Omitted fields default to `parent: null`, `weight: 1`, `guaranteedPercent:
- * 0`, `borrow: true`, `initial: null` (full), `perKey: false`, `shadow: false`, `whenUnavailable: 'deny'`, and no
- * `keys` or `plans`.
+ * 0`, `borrow: true`, `initial: null` (full), `perKey: false`, `shadow: false`, `whenUnavailable: 'deny'`, no
+ * `keys`, `plans` or `allowances`, and `timeZone: 'UTC'`.
  */
-export interface QuotaInput extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
-  /** One to four rate limits, each with a different `perMs`. A take must fit all of them. */
+export interface QuotaSpecInput extends PlanInput, Optional<Omit<QuotaSpec, keyof PlanInput | 'plans'>> {
+  /** Named alternative limits, for a per-key quota. A plan replaces both the rates and the allowances. */
+  readonly plans?: Readonly<Record<string, PlanInput>> | undefined
+}
+
+/** The limits of a quota or a plan: at least one rate or allowance. A take must fit all of them. */
+export interface PlanInput {
+  /** Up to four rates with different periods, such as `'60/m'`, or `'60/m:10'` for a burst of 10. */
+  readonly bandwidths?: readonly (BandwidthInput | `${number}/${string}`)[] | undefined
+  /** Per-key quotas only: limits on each key's usage in calendar windows, such as `'1000/month'`, one per period. */
+  readonly allowances?: readonly (Allowance | `${number}/${Period}`)[] | undefined
+}
+
+/** A {@link QuotaSpecInput} whose limits all have `bandwidths`, written as objects. */
+export interface QuotaInput extends QuotaSpecInput {
   readonly bandwidths: readonly BandwidthInput[]
-  /** Named alternative limits, for a per-key quota. */
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
+  readonly plans?: Readonly<Record<string, PlanInput & { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
 }
 
 type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }

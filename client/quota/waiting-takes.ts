@@ -166,7 +166,7 @@ export class WaitingTakes {
 
   #exceededError(take: QueuedTake, nowMs: number): LeaseholdError {
     const reason = this.#state.pause.leftMs(nowMs) > 0 ? 'paused' : undefined
-    return exceededError(this.#state.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS), reason)
+    return exceededError(this.#state.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS), { reason })
   }
 
   /** Fails with QUOTA_EXCEEDED if a member reported a shortage. Otherwise the quota counts as unavailable. */

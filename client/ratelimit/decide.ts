@@ -400,7 +400,7 @@ function undecided(name: string, afterMs: number): Verdict {
 }
 
 function exceeded(name: string, headers: Headers, afterMs: number, reason: SuspensionReason | undefined): Verdict {
-  const verdict = rejection('QUOTA_EXCEEDED', describeRejection(name, reason), headers, afterMs)
+  const verdict = rejection('QUOTA_EXCEEDED', describeRejection(name, { reason }), headers, afterMs)
   return reason === undefined ? verdict : { ...verdict, body: { ...verdict.body, reason } }
 }
 

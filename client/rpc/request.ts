@@ -44,6 +44,7 @@ type Requested = CommandOperation | QueryOperation
 
 export interface RequestSpec<D extends Requested, T, E = never> {
   readonly operation: D
+  /** Read for each attempt, so a getter can adapt it to the member. */
   readonly args: ArgsOf<D>
   /** Returns the result of a successful reply. `mark` precedes the answered attempt. */
   ok(reply: ReplyOf<D['reply']>, mark: Mark): T

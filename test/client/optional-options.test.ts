@@ -54,7 +54,9 @@ const clientOptions: Unset<Main.ClientOptions> = {
 }
 
 const bandwidth: Unset<Main.BandwidthInput> = { burst: _ }
-const quotaInput: Unset<Main.QuotaInput> = {
+const planInput: Unset<Main.PlanInput> = { bandwidths: _, allowances: _ }
+const quotaInput: Unset<Main.QuotaSpecInput> = {
+  ...planInput,
   parent: _,
   weight: _,
   guaranteedPercent: _,
@@ -65,9 +67,9 @@ const quotaInput: Unset<Main.QuotaInput> = {
   whenUnavailable: _,
   keys: _,
   plans: _,
-  allowances: _,
   timeZone: _,
 }
+void (quotaInput satisfies Unset<Main.QuotaInput>)
 const take: Unset<Main.TakeOptions> = { ...wait, upTo: _, key: _, plan: _ }
 const admit: Unset<Main.AdmitOptions> = { ...wait, plan: _ }
 void ({ ...admit, wait: _ } satisfies Unset<Main.WaitingAdmitOptions>)
@@ -75,6 +77,8 @@ void ({ ...admit, cost: _ } satisfies Unset<Main.CheckOptions>)
 const reserve: Unset<Main.ReserveOptions> = admit
 const item: Unset<Main.QuotaItem> = { cost: _, key: _, plan: _ }
 const quotaList: Unset<Main.QuotaListOptions> = page
+const grant: Unset<Main.GrantOptions> = { ...admit, per: _, idempotencyKey: _ }
+const usageList: Unset<Main.UsageListOptions> = { ...wait, window: _, per: _, after: _, limit: _ }
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
 const poolInput: Unset<Main.PoolInput> = {
@@ -153,7 +157,7 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   await see(client.revoke('a', o(revoke)))
 
   const bandwidths = [{ tokens: 10, perMs: 60_000, ...o(bandwidth) }]
-  await see(client.setQuota('q', { bandwidths, ...o(quotaInput) }))
+  await see(client.setQuota('q', { ...o(quotaInput), bandwidths }))
   await see(client.setQuota('k', { bandwidths, perKey: true, plans: { pro: { bandwidths } } }))
   await see(client.admit('k', 'acme', 1, o(admit)))
   await see(client.takeAll([{ quota: 'q', ...o(item) }]))
@@ -161,6 +165,9 @@ async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<
   await see(client.quota('k').reserve(2, { key: 'acme', ...o(reserve) }))
   await see(client.listQuotas(o(quotaList)))
   await see(client.topKeys('k', o(topKeys)))
+  await see(client.setQuota('m', { ...o(quotaInput), perKey: true, allowances: ['5/month'] }))
+  await see(client.grantTokens('m', 'acme', 1, o(grant)))
+  await see(client.listUsage('m', o(usageList)))
   const response = { statusCode: 200, setHeader() {}, end() {} }
   await see(new Promise((next) => rateLimitMiddleware(client, 'q', o(rateLimit))({ headers: {} }, response, next)))
 

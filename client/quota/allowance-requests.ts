@@ -1,0 +1,101 @@
+/** The requests that only allowances have: grants, anchors and usage reports. */
+
+import {
+  ALLOWANCE_OPS,
+  ANCHOR_MAX,
+  checkInteger,
+  checkName,
+  checkQuotaKey,
+  checkVisible,
+  LIMITS,
+} from '@leasehold/protocol'
+import { checked } from '../errors.js'
+import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { ignore } from '../rpc/request.js'
+import type { WaitOptions } from '../types.js'
+import type { KnownOptions } from '../util/unknown-options.js'
+import { knowsAllowances, type MemberDeps, sendIfSupported } from './allowance-support.js'
+import { keyInfoOf, newAdjustmentId } from './key-requests.js'
+import type { GrantOptions, GrantResult, UsageListOptions, UsagePage } from './types.js'
+
+const GRANT_OPTIONS: KnownOptions<GrantOptions> = { ...WAIT_OPTIONS, per: true, plan: true, idempotencyKey: true }
+const USAGE_OPTIONS: KnownOptions<UsageListOptions> = {
+  ...WAIT_OPTIONS,
+  window: true,
+  per: true,
+  after: true,
+  limit: true,
+}
+const IDEMPOTENCY_KEY_BYTES_MAX = 255
+
+export function grantTokens(
+  deps: MemberDeps,
+  name: string,
+  key: string,
+  tokens: number,
+  options: GrantOptions,
+): Promise<GrantResult> {
+  const callOptions = parseCallOptions(deps, 'grantTokens', options, GRANT_OPTIONS)
+  const { per = null, plan, idempotencyKey } = options
+  const operation = ALLOWANCE_OPS.keyGrant
+  const args = checked(() => ({
+    quota: checkName(name, 'name'),
+    key: checkQuotaKey(key),
+    tokens: operation.fields.tokens.check(tokens, 'tokens'),
+    per: operation.fields.per.check(per, 'per'),
+    request:
+      idempotencyKey === undefined
+        ? newAdjustmentId(deps)
+        : `grant:${checkVisible(idempotencyKey, 'idempotencyKey', IDEMPOTENCY_KEY_BYTES_MAX)}`,
+    ...(plan !== undefined && { plan: checkName(plan, 'plan') }),
+  }))
+  return sendIfSupported(deps, callOptions, {
+    operation,
+    argsNow: () => (knowsAllowances(deps) ? args : null),
+    ok: (reply) => ({ ...keyInfoOf(reply), replayed: reply.replayed }),
+  })
+}
+
+export function setKeyAnchor(
+  deps: MemberDeps,
+  name: string,
+  key: string,
+  anchor: number | null,
+  options: WaitOptions,
+): Promise<void> {
+  const callOptions = parseCallOptions(deps, 'setKeyAnchor', options)
+  const operation = ALLOWANCE_OPS.keyAnchorSet
+  const args = checked(() => ({
+    name: checkName(name, 'name'),
+    key: checkQuotaKey(key),
+    anchor: anchor === null ? null : checkInteger(anchor, 'anchor', 1, ANCHOR_MAX),
+  }))
+  return sendIfSupported(deps, callOptions, {
+    operation,
+    argsNow: () => (knowsAllowances(deps) ? args : null),
+    ok: ignore,
+  })
+}
+
+/** A member scans a bounded number of keys per request, and may find no usage among them. Such pages are skipped. */
+export async function listUsage(deps: MemberDeps, name: string, options: UsageListOptions): Promise<UsagePage> {
+  const callOptions = parseCallOptions(deps, 'listUsage', options, USAGE_OPTIONS)
+  const { window = 'current', per = null, after = null, limit = LIMITS.pageDefault } = options
+  const operation = ALLOWANCE_OPS.quotaUsage
+  const { fields } = operation
+  const args = checked(() => ({
+    name: checkName(name, 'name'),
+    window: fields.window.check(window, 'window'),
+    per: fields.per.check(per, 'per'),
+    after: fields.after.check(after, 'after'),
+    limit: fields.limit.check(limit, 'limit'),
+  }))
+  const argsNow = () => (knowsAllowances(deps) ? args : null)
+  const deadlineMs = deps.clocks.monotonicMs() + callOptions.timeoutMs
+  for (;;) {
+    const timeoutMs = deadlineMs - deps.clocks.monotonicMs()
+    const page = await sendIfSupported(deps, { ...callOptions, timeoutMs }, { operation, argsNow, ok: (page) => page })
+    if (page.usage.length > 0 || page.next === null) return page
+    args.after = page.next
+  }
+}
