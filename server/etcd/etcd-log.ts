@@ -196,6 +196,10 @@ export class EtcdLog implements ReplicatedLog {
     return this.#space.level !== 'ok'
   }
 
+  get usageSpaceLow(): boolean {
+    return this.#space.usageLow
+  }
+
   /** Resolves once this member is registered and has caught up. Rejects with EtcdClusterError if its name is in use. */
   async start(listener: LogListener): Promise<void> {
     if (this.#state !== 'new') throw new Error('a log can be started only once')

@@ -78,6 +78,8 @@ export const ETCD_LIMITS = {
   /** etcd's default quota. */
   quotaBytes: 2_048 * MIB,
   spacePollMs: 1_000,
+  /** From this share of the quota, takes from allowances are rejected, so that they cannot crowd out leases. */
+  usageShare: 0.5,
   /** From this share of the quota, writes that need space are rejected. */
   lowShare: 0.7,
   /** From this share of the quota, nothing is written except the probe. */

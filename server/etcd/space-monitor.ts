@@ -23,6 +23,8 @@ export class SpaceMonitor {
   size: DatabaseSize | null = null
   /** `low`: writes that need space are rejected. `full`: nothing is written. */
   level: 'ok' | 'low' | 'full' = 'ok'
+  /** Takes from allowances are rejected. */
+  usageLow = false
   #busy = false
   #polledMs = Number.NEGATIVE_INFINITY
   /** Bytes that this member has written since the last poll began. */
@@ -80,7 +82,7 @@ export class SpaceMonitor {
   async #maintain(nowMs: number, leading: boolean): Promise<void> {
     try {
       this.#setSize(await this.#session.etcd.size())
-      if (this.level !== 'ok') this.#probe(nowMs)
+      if (this.usageLow) this.#probe(nowMs)
       if (this.#compacts && (leading || this.level === 'full')) await this.#compact(nowMs)
       this.#failing = false
     } catch (error) {
@@ -98,6 +100,7 @@ export class SpaceMonitor {
     this.size = size
     const share = size.usedBytes / this.quotaBytes
     this.level = share >= limits.fullShare ? 'full' : share >= limits.lowShare ? 'low' : 'ok'
+    this.usageLow = share >= limits.usageShare || this.level !== 'ok'
     telemetry.gauge('etcd_file_bytes', size.fileBytes)
     telemetry.gauge('etcd_used_bytes', size.usedBytes)
     telemetry.gauge('etcd_quota_bytes', this.quotaBytes)

@@ -50,6 +50,10 @@ export interface HealthReport {
   readonly diskLow: boolean
   /** The member's memory budget for the state, if it has one. */
   readonly budgetBytes?: number
+  /** Its memory budget for usage. Sent only with `budgetBytes`. */
+  readonly usageBudgetBytes?: number
+  /** Its wall clock, in Unix milliseconds. Sent only with both budgets. */
+  readonly wallMs?: number
 }
 
 /** A token prefetch for the leader of `term`. It has no reply: the sender repeats it until it sees it applied. */

@@ -112,6 +112,8 @@ export interface ReplicatedLog {
   readonly membership: Voters | Registry
   /** The engine's shared storage is nearly full, so writes that need space must be rejected. */
   readonly spaceLow: boolean
+  /** That storage is so full that takes from allowances must be rejected, which happens first. Absent if it has none. */
+  readonly usageSpaceLow?: boolean
   /** This member lacks history that a reachable peer has or may have. Absent if snapshots carry all of it. */
   readonly awaitsHistory?: boolean
   readonly status: LogStatus

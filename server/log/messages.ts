@@ -16,7 +16,7 @@
  *
  *   batch                    [kind, term, member, incarnation, batch, body, true if authentication is enabled]
  *   rejection                [kind, term, incarnation, batch, reason]
- *   health                   [kind, term, applied, diskLow, budgetBytes if any]
+ *   health                   [kind, term, applied, diskLow, and if any: budgetBytes, usageBudgetBytes, wallMs]
  *   draw                     [kind, term, ...drawFields(draw)]
  *   peerMessage              [kind, term, body]
  *
@@ -95,7 +95,7 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.term,
         forward.applied,
         forward.diskLow,
-        ...(forward.budgetBytes === undefined ? [] : [forward.budgetBytes]),
+        ...untilAbsent([forward.budgetBytes, forward.usageBudgetBytes, forward.wallMs]),
       ])
     case FORWARD.draw:
       return pack([forward.kind, forward.term, ...drawFields(forward.draw)])
@@ -136,6 +136,8 @@ export function decodeForward(bytes: Uint8Array): Forward {
         applied: indexAt(f, 2),
         diskLow: checkBoolean(f[3], 'diskLow'),
         ...(f.length > 4 && { budgetBytes: checkNatural(f[4], 'budgetBytes') }),
+        ...(f.length > 5 && { usageBudgetBytes: checkNatural(f[5], 'usageBudgetBytes') }),
+        ...(f.length > 6 && { wallMs: checkNatural(f[6], 'wallMs') }),
       }
     case FORWARD.draw:
       return { kind: FORWARD.draw, term: termAt(f, 1), draw: drawOfFields(f.slice(2)) }
@@ -192,6 +194,11 @@ export function entriesFields(entries: readonly ReplicaEntry[]): Fields {
     e.batch,
     checkBodySize(e.body),
   ])
+}
+
+/** Optional fields are positional, so none can follow an absent one. */
+function untilAbsent(fields: Fields): Fields {
+  return fields.includes(undefined) ? fields.slice(0, fields.indexOf(undefined)) : fields
 }
 
 function checkBodySize(body: Uint8Array): Uint8Array {

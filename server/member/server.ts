@@ -73,6 +73,8 @@ export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly diskLowBytes?: number
   /** This member's memory budget for the replicated state. Default: a share of its heap. */
   readonly stateBytesMax?: number
+  /** Its memory budget for the usage of allowances. Default: a quarter of `stateBytesMax`. */
+  readonly usageBytesMax?: number
   /** Keeps the cluster's active format from rising above this one. */
   readonly holdFormat?: number
   /** Maximum number of buckets across all per-key quotas. */
@@ -174,6 +176,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
     ...(auditBytes !== undefined && { auditBytes }),
     ...(holdFormat !== undefined && { holdFormat }),
     stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
+    ...(config.usageBytesMax !== undefined && { usageBytesMax: config.usageBytesMax }),
     ...shared,
   })
   onClose(() => replica.close())

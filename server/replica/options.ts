@@ -23,6 +23,8 @@ export interface ReplicaOptions extends BatchQueueOptions, CheckpointOptions, Re
   readonly dedupRecordsMax?: number
   /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest possible budget. */
   readonly stateBytesMax?: number
+  /** This member's memory budget for usage (propose/usage-budget.ts). Default: a quarter of `stateBytesMax`. */
+  readonly usageBytesMax?: number
   /** Keeps the active format from rising above this one (format-hold.ts). */
   readonly holdFormat?: number
   /** Creates the machine that a snapshot is loaded into. Default: a new `Machine`. */

@@ -4,6 +4,7 @@
  */
 
 import {
+  ALLOWANCE_FORMAT,
   type ClientCommand,
   type ErrorCode,
   formatOf,
@@ -46,6 +47,7 @@ import type {
 import type { AppliedState, MachineRef } from './state-machine.js'
 import { Ticks } from './ticks.js'
 import { ClockRateMonitor } from './time/clock-rate-monitor.js'
+import { DATE_LIMITS } from './time/member-clocks.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
 const STUCK = "this member's disk is not responding; nothing was executed"
@@ -73,6 +75,7 @@ export class ReplicaLifecycle implements Replica {
   #state: State = 'starting'
   #reportedMs = Number.NEGATIVE_INFINITY
   #transferredMs = Number.NEGATIVE_INFINITY
+  #registeredMs = Number.NEGATIVE_INFINITY
   #historyCheckedMs: number
   #onRegistered: () => void = () => {}
   #closed: Promise<void> | null = null
@@ -99,7 +102,10 @@ export class ReplicaLifecycle implements Replica {
     this.#slowLeader = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs)
     this.#applier = new Applier(deps, {
-      onRegistered: () => this.#onRegistered(),
+      onRegistered: () => {
+        this.#registeredMs = this.#clock.monotonicMs()
+        this.#onRegistered()
+      },
       onFlushed: () => this.#watchdog.onFlushed(),
       fatal: (error) => this.#die(error),
     })
@@ -154,7 +160,13 @@ export class ReplicaLifecycle implements Replica {
     if (this.#avoidedForLowDisk) return 'diskLow'
     if (this.#awaitsPromotion) return 'notPromoted'
     if (this.#log.awaitsHistory === true) return 'fetchingHistory'
-    return this.awaitsKeys() ? 'syncingKeys' : null
+    if (this.awaitsKeys()) return 'syncingKeys'
+    return this.#awaitsClocks ? 'comparingClocks' : null
+  }
+
+  get #awaitsClocks(): boolean {
+    if (this.#clock.monotonicMs() - this.#registeredMs >= DATE_LIMITS.readyWaitMs) return false
+    return this.#applier.format >= ALLOWANCE_FORMAT && this.dateMs(null) === null
   }
 
   get #avoidedForLowDisk(): boolean {
@@ -175,12 +187,12 @@ export class ReplicaLifecycle implements Replica {
     return this.#applier.sealedMs
   }
 
-  dateMs(_floorMs: number | null): number | null {
-    return Math.floor(this.#clock.wallMs())
+  dateMs(floorMs: number | null): number | null {
+    return this.#applier.clocks.dateMs(floorMs)
   }
 
-  usageRejection(_isNewKey: () => boolean): string | null {
-    return null
+  usageRejection(isNewKey: () => boolean): string | null {
+    return this.#stateLimits.usage.rejection(isNewKey)
   }
 
   get latencyMs(): number {
@@ -336,6 +348,7 @@ export class ReplicaLifecycle implements Replica {
     void this.#checkDisk()
     this.#clockRate.sample(nowMs, this.state.hasTimers ? this.state.timeMs : null)
     this.#applier.reportHealth()
+    this.#applier.clocks.check(this.state.configuration)
     this.#stateLimits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('history_missing_events', countMissing(this.history.gaps))

@@ -73,6 +73,8 @@ export type UnreadyCause =
   | 'fetchingHistory'
   /** The same for the buckets of per-key quotas. */
   | 'syncingKeys'
+  /** It has just started, and cannot determine the date until peers have sent their clocks. */
+  | 'comparingClocks'
 
 export interface Replica {
   readonly status: MemberStatus

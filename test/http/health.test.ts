@@ -46,6 +46,7 @@ t.test('every 503 of /readyz names its cause', async (t) => {
     notPromoted: /cluster promote/,
     fetchingHistory: /copying history/,
     syncingKeys: /usage of per-key quotas/,
+    comparingClocks: /other members' clocks/,
   }
   for (const [cause, detail] of Object.entries(details)) {
     replica.cause = cause as Cause

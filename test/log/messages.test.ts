@@ -114,6 +114,8 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     applied: indexes,
     diskLow: fc.boolean(),
     budgetBytes: fc.nat(),
+    usageBudgetBytes: fc.nat(),
+    wallMs: fc.maxSafeNat(),
   }),
 )
 
@@ -274,6 +276,12 @@ t.test('a health report from 0.2.0 has no budget', async (t) => {
   const report = decodeForward(pack([FORWARD.health, 1, 2, false]))
   t.strictSame(report, { kind: FORWARD.health, term: 1, applied: 2, diskLow: false })
   t.same(unpack(encodeForward(report)), [FORWARD.health, 1, 2, false])
+})
+
+t.test('a health report from 0.3.0 has no clock', async (t) => {
+  const report = decodeForward(pack([FORWARD.health, 1, 2, false, 3]))
+  t.strictSame(report, { kind: FORWARD.health, term: 1, applied: 2, diskLow: false, budgetBytes: 3 })
+  t.same(unpack(encodeForward(report)), [FORWARD.health, 1, 2, false, 3])
 })
 
 t.test('extra fields from a later version are ignored in a message, but rejected in an entry', async (t) => {

@@ -407,13 +407,18 @@ t.test('stages are reported once per batch', async (t) => {
   t.same(flushed, [50])
   t.same([...gauges].sort(), [
     'apply_lag',
+    'clock_offset_seconds',
     'cluster_pace',
+    'date_jump_seconds',
     'disk_low',
     'history_missing_events',
     'leases',
     'log_entries',
     'state_budget_bytes',
     'state_bytes',
+    'usage_budget_bytes',
+    'usage_bytes',
+    'usage_keys',
     'waiters',
   ])
 })

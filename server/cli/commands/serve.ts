@@ -97,6 +97,14 @@ const flags = {
     env: 'LEASEHOLD_STATE_BYTES',
     help: 'memory budget for leases and other state; above it, writes that add state are rejected (default: about a third of the heap)',
   },
+  'usage-bytes': {
+    type: 'integer',
+    min: 1_048_576,
+    max: 3_221_225_472,
+    value: 'BYTES',
+    env: 'LEASEHOLD_USAGE_BYTES',
+    help: 'memory budget for the usage of allowances; above it, takes for new keys are rejected (default: a quarter of --state-bytes)',
+  },
   'quota-keys': {
     type: 'integer',
     min: 1_000,
@@ -216,6 +224,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
       ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
       ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
+      ...(settings['usage-bytes'] !== undefined && { usageBytesMax: settings['usage-bytes'] }),
       ...(settings['hold-format'] !== undefined && { holdFormat: settings['hold-format'] }),
       ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
     })

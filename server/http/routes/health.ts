@@ -30,6 +30,7 @@ const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = 
     'this member replaces a voter and has no vote yet; run `leasehold cluster replace`, or `cluster promote`',
   fetchingHistory: 'this member is copying history from another member; do not stop that one yet',
   syncingKeys: 'this member is copying the usage of per-key quotas from the other members; do not stop them yet',
+  comparingClocks: "this member has just started, and is waiting for the other members' clocks",
 }
 
 /** On etcd, members need no majority. These apply while etcd itself is fine. */

@@ -24,7 +24,7 @@ import {
   WAITING,
   type WaiterId,
 } from '@leasehold/protocol'
-import { FORWARD, type Forward, type LogListener, type ReplicaEntry } from '../../log/index.js'
+import { FORWARD, type Forward, type HealthReport, type LogListener, type ReplicaEntry } from '../../log/index.js'
 import { type ApplyResult, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered } from '../../storage/index.js'
@@ -39,8 +39,11 @@ import type { ReplicaDeps } from '../options.js'
 import { AUTH_ENABLED } from '../propose/auth-barrier.js'
 import type { Batch } from '../propose/batch.js'
 import { Proposer } from '../propose/proposer.js'
+import { STATE_BUDGET } from '../propose/state-budget.js'
+import { ownUsageBudgetBytes } from '../propose/usage-budget.js'
 import type { Recipient } from '../replica.js'
 import type { FreshMachine, MachineRef } from '../state-machine.js'
+import { MemberClocks } from '../time/member-clocks.js'
 import { Checkpoint } from './checkpoint.js'
 import { EventFeed } from './event-feed.js'
 import { ReplyDispatcher } from './reply-dispatcher.js'
@@ -65,6 +68,7 @@ export class Applier implements LogListener {
   readonly reconfigurer: Reconfigurer | null
   readonly spaceGuard: SpaceGuard
   readonly peerHealth = new PeerHealth()
+  readonly clocks: MemberClocks
   readonly draws: DrawCoordinator
   readonly #proposer: Proposer
   readonly #machine: MachineRef
@@ -102,6 +106,7 @@ export class Applier implements LogListener {
     this.#replies = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
     this.#checkpoint = new Checkpoint(deps.store, deps.log, deps.machine.current.tables, deps)
     this.#appliedIndex = deps.store.recovered.checkpointIndex
+    this.clocks = new MemberClocks(deps.self, deps.clock, deps.telemetry)
     this.spaceGuard = new SpaceGuard(deps, this.peerHealth)
     this.#proposer = new Proposer(deps, this.spaceGuard, {
       reject: (to, id, attempt, code) => this.reject(to, id, attempt, code),
@@ -192,6 +197,7 @@ export class Applier implements LogListener {
   onLeading(term: Term, baseMs: ClusterMs): void {
     this.reconfigurer?.onLeaderChange()
     this.spaceGuard.setLeader(this.#deps.self)
+    this.clocks.onLeading(this.configuration)
     this.#guard(() => this.#proposer.lead(term, baseMs))
     this.#guard(() => this.draws.lead(term))
   }
@@ -203,13 +209,18 @@ export class Applier implements LogListener {
     this.#progress.notify()
   }
   onForward(from: PeerId, message: Forward): void {
-    if (message.kind === FORWARD.health) this.peerHealth.record(from, message, this.#machine.current.configuration)
+    if (message.kind === FORWARD.health) this.#onHealth(from, message)
     else if (message.kind === FORWARD.draw || message.kind === FORWARD.peerMessage)
       this.#guard(() => this.draws.forwarded(from, message))
     else this.#guard(() => this.#proposer.forwarded(from, message))
   }
   onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
     if (change !== 'writable') this.peerHealth.setConnected(peer, change === 'up')
+    if (change === 'up') {
+      this.clocks.onLinkUp(peer)
+      // A member that has just started needs its peers' clocks for its first take.
+      this.reportHealth(peer)
+    }
     this.#guard(() => this.#proposer.linked(peer, change))
     this.draws.linked(peer, change)
   }
@@ -232,19 +243,25 @@ export class Applier implements LogListener {
     this.#guard(() => this.#applyEntry(entry))
   }
 
-  /** Sends this member's health report to its peers. */
-  reportHealth(): void {
-    const { term, peers } = this.#deps.log.status
-    const { headroom, stateBytesMax } = this.#deps
-    const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
-    const message = {
+  /** Sends this member's health report to one peer, or to all. */
+  reportHealth(to?: PeerId): void {
+    const { log, headroom } = this.#deps
+    const { term, peers } = log.status
+    const message: HealthReport = {
       kind: FORWARD.health,
       term,
       applied: this.#appliedIndex,
       diskLow: headroom.low,
-      ...budget,
-    } as const
-    for (const { peer } of peers) this.#deps.log.send(peer, message)
+      budgetBytes: this.#deps.stateBytesMax ?? STATE_BUDGET.bytesMax,
+      usageBudgetBytes: ownUsageBudgetBytes(this.#deps),
+      wallMs: this.clocks.localMs,
+    }
+    for (const peer of to === undefined ? peers.map(({ peer }) => peer) : [to]) log.send(peer, message)
+  }
+
+  #onHealth(from: PeerId, report: HealthReport): void {
+    this.peerHealth.record(from, report, this.configuration)
+    if (report.wallMs !== undefined) this.clocks.record(from, report.wallMs)
   }
 
   checkpoint(): void {
@@ -358,6 +375,7 @@ export class Applier implements LogListener {
     this.appliedAtMs = startedMs
     const answered = this.#proposer.onApplied(entry, applied)
     if (entry.reconfigures) this.reconfigurer?.onApplied()
+    if (entry.reconfigures && this.#deps.log.leading) this.clocks.onLeading(this.configuration)
     const batch = answered?.batch ?? null
     const appliedMs = this.#clock.monotonicMs()
     if (batch !== null) this.#replyToBatch(batch, entry, applied.replies, answered!.internalCount)

@@ -9,6 +9,8 @@ export class PeerHealth {
   readonly diskLow = new Map<PeerId, boolean>()
   /** Each peer's memory budget for the state. Members running 0.2.0 or earlier have none. */
   readonly budgets = new Map<PeerId, number>()
+  /** Each peer's memory budget for usage. Members running 0.3.0 or earlier have none. */
+  readonly usageBudgets = new Map<PeerId, number>()
   /** Peers that have completed a handshake or sent a report since their link last went down. */
   readonly connected = new Set<PeerId>()
 
@@ -20,13 +22,15 @@ export class PeerHealth {
   }
 
   /** Records a report. Peers that are not in the configuration are forgotten. */
-  record(from: PeerId, { applied, diskLow, budgetBytes }: HealthReport, configuration: Configuration | null): void {
+  record(from: PeerId, report: HealthReport, configuration: Configuration | null): void {
+    const { applied, diskLow, budgetBytes, usageBudgetBytes } = report
     const addresses = configuration?.addresses ?? {}
     for (const peer of this.applied.keys()) {
       if (Object.hasOwn(addresses, peer)) continue
       this.applied.delete(peer)
       this.diskLow.delete(peer)
       this.budgets.delete(peer)
+      this.usageBudgets.delete(peer)
       this.connected.delete(peer)
     }
     if (!Object.hasOwn(addresses, from)) return
@@ -34,6 +38,8 @@ export class PeerHealth {
     this.diskLow.set(from, diskLow)
     if (budgetBytes === undefined) this.budgets.delete(from)
     else this.budgets.set(from, budgetBytes)
+    if (usageBudgetBytes === undefined) this.usageBudgets.delete(from)
+    else this.usageBudgets.set(from, usageBudgetBytes)
     this.connected.add(from)
   }
 

@@ -11,11 +11,14 @@ import type { ReplicaDeps } from '../options.js'
 import type { Recipient } from '../replica.js'
 import { addsDedupRecord, DEDUP_LIMIT_REACHED, hasDedupRecord } from './dedup-limit.js'
 import { StateBudget } from './state-budget.js'
+import { UsageBudget } from './usage-budget.js'
 
 type Rejection = readonly [code: ErrorCode, detail: string]
 type Submit = Applier['submit']
 
 export class StateLimits {
+  /** Enforced by the quota service, before it takes from a key's rates. */
+  readonly usage: UsageBudget
   readonly #deps: ReplicaDeps
   readonly #applier: Applier
   readonly #resubmit: Submit
@@ -33,6 +36,7 @@ export class StateLimits {
     this.#applier = applier
     this.#resubmit = resubmit
     this.#budget = new StateBudget(deps.stateBytesMax)
+    this.usage = new UsageBudget(deps)
     this.#dedupRecordsMax = deps.dedupRecordsMax ?? REPLICA_LIMITS.dedupRecordsMax
   }
 
@@ -68,6 +72,7 @@ export class StateLimits {
     const state = machine.current
     const { peerHealth, appliedIndex } = this.#applier
     this.#budget.update(peerHealth.budgets, state)
+    this.usage.update(peerHealth.usageBudgets)
     if (!log.leading || state.format < TRIM_TOMBSTONES_FORMAT || appliedIndex === this.#trimmedAt) return
     const keepRows = this.#budget.tombstoneRowsToKeep(state)
     if (keepRows === null) return
@@ -82,13 +87,17 @@ export class StateLimits {
     const budgetBytes = this.#budget.bytes
     const reached = stateBytes >= budgetBytes
     // Only applying an entry drops expired records, and if every command is rejected there may be no other entry.
-    if (log.leading && (reached || recordCount >= this.#dedupRecordsMax))
+    if (
+      log.leading &&
+      (reached || recordCount >= this.#dedupRecordsMax || this.usage.needsSweep(this.#applier.appliedAtMs))
+    )
       this.#applier.submitInternal({ op: INTERNAL_OP.sweep })
     if (reached && !this.#warned) telemetry.log('warn', 'state budget reached', { stateBytes, budgetBytes })
     // A state that hovers at the budget is logged once.
     this.#warned = reached || (this.#warned && stateBytes >= 0.9 * budgetBytes)
     telemetry.gauge('state_bytes', stateBytes)
     telemetry.gauge('state_budget_bytes', budgetBytes)
+    this.usage.report()
   }
 
   #check(command: ClientCommand): Rejection | null {
