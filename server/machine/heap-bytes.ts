@@ -24,8 +24,11 @@ export const ROW_BYTES = {
   /** Includes the longest key, which the sweep stores in place. */
   window: 1_024,
   /** A key's usage, with its first counter and its share of the sorted blocks. */
-  usage: 88,
-  usageCounter: 48,
+  usage: 104,
+  /** Like `usage`, it includes a boxed number: V8 boxes `used` in every counter once one is above 2^31. */
+  usageCounter: 64,
+  /** Added to a counter that has extra tokens. */
+  usageGrant: 56,
   /** Includes the longest principal, zones and meta, since they change in place. */
   worker: 1_600,
   assignment: 320,
@@ -55,8 +58,8 @@ export function textBytes(text: string | null): number {
 }
 
 /** Covers only the variable-size parts of a quota's spec. */
-export function specBytes({ keys, plans }: QuotaSpec): number {
-  let bytes = 0
+export function specBytes({ keys, plans, allowances }: QuotaSpec): number {
+  let bytes = (allowances?.length ?? 0) * OBJECT_BYTES
   for (const [key, quota] of keys) bytes += OBJECT_BYTES + textBytes(key) + nameBytes(quota)
   for (const [name, { bandwidths, allowances }] of Object.entries(plans)) {
     bytes += nameBytes(name) + (3 + bandwidths.length + (allowances?.length ?? 0)) * OBJECT_BYTES

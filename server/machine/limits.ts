@@ -33,6 +33,8 @@ export const MACHINE_LIMITS = {
   usageWindowsPerPeriodMax: 8,
   /** Rows that one page of a usage report reads, which is a few milliseconds of work. */
   usageReadsPerPageMax: 10_000,
+  /** A page ends once it has this many rows. A key has one for each period, and the page must fit a frame. */
+  usageRowsPerPageMax: LIMITS.pageMax,
   keyBlocksMax: LIMITS.keyBlocksMax,
   accessKeysMax: LIMITS.accessKeysMax,
   rolesMax: LIMITS.rolesMax,

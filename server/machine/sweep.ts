@@ -1,7 +1,7 @@
 /**
  * The expiry sweep, which does a bounded number of steps per entry. The order is API keys, leases, waiters, idempotency
- * records, ack marks, tombstones, quotas, suspensions, pools, recent takes and usage. It must depend only on the state and the entry, or members
- * would diverge.
+ * records, ack marks, tombstones, quotas, suspensions, pools, recent takes and usage. It must depend only on the state
+ * and the entry, or members would diverge.
  */
 
 import { sweepKeys } from './commands/access.js'

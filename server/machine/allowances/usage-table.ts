@@ -18,7 +18,7 @@ export interface Counter {
   used: number
   /** The key's next counter, in the order in which they were opened. */
   next: Counter | null
-  /** Extra tokens. Few keys have any, so the others lack the property. */
+  /** Extra tokens. Few keys have any, so the others lack the property. Change it with `setGranted`. */
   granted?: number
 }
 
@@ -38,8 +38,12 @@ const copyOf = (key: string): string => JSON.parse(JSON.stringify(key))
 const keyOf = ({ window, key }: UsageRow): string => rowKey(window.quota, key)
 
 /** Includes a counter for the next window, so that a key that has a row also has room for it. */
-const bytesOf = (row: UsageRow): number =>
-  ROW_BYTES.usage + textBytes(row.key) + ROW_BYTES.usageCounter * Math.max(1, countersOf(row).length - 1)
+function bytesOf(row: UsageRow): number {
+  let bytes = ROW_BYTES.usage + textBytes(row.key) + (row.next === null ? ROW_BYTES.usageCounter : 0)
+  for (let counter: Counter | null = row; counter !== null; counter = counter.next)
+    bytes += (counter === row ? 0 : ROW_BYTES.usageCounter) + (counter.granted ? ROW_BYTES.usageGrant : 0)
+  return bytes
+}
 
 export class UsageTable implements StoredTable<UsageRow> {
   readonly name = 'usage'
@@ -92,6 +96,12 @@ export class UsageTable implements StoredTable<UsageRow> {
     return counter
   }
 
+  /** Call `touch` afterward. */
+  setGranted(counter: Counter, granted: number): void {
+    this.bytes += ROW_BYTES.usageGrant * (Math.sign(granted) - Math.sign(counter.granted ?? 0))
+    if (granted > 0 || counter.granted) counter.granted = granted
+  }
+
   /** Removes the row too, if that was its only counter. */
   removeCounter(row: UsageRow, counter: Counter): void {
     const { next } = row
@@ -120,7 +130,8 @@ export class UsageTable implements StoredTable<UsageRow> {
 
   encode(row: UsageRow): readonly unknown[] {
     const fields: number[] = []
-    for (const { window, used, granted = 0 } of countersOf(row)) fields.push(window.id, used, granted)
+    for (let counter: Counter | null = row; counter !== null; counter = counter.next)
+      fields.push(counter.window.id, counter.used, counter.granted ?? 0)
     return fields
   }
 
@@ -134,8 +145,7 @@ export class UsageTable implements StoredTable<UsageRow> {
       const counter = row === undefined ? this.#addRow(key, window) : this.addCounter(row, window)
       row ??= counter as UsageRow
       counter.used = reader.int()
-      const granted = reader.int()
-      if (granted > 0) counter.granted = granted
+      this.setGranted(counter, reader.int())
     } while (reader.more)
     row.saved = saved
   }

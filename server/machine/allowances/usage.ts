@@ -25,6 +25,9 @@ const CLOCK_RATE_MAX = 1.005
 const SWEEP_READS = 64
 const SWEEP_WRITES = 4
 
+/** The cluster time that passes, at most, between the date `atMs` and the end of the window after this one. */
+const keptMs = ({ nextEndMs }: CalendarWindow, atMs: number): number => Math.ceil((nextEndMs - atMs) * CLOCK_RATE_MAX)
+
 /** What cluster time says about the date, as of the last applied entry. */
 export interface DateFloor {
   /** The date is at least this, unless the clocks were ahead whenever one of the quota's windows was opened. */
@@ -77,13 +80,18 @@ export class Usage {
     return windowAfter(this.#lastEnded(row, calendar.per, atMs)?.window.endMs ?? 0, calendar)
   }
 
-  /** Returns the key's counters for the item's windows, creating those that it lacks. They may then be changed. */
+  /**
+   * Returns the key's counters for the item's windows, creating those that it lacks. They may then be changed. The item
+   * must have a window, and each must contain its date.
+   */
   open(item: UsageItem): readonly Counter[] {
     const { quota, key, atMs, windows } = item
     let row = this.table.get(quota, key)
     for (const calendar of windows) {
-      if (this.find(row, calendar.per, atMs) !== null) continue
-      const window = this.#share(item, this.nextWindow(row, calendar, atMs))
+      const counter = this.find(row, calendar.per, atMs)
+      const window = counter?.window ?? this.#share(item, this.nextWindow(row, calendar, atMs))
+      this.#keep(window, atMs)
+      if (counter !== null) continue
       if (row === undefined) row = this.table.insert(key, window)
       else this.#addCounter(row, window)
     }
@@ -93,7 +101,8 @@ export class Usage {
 
   /** Null if the quota has no window that was opened by the clocks. */
   floorOf(quota: string): DateFloor | null {
-    let [atMs, untilMs] = [Number.POSITIVE_INFINITY, 0]
+    let atMs = Number.POSITIVE_INFINITY
+    let untilMs = 0
     for (const window of this.#byQuota.get(quota) ?? []) {
       if (window.openedAtMs === 0 || !this.#isLive(window)) continue
       atMs = Math.min(atMs, window.openedAtMs + (this.#meta.row.timeMs - window.openedMs) / CLOCK_RATE_MAX)
@@ -104,9 +113,11 @@ export class Usage {
 
   list(quota: string, { window, per, after, limit, atMs }: UsagePageQuery): UsagePage {
     const usage: Omit<KeyUsage, 'plan'>[] = []
+    const { usageReadsPerPageMax, usageRowsPerPageMax } = this.#limits
     let [keys, reads, lastKey] = [0, 0, '']
     for (const row of this.table.after(quota, after ?? '')) {
-      if (keys === limit || reads++ === this.#limits.usageReadsPerPageMax) return { usage, next: lastKey }
+      const isFull = keys === limit || usage.length >= usageRowsPerPageMax
+      if (isFull || reads++ === usageReadsPerPageMax) return { usage, next: lastKey }
       const before = usage.length
       for (const period of per === null ? PERIODS : [per]) {
         const counter = window === 'current' ? this.find(row, period, atMs) : this.#previous(row, period, atMs)
@@ -129,11 +140,8 @@ export class Usage {
 
   /** Drops all of a quota's windows now. The sweep removes their counters. */
   removeAll(quota: string): void {
-    for (const window of this.#byQuota.get(quota) ?? []) {
-      window.dropMs = Math.min(window.dropMs, this.#meta.row.timeMs)
-      this.windows.touch(window)
-      this.#byDropTime.reorder(window)
-    }
+    for (const window of this.#byQuota.get(quota) ?? [])
+      this.#dropAt(window, Math.min(window.dropMs, this.#meta.row.timeMs))
   }
 
   get due(): boolean {
@@ -146,7 +154,8 @@ export class Usage {
     const found: (readonly [UsageRow, Counter])[] = []
     let reads = 0
     for (const row of this.table.after(window.quota, window.sweptKey)) {
-      for (const counter of countersOf(row)) if (counter.window === window) found.push([row, counter])
+      for (let counter: Counter | null = row; counter !== null; counter = counter.next)
+        if (counter.window === window) found.push([row, counter])
       window.sweptKey = row.key
       if (++reads === SWEEP_READS || found.length === SWEEP_WRITES) break
     }
@@ -159,13 +168,29 @@ export class Usage {
     return window.dropMs > this.#meta.row.timeMs
   }
 
+  /** A window that was opened while the clocks were ahead would otherwise be dropped early, perhaps while in use. */
+  #keep(window: Window, atMs: number): void {
+    const dropMs = this.#meta.row.timeMs + keptMs(window, atMs)
+    if (dropMs > window.dropMs) this.#dropAt(window, dropMs)
+  }
+
+  #dropAt(window: Window, dropMs: number): void {
+    window.dropMs = dropMs
+    this.windows.touch(window)
+    this.#byDropTime.reorder(window)
+  }
+
   #ofPeriod(row: UsageRow | undefined, per: Period): Counter[] {
     return countersOf(row).filter(({ window }) => window.per === per && this.#isLive(window))
   }
 
   #lastEnded(row: UsageRow | undefined, per: Period, atMs: number): Counter | undefined {
-    const ended = this.#ofPeriod(row, per).filter(({ window }) => window.endMs <= atMs)
-    return ended.sort((a, b) => b.window.endMs - a.window.endMs)[0]
+    let last: Counter | undefined
+    for (const counter of this.#ofPeriod(row, per)) {
+      const { endMs } = counter.window
+      if (endMs <= atMs && endMs > (last?.window.endMs ?? 0)) last = counter
+    }
+    return last
   }
 
   #previous(row: UsageRow, per: Period, atMs: number): Counter | null {
@@ -182,13 +207,13 @@ export class Usage {
 
   /** Returns the quota's window with these boundaries, creating it if necessary. */
   #share({ quota, atMs, held }: UsageItem, bounds: CalendarWindow): Window {
-    const { per, startMs, endMs, nextEndMs } = bounds
+    const { per, startMs, endMs } = bounds
     for (const window of this.#byQuota.get(quota) ?? []) {
       const isSame = window.per === per && window.startMs === startMs && window.endMs === endMs
       if (isSame && this.#isLive(window)) return window
     }
     const openedMs = this.#meta.row.timeMs
-    const dropMs = openedMs + Math.ceil((nextEndMs - atMs) * CLOCK_RATE_MAX)
+    const dropMs = openedMs + keptMs(bounds, atMs)
     const window = newWindow(this.#nextId(), quota, bounds, { openedAtMs: held ? 0 : atMs, openedMs, dropMs })
     this.windows.insert(String(window.id), window)
     this.#index(window)

@@ -9,7 +9,8 @@ type Keyed = { readonly key: string }
 
 /** The index of the first row whose key is not below `key`. */
 function lowerBound(rows: readonly Keyed[], key: string): number {
-  let [low, high] = [0, rows.length]
+  let low = 0
+  let high = rows.length
   while (low < high) {
     const middle = (low + high) >>> 1
     if (rows[middle]!.key < key) low = middle + 1
@@ -25,11 +26,15 @@ interface Block<R> extends Keyed {
 
 export class SortedRows<R extends Keyed> {
   readonly #blocks: Block<R>[] = [{ key: '', rows: [] }]
+  /** The row that was found last. A take looks up its key several times in a row. */
+  #last: R | undefined
 
   get(key: string): R | undefined {
+    if (this.#last?.key === key) return this.#last
     const { rows } = this.#blocks[this.#blockOf(key)]!
     const row = rows[lowerBound(rows, key)]
-    return row?.key === key ? row : undefined
+    this.#last = row?.key === key ? row : undefined
+    return this.#last
   }
 
   /** No row may have the same key. */
@@ -49,13 +54,15 @@ export class SortedRows<R extends Keyed> {
     const at = this.#blockOf(key)
     const { rows } = this.#blocks[at]!
     rows.splice(lowerBound(rows, key), 1)
+    this.#last = undefined
     if (rows.length === 0 && at > 0) this.#blocks.splice(at, 1)
   }
 
   /** Yields the rows whose keys are above `key`, in order. No row may be added or deleted meanwhile. */
   *after(key: string): Generator<R, void> {
     const first = this.#blockOf(key)
-    for (const row of this.#blocks[first]!.rows) if (row.key > key) yield row
+    const { rows } = this.#blocks[first]!
+    for (let at = lowerBound(rows, key); at < rows.length; at++) if (rows[at]!.key !== key) yield rows[at]!
     for (let at = first + 1; at < this.#blocks.length; at++) yield* this.#blocks[at]!.rows
   }
 

@@ -31,25 +31,19 @@ const replyWith = (outcome: Partial<UsageOutcome>): Reply => ok(USAGE_OUTCOME, {
 const clamp = (value: number, max: number): number => Math.max(0, Math.min(max, value))
 
 /** The key's usage in each of the item's windows. The quota must exist. */
-export function usageOf(state: State, item: UsageItem): readonly WindowUsage[] {
+export function usageOf({ quotas, keyPlans, usage }: State, item: UsageItem): readonly WindowUsage[] {
   const { quota, key, atMs, windows } = item
-  const row = state.usage.table.get(quota, key)
-  const counters = windows.map(
-    (calendar) =>
-      state.usage.find(row, calendar.per, atMs) ?? { window: state.usage.nextWindow(row, calendar, atMs), used: 0 },
-  )
-  return describe(state, item, counters)
-}
-
-type Counted = Pick<Counter, 'used' | 'granted'> & { readonly window: Omit<WindowUsage, 'limit' | 'used'> }
-
-function describe({ quotas, keyPlans }: State, item: UsageItem, counters: readonly Counted[]): readonly WindowUsage[] {
-  const { spec } = quotas.get(item.quota)!
-  const plan = keyPlans.get(item.quota, item.key) ?? item.plan
-  const { allowances = [] } = (plan !== null && planOf(spec, plan)) || spec
-  return counters.map(({ window: { per, startMs, endMs }, used, granted = 0 }) => {
-    const allowance = allowances.find((one) => one.per === per)
-    return { per, limit: allowance === undefined ? null : allowance.tokens + granted, used, startMs, endMs }
+  const { spec } = quotas.get(quota)!
+  const plan = keyPlans.get(quota, key) ?? item.plan
+  const { allowances } = (plan !== null && planOf(spec, plan)) || spec
+  const row = usage.table.get(quota, key)
+  return windows.map((calendar) => {
+    const { per } = calendar
+    const counter = usage.find(row, per, atMs)
+    const { startMs, endMs } = counter?.window ?? usage.nextWindow(row, calendar, atMs)
+    const allowance = allowances?.find((one) => one.per === per)
+    const limit = allowance === undefined ? null : allowance.tokens + (counter?.granted ?? 0)
+    return { per, limit, used: counter?.used ?? 0, startMs, endMs }
   })
 }
 
@@ -69,8 +63,21 @@ export function tokensBefore(items: readonly UsageItem[], index: number): number
   return tokens
 }
 
-function isCurrent({ quotas, anchors }: State, { quota, key, version, anchor }: UsageItem): boolean {
-  return quotas.get(quota)?.version === version && (anchors.get(quota, key) ?? DEFAULT_ANCHOR) === anchor
+/** Returns null if the item can be executed. A fault in one member's calendar must not stop every replica. */
+function checkItem({ quotas, anchors }: State, item: UsageItem): Reply | null {
+  const { quota, key, atMs, windows } = item
+  if (quotas.get(quota)?.version !== item.version || (anchors.get(quota, key) ?? DEFAULT_ANCHOR) !== item.anchor)
+    return replyWith({ outcome: 'outdated' })
+  let isDated = windows.length > 0
+  for (const { startMs, endMs, nextEndMs } of windows) isDated &&= startMs <= atMs && atMs < endMs && endMs < nextEndMs
+  if (isDated) return null
+  return rejected('INTERNAL', `the windows computed for ${quota} do not contain the date ${atMs}; nothing was executed`)
+}
+
+/** Also fences the earlier attempts of the take. */
+function refuse({ recentTakes }: State, command: UsageTake, outcome: Partial<UsageOutcome>): Reply {
+  if (command.attempt > 1) recentTakes.add(command, -command.attempt, 0)
+  return replyWith(outcome)
 }
 
 export function usageTake(state: State, command: UsageTake): Reply {
@@ -79,40 +86,41 @@ export function usageTake(state: State, command: UsageTake): Reply {
   if (earlier !== null && earlier.outcome > 0)
     return replyWith({ replayed: true, taken: earlier.outcome, atMs: earlier.atMs })
   if (earlier !== null && attempt < -earlier.outcome) return replyWith({ outcome: 'superseded' })
-  const refuse = (outcome: Partial<UsageOutcome>): Reply => {
-    if (attempt > 1) state.recentTakes.add(command, -attempt, 0)
-    return replyWith(outcome)
+  const first = items[0]
+  if (first === undefined) return refuse(state, command, { outcome: 'unknown' })
+  for (const item of items) {
+    const rejection = checkItem(state, item)
+    if (rejection !== null) return rejection
   }
-  const [first] = items
-  if (first === undefined) return refuse({ outcome: 'unknown' })
-  if (!items.every((item) => isCurrent(state, item))) return replyWith({ outcome: 'outdated' })
   let taken = first.tokens
-  for (const [index, item] of items.entries()) {
+  for (let index = 0; index < items.length; index++) {
+    const item = items[index]!
     if (state.quotas.get(item.quota)!.spec.shadow) continue
     const usage = usageOf(state, item)
     const left = tokensLeft(usage) - tokensBefore(items, index)
-    if (left < (upTo ? 1 : item.tokens)) return refuse({ outcome: 'denied', item: index, usage })
+    if (left < (upTo ? 1 : item.tokens)) return refuse(state, command, { outcome: 'denied', item: index, usage })
     if (upTo) taken = Math.min(taken, left)
   }
-  const usage = items.map((item) => describe(state, item, charge(state.usage.open(item), upTo ? taken : item.tokens)))
-  state.recentTakes.add(command, taken, first.atMs)
-  return replyWith({ taken, atMs: first.atMs, usage: usage[0]! })
+  for (const item of items) charge(state.usage.open(item), upTo ? taken : item.tokens)
+  const { atMs } = first
+  state.recentTakes.add(command, taken, atMs)
+  return ok(USAGE_OUTCOME, { outcome: 'done', replayed: false, taken, atMs, item: 0, usage: usageOf(state, first) })
 }
 
-function charge(counters: readonly Counter[], tokens: number): readonly Counter[] {
+function charge(counters: readonly Counter[], tokens: number): void {
   for (const counter of counters) counter.used = clamp(counter.used + tokens, Number.MAX_SAFE_INTEGER)
-  return counters
 }
 
 export function usageAdjust(state: State, command: UsageAdjust): Reply {
   const { kind, per, item, principal } = command
   if (state.recentAdjustments.find(command) !== null) return replyWith({ replayed: true })
-  if (!isCurrent(state, item)) return replyWith({ outcome: 'outdated' })
+  const rejection = checkItem(state, item)
+  if (rejection !== null) return rejection
   const counters = countersToAdjust(state, command)
   if (kind === 'grant') {
     for (const counter of counters)
       if ((per ?? counter.window.per) === counter.window.per)
-        counter.granted = clamp((counter.granted ?? 0) + item.tokens, LIMITS.allowanceTokensMax)
+        state.usage.table.setGranted(counter, clamp((counter.granted ?? 0) + item.tokens, LIMITS.allowanceTokensMax))
   } else charge(counters, kind === 'reset' ? Number.NEGATIVE_INFINITY : item.tokens)
   // These change what a customer is billed, and are an operator's doing.
   if (kind !== 'settle') state.events.emitQuota('quotaSet', item.quota, item.version, principal, item.key)

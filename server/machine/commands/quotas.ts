@@ -68,7 +68,7 @@ export function withKeptAllowances(given: QuotaSpec, before: QuotaSpec | undefin
   return withoutAllowanceDefaults(given.perKey && timeZone !== undefined ? { timeZone, ...spec } : spec)
 }
 
-/** Call when the quota is deleted or is no longer per-key. */
+/** Call when a per-key quota is deleted or is no longer per-key. It may read the overrides of all quotas. */
 function removeKeys({ keyPlans, anchors, usage }: State, name: string): void {
   keyPlans.removeAll(name)
   anchors.removeAll(name)
@@ -106,7 +106,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     quota.retired = buckets.retired
     quotas.move(quota, spec.parent)
   }
-  if (!spec.perKey) {
+  if (before?.spec.perKey && !spec.perKey) {
     removeKeys(state, name)
     quotas.suspensions.removeBlocks(name)
   }
@@ -137,7 +137,7 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   if (use !== null) return rejected('QUOTA_CONFLICT', use)
   quotas.refill(quota)
   quotas.remove(quota)
-  removeKeys(state, name)
+  if (quota.spec.perKey) removeKeys(state, name)
   state.events.emitQuota('quotaDeleted', name, quota.version, principal)
   return succeeded(state, 'quota', quota.version, record)
 }

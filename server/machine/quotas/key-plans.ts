@@ -36,7 +36,7 @@ export class KeyPlans {
   }
 
   get(quota: string, key: string): string | null {
-    return this.table.get(rowKey(quota, key))?.plan ?? null
+    return this.#counts.has(quota) ? (this.table.get(rowKey(quota, key))?.plan ?? null) : null
   }
 
   /** The number of keys that are assigned to the plan. */
