@@ -110,6 +110,8 @@ export function reloaded(machine: Machine, limits: Partial<MachineLimits> = {}, 
   next.buildIndexes()
   if (next.stateBytes !== machine.stateBytes)
     throw new Error(`the size estimate drifted: ${machine.stateBytes}, reloaded ${next.stateBytes}`)
+  if (next.usageSize.bytes !== machine.usageSize.bytes)
+    throw new Error(`the estimate of usage drifted: ${machine.usageSize.bytes}, reloaded ${next.usageSize.bytes}`)
   return next
 }
 

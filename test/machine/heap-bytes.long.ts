@@ -5,6 +5,7 @@ import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protoco
 import { Machine } from '@leasehold/server/machine'
 import t from '#tap'
 import { GROWTH, type Growth, SEMAPHORES, TOMBSTONES } from '../replica/support/fill-state.js'
+import { AllowanceFixture, adjust, MONTH_MS, take } from './allowances/fixture.js'
 import { Driver } from './driver.js'
 
 setFlagsFromString('--expose-gc')
@@ -60,5 +61,38 @@ for (const [what, growth] of Object.entries({ ...GROWTH, ...SEMAPHORES, tombston
     t.equal(machines[1]!.stateBytes, machines[0]!.stateBytes, 'a restart arrives at the same estimate')
     const worst = Math.max(...ratios)
     t.ok(worst <= 1.05 && worst >= 0.25, `heap per estimated byte: ${ratios.map((ratio) => ratio.toFixed(2))}`)
+  })
+}
+
+function withUsage(keyLength: number, tokens: number): Machine {
+  const f = new AllowanceFixture()
+  for (let month = 0; month < 2; month++, f.pass(MONTH_MS - 1)) {
+    f.pass(1)
+    for (let n = 0; n < 40_000; n += 100) {
+      const keys = Array.from({ length: 100 }, (_, at) => String(((n + at) * 7_919) % 40_000).padEnd(keyLength, 'x'))
+      const items = keys.map((key) => f.item(key, tokens))
+      const grants = tokens > 1 ? items.map((item) => adjust('grant', item)) : []
+      f.at(f.nowMs, ...decodeCommands(encodeCommands([...grants, ...items.map((item) => take([item]))])))
+      for (const table of f.machine.tables) table.takeChanges()
+    }
+  }
+  return f.machine
+}
+
+// The large amounts come last, because V8 boxes the numbers of all later counters too.
+for (const [what, keyLength, tokens] of [
+  ['usage of short keys', 9, 1],
+  ['usage of UUIDs', 36, 1],
+  ['large usage and grants', 17, 2 ** 40],
+] as const) {
+  t.test(what, async (t) => {
+    machines.length = 0
+    for (const make of [() => withUsage(keyLength, tokens), () => loaded(machines[0]!)]) {
+      const before = heapBytes()
+      machines.push(make())
+      const { keys, bytes } = machines.at(-1)!.usageSize
+      const used = heapBytes() - before
+      t.ok(used <= 1.05 * bytes && used >= 0.5 * bytes, `bytes per key: ${used / keys}, estimated ${bytes / keys}`)
+    }
   })
 }

@@ -158,6 +158,11 @@ t.test('a checkpoint stores the whole state, and loading it restores the state',
       ['roles', 0],
       ['revokes', 0],
       ['issuerkeys', 0],
+      ['anchors', 0],
+      ['calendar', 0],
+      ['usage', 0],
+      ['takes', 0],
+      ['adjustments', 0],
     ],
   )
   d.machine = disk.load({})

@@ -20,14 +20,32 @@ const few = <T>(item: fc.Arbitrary<T>, minLength = 0) => fc.array(item, { minLen
 const positives = naturals.map((n) => Math.max(1, n))
 
 const bandwidths = [1_000, 60_000].map((perMs) => ({ tokens: LIMITS.quotaTokensMax, perMs }))
-const quotaSpecs = fc.tuple(fc.nat(LIMITS.quotaPlansMax), fc.nat(LIMITS.quotaKeysMax)).map(([plans, keys]) =>
-  checkQuotaSpec({
-    bandwidths,
-    perKey: true,
-    keys: Array.from({ length: keys }, (_, at) => [`${'€'.repeat(80)}${at}`, 'own']),
-    plans: Object.fromEntries(Array.from({ length: plans }, (_, at) => [`${'p'.repeat(250)}${at}`, { bandwidths }])),
-  }),
+const allowances = PERIODS.map((per) => ({ tokens: LIMITS.allowanceTokensMax, per }))
+const limits = fc.constantFrom<object>(
+  { bandwidths },
+  { bandwidths, allowances: [] },
+  { bandwidths, allowances },
+  { allowances: [{ tokens: 0, per: 'month' }] },
 )
+/** The quota and its plans cycle through a few limits, so that all of them often omit or have allowances. */
+export const quotaSpecs = fc
+  .tuple(
+    fc.oneof(fc.nat(2), fc.nat(LIMITS.quotaPlansMax)),
+    fc.nat(LIMITS.quotaKeysMax),
+    few(limits, 1),
+    fc.constantFrom(undefined, undefined, 'UTC', 'America/Argentina/ComodRivadavia'),
+  )
+  .map(([plans, keys, cycle, timeZone]) =>
+    checkQuotaSpec({
+      ...cycle.at(-1),
+      timeZone,
+      perKey: true,
+      keys: Array.from({ length: keys }, (_, at) => [`${'€'.repeat(80)}${at}`, 'own']),
+      plans: Object.fromEntries(
+        Array.from({ length: plans }, (_, at) => [`${'p'.repeat(250)}${at}`, cycle[at % cycle.length]]),
+      ),
+    }),
+  )
 const rules = [{ prefix: 'a/', verbs: VERBS }]
 const accessChanges = fc.constantFrom<AccessChange>(
   { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['r'], ttlMs: 1_000 },

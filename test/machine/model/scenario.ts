@@ -239,6 +239,7 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   usageRequestsMax: fc.constant(64),
   usageWindowsPerPeriodMax: fc.constant(3),
   usageReadsPerPageMax: fc.constant(4),
+  usageRowsPerPageMax: fc.constant(4),
   accessKeysMax: fc.constant(4),
   rolesMax: fc.constant(4),
   rolePrincipalsMax: fc.constant(4),

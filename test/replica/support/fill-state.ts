@@ -6,6 +6,7 @@ import {
   clusterMs,
   fencingToken,
   OP,
+  PERIODS,
   type RequestToken,
 } from '@leasehold/protocol'
 import { acquire } from './commands.js'
@@ -18,6 +19,7 @@ export interface Growth {
 
 const LONG = { ttlMs: 3_600_000 }
 const bandwidths = [{ tokens: 10, perMs: 1_000 }]
+const allowances = PERIODS.map((per) => ({ tokens: 2 ** 40, per }))
 const principal = 'p'
 const padded = (n: number, length: number): string => `${n}-`.padEnd(length, 'x')
 const times = <T>(count: number, make: (n: number) => T): T[] => Array.from({ length: count }, (_, n) => make(n))
@@ -105,9 +107,16 @@ export const GROWTH: Readonly<Record<string, Growth>> = {
     command: (n) =>
       quotaSet(`q${n}`, { perKey: true, plans: Object.fromEntries(times(50, (at) => [`${n}-${at}`, { bandwidths }])) }),
   },
+  'quotas with allowances': {
+    command: (n) => quotaSet(`q${n}`, { perKey: true, allowances, plans: { pro: { allowances } } }),
+  },
   'plans of keys': {
     setup: [quotaSet('api', { perKey: true, plans: { pro: { bandwidths } } })],
     command: (n) => ({ op: OP.keyPlanSet, principal, name: 'api', key: padded(n, 255), plan: 'pro', request: null }),
+  },
+  'anchors of keys': {
+    setup: [quotaSet('api', { perKey: true })],
+    command: (n) => ({ op: OP.keyAnchorSet, principal, name: 'api', key: padded(n, 36), anchor: 15, request: null }),
   },
   'blocked keys': {
     setup: [quotaSet('api', { perKey: true })],

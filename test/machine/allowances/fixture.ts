@@ -1,0 +1,98 @@
+/** A machine with helpers that prepare usage commands as a member does, in a calendar with short windows. */
+import {
+  type CalendarWindow,
+  checkQuotaSpec,
+  DEFAULT_ANCHOR,
+  type KeyAnchorSet,
+  OK,
+  OP,
+  PERIODS,
+  type Period,
+  periodsOf,
+  type QuotaSet,
+  USAGE_OUTCOME,
+  type UsageAdjust,
+  type UsageItem,
+  type UsageOutcome,
+  type UsageTake,
+} from '@leasehold/protocol'
+import type { Machine } from '@leasehold/server/machine'
+import { QuotaFixture, set } from '../quotas/fixture.js'
+
+type UsagePage = ReturnType<Machine['listUsage']>
+
+export const MONTH_MS = 16_000
+/** The start of a window of every period. */
+export const EPOCH_MS = 1_800_000_000_000
+
+/** A minute lasts 1 s, and each period twice as long as the one before. Zones and anchors shift the boundaries. */
+export function windowAt(per: Period, atMs: number, timeZone = 'UTC', anchor = DEFAULT_ANCHOR): CalendarWindow {
+  const lengthMs = 1_000 * 2 ** PERIODS.indexOf(per)
+  const shiftMs = (timeZone === 'UTC' ? 0 : 1_250) + (per === 'month' ? 500 * (anchor - 1) : 0)
+  const startMs = atMs - ((atMs - shiftMs) % lengthMs)
+  return { per, startMs, endMs: startMs + lengthMs, nextEndMs: startMs + 2 * lengthMs }
+}
+
+/** The quota must exist. */
+export function itemOf(machine: Machine, quota: string, key: string, tokens: number, atMs: number): UsageItem {
+  const { spec, version } = machine.quota(quota)!
+  const anchor = machine.keyAnchor(quota, key) ?? DEFAULT_ANCHOR
+  const windows = periodsOf(spec).map((per) => windowAt(per, atMs, spec.timeZone, anchor))
+  return { quota, key, plan: null, tokens, version, anchor, atMs, held: false, windows }
+}
+
+const COMMON = { principal: 'operator', id: 0, check: 0 }
+
+export function take(items: readonly UsageItem[], more: Partial<UsageTake> = {}): UsageTake {
+  return { op: OP.usageTake, ...COMMON, attempt: 1, upTo: false, items, ...more }
+}
+
+export function adjust(kind: UsageAdjust['kind'], item: UsageItem, more: Partial<UsageAdjust> = {}): UsageAdjust {
+  return { op: OP.usageAdjust, ...COMMON, kind, per: null, takenAtMs: 0, item, ...more }
+}
+
+export function setAnchor(name: string, key: string, anchor: number | null): KeyAnchorSet {
+  return { op: OP.keyAnchorSet, principal: 'operator', name, key, anchor, request: null }
+}
+
+export const setKeyed = (name: string, spec: object): QuotaSet => set(name, checkQuotaSpec({ perKey: true, ...spec }))
+
+/** Has the quota `q`, with 10 tokens a month. */
+export class AllowanceFixture extends QuotaFixture {
+  dateMs = EPOCH_MS
+
+  constructor(...args: ConstructorParameters<typeof QuotaFixture>) {
+    super(...args)
+    this.do(setKeyed('q', { allowances: ['10/month'] }))
+  }
+
+  /** Advances both cluster time and the date. */
+  pass(ms: number): void {
+    this.dateMs += ms
+    this.nowMs += ms
+    this.at(this.nowMs)
+  }
+
+  item(key: string, tokens = 1): UsageItem {
+    return itemOf(this.machine, 'q', key, tokens, this.dateMs)
+  }
+
+  outcome(command: UsageTake | UsageAdjust): UsageOutcome {
+    const { code, fields } = this.do(command)
+    if (code !== OK) throw new Error(`the command was rejected: ${fields[0]}`)
+    return USAGE_OUTCOME.decode(fields)
+  }
+
+  take(key: string, tokens = 1, more: Partial<UsageTake> = {}): UsageOutcome['outcome'] {
+    return this.outcome(take([this.item(key, tokens)], more)).outcome
+  }
+
+  /** The key's usage in the current window of the quota's shortest period. */
+  used(key: string): number {
+    return this.machine.usageOf(this.item(key))[0]!.used
+  }
+
+  page(window: 'current' | 'previous', after: string | null = null, limit = 1_000): UsagePage {
+    return this.machine.listUsage('q', { window, per: null, after, limit, atMs: this.dateMs })
+  }
+}
