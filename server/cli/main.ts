@@ -57,6 +57,7 @@ process.exitCode = await dispatch(argv, {
   out,
   err,
   env: process.env,
+  terminal: isatty(1),
   color: isatty(1) && process.env.NO_COLOR === undefined,
   ...(isatty(0) && isatty(2) && { readConsent: () => readConsent(stop.signal) }),
   signal: stop.signal,

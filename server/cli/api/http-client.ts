@@ -15,6 +15,7 @@ import { Agent as HttpsAgent, request as requestHttps } from 'node:https'
 import { isIP, type LookupFunction } from 'node:net'
 import { CliError, EXIT } from '../framework/command.js'
 import { formatDuration } from '../io/output.js'
+import { version } from '../version.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
 import { responseError } from './problem.js'
 import { type ClientTls, describeTlsFailure, type TlsPem, tlsReader } from './tls.js'
@@ -25,6 +26,8 @@ const RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 const TEMPORARY_REDIRECT = 307
 /** Redirects to follow. Leadership may change twice during one request. */
 const REDIRECTS_MAX = 3
+/** The largest Leasehold-Attempt. */
+const ATTEMPT_MAX = 65_535
 
 const PROBE: ApiRequest = { method: 'GET', path: '/healthz' }
 /** Statuses that a proxy returns when the member behind it failed or was too slow. */
@@ -87,6 +90,8 @@ export interface ApiRequest {
   readonly headers?: Readonly<Record<string, string>>
   /** Whether executing it twice is harmless. Default: true for GET, false otherwise. See also `idempotent`. */
   readonly repeatable?: boolean
+  /** Counts the times that the request has been sent, also by earlier calls, for the Leasehold-Attempt header. */
+  readonly attempts?: { count: number }
   /** How long the server may hold the request, in addition to the client's timeout. */
   readonly waitMs?: number
   /** Error statuses to return to the caller instead of throwing. */
@@ -117,6 +122,8 @@ interface Route extends Target {
 
 export class HttpClient {
   readonly #options: HttpClientOptions
+  /** Members recognize the CLI of 0.3.0 and earlier by its lack of this header. */
+  readonly #userAgent = `leasehold-cli/${version()}`
   readonly #readTls: () => Promise<TlsPem>
   #tls: TlsPem = {}
   /** The address that responded last. The next request starts there. */
@@ -314,7 +321,9 @@ export class HttpClient {
           headers: {
             accept: 'application/json',
             connection: query === PROBE ? 'keep-alive' : 'close',
+            'user-agent': this.#userAgent,
             'leasehold-client': this.#options.clientName,
+            ...(query.attempts && { 'leasehold-attempt': Math.min(++query.attempts.count, ATTEMPT_MAX) }),
             ...(this.#options.credential !== undefined && { authorization: `Bearer ${this.#options.credential()}` }),
             ...(body !== null && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }),
             ...query.headers,

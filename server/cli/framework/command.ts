@@ -77,6 +77,8 @@ export interface Io {
   readonly env: Env
   /** Whether `out` is a terminal that shows colors. */
   readonly color: boolean
+  /** Whether `out` is a terminal, with or without colors. */
+  readonly terminal?: boolean
   /** Reads the user's answer to a yes-or-no question. Absent unless standard input and `err` are a terminal. */
   readonly readConsent?: () => Promise<boolean>
   /** Aborted on SIGINT and SIGTERM. */

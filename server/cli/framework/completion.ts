@@ -4,6 +4,7 @@ import { credentialReader } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
 import { commands } from '../commands/index.js'
 import { poolPath } from '../commands/pool/format.js'
+import { quotaPath } from '../commands/quota/format.js'
 import { clientFlags, DEFAULT_URL } from '../flags/client.js'
 import type { Command, Flag, Io, Operand } from './command.js'
 import { findCommand, nextWords } from './find-command.js'
@@ -85,6 +86,8 @@ function operandsIn(rest: readonly string[], { flags }: Command): readonly strin
 async function completeValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
   if (flag?.choices !== undefined) return flag.choices.map((choice) => [choice, ''])
   if (flag?.format === 'path') return FILES
+  if (flag?.format === 'timeZone') return ['UTC', ...Intl.supportedValuesOf('timeZone')].map((zone) => [zone, ''])
+  if (flag?.value === 'PLAN') return fetchPlans(before, io)
   if (flag?.value === 'ROLE') return fetchNames('/v1/access/roles', 'roles', before, io)
   return flag?.value === 'QUOTA' ? fetchNames('/v1/quotas', 'quotas', before, io) : []
 }
@@ -107,6 +110,13 @@ async function completeOperand(
   return fetchNames(`/v1/${plural}`, plural, before, io)
 }
 
+/** The plans of the quota that the command's first operand names. */
+async function fetchPlans(before: readonly string[], io: Io): Promise<readonly Candidate[]> {
+  const found = findCommand(before)
+  const [quota] = found === null ? [] : operandsIn(found.rest, found.command)
+  return quota === undefined ? [] : fetchNames(quotaPath(quota), 'plans', before, io)
+}
+
 /** Fetches names from the server. Returns none on any failure, including a timeout. */
 async function fetchNames(
   path: string,
@@ -124,6 +134,7 @@ async function fetchNames(
     const http = new HttpClient({ ...options, tls, urls: parseUrls(url) })
     const query = path === `/v1/${field}` ? `?limit=${NAMES_MAX}` : ''
     const { body } = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
+    if (field === 'plans') return Object.keys(body.plans ?? {}).map((plan) => [plan, ''])
     const rows = body[field] as readonly Partial<Record<string, string>>[]
     return rows.map(({ name, id, holder, role, zone, principal }) => [
       name ?? id ?? '',

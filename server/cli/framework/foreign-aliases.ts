@@ -41,7 +41,7 @@ export const FOREIGN_COMMANDS: Readonly<Record<string, readonly string[]>> = {
 export const FOREIGN_FLAGS: Readonly<Record<string, readonly string[]>> = {
   o: ['json'],
   output: ['json'],
-  format: ['json'],
+  format: ['json', 'csv'],
   w: ['json'],
   'write-out': ['json'],
   endpoints: ['url'],
@@ -64,4 +64,7 @@ export const FOREIGN_FLAGS: Readonly<Record<string, readonly string[]>> = {
   user: ['credential-file'],
   'token-file': ['credential-file'],
   lines: ['tail'],
+  tz: ['time-zone'],
+  period: ['per'],
+  window: ['previous'],
 }

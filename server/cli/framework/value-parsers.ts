@@ -1,5 +1,6 @@
 /** Parsers and formats for string values from the command line, the environment and the configuration file. */
 import {
+  type Allowance,
   type Bandwidth,
   checkIdempotencyKey,
   checkInteger,
@@ -13,12 +14,14 @@ import {
   checkQuotaKey,
   checkServerName,
   checkTenant,
+  checkTimeZone,
   checkTtlMs,
   checkWaitMs,
   checkZone,
   LEASE_OPS,
   LIMITS,
   ProtocolError,
+  parseAllowance,
   parseDuration,
   parseRateForm,
   splitPrincipals,
@@ -61,7 +64,6 @@ const keyId: Check = (text) => {
   }
 }
 
-/** Spelled-out units. Each starts with its one-letter abbreviation. */
 /** Parses `--wait`: a duration up to the protocol's limit, or `forever` for Infinity. Throws ProtocolError. */
 export function parseWait(text: string): number {
   return /^(forever|infinity)$/i.test(text) ? Number.POSITIVE_INFINITY : checkWaitMs(parseDuration(text), 'it')
@@ -102,7 +104,15 @@ export function parseTime(text: string, nowMs = Date.now()): number {
  * Parses `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50). The burst is 0 if omitted. Throws ProtocolError, or an
  * Error whose message is meant to follow the flag's name.
  */
-export function parseRate(text: string): Bandwidth {
+export const parseRate = (text: string): Bandwidth => parseRateOrSuggest(text, '--allowance ')
+
+const CALENDAR_RATE = /^(\d+)\/1?(?:w|weeks?|(mo|mon|months?))(?::\d+)?$/i
+
+function parseRateOrSuggest(text: string, allowanceFlag: string): Bandwidth {
+  const [, tokens, month] = CALENDAR_RATE.exec(text) ?? []
+  const per = month === undefined ? 'week' : 'month'
+  if (tokens !== undefined)
+    throw new Error(`"${text}" is not a rate; for a calendar ${per}, use ${allowanceFlag}${tokens}/${per}`)
   const rate = parseRateForm(text)
   if (rate === null) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
   return rate
@@ -119,7 +129,20 @@ export function parseKeyOverride(text: string): readonly [key: string, quota: st
 export function parsePlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
   const at = text.indexOf('=')
   if (at < 0) throw new Error(`expects NAME=RATE, got "${text}"`)
-  return [checkName(text.slice(0, at), 'NAME'), parseRate(text.slice(at + 1))]
+  const name = checkName(text.slice(0, at), 'NAME')
+  return [name, parseRateOrSuggest(text.slice(at + 1), `--plan-allowance ${name}=`)]
+}
+
+/** Parses `NAME=ALLOWANCE`. Throws like `parseRate`. */
+export function parsePlanAllowance(text: string): readonly [name: string, allowance: Allowance] {
+  const at = text.indexOf('=')
+  if (at < 0) throw new Error(`expects NAME=ALLOWANCE, such as pro=1000/month, got "${text}"`)
+  return [checkName(text.slice(0, at), 'NAME'), parseAllowance(text.slice(at + 1), 'ALLOWANCE')]
+}
+
+const grantedTokens: Check = (text) => {
+  if (!/^\d+$/.test(text) || Number(text) < 1 || Number(text) > LIMITS.allowanceTokensMax)
+    throw new Error(`expects a whole number from 1 to ${LIMITS.allowanceTokensMax}, got "${text}"`)
 }
 
 /** Parses a list such as `w1,w2`. Throws ProtocolError. */
@@ -152,6 +175,10 @@ const TEXT_FORMATS = {
   quotaKey: (text) => checkQuotaKey(text, 'it'),
   namedKey: parseKeyOverride,
   plan: parsePlan,
+  allowance: (text) => parseAllowance(text, 'it'),
+  planAllowance: parsePlanAllowance,
+  timeZone: (text) => checkTimeZone(text, 'it'),
+  grantedTokens,
   tenant: (text) => checkTenant(text, 'it'),
   zone: (text) => checkZone(text, 'it'),
   rule: parseRule,

@@ -60,10 +60,12 @@ export function formatDuration(ms: number): string {
   return `${oneDecimal(ms / 86_400_000)} d`
 }
 
+/** Formats a Unix time as `2026-01-31T12:00:00Z`. */
+export const formatTime = (wallMs: number): string => new Date(wallMs).toISOString().replace(/\.\d+Z$/, 'Z')
+
 /** Formats a Unix time as `2026-01-31T12:00:00Z (3 h ago)`. A negative age means that the clocks disagree. */
 export function formatTimeAndAge(wallMs: number, ageMs: number): string {
-  const time = new Date(wallMs).toISOString().replace(/\.\d+Z$/, 'Z')
-  return `${time} (${formatDuration(Math.abs(ageMs))} ${ageMs < 0 ? 'in the future' : 'ago'})`
+  return `${formatTime(wallMs)} (${formatDuration(Math.abs(ageMs))} ${ageMs < 0 ? 'in the future' : 'ago'})`
 }
 
 /** Control characters, line separators and bidirectional overrides, which a terminal interprets. */

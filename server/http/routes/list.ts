@@ -1,6 +1,7 @@
 /** The paginated list route that leases, quotas and pools share. */
 
 import { checkName, checkPrefix, LIMITS, type Op, type ListQuery as Query } from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
 import type { AuthContext } from '../../intake/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App, Context } from '../context.js'
@@ -17,7 +18,7 @@ interface Collection<Name extends keyof RowNames, Row, Sent> {
   readonly rowSchema: SchemaOf<RowNames[Name]>
   /** Reads one page of the rows that `auth` may see. */
   readonly list: (state: AppliedState, auth: AuthContext, query: Query) => { rows: readonly Row[]; next: string | null }
-  readonly toBody: (row: Row) => Checked<Sent, SchemaOf<RowNames[Name]>>
+  readonly toBody: (row: Row, request: FastifyRequest) => Checked<Sent, SchemaOf<RowNames[Name]>>
 }
 
 export function listRoute<Name extends keyof RowNames, Row, Sent extends Body<RowNames[Name]>>(
@@ -44,7 +45,10 @@ export function listRoute<Name extends keyof RowNames, Row, Sent extends Body<Ro
         limit: limit ?? LIMITS.pageDefault,
       }
       const page = await readState(context, request, () => list(context.replica.state, request.span.auth, query))
-      sendBody(reply, request.span.medium, 200, { [name]: page.rows.map(toBody), next: page.next })
+      sendBody(reply, request.span.medium, 200, {
+        [name]: page.rows.map((row) => toBody(row, request)),
+        next: page.next,
+      })
       return reply
     },
   )

@@ -1,6 +1,7 @@
 /** Quota routes: set, delete, get, list, usage, top keys. See also quota-take.ts, quota-keys.ts and quota-controls.ts. */
 
-import { checkName, OP, OPERATIONS, type QuotaView } from '@leasehold/protocol'
+import { checkName, OP, OPERATIONS, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
 import { listQuotas } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { execute } from '../dispatch/mutation.js'
@@ -98,7 +99,7 @@ function readRoutes(app: App, context: Context): void {
       const quota = await readState(context, request, () => context.replica.state.quota(name))
       if (quota === null) return sendProblem(request, reply, 'QUOTA_NOT_FOUND', `there is no quota ${name}`)
       reply.header('etag', etagOf(quota.version))
-      return sendOk(request, reply, viewBody(quota))
+      return sendOk(request, reply, viewBody(quota, request))
     },
   )
   listRoute(app, context, { name: 'quotas', op: OP.quotaList, rowSchema: Quota, list: listQuotas, toBody: viewBody })
@@ -151,6 +152,23 @@ function readRoutes(app: App, context: Context): void {
   )
 }
 
-function viewBody({ name, version, spec, available, outstanding, pausedMs }: QuotaView) {
-  return { name, version, ...specBody(spec), available, outstanding, ...(pausedMs !== undefined && { pausedMs }) }
+function viewBody({ name, version, spec, available, outstanding, pausedMs }: QuotaView, request: FastifyRequest) {
+  const settings = { ...specBody(spec), ...(isOlderCli(request) && limitsForOlderCli(spec)) }
+  return { name, version, ...settings, available, outstanding, ...(pausedMs !== undefined && { pausedMs }) }
+}
+
+/** The CLI of 0.3.0 and earlier sends no User-Agent. Nor does the Python client, but it numbers every attempt. */
+const isOlderCli = ({ headers }: FastifyRequest): boolean =>
+  headers['user-agent'] === undefined &&
+  headers['leasehold-attempt'] === undefined &&
+  headers['leasehold-client'] !== undefined &&
+  headers.accept === 'application/json'
+
+/**
+ * Its `export` and `apply` fail for the whole cluster if a limit has no bandwidths, or a plan has another field. It may
+ * write the stand-in bandwidth back, which changes nothing.
+ */
+function limitsForOlderCli({ bandwidths, plans }: QuotaSpec) {
+  const rates = Object.entries(plans).map(([name, plan]) => [name, { bandwidths: plan.bandwidths }] as const)
+  return { bandwidths, ...(rates.length > 0 && { plans: Object.fromEntries(rates) }) }
 }

@@ -208,7 +208,9 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
   await text('take', 'api', '--key', 'k', '--plan', 'pro')
   t.match(service.takes.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
   await text('take', 'api', '--cost', '9', '--key', '203.0.113.7', '--up-to')
-  t.same(service.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
+  const { idempotencyKey, ...request } = service.takes.at(-1)!.request
+  t.same(request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }], countsAttempts: true })
+  t.match(idempotencyKey, /![\da-f-]{36}$/)
   for (const [how, taken, output] of [
     ['exact', 0, '3 would be admitted; 200 of 200 left\n'],
     ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied without --shadow\n'],

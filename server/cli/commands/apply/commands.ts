@@ -15,7 +15,10 @@ export const apply = command({
       format: 'prefix',
       help: 'also delete names with this prefix that the files lack, of the kinds that they declare; may be repeated',
     },
-    strict: { type: 'boolean', help: 'refuse, instead of warning, if keys would lose their assigned plan' },
+    strict: {
+      type: 'boolean',
+      help: 'refuse, instead of warning, if keys would lose their assigned plan or their recorded usage',
+    },
     ...clientFlags,
     json: { type: 'boolean', help: 'print the changes, or the problems, as JSON' },
   },

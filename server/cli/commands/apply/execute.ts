@@ -7,6 +7,7 @@ import { type ApiRequest, type HttpClient, isInDoubt } from '../../api/http-clie
 import { conditionHeaders } from '../../flags/if-version.js'
 import { CliError, EXIT } from '../../framework/command.js'
 import type { PoolBody } from '../pool/format.js'
+import { explainOlderServer } from '../quota/allowances.js'
 import type { Batch, Change } from './changes.js'
 import { isSameSpec } from './kind.js'
 import { describeUse } from './plan-pools.js'
@@ -64,7 +65,7 @@ async function send(http: HttpClient, change: Change, support: Support): Promise
     try {
       version ??= await currentVersion(http, change)
       isWriting = true
-      if (version !== null) await http.request(requestOf(change, version, support))
+      if (version !== null) await http.request(requestOf(change, version, support)).catch(explainOlderServer)
       return APPLIED
     } catch (error) {
       if (!(error instanceof CliError)) throw error

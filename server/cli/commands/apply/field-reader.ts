@@ -13,7 +13,10 @@ const NUMBER = /^(0|[1-9]\d*)(\.0|(\.\d+)?e\+?\d+)?$/i
 const UNITLESS = { duration: /^([\d.]*[1-9][\d.]*)$/, rate: /^\d+\/([\d.]+)(?::|$)/ } as const
 
 /** The file has maps for these repeatable flags. */
-const FIELD_OF_FLAG: Readonly<Record<string, string>> = { key: 'keys', plan: 'plans' }
+const FIELD_OF_FLAG: Readonly<Record<string, string>> = { key: 'keys', plan: 'plans', 'plan-allowance': 'plans' }
+
+/** Maps another spelling of a field to its name. */
+type Aliases = Readonly<Record<string, string>>
 
 export class FieldReader {
   readonly #problems: Problems
@@ -41,13 +44,25 @@ export class FieldReader {
   }
 
   /** Starts reading the definition. A field that is `null` counts as omitted. */
-  open(node: YamlNode, known: readonly string[]): void {
-    if (node.kind !== 'null') this.#entries = this.map(node, '', known)
+  open(node: YamlNode, known: readonly string[], aliases: Aliases = {}): void {
+    if (node.kind !== 'null') this.#entries = this.fields(node, '', known, aliases)
+  }
+
+  /** Reads a map of known fields, and renames those that use an alias. */
+  fields(node: YamlNode, label: string, known: readonly string[], aliases: Aliases): ReadonlyMap<string, YamlEntry> {
+    const entries = new Map(this.map(node, label, [...known, ...Object.keys(aliases)]))
+    for (const [alias, name] of Object.entries(aliases)) {
+      const entry = entries.get(alias)
+      if (entry === undefined) continue
+      if (entries.has(name)) this.report(entry.at, `${alias} is another name for ${name}; give only one of them`)
+      entries.set(name, entry)
+    }
+    return entries
   }
 
   /** A blank is refused, because it is what a template leaves of an unset variable. */
-  field(name: string): YamlNode | undefined {
-    const entry = this.#entries.get(name)
+  field(name: string, entries = this.#entries): YamlNode | undefined {
+    const entry = entries.get(name)
     if (entry?.value.kind !== 'null') return entry?.value
     return entry.value.blank ? this.report(entry.at, `${name} has no value; remove it to get the default`) : undefined
   }
@@ -87,7 +102,9 @@ export class FieldReader {
     return this.parse(node, label, (text) => {
       const value = interpret(text, flag)
       const problem = checkSpelling(value, flag) ?? checkValue(flag, value)
-      return problem === null ? value : this.report(node.at, `${label} ${problem}`)
+      return problem === null
+        ? value
+        : this.report(node.at, `${label} ${problem.replace('use --allowance', 'use allowance:')}`)
     })
   }
 
@@ -113,7 +130,7 @@ export class FieldReader {
 
 function interpret(text: string, { type, format, value }: Flag): string | number | boolean {
   if (type === 'boolean') return TRUE.test(text) || (FALSE.test(text) ? false : text)
-  if (type === 'string' && format !== 'rate' && format !== 'duration') return text
+  if (type === 'string' && format !== 'rate' && format !== 'allowance' && format !== 'duration') return text
   const compact = text.replaceAll(/(?<=\d)_(?=\d)|(?<=\d) (?=[a-z/%])|(?<=\/) /g, '')
   if (type === 'string') return compact
   const digits = value === 'PERCENT' ? compact.replace(/%$/, '') : compact

@@ -1,10 +1,20 @@
 /** Plans the changes of quotas, by running the state machine's own checks on a copy of the quota tree. */
 
-import { FORMATS, LIMITS, missingQuotaRight, planOf, QUOTA_DEFAULTS, type QuotaSpec } from '@leasehold/protocol'
+import {
+  FORMATS,
+  LIMITS,
+  missingQuotaRight,
+  periodsOf,
+  planOf,
+  QUOTA_DEFAULTS,
+  type QuotaSpec,
+} from '@leasehold/protocol'
 import { findConflict, findDependent, type QuotaTree, type TreeQuota } from '../../../machine/quotas/quota-tree.js'
 import type { Body } from '../../api/bodies.js'
 import type { HttpClient } from '../../api/http-client.js'
 import { didYouMean, nearest } from '../../framework/suggest.js'
+import { isKnownTimeZone } from '../../io/zoned-time.js'
+import { describeLosses } from '../quota/allowances.js'
 import { quotaPath } from '../quota/format.js'
 import { type Batch, type Change, findChanges, inBatches, type Model, order, type PlanContext } from './changes.js'
 import { type Caller, readAll, type Stored } from './cluster-state.js'
@@ -30,6 +40,7 @@ export async function planQuotas(
   const stored: StoredQuotas = await readAll(http, QUOTAS, context.caller)
   const changes = findChanges(QUOTAS, section, stored, context)
   await checkOrphans(http, changes, context)
+  for (const change of changes) checkAllowances(change, context)
   const before = new Map([...stored].map(([name, { spec }]) => [name, spec]))
   for (const name of changes.flatMap(({ after }) => linksOf(after))) {
     const isInvalid = section.byName.has(name) && section.byName.get(name)!.spec === undefined
@@ -186,6 +197,21 @@ class QuotaModel implements Model<QuotaSpec> {
     const above = this.#quotas.get(parent ?? '')
     for (const one of above === undefined ? [] : this.#tree.quotas.chain(above))
       this.#quotas.set(one.name, { ...one, outstanding: Math.max(0, one.outstanding + tokens) })
+  }
+}
+
+/** Reports an unknown time zone. Warns about removed allowances, and about erased usage, which `strict` refuses. */
+function checkAllowances({ name, before, after, report }: QuotaChange, { strict, warn }: PlanContext): void {
+  const timeZone = after?.timeZone
+  if (timeZone !== undefined && timeZone !== before?.timeZone && !isKnownTimeZone(timeZone))
+    report(`there is no time zone ${timeZone}; use an IANA name, such as Europe/Berlin`, 'time-zone')
+  if (before === null) return
+  if (after?.perKey) for (const loss of describeLosses(before, after)) warn(`quota ${name}: ${loss}`)
+  else if (periodsOf(before).length > 0) {
+    const action = after === null ? 'deleting the quota' : 'turning off per-key'
+    const message = `${action} erases the usage of its allowances; save it first with "leasehold quota usage ${name}"`
+    if (strict) report(message, 'per-key')
+    else warn(`quota ${name}: ${message}`)
   }
 }
 

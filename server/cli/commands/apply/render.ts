@@ -48,12 +48,12 @@ function compare(from: Fields, to: Fields, label: (key: string) => string): Fiel
   return [...new Set([...from.keys(), ...to.keys()])].flatMap((key) => {
     const [before, after] = [from.get(key), to.get(key)]
     if (isSameValue(before, after)) return []
-    if (!(before instanceof Map || after instanceof Map))
+    if (![before, after].every((value) => value === undefined || value instanceof Map))
       return [{ field: label(key), before: before ?? null, after: after ?? null }]
     return compare(
       (before ?? new Map()) as Fields,
       (after ?? new Map()) as Fields,
-      (entry) => `${key}.${inline(entry)}`,
+      (entry) => `${label(key)}.${inline(entry)}`,
     )
   })
 }

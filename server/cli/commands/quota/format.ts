@@ -1,12 +1,15 @@
 /** Paths of the quota routes, and the text formatting of their responses. */
 
-import type { Bandwidth } from '@leasehold/protocol'
+import { type Allowance, type Bandwidth, DEFAULT_TIME_ZONE, type LimitState, type QuotaPlan } from '@leasehold/protocol'
 import type { AnyOf } from '../../api/bodies.js'
-import { formatDuration, keyText } from '../../io/output.js'
+import { formatDuration, formatTime, keyText, table } from '../../io/output.js'
 
 export function quotaPath(name: string, action = ''): string {
   return `/v1/quotas/${encodeURIComponent(name)}${action}`
 }
+
+export const keyPath = (name: string, key: string, action = ''): string =>
+  quotaPath(name, `/keys/${encodeURIComponent(key)}${action}`)
 
 export type QuotaBody = AnyOf<'Quota' | 'QuotaSetResponse'>
 
@@ -15,7 +18,49 @@ export function rateText({ tokens, perMs, burst }: Bandwidth): string {
   return `${tokens}/${periodText(perMs)}${burst === tokens ? '' : `:${burst}`}`
 }
 
-export const ratesText = ({ bandwidths }: QuotaBody): string => bandwidths.map(rateText).join(' ')
+export const ratesText = ({ bandwidths }: QuotaPlan): string => bandwidths.map(rateText).join(' ')
+
+export const allowanceText = ({ tokens, per }: Allowance): string => `${tokens}/${per}`
+
+export const allowancesText = ({ allowances = [] }: QuotaPlan): string => allowances.map(allowanceText).join(' ')
+
+/** Such as `60/m, allowance 1000/month`. */
+export function limitText(limit: QuotaPlan): string {
+  const allowances = allowancesText(limit)
+  return [ratesText(limit), allowances && `allowance ${allowances}`].filter((text) => text !== '').join(', ')
+}
+
+/** The time zone, or null if it is the default and no allowance uses it. */
+export function timeZoneOf(quota: QuotaBody): string | null {
+  const hasAllowances = [quota, ...Object.values(quota.plans ?? {})].some(({ allowances }) => allowances?.length)
+  return quota.timeZone ?? (hasAllowances ? DEFAULT_TIME_ZONE : null)
+}
+
+interface Balance {
+  readonly remaining: number
+  readonly limit: number
+  readonly resetMs: number
+}
+
+/** Describes all of a key's limits together. */
+export function balanceText({ remaining, limit, resetMs }: Balance): string {
+  return `${remaining} of ${limit} left${remaining < limit ? `, full in ${formatDuration(resetMs)}` : ''}`
+}
+
+/** A row for each rate and allowance. Empty if the response lists none, as for a single rate. */
+export function limitsTable(limits: readonly LimitState[] | undefined, color: boolean): string {
+  if (limits === undefined) return ''
+  const rows = limits.map(({ name, kind, limit, used, remaining, resetMs, resetAtMs, exhausted }) => [
+    `${kind} per ${name}`,
+    String(limit),
+    String(used ?? '-'),
+    `${remaining}${exhausted ? ' (exhausted)' : ''}`,
+    resetMs === 0
+      ? '-'
+      : `in ${formatDuration(resetMs)}${resetAtMs === undefined ? '' : `, at ${formatTime(resetAtMs)}`}`,
+  ])
+  return table(['LIMIT', 'SIZE', 'USED', 'LEFT', 'RESETS'], rows, color)
+}
 
 /** The quota's fields as key-value pairs, omitting settings that have their default. */
 export function describeQuota(quota: QuotaBody): [string, string][] {
@@ -23,14 +68,16 @@ export function describeQuota(quota: QuotaBody): [string, string][] {
   const entries: [string, string][] = [
     ['name', quota.name],
     ['version', String(quota.version)],
-    ['rate', ratesText(quota)],
   ]
+  const timeZone = timeZoneOf(quota)
+  if (quota.bandwidths.length > 0) entries.push(['rate', ratesText(quota)])
+  if (quota.allowances?.length) entries.push(['allowance', allowancesText(quota)])
+  if (timeZone !== null) entries.push(['time zone', timeZone])
   if (parent !== null) entries.push(['parent', parent], ['weight', String(weight)])
   if (guaranteedPercent > 0) entries.push(['guaranteed', `${guaranteedPercent}%${borrow ? '' : ', no borrowing'}`])
   if (initial !== null) entries.push(['initial', String(initial)])
   if (kindText(quota) !== '') entries.push(['kind', kindText(quota)])
-  for (const [name, { bandwidths }] of Object.entries(quota.plans ?? {}))
-    entries.push(['plan', `${name} ${bandwidths.map(rateText).join(' ')}`])
+  for (const [name, plan] of Object.entries(quota.plans ?? {})) entries.push(['plan', `${name} ${limitText(plan)}`])
   for (const [key, override] of quota.keys) entries.push(['key', `${keyText(key)} has ${override}`])
   if (available !== undefined && !quota.perKey) entries.push(['available', String(available)])
   if (outstanding !== undefined && !quota.perKey) entries.push(['outstanding', String(outstanding)])

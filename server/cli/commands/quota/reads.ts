@@ -8,10 +8,21 @@ import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command, type Io } from '../../framework/command.js'
 import { formatDuration, formatPairs, jsonLine, keyText, table } from '../../io/output.js'
-import { describeQuota, kindText, type QuotaBody, quotaPath, ratesText } from './format.js'
+import {
+  allowancesText,
+  describeQuota,
+  kindText,
+  limitText,
+  type QuotaBody,
+  quotaPath,
+  ratesText,
+  timeZoneOf,
+} from './format.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const POLL_INTERVAL_MS = 1_000
+/** A row of the list only counts more plans than this. */
+const PLAN_NAMES_MAX = 5
 
 export const get = command({
   name: 'quota get',
@@ -38,11 +49,24 @@ const QUOTAS: Listing<Body<'Quota'>> = {
   head: ['NAME', 'RATE', 'AVAILABLE', 'OUTSTANDING', 'PARENT', 'KIND'],
   cells: (quota) => [
     quota.name,
-    ratesText(quota),
+    ratesText(quota) || '-',
     ...(quota.perKey ? ['-', '-'] : [String(quota.available), String(quota.outstanding)]),
     quota.parent ?? '-',
-    [kindText(quota), pauseText(quota)].filter((text) => text !== '').join(', '),
+    [kindText(quota), ...allowanceNotes(quota), plansText(quota), pauseText(quota)]
+      .filter((text) => text !== '')
+      .join(', '),
   ],
+}
+
+function allowanceNotes(quota: QuotaBody): string[] {
+  const [allowances, timeZone] = [allowancesText(quota), timeZoneOf(quota)]
+  return [allowances && `allowance ${allowances}`, timeZone === null ? '' : `time zone ${timeZone}`]
+}
+
+function plansText({ plans = {} }: QuotaBody): string {
+  const names = Object.keys(plans)
+  if (names.length > PLAN_NAMES_MAX) return `${names.length} plans`
+  return names.length === 0 ? '' : `plans ${names.join(' ')}`
 }
 
 const pauseText = ({ pausedMs }: QuotaBody): string =>
@@ -106,5 +130,5 @@ function watchLine(quota: QuotaBody): string {
   const { name, version, available = 0, outstanding = 0 } = quota
   const level = quota.perKey ? '' : `  available ${available}  outstanding ${outstanding}`
   const pause = pauseText(quota)
-  return `${name}  v${version}  ${ratesText(quota)}${level}${pause === '' ? '' : `  ${pause}`}\n`
+  return `${name}  v${version}  ${limitText(quota)}${level}${pause === '' ? '' : `  ${pause}`}\n`
 }

@@ -1,0 +1,140 @@
+/** `leasehold quota key | grant | reset`: read and change one key of a per-key quota. */
+import { ANCHOR_MAX, PERIODS } from '@leasehold/protocol'
+import type { Body } from '../../api/bodies.js'
+import { type ApiResponse, type HttpClient, idempotent } from '../../api/http-client.js'
+import { failedChecks } from '../../api/problem.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { type Command, command, type Io } from '../../framework/command.js'
+import { formatDuration, jsonLine, keyText } from '../../io/output.js'
+import { explainOlderServer } from './allowances.js'
+import { balanceText, keyPath, limitsTable } from './format.js'
+
+const NAME = { name: 'NAME', format: 'name' } as const
+const KEY = { name: 'KEY', format: 'quotaKey' } as const
+
+const underPlanFlag = {
+  'under-plan': {
+    type: 'string',
+    format: 'name',
+    value: 'PLAN',
+    help: 'show the limits of a take that selects this plan, without assigning it',
+  },
+} as const
+
+/** `plan` is the plan that a take would select. */
+export function readKey(
+  http: HttpClient,
+  name: string,
+  key: string,
+  plan: string | undefined,
+): Promise<ApiResponse<Body<'KeyState'>>> {
+  const query = plan === undefined ? '' : `?${new URLSearchParams({ plan })}`
+  return http.request({ method: 'GET', path: keyPath(name, key, query) })
+}
+
+function keyStateText(body: Body<'KeyState'>): string {
+  if (body.blockedMs !== undefined) return `blocked for ${formatDuration(body.blockedMs)}`
+  return body.pausedMs === undefined ? balanceText(body) : `paused for ${formatDuration(body.pausedMs)}`
+}
+
+function planNote(assigned: string | null, selected: string | undefined): string {
+  if (assigned === null) return selected === undefined ? '' : ` under plan ${selected}`
+  return ` under its plan ${assigned}${(selected ?? assigned) === assigned ? '' : `, which overrides ${selected}`}`
+}
+
+const key = command({
+  name: 'quota key',
+  summary: "show a key's remaining tokens, or assign it a plan or an anchor",
+  operands: [NAME, KEY],
+  flags: {
+    plan: {
+      type: 'string',
+      format: 'name',
+      value: 'PLAN',
+      help: 'assign this plan to the key, overriding any plan that a take selects',
+    },
+    'no-plan': { type: 'boolean', help: 'remove the plan assigned to the key' },
+    ...underPlanFlag,
+    anchor: {
+      type: 'integer',
+      min: 1,
+      max: ANCHOR_MAX,
+      value: 'DAY',
+      help: "start the key's months on this day, or on the last day of a shorter month",
+    },
+    'no-anchor': { type: 'boolean', help: "start the key's months on the 1st again" },
+    ...clientFlags,
+  },
+  validate: (settings) =>
+    failedChecks({
+      '--plan and --no-plan cannot be combined': settings.plan !== undefined && settings['no-plan'],
+      '--plan and --under-plan cannot be combined': settings.plan !== undefined && settings['under-plan'] !== undefined,
+      '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
+    }),
+  notes: ['If the key has usage in its current month, a change of its anchor takes effect when that month ends.'],
+  async run({ settings, operands: [name = '', key = ''], io }) {
+    const http = connect(settings, io)
+    const { plan, anchor, 'under-plan': selected } = settings
+    const change = (action: string, body: object | undefined) =>
+      http.request(idempotent({ method: body ? 'PUT' : 'DELETE', path: keyPath(name, key, action), body }))
+    // First, so that an older server rejects the command before it has changed the plan.
+    if (anchor !== undefined || settings['no-anchor'])
+      await change('/anchor', anchor === undefined ? undefined : { anchor }).catch(explainOlderServer)
+    if (plan !== undefined || settings['no-plan']) await change('', plan === undefined ? undefined : { plan })
+    const response = await readKey(http, name, key, selected)
+    if (settings.json) return io.out(jsonLine(response))
+    const { body } = response
+    const anchorNote = body.anchor === undefined ? '' : `; anchor day ${body.anchor}`
+    io.out(`${keyStateText(body)}${planNote(body.plan, selected)}${anchorNote}\n${limitsTable(body.limits, io.color)}`)
+  },
+})
+
+function changedText(what: string, { remaining, limit, limits }: Body<'KeyChanged'>, io: Io): string {
+  return `${what}; ${remaining} of ${limit} left\n${limitsTable(limits, io.color)}`
+}
+
+const grant = command({
+  name: 'quota grant',
+  summary: "add tokens to one key's allowances until their current windows end",
+  operands: [NAME, KEY, { name: 'TOKENS', format: 'grantedTokens' }],
+  flags: {
+    per: {
+      type: 'string',
+      choices: PERIODS,
+      value: 'PERIOD',
+      help: 'change only the allowance of this period (default: all)',
+    },
+    'take-back': { type: 'boolean', help: 'remove up to TOKENS that were granted earlier' },
+    ...underPlanFlag,
+    ...clientFlags,
+  },
+  notes: ["Grants add up. They do not change the key's rates or its recorded usage."],
+  async run({ settings, operands: [name = '', key = '', count = ''], io }) {
+    const { per, 'take-back': takesBack, 'under-plan': plan } = settings
+    const tokens = Number(count)
+    const body = { tokens: takesBack ? -tokens : tokens, per, plan }
+    const response = await connect(settings, io)
+      .request<Body<'KeyChanged'>>(idempotent({ method: 'POST', path: keyPath(name, key, '/grant'), body }))
+      .catch(explainOlderServer)
+    const what = `${takesBack ? `took back up to ${tokens} from` : `granted ${tokens} to`} ${keyText(key)}`
+    io.out(settings.json ? jsonLine(response) : changedText(what, response.body, io))
+  },
+})
+
+const reset = command({
+  name: 'quota reset',
+  summary: "refill one key's bucket in a per-key quota",
+  operands: [NAME, KEY],
+  flags: clientFlags,
+  notes: [
+    'The reset applies at every member. It does not end a block.',
+    'It also erases the usage in the current windows of allowances. "quota grant" adds tokens and keeps the usage.',
+  ],
+  async run({ settings, operands: [name = '', key = ''], io }) {
+    const path = keyPath(name, key, '/reset')
+    const response = await connect(settings, io).request<Body<'KeyChanged'>>({ method: 'POST', path })
+    io.out(settings.json ? jsonLine(response) : changedText(`reset ${keyText(key)}`, response.body, io))
+  },
+})
+
+export const keyCommands: readonly Command[] = [key, grant, reset]

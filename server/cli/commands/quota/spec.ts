@@ -1,0 +1,169 @@
+/** A quota's spec as flags, which `quota set` and the files of `apply` share, and as a response. */
+import {
+  type Allowance,
+  type Bandwidth,
+  checkQuotaSpec,
+  DEFAULT_TIME_ZONE,
+  LIMITS,
+  parseAllowance,
+  QUOTA_DEFAULTS,
+  type QuotaPlan,
+  type QuotaSpec,
+  type WhenUnavailable,
+  withoutAllowanceDefaults,
+} from '@leasehold/protocol'
+import type { FlagChecks } from '../../api/problem.js'
+import type { Settings } from '../../framework/command.js'
+import { parseKeyOverride, parsePlan, parsePlanAllowance, parseRate } from '../../framework/value-parsers.js'
+
+export const specFlags = {
+  rate: {
+    type: 'string',
+    many: true,
+    format: 'rate',
+    value: 'RATE',
+    help: 'refill rate as TOKENS/TIME[:BURST], such as 100/s or 1000/1h:50; may be repeated, and every rate must admit a take (required without --allowance)',
+  },
+  burst: {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.quotaTokensMax,
+    help: "bucket size for any --rate or --plan without :BURST (default: that rate's token count)",
+  },
+  parent: {
+    type: 'string',
+    format: 'name',
+    value: 'QUOTA',
+    help: 'parent quota; every take is also charged to the parent',
+  },
+  weight: {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.quotaWeightMax,
+    default: 1,
+    help: "share of the parent's tokens relative to sibling quotas, when tokens are scarce",
+  },
+  guaranteed: {
+    type: 'integer',
+    min: 0,
+    max: 100,
+    value: 'PERCENT',
+    default: 0,
+    help: "percentage of the parent's tokens that this quota gets first",
+  },
+  'no-borrow': { type: 'boolean', help: 'never use more of the parent than --guaranteed' },
+  initial: {
+    type: 'integer',
+    min: 0,
+    max: LIMITS.quotaTokensMax,
+    help: 'tokens in the bucket when the quota is created (default: full)',
+  },
+  'per-key': { type: 'boolean', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
+  allowance: {
+    type: 'string',
+    many: true,
+    format: 'allowance',
+    help: 'with --per-key: tokens for each key per calendar minute, hour, day, week or month, such as 1000/month; may be repeated',
+  },
+  'time-zone': {
+    type: 'string',
+    format: 'timeZone',
+    value: 'ZONE',
+    default: DEFAULT_TIME_ZONE,
+    help: 'IANA time zone in which the windows of allowances start, such as Europe/Berlin',
+  },
+  key: {
+    type: 'string',
+    many: true,
+    format: 'namedKey',
+    value: 'KEY=QUOTA',
+    help: 'with --per-key: charge this key to another quota instead; may be repeated',
+  },
+  plan: {
+    type: 'string',
+    many: true,
+    format: 'plan',
+    value: 'NAME=RATE',
+    help: 'with --per-key: define a named plan that a take can select; may be repeated',
+  },
+  'plan-allowance': {
+    type: 'string',
+    many: true,
+    format: 'planAllowance',
+    value: 'NAME=ALLOWANCE',
+    help: "give a plan an allowance; a plan replaces both the quota's rates and its allowances; may be repeated",
+  },
+  shadow: { type: 'boolean', help: 'count usage, but never deny a take' },
+  'when-unavailable': {
+    type: 'string',
+    choices: ['deny', 'allow'],
+    value: 'ANSWER',
+    default: 'deny',
+    help: 'what to do with a take if the cluster cannot decide it',
+  },
+} as const
+
+/** The result is not checked. Like a stored spec, it omits empty allowances and the default time zone. */
+export function buildSpec(settings: Settings<typeof specFlags>): QuotaSpec {
+  const withBurst = ({ tokens, perMs, burst }: Bandwidth): Bandwidth => {
+    return { tokens, perMs, burst: burst || (settings.burst ?? tokens) }
+  }
+  const bandwidths = settings.rate.map(parseRate).map(withBurst)
+  const plans = new Map<string, { readonly bandwidths: Bandwidth[]; readonly allowances: Allowance[] }>()
+  const planNamed = (name: string) => plans.get(name) ?? plans.set(name, { bandwidths: [], allowances: [] }).get(name)!
+  for (const [name, bandwidth] of settings.plan.map(parsePlan)) planNamed(name).bandwidths.push(withBurst(bandwidth))
+  for (const [name, allowance] of settings['plan-allowance'].map(parsePlanAllowance))
+    planNamed(name).allowances.push(allowance)
+  return withoutAllowanceDefaults({
+    bandwidths,
+    allowances: settings.allowance.map((text) => parseAllowance(text, 'allowance')),
+    timeZone: settings['time-zone'],
+    parent: settings.parent ?? null,
+    weight: settings.weight,
+    guaranteedPercent: settings.guaranteed,
+    borrow: !settings['no-borrow'],
+    initial: settings.initial ?? null,
+    perKey: settings['per-key'],
+    shadow: settings.shadow,
+    whenUnavailable: settings['when-unavailable'] as WhenUnavailable,
+    keys: settings.key.map(parseKeyOverride),
+    plans: Object.fromEntries(plans),
+  })
+}
+
+export function specChecks(spec: QuotaSpec): FlagChecks {
+  const { bandwidths, parent, initial, perKey, keys, guaranteedPercent } = spec
+  const { quotaBandwidthsMax, quotaKeysMax, quotaPlansMax } = LIMITS
+  const plans = Object.values(spec.plans)
+  const burst = Math.min(...bandwidths.map((bandwidth) => bandwidth.burst))
+  const hasDuplicates = (values: readonly unknown[]) => new Set(values).size < values.length
+  const badRates = ({ bandwidths: rates }: QuotaPlan) =>
+    rates.length > quotaBandwidthsMax || hasDuplicates(rates.map(({ perMs }) => perMs))
+  const badAllowances = ({ allowances = [] }: QuotaPlan) => hasDuplicates(allowances.map(({ per }) => per))
+  return {
+    [`--rate takes at most ${quotaBandwidthsMax} rates, each with a different TIME`]: badRates(spec),
+    [`--plan takes at most ${quotaBandwidthsMax} rates per plan, each with a different TIME`]: plans.some(badRates),
+    [`--plan takes at most ${quotaPlansMax} plans`]: plans.length > quotaPlansMax,
+    '--allowance takes one allowance per period': badAllowances(spec),
+    '--plan-allowance takes one allowance per plan and period': plans.some(badAllowances),
+    [`--key takes at most ${quotaKeysMax} keys`]: keys.length > quotaKeysMax,
+    '--key names the same key twice': hasDuplicates(keys.map(([key]) => key)),
+    [`--initial (${initial}) cannot exceed the smallest burst (${burst})`]: (initial ?? 0) > burst,
+    '--per-key and --parent cannot be combined': perKey && parent !== null,
+    '--per-key and --initial cannot be combined': perKey && initial !== null,
+    '--key requires --per-key': !perKey && keys.length > 0,
+    '--plan requires --per-key': !perKey && plans.some((plan) => plan.bandwidths.length > 0),
+    '--plan-allowance requires --per-key': !perKey && plans.some((plan) => plan.bandwidths.length === 0),
+    '--allowance requires --per-key': !perKey && spec.allowances !== undefined,
+    '--time-zone requires --per-key': !perKey && spec.timeZone !== undefined,
+    '--guaranteed requires --parent': parent === null && guaranteedPercent > 0,
+    '--no-borrow requires --guaranteed': !spec.borrow && guaranteedPercent === 0,
+  }
+}
+
+/** Extracts the spec from a response, which may come from an older version. */
+export function specOf(body: unknown): QuotaSpec {
+  const fields = ['bandwidths', 'allowances', 'timeZone', ...Object.keys(QUOTA_DEFAULTS)]
+  const entries = fields.map((field) => [field, (body as Record<string, unknown>)[field]])
+  return withoutAllowanceDefaults(checkQuotaSpec(Object.fromEntries(entries)))
+}
