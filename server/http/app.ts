@@ -255,11 +255,11 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
 }
 
 /** Resolves when no admitted request is in flight, or after `drainMs`. */
-function waitForInFlight({ intake, clock, limits }: Context): Promise<void> {
+function waitForInFlight({ intake, pending, clock, limits }: Context): Promise<void> {
   const deadlineMs = clock.monotonicMs() + limits.drainMs
   return new Promise((resolve) => {
     const poll = (): void => {
-      if (intake.inFlight === 0 || clock.monotonicMs() >= deadlineMs) resolve()
+      if ((intake.inFlight === 0 && !pending.hasWaitingTakes) || clock.monotonicMs() >= deadlineMs) resolve()
       else clock.after(5, poll)
     }
     poll()

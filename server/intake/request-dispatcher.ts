@@ -218,6 +218,12 @@ export class RequestDispatcher implements Recipient, ClientSession {
     if (this.#needsFlush) this.flush()
   }
 
+  /** If this waiting take is in the log and so cannot be withdrawn, returns true, and calls `then` once it is out. */
+  afterTakeCommits(id: number, then: () => void): boolean {
+    const entry = this.#table.findQueued(takeKey(id))
+    return entry !== undefined && this.#intake.quotas.afterCommit(this, ticketOf(entry), then)
+  }
+
   /** The sender disconnected: sends no more replies. The replica keeps its waiters for a while, in case it retries. */
   close(): void {
     if (this.#closed) return
@@ -321,10 +327,7 @@ export class RequestDispatcher implements Recipient, ClientSession {
       if (!isInLog()) cancel()
       this.flush()
     }
-    const isInLog = (): boolean => {
-      const entry = this.#table.findQueued(takeKey(id))
-      return entry !== undefined && this.#intake.quotas.afterCommit(this, ticketOf(entry), cancelLater)
-    }
+    const isInLog = (): boolean => this.afterTakeCommits(id, cancelLater)
     if (!isInLog()) cancel()
   }
 

@@ -82,6 +82,23 @@ t.test('a read-only principal cannot write, list keys or roles, or take a backup
   for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(fixture, key, route), 200, route)
 })
 
+t.test('grants and anchors need quota:set, and the usage list needs quota:read', async (t) => {
+  const fixture = await AccessFixture.withAuth(t)
+  await fixture.asAdmin('PUT /v1/quotas/x', { perKey: true, allowances: [{ tokens: 1, per: 'month' }] })
+  const { key } = await fixture.key('user')
+  for (const [verb, route, body] of [
+    ['quota:set', 'POST /v1/quotas/x/keys/k/grant', { tokens: 1 }],
+    ['quota:set', 'PUT /v1/quotas/x/keys/k/anchor', { anchor: 2 }],
+    ['quota:set', 'DELETE /v1/quotas/x/keys/k/anchor', undefined],
+    ['quota:read', 'GET /v1/quotas/x/keys', undefined],
+  ] as const) {
+    await fixture.allow('user', `${NAMED_VERBS.filter((other) => other !== verb)}=x`)
+    t.equal(await statusOf(fixture, key, route, body), 403, `${route} without ${verb}`)
+    await fixture.allow('user', `${verb}=x`)
+    t.equal(await statusOf(fixture, key, route, body), 200, route)
+  }
+})
+
 t.test('a route that declares no permission cannot be registered', async (t) => {
   const app = fastify()
   addAuthHooks(app as never, {} as never)

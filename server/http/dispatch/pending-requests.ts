@@ -50,7 +50,7 @@ export class PendingRequests {
   /**
    * Submits a validated operation. Resolves with the final result, or with null if the connection closes first. In that
    * case a waiting acquire is canceled, unless it has an Idempotency-Key: then its place is kept briefly for a retry. A
-   * take that is still unanswered takes nothing, but a key adjustment may still be executed.
+   * take that is not yet in the log takes nothing, but a key adjustment may still be executed.
    *
    * With `pollMs`, a queued acquire resolves with STILL_WAITING after that time. It must have a request token.
    */
@@ -71,6 +71,11 @@ export class PendingRequests {
   /** Ends all waiting acquires and takes with an error. Called when the member starts to shut down. */
   drain(): void {
     for (const pending of [...this.#open]) pending.abortForShutdown()
+  }
+
+  /** After `drain`, only takes that are in the log still wait. */
+  get hasWaitingTakes(): boolean {
+    return [...this.#open].some((pending) => pending.isWaitingTake)
   }
 
   close(): void {
@@ -175,6 +180,10 @@ class PendingRequest implements ReplySink {
     this.#waitingTake = operation.op === OP.take && operation.take.waitMs ? operation.take : null
     this.#generatedIds = generatedIds
     this.#resolve = resolve
+  }
+
+  get isWaitingTake(): boolean {
+    return this.#waitingTake !== null
   }
 
   begin(requester: Requester, timeoutAtMs: number, deadlineMs: number): void {
@@ -305,6 +314,8 @@ class PendingRequest implements ReplySink {
   /** Fails a wait at shutdown. It is canceled, unless it is an acquire that its Idempotency-Key can resume. */
   abortForShutdown(): void {
     if (this.#waiter === null && this.#waitingTake === null) return
+    // SHUTTING_DOWN promises that nothing was taken, so the client would repeat a take that has been charged.
+    if (this.#dispatcher!.afterTakeCommits(this.#header.id, () => this.abortForShutdown())) return
     if (this.#waiter !== null && this.#generatedIds === null) {
       const detail = 'the member is shutting down; repeat the request on another member with the same Idempotency-Key'
       this.#settle(failure('OUTCOME_UNKNOWN', detail, this.#intake.retryAfterMs()))

@@ -99,11 +99,13 @@ function placeOf({ headers, span }: FastifyRequest): { caller: string; ageMs: nu
   return { caller: `${span.principal} ${name}`, ageMs }
 }
 
-/** What identifies the take's retries. Any key is valid, because only its digest is kept. */
-function identityOf({ headers, span }: FastifyRequest): Pick<TakeRequest, 'idempotencyKey' | 'countsAttempts'> {
+/** Adds what identifies the take's retries. Any key is valid, because only its digest is kept. */
+function identified(take: TakeRequest, { headers, span }: FastifyRequest): TakeRequest {
   const key = headers['idempotency-key']
-  if (!key) return {}
-  return { idempotencyKey: `${span.principal}!${key}`, countsAttempts: headers['leasehold-attempt'] !== undefined }
+  if (!key) return take
+  // Every poll of a waiting take can be attempt 1.
+  const countsAttempts = headers['leasehold-attempt'] !== undefined && take.waitMs === undefined
+  return { ...take, idempotencyKey: `${span.principal}!${key}`, countsAttempts }
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
@@ -121,8 +123,7 @@ async function take(
   soleQuota: string | null,
 ): Promise<FastifyReply> {
   const { principal } = request.span
-  const operation = { op: OP.take, principal, take: { ...takeRequest, ...identityOf(request) } }
-  const result = await dispatch(context, request, operation)
+  const result = await dispatch(context, request, { op: OP.take, principal, take: identified(takeRequest, request) })
   if (result === null) return reply.hijack()
   const { code, fields } = result
   if (code === OK) {

@@ -275,7 +275,8 @@ export class CountedTakes {
   #beforeDenial(take: CountedTake, deny: () => void): void {
     const { fingerprint, target, request } = take
     if (take.fenced || fingerprint === NO_FINGERPRINT) deny()
-    else if (target.attempt > 1) this.#fence(take, deny)
+    // An earlier poll of a waiting take may have been withdrawn while it was in the log.
+    else if (target.attempt > 1 || (request.ageMs && !request.countsAttempts)) this.#fence(take, deny)
     // Over HTTP, a retry need not say that it is one.
     else if (take.confirmed || request.countsAttempts) deny()
     else this.#confirm(take, () => (this.#deps.replica.state.wasTaken(fingerprint) ? this.#fence(take, deny) : deny()))
