@@ -4,6 +4,9 @@
  */
 import type { LimitState } from './limit-state.js'
 
+/** Of both values. nginx fails a response that has 4 KiB of headers, and a gateway might then fail open. */
+const HEADER_BYTES_MAX = 2_560
+
 /** The state of a bucket, as reported in rate limit headers. */
 export interface RateLimitState {
   /** Tokens left in the bucket. */
@@ -23,6 +26,7 @@ export interface RateLimitState {
 /**
  * The values of the RateLimit and RateLimit-Policy headers. The first item of each describes all limits together. One
  * item per limit follows, such as `"api:1m"` or `"api:month"`, whose `t` is the time until that limit is whole again.
+ * They are omitted if a very long name would make them exceed HEADER_BYTES_MAX.
  */
 export function rateLimitHeaderValues(
   name: string,
@@ -35,7 +39,8 @@ export function rateLimitHeaderValues(
     states += `, ${rateLimit(`${name}:${one.name}`, one)}`
     policies += `, ${policyItem(`${name}:${one.name}`, one)}`
   }
-  return { rateLimit: states, policy: policies }
+  if (states.length + policies.length <= HEADER_BYTES_MAX) return { rateLimit: states, policy: policies }
+  return { rateLimit: rateLimit(name, state), policy: policyItem(name, smallest ?? state) }
 }
 
 function policyItem(

@@ -221,6 +221,9 @@ t.test('the headers describe all limits together, and then each by itself', asyn
     const { policy } = rateLimitHeaderValues('a', { ...month(limit), limits: [month(limit)] })
     t.equal(policy, `"a";q=${limit};w=2682000, "a:month";q=${limit};w=2682000`)
   }
+  const long = 'a'.repeat(255)
+  const tooLong = rateLimitHeaderValues(long, { ...rate, limits: Array(9).fill(minute) })
+  t.strictSame(tooLong, rateLimitHeaderValues(long, rate), 'nginx would reject all items')
   t.equal(rateLimitHeaderValues('a', { ...rate, limit: 0 }).policy, '"a";q=0;w=60')
   t.equal(rateLimitHeaderValues('a', { ...rate, windowMs: undefined }).policy, '"a";q=60')
   const slowest = { limit: 1e9, remaining: 0, windowMs: 2_678_400e12, resetMs: 2_678_400e12 }
