@@ -1,9 +1,13 @@
 /**
  * The checks in flight on one connection. Like a session, a connection has one dispatcher, which applies admission
  * control and roles, and counts each request. Every check gets exactly one response, within its rule's timeout.
+ *
+ * A take that is in the log cannot be withdrawn. If it is counted after its check has failed or its connection has
+ * closed, it is refunded: the proxy has rejected the request, or repeated the check at another member.
  */
+import { randomUUID } from 'node:crypto'
 import type { ServerResponse } from 'node:http'
-import { CRITICALITY, ERRORS, OP, TAKE } from '@leasehold/protocol'
+import { CRITICALITY, ERRORS, OK, OP, periodsOf, TAKE, TAKEN } from '@leasehold/protocol'
 import { type AuthContext, type Intake, type ReplySink, RequestDispatcher } from '../intake/index.js'
 import type { Outcomes } from './outcomes.js'
 import type { Rule } from './rule.js'
@@ -13,9 +17,15 @@ interface Check {
   readonly rule: Rule
   /** The key of the take in flight, then those to try if it is denied. Null is the key of a shared quota. */
   readonly keys: readonly (string | null)[]
+  /** When its timeout ends, on the monotonic clock. */
+  readonly dueMs: number
   /** Null during the dispatch, in which most checks are decided. */
   cancelTimer: (() => void) | null
 }
+
+/** After these, the next of a check's keys may still have tokens, or room for its usage. */
+const NEXT_KEY_CODES: readonly number[] = [ERRORS.QUOTA_EXCEEDED.wire, ERRORS.LIMIT_REACHED.wire]
+const IGNORE_REPLY = { reply() {}, flush() {} }
 
 export class GatewayConnection implements ReplySink {
   /** Whether the other end is in `--trusted-proxies`. */
@@ -24,6 +34,8 @@ export class GatewayConnection implements ReplySink {
   readonly #outcomes: Outcomes
   readonly #dispatcher: RequestDispatcher
   readonly #checks = new Map<number, Check>()
+  /** Unanswered takes from quotas with allowances, whose checks have ended without admitting the request. */
+  readonly #abandoned = new Map<number, Check>()
   #lastId = 0
   #isClosed = false
 
@@ -40,7 +52,8 @@ export class GatewayConnection implements ReplySink {
     const { quota, cost, plan, timeoutMs } = rule
     const key = keys[0] ?? null
     const id = ++this.#lastId
-    const check: Check = { response, rule, keys, cancelTimer: null }
+    const { clock } = this.#intake
+    const check: Check = { response, rule, keys, dueMs: clock.monotonicMs() + timeoutMs, cancelTimer: null }
     this.#checks.set(id, check)
     const item = plan === undefined ? { quota, cost, key } : { quota, cost, key, plan }
     const header = { id, attempt: 1, remainingMs: timeoutMs, bodyBytes: 0, criticality: CRITICALITY.default }
@@ -48,18 +61,16 @@ export class GatewayConnection implements ReplySink {
     this.#dispatcher.submit({ op: OP.take, take: { mode: TAKE.all, items: [item] } }, header)
     this.#dispatcher.endFrame()
     if (!this.#checks.has(id)) return
-    const { clock } = this.#intake
     // After a stall of this process, the decision may already be in a socket's buffer.
     check.cancelTimer = clock.after(timeoutMs, () => clock.soon(() => this.#timeOut(id)))
   }
 
   answer(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
     const check = this.#remove(id)
-    if (check === undefined) return
-    // A take that was admitted and then waited gets OVERLOADED only when its deadline passes.
-    if (code === ERRORS.OVERLOADED.wire && check.cancelTimer !== null)
+    if (check === undefined) this.#answerAbandoned(id, code === OK ? TAKEN.decode(fields).takenAtMs : undefined)
+    else if (code === ERRORS.OVERLOADED.wire && this.#missedDeadline(check))
       this.#outcomes.undecided(check.response, check.rule)
-    else if (code === ERRORS.QUOTA_EXCEEDED.wire && check.keys.length > 1) this.#tryNextKey(check)
+    else if (check.keys.length > 1 && NEXT_KEY_CODES.includes(code)) this.#tryNextKey(check)
     else this.#outcomes.reply(check.response, check.rule, code, fields)
   }
 
@@ -72,8 +83,37 @@ export class GatewayConnection implements ReplySink {
 
   close(): void {
     this.#isClosed = true
-    for (const id of this.#checks.keys()) this.#remove(id)
-    this.#dispatcher.close()
+    for (const id of this.#checks.keys()) this.#abandon(id, this.#remove(id)!)
+    if (this.#abandoned.size === 0) this.#dispatcher.close()
+  }
+
+  #hasAllowances({ quota }: Rule): boolean {
+    const view = this.#intake.replica.state.quota(quota)
+    return view !== null && periodsOf(view.spec).length > 0
+  }
+
+  /** A take that waited gets OVERLOADED only when its deadline passes, unless the log sheds it. */
+  #missedDeadline({ rule, dueMs, cancelTimer }: Check): boolean {
+    return cancelTimer !== null && (!this.#hasAllowances(rule) || this.#intake.clock.monotonicMs() >= dueMs)
+  }
+
+  #abandon(id: number, check: Check): void {
+    if (this.#hasAllowances(check.rule)) this.#abandoned.set(id, check)
+  }
+
+  /** `takenAtMs` is set if the take was counted. The refund is deferred, because the quota service is not reentrant. */
+  #answerAbandoned(id: number, takenAtMs: number | undefined): void {
+    const check = this.#abandoned.get(id)
+    if (check === undefined) return
+    this.#intake.clock.soon(() => {
+      const { quota, cost } = check.rule
+      if (takenAtMs !== undefined) {
+        const refund = { quota, key: check.keys[0]!, tokens: -cost, takenAtMs, request: randomUUID() }
+        this.#intake.quotas.change(refund, IGNORE_REPLY, 0, 1)
+      }
+      this.#abandoned.delete(id)
+      if (this.#isClosed) this.close()
+    })
   }
 
   /** Deferred, because the quota service is not reentrant. */
@@ -87,7 +127,7 @@ export class GatewayConnection implements ReplySink {
 
   #timeOut(id: number): void {
     const check = this.#remove(id)
-    if (check !== undefined) this.#outcomes.undecided(check.response, check.rule)
+    if (check !== undefined && !this.#outcomes.undecided(check.response, check.rule)) this.#abandon(id, check)
   }
 
   #remove(id: number): Check | undefined {

@@ -21,6 +21,8 @@ export const GATEWAY_LIMITS = {
    */
   timeoutMsFailingClosed: 800,
   timeoutMsMax: 10_000,
+  /** The Retry-After for a key whose usage finds no room. That lasts until an operator acts, or a window ends. */
+  noRoomRetryMs: 60_000,
   requestMs: 10_000,
   checkConnectionsMs: 1_000,
   /** Longer than the idle timeouts of nginx, Traefik and Caddy, so that the gateway closes a connection first. */

@@ -12,7 +12,7 @@ import {
   type Taken,
 } from '@leasehold/protocol'
 import type { Intake } from '../intake/index.js'
-import { sendAdmitted, sendDenied, sendProblem, sendRejection } from './responses.js'
+import { sendAdmitted, sendDenied, sendNoRoom, sendProblem, sendRejection } from './responses.js'
 import type { Rule } from './rule.js'
 
 export class Outcomes {
@@ -36,7 +36,7 @@ export class Outcomes {
     const code = errorOfWire(wire)
     const { detail, cost: costAboveLimit } = FAILURE.decode(fields)
     if (code === 'QUOTA_EXCEEDED') sendDenied(response, rule.quota, EXCEEDED.decode(fields))
-    else if (code === 'NO_QUORUM') this.undecided(response, rule)
+    else if (code === 'NO_QUORUM' || code === 'OUTCOME_UNKNOWN') this.undecided(response, rule)
     // The key's plan can never admit this cost, so there is no Retry-After.
     else if (code === 'INVALID_ARGUMENT' && costAboveLimit !== undefined) sendRejection(response, 'QUOTA_EXCEEDED')
     // Overload never fails open, or a flood could lift the limit.
@@ -47,24 +47,29 @@ export class Outcomes {
     for (const [response, quota, taken] of this.#admitted.splice(0)) sendAdmitted(response, quota, taken)
   }
 
-  /** Responds when the cluster cannot decide. Only a quota that exists fails open, so a typo cannot disable a limit. */
-  undecided(response: ServerResponse, { quota, whenUnavailable }: Rule): void {
+  /**
+   * Responds when the cluster cannot decide, and returns true if that admits the request. Only a quota that exists fails
+   * open, so a typo cannot disable a limit.
+   */
+  undecided(response: ServerResponse, { quota, whenUnavailable }: Rule): boolean {
     const { replica, telemetry, requestLog } = this.#intake
     const spec = replica.state.quota(quota)?.spec
     if (spec === undefined || (!spec.shadow && (whenUnavailable ?? spec.whenUnavailable) === 'deny')) {
       this.fail(response, 'NO_QUORUM', `cannot check ${quota} in time`)
-      return
+      return false
     }
     telemetry.gauge('gateway_admitted_unavailable', ++this.#admittedUnavailable)
     if (requestLog.shouldLog('failed', 0, 'gateway')) telemetry.log('warn', 'gateway check failed open', { quota })
     response.writeHead(204).end()
+    return true
   }
 
   fail(response: ServerResponse, code: ErrorCode, detail: string): void {
     const { telemetry, requestLog } = this.#intake
     if (requestLog.shouldLog('failed', 0, 'gateway'))
       telemetry.log('warn', 'gateway check failed', { code, detail, address: response.req.socket.remoteAddress })
-    if (ERRORS[code].status !== 503) sendProblem(response, code, detail)
+    if (code === 'LIMIT_REACHED') sendNoRoom(response)
+    else if (ERRORS[code].status !== 503) sendProblem(response, code, detail)
     else sendRejection(response, code, { 'Retry-After': retryAfter(this.#intake.retryAfterMs()) })
   }
 }

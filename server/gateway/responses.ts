@@ -12,6 +12,7 @@ import {
   type Taken,
 } from '@leasehold/protocol'
 import { corsHeaders } from './cors.js'
+import { GATEWAY_LIMITS as L } from './limits.js'
 
 export function sendAdmitted(response: ServerResponse, quota: string, taken: Taken): void {
   if (taken.shadow) {
@@ -33,6 +34,17 @@ export function sendDenied(response: ServerResponse, quota: string, exceeded: Ex
   })
 }
 
+/**
+ * The cluster has no room for the key's usage. After a 503, nginx would try the other members, and fail open if the last
+ * one is down.
+ */
+export function sendNoRoom(response: ServerResponse): void {
+  sendRejection(response, 'QUOTA_EXCEEDED', {
+    'Retry-After': retryAfter(L.noRoomRetryMs),
+    'Leasehold-Error': 'LIMIT_REACHED',
+  })
+}
+
 /** Sends an error that the gateway's operator must fix, as a problem document. */
 export function sendProblem(response: ServerResponse, code: ErrorCode, detail: string): void {
   const { title, status, retryable } = ERRORS[code]
@@ -44,5 +56,5 @@ export function sendRejection(response: ServerResponse, code: ErrorCode, headers
   const common = { 'Leasehold-Error': code, 'Cache-Control': 'no-store', 'Content-Length': Buffer.byteLength(body) }
   // A problem document is for the operator, and no web page may read it.
   const cors = body === '' && corsHeaders(response.req.rawHeaders)
-  response.writeHead(ERRORS[code].status, { ...headers, ...common, ...cors }).end(body)
+  response.writeHead(ERRORS[code].status, { ...common, ...headers, ...cors }).end(body)
 }

@@ -137,6 +137,15 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
   await each('the configuration of 0.3.0 still limits', async (t, name) =>
     checkLimits(t, name, await startGateway(t, name, upstreams, { released: true }), failedOpen),
   )
+  t.match(await cli('quota', 'set', 'api/by-key', ...LIMIT, '--allowance', '1000/month'), { code: 0 })
+  await each('the headers of every limit are passed on', async (t, name, port) => {
+    const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }))
+    const items = (item: string) =>
+      new RegExp(`^"api/by-key";${item}, "api/by-key:1d";${item}, "api/by-key:month";${item}$`)
+    const headers = { ratelimit: items('r=\\d+;t=\\d+'), 'ratelimit-policy': items('q=\\d+;w=\\d+') }
+    t.match(responses[3], { status: 429, headers })
+    if (name !== 'traefik') t.match(responses[0], { status: 200, headers })
+  })
   await t.test('a rolling restart fails no request', { timeout: 300_000 }, async (t) => {
     const targets: [string, number][] = []
     for (const name of installed)

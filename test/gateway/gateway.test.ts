@@ -1,8 +1,10 @@
 /** The gateway port of an in-memory member: keys, responses, authentication, outages, shutdown and flags. */
 import { createHash } from 'node:crypto'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { writeFileSync } from 'node:fs'
 import { Agent, type OutgoingHttpHeaders } from 'node:http'
-import { ERRORS, OK } from '@leasehold/protocol'
+import type { Socket } from 'node:net'
+import { ERRORS, OK, OP } from '@leasehold/protocol'
 import { Gateway, type GatewayOptions, TrustedProxies } from '@leasehold/server/gateway'
 import { createIntake, type IntakeOptions } from '@leasehold/server/intake'
 import { createQuotas } from '@leasehold/server/quota'
@@ -282,6 +284,74 @@ t.test('when the cluster does not decide', async (t) => {
   t.equal(telemetry.gauges.get('gateway_admitted_unavailable'), 8)
   const full = await fixture(t, {}, { limits: { inFlightMax: 0 } })
   t.match(await full.check('api/keys?header=k&whenUnavailable=allow'), failure(503, 'OVERLOADED'), 'never fails open')
+})
+
+t.test('allowances', async (t) => {
+  const { clock, held: timers } = holding(9_999)
+  const { check, api, intake } = await fixture(t, {}, { clock })
+  const { replica } = intake
+  const perMonth = (tokens: number) => ({ allowances: [{ tokens, per: 'month' }] })
+  await api('PUT', 'quotas/bill', { ...perMonth(2), perKey: true, plans: { none: perMonth(0) } })
+  const billed = (k: string, rule = SLOW, more = {}) =>
+    check(`bill?trustedHeader=k&${rule}`, { k, 'idempotency-key': 'same' }, more)
+  const used = async (key: string) => (await api('GET', `quotas/bill/keys/${key}`)).limits[0].used
+  t.match(await billed('a'), { status: 204, headers: { ratelimit: /^"bill";r=1;t=\d+, "bill:month";r=1;t=\d+$/ } })
+  t.strictSame([(await billed('a')).status, (await billed('a')).status], [204, 429], 'Idempotency-Key is ignored')
+  const none = { 'retry-after': /^[1-9]\d*$/, 'ratelimit-policy': /^"bill";q=0;w=\d{7}, "bill:month";q=0;w=\d{7}$/ }
+  t.match(await billed('b', `plan=none&${SLOW}`), { status: 429, headers: none })
+
+  const submit = replica.submit.bind(replica)
+  const held: Parameters<typeof submit>[] = []
+  const submitted: number[] = []
+  replica.submit = (...args) => {
+    submitted.push(args[0].op)
+    if (args[0].op === OP.usageTake) held.push(args)
+    else submit(...args)
+  }
+  /** Commits the held take, and waits for its refund. */
+  const commit = async (isRefunded: boolean) => {
+    const [command, to, id, attempt] = held.pop()!
+    submit(command, to, id, attempt, Number.POSITIVE_INFINITY)
+    await until(() => intake.inFlight === 0 && (!isRefunded || submitted.includes(OP.usageAdjust)))
+    await until(() => replica.inFlight === 0)
+    submitted.length = 0
+  }
+  const timedOut = async (key: string, whenUnavailable: string) => {
+    const response = billed(key, `timeoutMs=9999&whenUnavailable=${whenUnavailable}`)
+    await until(() => timers.length === 1 && held.length === 1)
+    timers.pop()!()
+    return response
+  }
+  t.match(await timedOut('closed', 'deny'), failure(503, 'NO_QUORUM'))
+  await commit(true)
+  let isClosed = false
+  const onRequest = (message: unknown) => (message as { socket: Socket }).socket.once('close', () => (isClosed = true))
+  subscribe('http.server.request.start', onRequest)
+  const abort = new AbortController()
+  const aborted = t.rejects(billed('gone', SLOW, { signal: abort.signal }))
+  await until(() => held.length === 1)
+  unsubscribe('http.server.request.start', onRequest)
+  abort.abort()
+  await aborted
+  await until(() => isClosed)
+  await commit(true)
+  t.equal((await timedOut('open', 'allow')).status, 204)
+  await commit(false)
+  t.strictSame([await used('closed'), await used('gone'), await used('open')], [0, 0, 1], 'only admissions are counted')
+
+  for (const [code, status] of [
+    ['LIMIT_REACHED', 429],
+    ['OVERLOADED', 503],
+    ['OUTCOME_UNKNOWN', 204],
+  ] as const) {
+    const response = billed('c', `whenUnavailable=allow&${SLOW}`)
+    await until(() => held.length === 1)
+    const [, to, id, attempt] = held.pop()!
+    to.reply(id, attempt, ERRORS[code].wire, ['', 0])
+    to.flush()
+    const { status: got, headers } = await response
+    t.strictSame([got, headers['leasehold-error']], [status, status === 204 ? undefined : code], code)
+  }
 })
 
 t.test('shutdown answers the checks in flight, and does not wait for one that hangs', async (t) => {
