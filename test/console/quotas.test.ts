@@ -33,6 +33,18 @@ t.test('a key is over its limit if even its lowest possible rate exceeds the slo
   t.strictSame([over(11, { plan: 'pro' }), over(11, { plan: 'constructor' })], [false, true])
 })
 
+t.test('a plan shows its rates and allowances, and one without rates is never over them', async (t) => {
+  const free = { bandwidths: [], allowances: [{ tokens: 0, per: 'day' }] } as const
+  const pro = { bandwidths: [per(60, 60_000)], allowances: [{ tokens: 1_000, per: 'month' }] } as const
+  t.strictSame([free, pro].map(model.formatPlan), ['0 per calendar day', '60/min, 1,000 per calendar month'])
+  t.strictSame([quota('q'), quota('q', free), quota('q', { plans: { pro } })].map(model.hasAllowances), [
+    false,
+    true,
+    true,
+  ])
+  t.equal(model.isOverLimit(quota('q', free), { key: 'k', ratePerS: 1e9, errorPerS: 0 }), false)
+})
+
 t.test('the ticks of a chart show seconds if they are less than a minute apart', async (t) => {
   const time = new Date(2026, 0, 1, 9, 5, 30).getTime()
   t.strictSame([formatTick(time, 30_000), formatTick(time, 60_000)], ['09:05:30', '09:05'])

@@ -71,11 +71,12 @@ export function BlockAction({ name, quotaKey: key, isBlocked }: KeyProps & { isB
   )
 }
 
-export function ResetAction({ name, quotaKey: key }: KeyProps): JSX.Element | null {
+export function ResetAction({ name, quotaKey: key, hasUsage }: KeyProps & { hasUsage: boolean }): JSX.Element | null {
   if (!useMay()('quota:set', name) || !fitsInPath(key)) return null
   return (
     <Action label="Reset" name={key} done="Reset the key." run={send('POST', path`quotas/${name}/keys/${key}/reset`)}>
       The key's bucket is refilled, so it can spend a full burst at once. A block stays in effect.
+      {hasUsage && ' Its usage in the current calendar windows is erased, also from usage reports.'}
     </Action>
   )
 }

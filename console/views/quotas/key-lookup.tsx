@@ -1,6 +1,6 @@
 /** Looks up one key of a per-key quota: its remaining tokens, plan and block. A lookup takes no tokens. */
 import type { Body } from '@leasehold/server/bodies'
-import type { JSX } from 'preact'
+import { Fragment, type JSX } from 'preact'
 import { ApiError, path, request } from '../../api/request.js'
 import { usePoll } from '../../api/use-poll.js'
 import { setParams } from '../../app/route.js'
@@ -11,7 +11,7 @@ import { Badge } from '../../ui/notice.js'
 import { Search } from '../../ui/search.js'
 import { Text } from '../../ui/text.js'
 import { BlockAction, ResetAction } from './actions.js'
-import { bandwidthsOf, fitsInPath, formatLimit, type Quota } from './model.js'
+import { fitsInPath, formatPlan, hasAllowances, planOf, type Quota } from './model.js'
 import { Level, QuotaLink } from './parts.js'
 
 type KeyState = Body<'KeyState'>
@@ -49,11 +49,10 @@ function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.
   const poll = usePoll<KeyState>(path`quotas/${name}/keys/${quotaKey}`)
   const redirect = quota.keys.find(([key]) => key === quotaKey)?.[1]
   // Every string is a valid key with a full bucket, so a typo would look like a healthy customer.
-  const isUnused =
-    !isTopKey && redirect === undefined && poll.data?.plan === null && poll.data.remaining >= poll.data.limit
+  const isUnused = !isTopKey && redirect === undefined && poll.data !== undefined && looksUnused(poll.data)
   return (
     <Loaded poll={poll}>
-      {({ remaining, limit, resetMs, plan, blockedMs, pausedMs }) => (
+      {({ remaining, limit, resetMs, limits = [], plan, anchor, blockedMs, pausedMs }) => (
         <>
           <dl>
             <dt>Remaining</dt>
@@ -63,21 +62,33 @@ function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.
               {(blockedMs ?? pausedMs) === undefined && isUnused && (
                 <>
                   <Badge>No sign of use</Badge>
-                  <span class="muted">Its bucket is full, and it is not a top key. Check the spelling.</span>
+                  <span class="muted">It has all its tokens, and it is not a top key. Check the spelling.</span>
                 </>
               )}
               {(blockedMs ?? pausedMs) === undefined && !isUnused && (
                 <>
                   <Level tokens={remaining} burst={limit} />
-                  {resetMs > 0 && <span class="muted">full in {formatDuration(resetMs)}</span>}
+                  {resetMs > 0 && limits.length === 0 && <span class="muted">full in {formatDuration(resetMs)}</span>}
                 </>
               )}
             </dd>
+            {limits.map((one) => (
+              <Fragment key={one.name}>
+                <dt>{one.kind === 'rate' ? `Rate per ${one.name}` : `This ${one.name}`}</dt>
+                <Limit {...one} />
+              </Fragment>
+            ))}
+            {anchor !== undefined && (
+              <>
+                <dt>Months start</dt>
+                <dd>On day {anchor}</dd>
+              </>
+            )}
             <dt>{redirect === undefined ? 'Plan' : 'Takes from'}</dt>
             {redirect === undefined ? (
               <dd>
                 {plan === null ? 'None assigned' : <Text>{plan}</Text>}
-                <span class="muted">{formatLimit(bandwidthsOf(quota, plan))}</span>
+                <span class="muted">{formatPlan(planOf(quota, plan))}</span>
               </dd>
             ) : (
               <dd>
@@ -86,12 +97,26 @@ function Key({ quota, quotaKey, isTopKey }: Props & { isTopKey: boolean }): JSX.
             )}
           </dl>
           <div class="actions">
-            {redirect === undefined && <ResetAction name={name} quotaKey={quotaKey} />}
+            {redirect === undefined && <ResetAction name={name} quotaKey={quotaKey} hasUsage={hasAllowances(quota)} />}
             <BlockAction name={name} quotaKey={quotaKey} isBlocked={blockedMs !== undefined} />
           </div>
         </>
       )}
     </Loaded>
+  )
+}
+
+const looksUnused = ({ plan, anchor, remaining, limit, limits = [] }: KeyState): boolean =>
+  plan === null && anchor === undefined && remaining >= limit && limits.every(({ used }) => !used)
+
+function Limit({ remaining, limit, resetMs, used }: Body<'LimitState'>): JSX.Element {
+  const time = formatDuration(resetMs)
+  return (
+    <dd>
+      <Level tokens={remaining} burst={limit} />
+      {used !== undefined && <span class="muted">{`${formatNumber(used)} used, resets in ${time}`}</span>}
+      {used === undefined && resetMs > 0 && <span class="muted">full in {time}</span>}
+    </dd>
   )
 }
 

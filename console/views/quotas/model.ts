@@ -1,6 +1,6 @@
 /** Quotas as the HTTP API returns them, and what the view derives from them: limits, states and the hierarchy. */
 
-import type { Bandwidth } from '@leasehold/protocol'
+import type { Bandwidth, QuotaPlan } from '@leasehold/protocol'
 import type { Body, ListPage } from '@leasehold/server/bodies'
 import { formatDuration, formatNumber } from '../../ui/format.js'
 
@@ -15,6 +15,15 @@ const PERIODS: Readonly<Record<number, string>> = { 1000: 's', 60000: 'min', 360
 export const formatLimit = (bandwidths: readonly Bandwidth[]): string =>
   bandwidths.map(({ tokens, perMs }) => `${formatNumber(tokens)}/${PERIODS[perMs] ?? formatDuration(perMs)}`).join(', ')
 
+/** `60/min, 1,000 per calendar month`. */
+export const formatPlan = ({ bandwidths, allowances = [] }: QuotaPlan): string =>
+  [formatLimit(bandwidths), ...allowances.map(({ tokens, per }) => `${formatNumber(tokens)} per calendar ${per}`)]
+    .filter(Boolean)
+    .join(', ')
+
+export const hasAllowances = (quota: Quota): boolean =>
+  [quota, ...Object.values(quota.plans ?? {})].some(({ allowances }) => allowances !== undefined)
+
 export const formatRate = (perS: number): string => `${formatNumber(perS < 0.001 ? 0 : perS)}/s`
 
 /** The rate that can be sustained: that of the slowest bandwidth. */
@@ -24,13 +33,13 @@ export const sustainedPerS = (bandwidths: readonly Bandwidth[]): number =>
 /** The most tokens that can be available at once. */
 export const burstOf = (bandwidths: readonly Bandwidth[]): number => Math.min(...bandwidths.map(({ burst }) => burst))
 
-/** The bandwidths of a plan, or the quota's own if it has no such plan. */
-export const bandwidthsOf = ({ plans = {}, bandwidths }: Quota, plan: string | null = null): readonly Bandwidth[] =>
-  plan !== null && Object.hasOwn(plans, plan) ? plans[plan]!.bandwidths : bandwidths
+/** The limits of a plan, or the quota's own if it has no such plan. */
+export const planOf = (quota: Quota, plan: string | null = null): QuotaPlan =>
+  plan !== null && Object.hasOwn(quota.plans ?? {}, plan) ? quota.plans![plan]! : quota
 
 /** Whether a key certainly requests more than its assigned plan, or else the quota's own limit, sustains. */
 export const isOverLimit = (quota: Quota, { ratePerS, errorPerS, plan }: TopKey): boolean =>
-  ratePerS - errorPerS > sustainedPerS(bandwidthsOf(quota, plan))
+  ratePerS - errorPerS > sustainedPerS(planOf(quota, plan).bandwidths)
 
 /** A saturated bucket keeps refilling, so it is rarely seen at exactly zero. */
 const EXHAUSTED_FRACTION = 0.05

@@ -35,6 +35,7 @@ export function Level({ tokens, burst, isPaused }: { tokens: number; burst: numb
 
 export function QuotaLevel({ quota }: { quota: Quota }): JSX.Element {
   const burst = burstOf(quota.bandwidths)
-  if (quota.perKey) return <span class="muted">Up to {formatNumber(burst)} per key</span>
+  const most = Math.min(burst, ...(quota.allowances ?? []).map(({ tokens }) => tokens))
+  if (quota.perKey) return <span class="muted">Up to {formatNumber(most)} per key</span>
   return <Level tokens={quota.available} burst={burst} isPaused={quota.pausedMs !== undefined} />
 }

@@ -14,11 +14,12 @@ import { Text } from '../../ui/text.js'
 import { BlockAction, useMayControl } from './actions.js'
 import { KeyLookup } from './key-lookup.js'
 import {
-  bandwidthsOf,
   burstOf,
-  formatLimit,
+  formatPlan,
   formatRate,
+  hasAllowances,
   isOverLimit,
+  planOf,
   type Quota,
   type Top,
   type TopKey,
@@ -101,7 +102,7 @@ function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }
           title: 'Limit',
           cell: ({ plan }) => (
             <>
-              {formatLimit(bandwidthsOf(quota, plan))} <span class="muted">{plan}</span>
+              {formatPlan(planOf(quota, plan))} <span class="muted">{plan}</span>
             </>
           ),
         },
@@ -126,23 +127,32 @@ function TopKeys({ quota, top: { keys, totalPerS } }: { quota: Quota; top: Top }
 function KeyBadge({ quota, row }: { quota: Quota; row: TopKey }): JSX.Element {
   if (row.blockedMs !== undefined) return <Badge tone="bad">Blocked</Badge>
   if (quota.pausedMs !== undefined) return <Badge tone="bad">Paused</Badge>
-  if (!isOverLimit(quota, row)) return <Badge tone="good">Within limit</Badge>
+  if (!isOverLimit(quota, row)) {
+    // The top keys have only rates, and a key may have used up its allowance.
+    if (!hasAllowances(quota)) return <Badge tone="good">Within limit</Badge>
+    return <Badge>{planOf(quota, row.plan).bandwidths.length > 0 ? 'Within rate' : 'No rate limit'}</Badge>
+  }
   // The takes of a key without an assigned plan may name one, which the API does not report.
   const isCertain = row.plan !== undefined || Object.keys(quota.plans ?? {}).length === 0
   return <Badge tone="bad">{isCertain ? 'Over limit' : 'Over default limit'}</Badge>
 }
 
 function Plans({ quota }: { quota: Quota }): JSX.Element {
+  const zone = hasAllowances(quota) ? `. Calendar windows are in ${quota.timeZone ?? 'UTC'}` : ''
+  const burst = (plan: string | null): string => {
+    const { bandwidths } = planOf(quota, plan)
+    return bandwidths.length > 0 ? formatNumber(burstOf(bandwidths)) : 'No limit'
+  }
   return (
-    <Card title="Plans" note="A key's assigned plan overrides the one that a take names">
+    <Card title="Plans" note={`A key's assigned plan overrides the one that a take names${zone}`}>
       <Table
         label="Plans"
         rows={[null, ...Object.keys(quota.plans ?? {})]}
         rowKey={(plan) => plan ?? ''}
         columns={[
           { title: 'Plan', cell: (plan) => (plan === null ? 'Default' : <Text>{plan}</Text>) },
-          { title: 'Limit per key', cell: (plan) => formatLimit(bandwidthsOf(quota, plan)) },
-          { title: 'Burst', kind: 'number', cell: (plan) => formatNumber(burstOf(bandwidthsOf(quota, plan))) },
+          { title: 'Limit per key', cell: (plan) => formatPlan(planOf(quota, plan)) },
+          { title: 'Burst', kind: 'number', cell: burst },
         ]}
       />
     </Card>

@@ -8,7 +8,7 @@ import { Loaded } from '../../ui/loaded.js'
 import { Search } from '../../ui/search.js'
 import { Pager, Table } from '../../ui/table.js'
 import { QuotaDetail } from './detail.js'
-import { formatLimit, type QuotaPage, type TreeRow, toTree } from './model.js'
+import { formatPlan, type QuotaPage, type TreeRow, toTree } from './model.js'
 import { QuotaBadges, QuotaLevel, QuotaLink } from './parts.js'
 
 const PAGE_SIZE = 50
@@ -37,7 +37,7 @@ function QuotaList({ params: { prefix, after } }: ViewProps): JSX.Element {
                   rowKey={({ quota }) => quota.name}
                   columns={[
                     { title: 'Name', cell: (row) => <TreeName {...row} /> },
-                    { title: 'Limit', cell: ({ quota }) => formatLimit(quota.bandwidths) },
+                    { title: 'Limit', cell: ({ quota }) => formatPlan(quota) },
                     { title: 'Available', cell: ({ quota }) => <QuotaLevel quota={quota} /> },
                     { title: 'State', cell: ({ quota }) => <QuotaBadges quota={quota} /> },
                   ]}

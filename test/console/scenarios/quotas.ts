@@ -122,3 +122,23 @@ export async function perKeyQuotas(t: Test, fixture: ConsoleFixture): Promise<vo
   t.equal(await page.locator('main:focus, main :focus').count(), 1, 'the focus outlives the button')
   t.equal((await client.getKey('qk/api', LONGEST)).blockedMs, 0)
 }
+
+export async function allowances(t: Test, fixture: ConsoleFixture): Promise<void> {
+  const { client } = fixture
+  const pro = { bandwidths: ['600/day'], allowances: ['100000/month'] } as const
+  await client.setQuota('qa/api', {
+    perKey: true,
+    allowances: ['1000/month'],
+    timeZone: 'Europe/Berlin',
+    plans: { pro },
+  })
+  await client.setKeyPlan('qa/api', 'paying', 'pro')
+  for (const key of ['free', 'paying']) await client.admit('qa/api', key, 5)
+  const page = await fixture.open('#/quotas?prefix=qa/')
+  await row(page, 'Quotas', 'qa/api').waitFor()
+  t.match(await row(page, 'Quotas', 'qa/api').innerText(), /1,000 per calendar month\s+Up to 1,000 per key/)
+  await page.evaluate('location.hash = "#/quotas?name=qa%2Fapi&key=paying"')
+  await card(page, 'Look up a key').getByText('99,995 of 100,000').waitFor()
+  await row(page, 'Top keys', 'free').getByText('No rate limit').waitFor()
+  t.match(await card(page, 'Plans').innerText(), /Europe\/Berlin.*No limit.*600\/day, 100,000 per calendar month/s)
+}
