@@ -229,8 +229,10 @@ class OutageTest(MiddlewareCase):
     def test_only_probes_reach_a_cluster_that_is_down(self):
         now = [time.monotonic()]
         self.enter(mock.patch("time.monotonic", lambda: now[0]))
-        stub = Stub(self, lambda request: None)
+        stub = Stub(self, lambda request: forward(self.member, request))
         app = self.limit(url=stub.url, when_unavailable="deny")
+        get(app, "192.0.2.1")  # It shows that the quota has no allowances, so there is nothing to refund.
+        stub.handle, stub.requests = lambda request: None, []
         for requests in (2, 3, 4):
             self.assertEqual({(one[0], one[1]["retry-after"]) for one in (get(app) for _ in range(50))}, {(503, "1")})
             self.assertEqual(len(stub.requests), requests)

@@ -150,9 +150,6 @@ class PoolTest(Case):
 class ReadmeTest(Case):
     def test_examples(self):
         member = shared_member()
-        member.api(
-            "PUT", "/v1/quotas/api", perKey=True, bandwidths=daily(100), plans={"pro": {"bandwidths": daily(999)}}
-        )
         member.fill_pool("ingest", 3)
         blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / "python/README.md").read_text(), re.S | re.M)
         scope = {}

@@ -6,9 +6,11 @@ from .client import AsyncClient, Client
 from .errors import InvalidArgumentError, LeaseHeldError, LeaseholdError, LeaseLostError, QuotaExceededError
 from .lease import AsyncLease, BlockOptions, Decision, Lease, LeaseOptions, Renewal
 from .lease_info import LeaseHolder, LeaseInfo
+from .limits import KeyState, Limit, Period, Usage
 from .names import lease_name
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, AsyncReservation, Quota, QuotaItem, Reservation
+from .quota_settings import Plan, QuotaSettings
 from .shards import Shard, ShardWorker
 
 __version__ = "0.4.0"
@@ -25,6 +27,7 @@ __all__ = [
     "Client",
     "Decision",
     "InvalidArgumentError",
+    "KeyState",
     "Lease",
     "LeaseBlock",
     "LeaseHeldError",
@@ -33,13 +36,18 @@ __all__ = [
     "LeaseLostError",
     "LeaseOptions",
     "LeaseholdError",
+    "Limit",
+    "Period",
+    "Plan",
     "Pool",
     "Quota",
     "QuotaExceededError",
     "QuotaItem",
+    "QuotaSettings",
     "Renewal",
     "Reservation",
     "Shard",
     "ShardWorker",
+    "Usage",
     "lease_name",
 ]

@@ -4,13 +4,15 @@ That take waits at the member, in order with those of other clients. It first as
 if the last response showed spare ones, or if a shared quota refills several per turn. Otherwise a client would be
 limited to one take per round trip, or per turn, while a Node.js client draws for all of its takes at once.
 
+A take that an allowance denies may have to wait for weeks, so it moves to a queue for its plan and cost, and lets
+smaller takes pass.
+
 Invariant: a queue exists while it has takes, and whoever changes its first take wakes the new one.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 import time
 import uuid
@@ -20,9 +22,10 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
 
 from ._runtime import AsyncioRuntime, Runtime, Wakeup, lock
-from ._takes import Admission, Take, admission_of, take_call
+from ._take_request import TakeRequest, refund
+from ._takes import TOKENS_MAX, Admission, Take
 from ._transport import Transport, jitter
-from .errors import LeaseholdError
+from .errors import InvalidArgumentError, LeaseholdError
 
 _POLLS_PER_SECOND = 50
 _UPGRADE_CHECK_INTERVAL = 10.0
@@ -38,6 +41,8 @@ class _Waiter:
     in_batch: bool = False
     """A request for its tokens is in flight, so it stays even if its wait has ended."""
     admission: Admission | None = None
+    """Its share of another take's response."""
+    abandoned: bool = False
 
 
 @dataclass
@@ -52,7 +57,7 @@ class _Queue:
     def learn(self, take: Take, admission: Admission | None) -> None:
         self.plan, self.spare, self.turn = take.plan, 0, 0
         if admission:
-            self.spare = admission.remaining if admission.charged else admission.limit
+            self.spare = min(TOKENS_MAX, admission.remaining if admission.charged else admission.limit)
             if take.key is None and admission.reset > 0:
                 rate = (admission.limit - admission.remaining) / admission.reset
                 self.turn = min(int(rate * _TURN), admission.limit // 2)
@@ -89,12 +94,15 @@ _states: weakref.WeakKeyDictionary[Runtime, _ClientState] = weakref.WeakKeyDicti
 class WaitingTake:
     """One take with a wait. `timeout` bounds its requests beyond that wait."""
 
-    def __init__(self, transport: Transport, path: str, take: Take, wait: float, timeout: float) -> None:
-        self._transport, self._path, self._timeout = transport, path, timeout
+    def __init__(self, transport: Transport, name: str, take: Take, wait: float, timeout: float) -> None:
+        self._transport, self._name, self._timeout = transport, name, timeout
+        self._request = self._new_request(take)
         runtime, self._since = transport.runtime, time.monotonic()
         self._waiter = _Waiter(take, self._since + wait, runtime.wakeup())
         # A take on an event loop that has stopped must not hold up those on another.
-        self._target = path, take.key, asyncio.get_running_loop() if isinstance(runtime, AsyncioRuntime) else None
+        loop = asyncio.get_running_loop() if isinstance(runtime, AsyncioRuntime) else None
+        self._key_target = name, take.key, loop
+        self._target: Hashable = self._key_target
         with lock():
             self._state = _states.get(runtime) or _states.setdefault(runtime, _ClientState())
 
@@ -103,13 +111,41 @@ class WaitingTake:
         try:
             try:
                 admission = await self._wait_in_queue()
+                if admission is not None and self._moves(admission):
+                    self._leave()
+                    self._target = self._key_target, self._waiter.take.plan, self._waiter.take.cost
+                    admission = await self._wait_in_queue()
             finally:
                 self._leave()
         except BaseException:
             self._leave()  # A signal handler may have interrupted the first.
             raise
         # After a timeout, one last request decides, so that a slow queue or an outage is not reported as a denial.
-        return await self._send(self._waiter.take) if admission is None else admission
+        return await self._send(self._request) if admission is None else admission
+
+    def abandon(self) -> None:
+        """Refunds what was counted for this take, or will be by a batch that is in flight."""
+        with lock():
+            self._waiter.abandoned = True
+            self._refund_share(self._waiter)
+        self._request.abandon()
+
+    def _refund_share(self, waiter: _Waiter) -> None:
+        if waiter.abandoned and waiter.admission is not None:
+            refund(self._transport, [(self._name, waiter.take)], waiter.admission)
+
+    def _new_request(self, take: Take) -> TakeRequest:
+        return TakeRequest(self._transport, [(self._name, take)])
+
+    def _is_final(self, admission: Admission) -> bool:
+        """No window admits a cost above an allowance. Only an operator could, so a wait might never end."""
+        too_large = any(one.kind == "allowance" and one.limit < self._waiter.take.cost for one in admission.limits)
+        return bool(admission) or too_large or admission.retry_after > self._waiter.deadline - time.monotonic()
+
+    def _moves(self, admission: Admission) -> bool:
+        """Whether it goes on waiting in the queue for its plan and cost."""
+        lacks_allowance = any(one.kind == "allowance" and one.exhausted for one in admission.limits)
+        return lacks_allowance and self._target is self._key_target and not self._is_final(admission)
 
     async def _wait_in_queue(self) -> Admission | None:
         waiter = self._waiter
@@ -165,22 +201,28 @@ class WaitingTake:
                     cost, deadline = cost + waiter.take.cost, min(deadline, waiter.deadline)
                     batch.append(waiter)
                     waiter.in_batch = True
-            admission, take = None, replace(self._waiter.take, cost=cost)
-            if len(batch) > 1:
-                # After an error, each take gets its own answer: the burst may have been lowered.
-                with contextlib.suppress(LeaseholdError):
-                    admission = await (self._long_poll(take, deadline) if waits else self._send(take))
-            if admission:
+            if len(batch) > 1 and (admission := await self._request_batch(cost, deadline if waits else None)):
                 with lock():
-                    queue.learn(take, admission)
+                    queue.learn(self._waiter.take, admission)
                     for waiter in batch:
                         waiter.admission = replace(admission, charged=waiter.take.cost if admission.charged else 0)
+                        self._refund_share(waiter)
         finally:
             for waiter in batch:
                 waiter.in_batch = False
                 # Each admitted take wakes the next as it leaves, so they return in order.
                 if waiter.admission is None or waiter is queue.first:
                     waiter.wakeup.set()
+
+    async def _request_batch(self, cost: int, deadline: float | None) -> Admission | None:
+        request = self._new_request(replace(self._waiter.take, cost=cost))
+        try:
+            return await (self._send(request) if deadline is None else self._long_poll(request, deadline))
+        except BaseException as error:
+            request.abandon()
+            if not isinstance(error, LeaseholdError):
+                raise
+            return None  # Each take gets its own answer: the burst may have been lowered.
 
     @property
     def _polling(self) -> bool:
@@ -189,43 +231,41 @@ class WaitingTake:
     async def _wait_at_member(self) -> Admission | None:
         take, deadline, spread = self._waiter.take, self._waiter.deadline, 0.005
         while True:
-            admission = await (self._poll() if self._polling else self._long_poll(take, deadline))
+            admission = await (self._poll() if self._polling else self._long_poll(self._request, deadline))
             left = deadline - time.monotonic()
             if admission is None:
                 if left <= 0:
                     return None
                 continue
-            if admission or admission.retry_after > left:
+            if not admission:
+                self._request = self._new_request(take)  # Only a denial shows that the last one was not charged.
+            if self._is_final(admission) or self._moves(admission):
                 return admission
-            # A key can be reset or unblocked at any time. Callers that keep losing a race for tokens spread out.
+            # A key can be reset, unblocked or granted tokens at any time. Callers that keep losing a race spread out.
             delay = min(admission.retry_after, max(1.0, len(self._state.queues) / _POLLS_PER_SECOND))
             spread = min(1.0, spread * 2)
-            await self._transport.runtime.sleep(min(left, delay + jitter.uniform(0, spread)))
+            await self._transport.runtime.sleep(max(0.0, min(left, delay + jitter.uniform(0, spread))))
 
-    async def _long_poll(self, take: Take, deadline: float) -> Admission | None:
+    async def _long_poll(self, request: TakeRequest, deadline: float) -> Admission | None:
         """Returns None if there is no decision."""
-        call = take_call(self._path, take, repeatable=True)
-        call.headers = {"Idempotency-Key": uuid.uuid4().hex, "Leasehold-Caller": self._state.caller}
-        call.waiting_since = self._since
         try:
-            reply = await self._transport.wait(call, deadline, self._target, self._timeout)
+            return await request.wait(self._state.caller, self._since, deadline, self._target, self._timeout)
         except LeaseholdError as error:
-            if error.code != "LIMIT_REACHED":
+            if error.code == "LIMIT_REACHED":
+                return await self._send(request)  # The member's queue may be full, which is not an outage.
+            if not isinstance(error, InvalidArgumentError) or "waitMs" not in str(error):
                 raise
-            return await self._send(take)  # The member's queue is full, which is not an outage.
-        if reply.code == "INVALID_ARGUMENT" and "waitMs" in str(reply.body.get("detail")):
-            self._state.poll_until = time.monotonic() + _UPGRADE_CHECK_INTERVAL
-            return None
-        return None if reply.code == "STILL_WAITING" else admission_of(reply)
+        self._state.poll_until = time.monotonic() + _UPGRADE_CHECK_INTERVAL
+        return None
 
     async def _poll(self) -> Admission | None:
         try:
-            return await self._send(self._waiter.take)
+            return await self._send(self._request)
         except LeaseholdError as error:
             if not error.retryable or (left := self._waiter.deadline - time.monotonic()) <= 0:
                 raise
             await self._transport.runtime.sleep(min(left, jitter.uniform(0.1, 1.0)))
             return None
 
-    async def _send(self, take: Take) -> Admission:
-        return admission_of(await self._transport.send(take_call(self._path, take, repeatable=True), self._timeout))
+    async def _send(self, request: TakeRequest) -> Admission:
+        return await request.send(self._timeout, repeat=True)

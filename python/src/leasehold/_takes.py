@@ -1,14 +1,16 @@
-"""A take's arguments and result, and the request for a take that does not wait."""
+"""A take's arguments and result."""
 
 from __future__ import annotations
 
 import numbers
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from typing import Any
 from uuid import UUID
 
-from ._transport import Call, Reply
+from ._transport import Reply
 from .errors import InvalidArgumentError
+from .limits import Limit, exhausted_in, limits_of
 
 Key = str | int | UUID
 """A rate-limit key. An integer or a UUID selects the same bucket as its string form."""
@@ -23,11 +25,11 @@ class Admission:
 
     admitted: bool
     charged: int
-    """The tokens charged. 0 if denied, or if admitted by `shadow` or `whenUnavailable`."""
+    """The tokens charged. 0 if denied, or admitted by `whenUnavailable`, or by `shadow` without allowances."""
     remaining: int
     limit: int
     reset: float
-    """The time until the bucket is full."""
+    """The time until `remaining` equals `limit` again. Both are the smallest of all limits."""
     retry_after: float
     reason: str | None
     """Either "paused" or "blocked", if that caused the denial."""
@@ -35,7 +37,16 @@ class Admission:
     """The quota that denied a `take_all`."""
     headers: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """RateLimit, RateLimit-Policy and Retry-After, by lowercase name, for the response to your own caller."""
+    limits: tuple[Limit, ...] = ()
+    """Each of the key's rates and allowances. Empty if the only limit is one rate."""
     _failed_open: bool = field(default=False, compare=False, repr=False)
+    _taken_at_ms: int | None = field(default=None, compare=False, repr=False)
+    """Set if the take was counted. It directs a settle to the take's window."""
+
+    @property
+    def exhausted(self) -> tuple[str, ...]:
+        """The names of the `limits` that denied the take."""
+        return exhausted_in(self.limits)
 
     def __bool__(self) -> bool:
         return self.admitted
@@ -84,21 +95,20 @@ def check_key(key: Key) -> str:
     return text
 
 
-def take_call(path: str, take: Take, repeatable: bool) -> Call:
-    """The cluster does not deduplicate takes, so a repeated one may be charged twice."""
-    return Call("POST", f"{path}/take", dict(vars(take)), expect=("taken",), repeatable=repeatable)
+def settle_body(take: Take, admission: Admission, actual: int) -> dict[str, Any]:
+    body = {"key": take.key, "reserved": admission.charged, "actual": actual}
+    # Members before 0.4.0 reject these fields.
+    return body if admission._taken_at_ms is None else {**body, "takenAtMs": admission._taken_at_ms, "plan": take.plan}
 
 
 def admission_of(reply: Reply) -> Admission:
-    """Raises any error other than a denial."""
-    if reply.code not in (None, "QUOTA_EXCEEDED"):
-        raise reply.error()
+    """The reply must be an admission or a denial."""
     get = reply.body.get
     # Callers that pace themselves by the headers would obey a shadow limit. Members before 0.4.0 send them anyway.
     names = () if get("how") == "shadow" else ("ratelimit", "ratelimit-policy", "retry-after")
     return Admission(
         admitted=reply.code is None,
-        charged=get("taken", 0) if get("how") in ("key", "exact") else 0,
+        charged=get("taken", 0) if get("how") in ("key", "exact") or "takenAtMs" in reply.body else 0,
         remaining=get("remaining", 0),
         limit=get("limit", 0),
         reset=get("resetMs", 0) / 1000,
@@ -106,5 +116,7 @@ def admission_of(reply: Reply) -> Admission:
         reason=get("reason"),
         quota=get("quota"),
         headers={name: reply.headers[name] for name in names if name in reply.headers},
+        limits=limits_of(reply.body),
         _failed_open=get("how") == "unavailable",
+        _taken_at_ms=get("takenAtMs"),
     )

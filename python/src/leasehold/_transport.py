@@ -18,6 +18,7 @@ from ._config import Endpoint, Secrets, log
 from ._failures import DeadlineError, NetworkError, is_interruption, is_io_failure
 from ._http import Connection
 from ._lanes import Lane, Lanes
+from ._refunds import Refunds
 from ._runtime import Runtime, Wakeup, lock
 from .errors import InvalidArgumentError, LeaseholdError
 
@@ -31,6 +32,7 @@ _PATIENCE_FACTOR = 2.5  # On a slow cluster, a write takes one or two round trip
 _PATIENCE_MAX = 10.0
 _IDLE_CONNECTIONS_MAX = 64
 _UNANSWERED_MAX = 3
+_ATTEMPT_MAX = 65535
 _CLEANUPS_MAX = 4096
 _FAILOVER = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN", "WRONG_CLUSTER"}
 
@@ -66,6 +68,8 @@ class Call:
     """A write that does not wait in a queue, and so takes as long as the cluster's log. Late replies count too."""
     waiting_since: float | None = None
     """The `time.monotonic()` that sets a waiting take's place in the queue, at any member."""
+    attempts: int | None = None
+    """The attempts so far, if their numbers must keep rising from one poll or `send` to the next."""
     maybe_executed: bool = False
 
 
@@ -153,6 +157,7 @@ class _ProcessState:
         self.idle: dict[Endpoint, list[Connection]] = {endpoint: [] for endpoint in endpoints}
         self.cleanups: deque[Call] = deque(maxlen=_CLEANUPS_MAX)
         self.lanes = Lanes()
+        self.refunds = Refunds(len(endpoints))
         self.warned_at = -math.inf
         self.budget = 10.0
         self.last_retry = -math.inf
@@ -176,6 +181,8 @@ class Transport:
         self._process = _ProcessState(new_runtime(), endpoints)
         self._cluster_id: str | None = None
         self._closed = False
+        self.counted: dict[tuple[str, ...], bool] = {}
+        """Whether the cluster counts, and so deduplicates, a take from these quotas. See `TakeRequest`."""
 
     @property
     def _state(self) -> _ProcessState:
@@ -191,6 +198,10 @@ class Transport:
     @property
     def lanes(self) -> Lanes:
         return self._state.lanes
+
+    @property
+    def refunds(self) -> Refunds:
+        return self._state.refunds
 
     @property
     def write_patience(self) -> float:
@@ -242,7 +253,7 @@ class Transport:
                 waited = time.monotonic() - (sending.deadline - timeout)
                 state.write_patience = min(_PATIENCE_MAX, max(state.write_patience, _PATIENCE_FACTOR * waited))
             raise
-        if call.logged:
+        if call.logged and reply.code != "QUOTA_EXCEEDED":  # A denial needs no write.
             state.write_patience = min(_PATIENCE_MAX, _PATIENCE_FACTOR * (self.clock.now() - reply.sent))
         return reply
 
@@ -270,6 +281,7 @@ class Transport:
         state, call, started = self._state, sending.call, time.monotonic()
         failed: dict[Endpoint, str] = {}
         attempt = backoffs = 0
+        refusal: LeaseholdError | None = None
         while True:
             await self._admit(sending)
             if self._closed and not cleanup:
@@ -304,6 +316,10 @@ class Transport:
                     state.endpoints = sorted(state.endpoints, key=lambda one: one is endpoint)
                     while state.endpoints[0] is not endpoint and state.idle[endpoint]:
                         state.idle[endpoint].pop().close()
+            # An attempt that the deadline cuts short is no sign of an outage, on which the caller may fail open.
+            if refusal is not None and sending.timed_out and time.monotonic() >= sending.deadline:
+                error = refusal
+            refusal = error if error.code == "LIMIT_REACHED" else None
             error.executed = "unknown" if call.maybe_executed else "no"
             some_may_be_ours = list(failed.values()).count("WRONG_CLUSTER") < len(state.endpoints)
             retry = error.retryable or (error.code == "WRONG_CLUSTER" and some_may_be_ours)
@@ -363,6 +379,7 @@ class Transport:
         try:
             await self.runtime.close()
             await self.flush()
+            await self.refunds.flush(self.runtime)
         finally:
             with lock():
                 self._closed = True
@@ -414,6 +431,8 @@ class Transport:
                 call.headers["Leasehold-Waited-Ms"] = str(int(waited * 1000))
             # A call that cannot be repeated gains nothing by giving up early.
             until = min(deadline, time.monotonic() + patience) if call.repeatable or wait else deadline
+            if call.attempts is not None:
+                attempt = call.attempts = call.attempts + 1
             request = self._encode(endpoint, call, attempt, deadline if call.logged else until)
             earlier, call.maybe_executed, sent = call.maybe_executed, True, self.clock.now()
             reply = self._reply(call, endpoint, await connection.exchange(request, until), sent, earlier)
@@ -497,7 +516,7 @@ class Transport:
             "Leasehold-Client": self._name,
             # Another cluster may have issued the same fencing token to someone else.
             "Leasehold-Cluster-Id": self._cluster_id,
-            "Leasehold-Attempt": min(attempt, 255),
+            "Leasehold-Attempt": min(attempt, 255 if call.attempts is None else _ATTEMPT_MAX),
             "Leasehold-Remaining-Ms": max(1, min(10_000, int((until - time.monotonic()) * 1000))),
             **call.headers,
         }

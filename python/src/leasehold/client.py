@@ -17,6 +17,7 @@ from .lease import Acquisition, AsyncLease, BlockOptions, Decision, Grant, Lease
 from .lease_info import LeaseInfo, get
 from .pool import AsyncPool, Pool
 from .quota import AsyncQuota, Quota, QuotaItem, take_all
+from .quota_settings import QuotaSettings, set_quota
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -124,6 +125,10 @@ class Client(_ClientBase):
         """Returns a handle to an existing quota, without a request."""
         return Quota(self._transport, name)
 
+    def set_quota(self, name: str, **settings: Unpack[QuotaSettings]) -> int:
+        """Creates a quota or replaces all of its settings, and returns its version. Usage is kept."""
+        return run(set_quota(self._transport, name, settings))
+
     def take_all(self, items: Iterable[QuotaItem]) -> Admission:
         """Like `Quota.try_take`, for up to 8 quotas: takes from all of them or from none."""
         return run(take_all(self._transport, items))
@@ -186,6 +191,10 @@ class AsyncClient(_ClientBase):
     def quota(self, name: str) -> AsyncQuota:
         """See `Client.quota`."""
         return AsyncQuota(self._transport, name)
+
+    async def set_quota(self, name: str, **settings: Unpack[QuotaSettings]) -> int:
+        """See `Client.set_quota`."""
+        return await set_quota(self._transport, name, settings)
 
     async def take_all(self, items: Iterable[QuotaItem]) -> Admission:
         """See `Client.take_all`."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
+from .limits import Limit, exhausted_in
+
 Executed = Literal["no", "unknown"]
 
 
@@ -54,9 +56,16 @@ class LeaseLostError(LeaseholdError):
 
 
 class QuotaExceededError(LeaseholdError):
-    """Too few tokens; none were taken. `reason` is "paused", "blocked" or None."""
+    """Too few tokens; none were taken. `reason` is "paused", "blocked" or None.
 
-    def __init__(self, quota: str, retry_after: float, reason: str | None) -> None:
-        detail = f"quota {quota} is {reason or 'exhausted'}; retry in {retry_after:g} s"
+    `limits` has each of the key's rates and allowances, unless there is only one rate. `exhausted` names those that
+    ran out.
+    """
+
+    def __init__(self, quota: str, retry_after: float, reason: str | None, limits: tuple[Limit, ...] = ()) -> None:
+        short = ", ".join(f"{one.name}: {one.remaining} of {one.limit} left" for one in limits if one.exhausted)
+        detail = f"quota {quota} is {reason or 'exhausted'}{short and f' ({short})'}; retry in {retry_after:g} s"
         super().__init__("QUOTA_EXCEEDED", detail, retryable=True, retry_after=retry_after)
         self.reason = reason
+        self.limits = limits
+        self.exhausted = exhausted_in(limits)

@@ -1,20 +1,27 @@
-"""Quotas: takes, reserve and settle, pauses and blocks. A member decides every take; nothing is prefetched."""
+"""Quotas: takes, reserve and settle, pauses, blocks, grants and usage. A member decides every take."""
 
 from __future__ import annotations
 
 import math
+import re
 import uuid
-from collections.abc import Iterable, Mapping
-from typing import TypedDict
-from urllib.parse import quote
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from typing import Any, Literal, TypedDict
+from urllib.parse import quote, urlencode
 
 from ._config import Duration, check_name, check_seconds, path_of
 from ._runtime import run
 from ._take_queue import WaitingTake
-from ._takes import Admission, Key, Take, admission_of, check_key, check_take, take_call
+from ._take_request import TakeRequest
+from ._takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
 from ._transport import Call, Transport
-from .errors import InvalidArgumentError, QuotaExceededError
+from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
+from .limits import KeyState, Period, Usage, key_state_of, usage_of
+from .quota_settings import too_old
 
+Window = Literal["current", "previous"]
+
+_GRANT_MAX = 10**14
 _SUSPENSION_MAX = 31 * 86400
 
 
@@ -38,14 +45,17 @@ async def take_all(transport: Transport, items: Iterable[QuotaItem]) -> Admissio
                 f'each item must be a dict with "quota", and optionally "cost", "key" and "plan"; got {item!r:.80}'
             )
         take = check_take(item.get("cost", 1), item.get("key"), item.get("plan"))
-        fields = {name: value for name, value in vars(take).items() if value is not None}
-        checked.append({"quota": check_name(item["quota"], "quota"), **fields})
-    call = Call("POST", "/v1/quotas/take", {"items": checked}, expect=("taken",), repeatable=False)
-    return admission_of(await transport.send(call))
+        checked.append((check_name(item["quota"], "quota"), take))
+    request = TakeRequest(transport, checked, many=True)
+    try:
+        return await request.send(transport.timeout)
+    except BaseException:
+        request.abandon()
+        raise
 
 
 class AsyncQuota:
-    """`Quota` for asyncio. Canceling a task removes its take from the queue."""
+    """`Quota` for asyncio. Canceling a task removes its take from the queue, and refunds its allowances."""
 
     def __init__(self, transport: Transport, name: str) -> None:
         self._transport, self._path = transport, path_of("quotas", name)
@@ -61,14 +71,39 @@ class AsyncQuota:
         """See `Quota.take`."""
         admission = await self._admit(check_take(cost, key, plan), check_seconds(wait, "wait"), self._transport.timeout)
         if not admission:
-            raise QuotaExceededError(self.name, admission.retry_after, admission.reason)
+            raise QuotaExceededError(self.name, admission.retry_after, admission.reason, admission.limits)
         return admission
 
     async def reserve(self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0) -> AsyncReservation:
         """See `Quota.reserve`."""
         key = check_key(key)
         admission = await self.take(cost, key=key, plan=plan, wait=wait)
-        return AsyncReservation(self._transport, self._path, key, admission.charged)
+        return AsyncReservation(self._transport, self._path, Take(cost, key, plan), admission)
+
+    async def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
+        """See `Quota.get_key`."""
+        path = f"{self._path}/keys/{_segment(key)}{_query(plan=plan)}"
+        return key_state_of(await self._request(Call("GET", path, expect=("remaining", "limit", "resetMs"))))
+
+    async def grant(
+        self, key: Key, tokens: int, *, per: Period | None = None, idempotency_key: str | None = None
+    ) -> None:
+        """See `Quota.grant`."""
+        body = {"tokens": check_integer(tokens, "tokens", 1, _GRANT_MAX), "per": per}
+        await self._write("POST", f"keys/{_segment(key)}/grant", body, "grant tokens", idempotency_key)
+
+    async def set_anchor(self, key: Key, day: int | None) -> None:
+        """See `Quota.set_anchor`."""
+        body = None if day is None else {"anchor": check_integer(day, "day", 1, 31)}
+        await self._write("PUT" if body else "DELETE", f"keys/{_segment(key)}/anchor", body, "set an anchor")
+
+    async def usage(self, window: Window = "current", *, per: Period | None = None) -> AsyncIterator[Usage]:
+        """See `Quota.usage`. Use it with `async for`."""
+        after: str | None = ""
+        while after is not None:
+            rows, after = await self._usage_page(window, per, after)
+            for row in rows:
+                yield row
 
     async def pause(self, duration: Duration) -> None:
         """See `Quota.pause`."""
@@ -80,46 +115,77 @@ class AsyncQuota:
 
     async def block(self, key: Key, duration: Duration) -> None:
         """See `Quota.block`."""
-        await self._suspend(_block_path(key), duration)
+        await self._suspend(f"blocks/{_segment(key)}", duration)
 
     async def unblock(self, key: Key) -> None:
         """See `Quota.unblock`."""
-        await self._write("DELETE", _block_path(key), None)
+        await self._write("DELETE", f"blocks/{_segment(key)}", None)
 
-    async def _admit(self, take: Take, wait: float, timeout: float) -> Admission:
+    async def _admit(
+        self, take: Take, wait: float, timeout: float, proceeds: Callable[[LeaseholdError], bool] | None = None
+    ) -> Admission:
+        """If the caller `proceeds` despite an error, whatever was charged stays charged."""
+        pending: WaitingTake | TakeRequest
         if wait > 0:
-            return await WaitingTake(self._transport, self._path, take, wait, timeout).run()
-        return admission_of(await self._transport.send(take_call(self._path, take, repeatable=False), timeout))
+            pending = WaitingTake(self._transport, self.name, take, wait, timeout)
+        else:
+            pending = TakeRequest(self._transport, [(self.name, take)])
+        try:
+            return await (pending.run() if isinstance(pending, WaitingTake) else pending.send(timeout))
+        except BaseException as error:
+            if not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
+                pending.abandon()
+            raise
+
+    async def _usage_page(self, window: Window, per: Period | None, after: str) -> tuple[list[Usage], str | None]:
+        """A page may be empty although more follow."""
+        path = f"{self._path}/keys{_query(window=window, per=per, after=after or None, limit=1000)}"
+        page = await self._request(Call("GET", path), "list usage")
+        return [usage_of(row) for row in page["usage"]], page["next"]
 
     async def _suspend(self, resource: str, duration: Duration) -> None:
         if seconds := check_seconds(duration, "duration", 0, _SUSPENSION_MAX):
             await self._write("PUT", resource, {"durationMs": max(1, round(seconds * 1000))})
 
-    async def _write(self, method: str, resource: str, body: dict[str, int] | None) -> None:
-        headers = {"Idempotency-Key": uuid.uuid4().hex}
-        reply = await self._transport.send(Call(method, f"{self._path}/{resource}", body, headers, logged=True))
+    async def _write(
+        self, method: str, resource: str, body: dict[str, Any] | None, action: str | None = None, key: str | None = None
+    ) -> None:
+        if key is not None and not (isinstance(key, str) and re.fullmatch(r"[!-~]{1,255}", key)):
+            raise InvalidArgumentError(f"idempotency_key must be 1 to 255 visible ASCII characters; got {key!r:.80}")
+        headers = {"Idempotency-Key": key or uuid.uuid4().hex}
+        await self._request(Call(method, f"{self._path}/{resource}", body, headers, logged=True), action)
+
+    async def _request(self, call: Call, action: str | None = None) -> dict[str, Any]:
+        """`action` describes a route that members before 0.4.0 lack."""
+        reply = await self._transport.send(call)
         if reply.code is not None:
-            raise reply.error()
+            raise too_old(action) if action and reply.code == "ROUTE_NOT_FOUND" else reply.error()
+        return reply.body
 
 
-def _block_path(key: Key) -> str:
+def _segment(key: Key) -> str:
     # A proxy would resolve such a segment, and `unblock("..")` would become a DELETE of the quota's own path.
     if (text := check_key(key)) in (".", ".."):
-        raise InvalidArgumentError(f'the key "{text}" cannot be part of a URL; block it with the Node.js client')
-    return f"blocks/{quote(text, safe='')}"
+        raise InvalidArgumentError(f'the key "{text}" cannot be part of a URL; use the Node.js client for it')
+    return quote(text, safe="")
+
+
+def _query(**fields: object) -> str:
+    query = urlencode({name: value for name, value in fields.items() if value is not None}, errors="replace")
+    return query and f"?{query}"
 
 
 class AsyncReservation:
     """`Reservation` for asyncio."""
 
-    def __init__(self, transport: Transport, path: str, key: str, tokens: int) -> None:
-        self._transport, self._path, self._key = transport, path, key
+    def __init__(self, transport: Transport, path: str, take: Take, admission: Admission) -> None:
+        self._transport, self._path, self._take, self._admission = transport, path, take, admission
         self._headers = {"Idempotency-Key": uuid.uuid4().hex}
-        self.tokens = tokens
+        self.tokens, self.limits = admission.charged, admission.limits
 
     async def settle(self, actual: int) -> None:
         """See `Reservation.settle`."""
-        body = {"key": self._key, "reserved": self.tokens, "actual": actual}
+        body = settle_body(self._take, self._admission, actual)
         reply = await self._transport.send(Call("POST", f"{self._path}/settle", body, self._headers))
         if reply.code is not None:
             raise reply.error()
@@ -133,7 +199,10 @@ class Quota:
         self.name = name
 
     def try_take(self, cost: int = 1, *, key: Key | None = None, plan: str | None = None) -> Admission:
-        """Takes tokens if they are available. If they may have been charged, it raises with `executed` "unknown"."""
+        """Takes tokens if they are available.
+
+        With allowances, it is retried safely after a lost response. Otherwise it raises with `executed` "unknown".
+        """
         return run(self._quota.try_take(cost, key=key, plan=plan))
 
     def take(
@@ -141,13 +210,35 @@ class Quota:
     ) -> Admission:
         """Waits for tokens, in order of arrival. Raises `QuotaExceededError` if they cannot arrive within `wait`.
 
-        It retries through an outage until `wait` ends, so a lost response can cost the tokens twice.
+        It retries through an outage until `wait` ends. Without allowances, a lost response can cost the tokens twice.
         """
         return run(self._quota.take(cost, key=key, plan=plan, wait=wait))
 
     def reserve(self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0) -> Reservation:
         """Takes an estimated cost from a key, like `take`. Correct it afterward with `Reservation.settle`."""
         return Reservation(run(self._quota.reserve(cost, key=key, plan=plan, wait=wait)))
+
+    def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
+        """Reads what is left of a key's limits, without taking anything."""
+        return run(self._quota.get_key(key, plan=plan))
+
+    def grant(self, key: Key, tokens: int, *, per: Period | None = None, idempotency_key: str | None = None) -> None:
+        """Adds tokens to a key's allowance for `per`, by default to all of them, until the current window ends.
+
+        A call that repeats an `idempotency_key` within 10 minutes adds nothing.
+        """
+        run(self._quota.grant(key, tokens, per=per, idempotency_key=idempotency_key))
+
+    def set_anchor(self, key: Key, day: int | None) -> None:
+        """Starts a key's months on this day, or with None on the 1st, once its current window has ended."""
+        run(self._quota.set_anchor(key, day))
+
+    def usage(self, window: Window = "current", *, per: Period | None = None) -> Iterator[Usage]:
+        """Yields each key's usage in its current or previous window, for one period or for all. It reads in pages."""
+        after: str | None = ""
+        while after is not None:
+            rows, after = run(self._quota._usage_page(window, per, after))
+            yield from rows
 
     def pause(self, duration: Duration) -> None:
         """Rejects takes from this quota and its descendants, for up to 31 days. It never shortens a pause."""
@@ -171,8 +262,8 @@ class Reservation:
 
     def __init__(self, reservation: AsyncReservation) -> None:
         self._reservation = reservation
-        self.tokens = reservation.tokens
+        self.tokens, self.limits = reservation.tokens, reservation.limits
 
     def settle(self, actual: int) -> None:
-        """Refunds or charges the difference from the actual cost. It applies once, so it is safe to repeat."""
+        """Refunds or charges the difference from the actual cost. It applies once, in the reservation's window."""
         run(self._reservation.settle(actual))

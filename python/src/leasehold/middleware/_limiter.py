@@ -17,9 +17,11 @@ from typing import Any
 
 from .._config import check_seconds, log
 from .._failures import is_from_signal_handler
+from .._take_request import refund
 from .._takes import Admission, Take
 from .._transport import Call
 from ..errors import InvalidArgumentError, LeaseholdError
+from ..limits import Limit, exhausted_in
 from ..quota import AsyncQuota
 from ._breaker import CircuitBreaker
 from ._options import RateLimitOptions, check_options, to_cost
@@ -34,11 +36,12 @@ _PROBLEMS = {
 }
 _OUTAGE = {"UNREACHABLE", "OUTCOME_UNKNOWN", "NO_QUORUM", "SHUTTING_DOWN"}
 # Failing open on these would disable the limit for good, or let a flood of requests disable it.
-_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED"}
+_NEVER_ALLOWED = {"CLOSED", "WRONG_CLUSTER", "LIMIT_REACHED", "INVALID_ARGUMENT", "TOO_LARGE"}
 _NEVER_ADMITTED = re.compile(r"a cost of (\d+) can never be admitted: .* admits (\d+) at once")
 _EXHAUSTED = re.compile(r";r=0;t=(\d+)")
 _SETTING_MAX_AGE = 10.0
 _WARNINGS_MAX = 100
+_FAILED = object()
 
 
 @dataclass(frozen=True)
@@ -63,10 +66,23 @@ class Rejected:
     problem: dict[str, Any]
 
 
+class _TakeWithoutPlan(Take):
+    """The `plan` callback failed, so the quota's own allowances may be far below those of this key's plan."""
+
+
 def _rejected(code: str, detail: str, headers: Mapping[str, str], **fields: object) -> Rejected:
     status, title = _PROBLEMS[code]
     problem = {"type": "about:blank", "title": title, "status": status, "detail": detail, "code": code}
     return Rejected(headers, {**problem, "retryable": "retry-after" in headers, **fields})
+
+
+def _limit_fields(one: Limit) -> dict[str, object]:
+    """As in the HTTP API."""
+    fields = {"name": one.name, "kind": one.kind, "limit": one.limit, "windowMs": round(one.window * 1000)}
+    fields.update(remaining=one.remaining, resetMs=round(one.reset * 1000), exhausted=one.exhausted)
+    if one.reset_at is not None:
+        fields.update(used=one.used, resetAtMs=round(one.reset_at.timestamp() * 1000))
+    return fields
 
 
 class Limiter:
@@ -110,7 +126,9 @@ class Limiter:
             return _rejected("INVALID_ARGUMENT", f"missing rate-limit key for {self._quota.name}", {})
         if key is None and request.address is None and options["without_key"] is None:
             self._warn('requests have no address and share one bucket; on a Unix socket, set trusted_proxies="unix"')
-        plan = await self._call_or_warn("plan", options["plan"], request)
+        plan = await self._call_or_warn("plan", options["plan"], request, failed=_FAILED)
+        if plan is _FAILED:
+            return _TakeWithoutPlan(cost, key or NO_KEY, None)
         return Take(cost, key or NO_KEY, plan if isinstance(plan, str) and plan else None)
 
     async def charge(self, take: Take) -> Passed | Rejected:
@@ -128,16 +146,29 @@ class Limiter:
         except LeaseholdError as error:
             return self._failed(error, started)
         self._breaker.succeeded()
-        await self._read_setting()
+        try:
+            await self._read_setting()
+        except BaseException:
+            refund(self._quota._transport, [(self._quota.name, replace(take, plan=None))], admission)
+            raise
         name, reason, headers = self._quota.name, admission.reason, admission.headers
         if take.key is None:
             # As in Node.js, a shared quota shows only when to retry: its tokens are not this caller's to plan with.
             seconds = str(max(1, math.ceil(admission.retry_after)))
             headers = {} if admission else {"ratelimit": f'"{name}";r=0;t={seconds}', "retry-after": seconds}
+        allowances = [one for one in admission.limits if one.kind == "allowance"]
         if admission:
-            return Passed(headers)
+            return Passed({} if allowances and isinstance(take, _TakeWithoutPlan) else headers)
         detail = f"this key of {name} is blocked" if reason == "blocked" else f"{name} is {reason or 'used up'}"
-        fields = {"retryAfterMs": round(admission.retry_after * 1000), **({"reason": reason} if reason else {})}
+        if reason is None and (periods := exhausted_in(allowances)):
+            if isinstance(take, _TakeWithoutPlan):
+                return self._undecided(False)  # A paying customer must not be sent away until next month.
+            detail = f"the allowance of {name} for this {periods[-1]} is used up"
+        fields: dict[str, object] = {"retryAfterMs": round(admission.retry_after * 1000)}
+        if reason:
+            fields["reason"] = reason
+        if admission.limits:
+            fields.update(limits=[_limit_fields(one) for one in admission.limits], exhausted=list(admission.exhausted))
         return _rejected("QUOTA_EXCEEDED", detail, headers, **fields)
 
     async def response(self, verdict: Rejected, request: Request) -> tuple[int, Headers, bytes]:
@@ -155,12 +186,12 @@ class Limiter:
 
     async def _admit(self, take: Take, wait: float) -> Admission:
         try:
-            return await self._quota._admit(take, wait, self._timeout)
+            return await self._quota._admit(take, wait, self._timeout, self._passes_despite)
         except InvalidArgumentError as error:
             if take.plan is None or _NEVER_ADMITTED.search(str(error)):
                 raise
         # The plan may come from the request, or may have just been removed.
-        admission = await self._quota._admit(replace(take, plan=None), wait, self._timeout)
+        admission = await self._quota._admit(replace(take, plan=None), wait, self._timeout, self._passes_despite)
         self._warn(f"the quota has no plan {take.plan!r:.40}")
         return admission
 
@@ -172,16 +203,18 @@ class Limiter:
                 outcome = "pass unchecked" if self._fails_open else "get 503"
                 log.warning("rate limit %s: requests %s during an outage: %s", self._quota.name, outcome, error)
             return self._undecided(self._fails_open)
-        if error.code != "LIMIT_REACHED":
-            self._breaker.succeeded()
+        # Also after LIMIT_REACHED, or the open breaker would pass the requests that the cluster refuses.
+        self._breaker.succeeded()
         if never := _NEVER_ADMITTED.search(str(error)):
             return _rejected("QUOTA_EXCEEDED", never[0], {}, cost=int(never[1]), limit=int(never[2]))
         missing, when_missing = error.code == "QUOTA_NOT_FOUND", self._options["when_missing"]
         if error.code in ("INVALID_ARGUMENT", "TOO_LARGE") or (missing and when_missing == "error"):
             raise error
         self._warn(f"a request was not decided: {error.code}")
-        allow = when_missing == "allow" if missing else self._fails_open and error.code not in _NEVER_ALLOWED
-        return self._undecided(allow)
+        return self._undecided(when_missing == "allow" if missing else self._passes_despite(error))
+
+    def _passes_despite(self, error: LeaseholdError) -> bool:
+        return self._fails_open and error.code not in _NEVER_ALLOWED
 
     def _undecided(self, allow: bool) -> Passed | Rejected:
         detail = f"cannot check the rate limit {self._quota.name} right now"
@@ -213,14 +246,16 @@ class Limiter:
             result.close()
         raise InvalidArgumentError("a callback returned an awaitable, which WSGI cannot await; return a plain value")
 
-    async def _call_or_warn(self, option: str, callback: Callable[..., Any] | None, *arguments: object) -> Any:
+    async def _call_or_warn(
+        self, option: str, callback: Callable[..., Any] | None, *arguments: object, failed: object = None
+    ) -> Any:
         try:
             return None if callback is None else await self._call(callback, *arguments)
         except Exception as error:
             if is_from_signal_handler(error):
                 raise
             self._warn(f"{option} raised {error!r:.200}")
-            return None
+            return failed
 
     def _warn(self, text: str) -> None:
         """Logs each distinct warning once, up to a limit, so that malformed requests cannot flood the log."""

@@ -23,7 +23,10 @@ class RateLimitOptions(TypedDict, total=False):
     cost: float | Callable[[Request], float | Awaitable[float]]
     """The tokens to charge. Fractions are rounded up, and 0 is free. Default: 1."""
     plan: Callable[[Request], str | Awaitable[str | None] | None] | None
-    """Selects one of the quota's plans. If it raises, or returns None or an unknown name, no plan is used."""
+    """Selects one of the quota's plans. If it raises, or returns None or an unknown name, no plan is used.
+
+    After it has raised, a request above the quota's own allowance gets 503 instead of 429.
+    """
     skip: Callable[[Request], bool | Awaitable[bool]] | None
     """Returns True for requests that always pass and are not counted."""
     without_key: Literal["share", "pass", "refuse"] | None

@@ -1,0 +1,171 @@
+"""One take on the wire, from its first attempt until it is admitted, denied or abandoned.
+
+The cluster deduplicates a take by its Idempotency-Key only if it counts the take's usage, which it does for quotas with
+allowances. A client learns which these are from the responses, or else asks when it needs to know.
+
+Invariants: all attempts have the same key, and rising numbers, so a denial also ends the earlier ones. A counted take
+whose admission does not reach the caller is refunded.
+"""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Hashable, Sequence
+from dataclasses import replace
+from typing import Any
+
+from ._config import path_of
+from ._takes import Admission, Take, admission_of, settle_body
+from ._transport import Call, Reply, Transport
+from .errors import LeaseholdError
+
+Item = tuple[str, Take]
+"""A quota's name, and what to take from it."""
+
+_KNOWN_QUOTAS_MAX = 10_000
+_REFUND_TIMEOUT = 5.0
+
+
+class TakeRequest:
+    """`many` selects the route for several quotas."""
+
+    def __init__(self, transport: Transport, items: Sequence[Item], many: bool = False) -> None:
+        self._transport, self._items = transport, items
+        self._names = tuple(name for name, _ in items)
+        self._key = uuid.uuid4().hex
+        self._body = (
+            {"items": [{"quota": name, **_fields(take)} for name, take in items]} if many else _fields(items[0][1])
+        )
+        path = "/v1/quotas/take" if many else _take_path(items[0][0])
+        self._call = Call("POST", path, expect=("taken",), attempts=0)
+        self._admission: Admission | None = None
+        """Set once the outcome is known."""
+
+    async def send(self, timeout: float, repeat: bool = False) -> Admission:
+        """Does not wait for tokens. With `repeat`, it is retried even if that may charge it twice."""
+        until = time.monotonic() + timeout
+        while True:
+            counted = self._transport.counted.get(self._names)
+            call = self._prepare(repeatable=repeat or counted is True, logged=counted is True)
+            try:
+                reply = await self._transport.send(call, timeout)
+            except LeaseholdError as error:
+                if call.repeatable or not (call.maybe_executed and error.retryable and await self._may_repeat(until)):
+                    raise
+            else:
+                # STALE is about an earlier attempt, which a member has kept between two polls.
+                if reply.code != "STALE" or time.monotonic() >= until:
+                    return self._decide(reply)
+            timeout = max(0.001, until - time.monotonic())
+
+    async def wait(
+        self, caller: str, since: float, deadline: float, target: Hashable, timeout: float
+    ) -> Admission | None:
+        """Waits at the member until `deadline`, also through outages. Returns None if there is no decision yet."""
+        call = self._prepare(waiting_since=since)
+        call.headers["Leasehold-Caller"] = caller
+        reply = await self._transport.wait(call, deadline, target, timeout)
+        return None if reply.code in ("STILL_WAITING", "STALE") else self._decide(reply)
+
+    def abandon(self) -> None:
+        """Refunds the take in the background, if it was counted. Idempotent."""
+        if self._admission is not None:
+            refund(self._transport, self._items, self._admission, self._key)
+        elif self._call.maybe_executed and self._transport.counted.get(self._names) is not False:
+            self._transport.refunds.add(", ".join(self._names), self._undo)
+
+    def _prepare(self, **options: Any) -> Call:
+        last, headers = self._call, {"Idempotency-Key": self._key}
+        self._call = Call("POST", last.path, self._body, headers, last.expect, **options)
+        self._call.attempts, self._call.maybe_executed = last.attempts, last.maybe_executed
+        return self._call
+
+    def _decide(self, reply: Reply) -> Admission:
+        if reply.code not in (None, "QUOTA_EXCEEDED"):
+            error = reply.error()
+            error.executed = "unknown" if self._call.maybe_executed else "no"
+            raise error
+        admission = self._admission = admission_of(reply)
+        if _is_counted(admission) or admission.charged:
+            self._remember(_is_counted(admission))
+        return admission
+
+    def _remember(self, counted: bool) -> None:
+        known = self._transport.counted
+        if len(known) >= _KNOWN_QUOTAS_MAX and self._names not in known:
+            known.clear()
+        known[self._names] = counted
+
+    async def _may_repeat(self, until: float) -> bool:
+        try:
+            return time.monotonic() < until and await self._counts(until, background=False)
+        except LeaseholdError:
+            return False
+
+    async def _counts(self, until: float, background: bool) -> bool:
+        """Whether the cluster counts this take. A peek needs no other permission than the take."""
+        if (counted := self._transport.counted.get(self._names)) is not None:
+            return counted
+        for name, take in self._items:
+            if take.key is not None:
+                call = Call(
+                    "POST", _take_path(name), {**_fields(take), "peek": True}, expect=("taken",), repeatable=False
+                )
+                sent = (
+                    _send_once(self._transport, call)
+                    if background
+                    else self._transport.send(call, until - time.monotonic())
+                )
+                if (reply := await sent).code in (None, "QUOTA_EXCEEDED") and _is_counted(admission_of(reply)):
+                    self._remember(True)
+                    return True
+        return False
+
+    async def _undo(self) -> None:
+        """One more attempt settles the outcome: either it is denied, or the take has been charged exactly once."""
+        if self._admission is None:
+            if not await self._counts(0.0, background=True):
+                return
+            reply = await _send_once(self._transport, self._prepare())
+            if reply.code == "STALE" or reply.body.get("how") == "unavailable":
+                raise LeaseholdError("OUTCOME_UNKNOWN", "the take was not decided", retryable=True)
+            self._admission = self._decide(reply)
+        await _refund(self._transport, self._items, self._admission, self._key)
+
+
+def refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str | None = None) -> None:
+    """Returns the tokens of a counted take that nobody will use, in the background. Rates refill by themselves."""
+    if admission._taken_at_ms is not None:
+        request = key or uuid.uuid4().hex
+        transport.refunds.add(
+            ", ".join(name for name, _ in items), lambda: _refund(transport, items, admission, request)
+        )
+
+
+async def _refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str) -> None:
+    for index, (name, take) in enumerate(items):
+        if take.key is not None and admission.charged:
+            body = settle_body(take, replace(admission, charged=take.cost), 0)
+            call = Call("POST", f"{path_of('quotas', name)}/settle", body, {"Idempotency-Key": f"{key}.{index}"})
+            # A key that is mapped to a shared quota cannot be refunded, and a deleted quota need not be.
+            if (reply := await _send_once(transport, call)).code not in (None, "INVALID_ARGUMENT", "QUOTA_NOT_FOUND"):
+                raise reply.error()
+
+
+async def _send_once(transport: Transport, call: Call) -> Reply:
+    """For the thread of `Refunds`, which paces its own retries."""
+    call.background, call.repeatable, call.maybe_executed = True, False, True
+    return await transport.send(call, max(_REFUND_TIMEOUT, transport.write_patience), cleanup=True)
+
+
+def _is_counted(admission: Admission) -> bool:
+    return admission._taken_at_ms is not None or any(one.kind == "allowance" for one in admission.limits)
+
+
+def _take_path(name: str) -> str:
+    return f"{path_of('quotas', name)}/take"
+
+
+def _fields(take: Take) -> dict[str, Any]:
+    return {name: value for name, value in vars(take).items() if value is not None}

@@ -1,0 +1,147 @@
+"""Creates a quota or replaces its settings. Rates and allowances have the short forms of the command line."""
+
+from __future__ import annotations
+
+import math
+import re
+import uuid
+from collections.abc import Mapping, Sequence
+from fractions import Fraction
+from typing import Any, Literal, TypedDict, get_args
+
+from ._config import path_of
+from ._takes import Key, check_key
+from ._transport import Call, Transport
+from .errors import InvalidArgumentError, LeaseholdError
+from .limits import Period
+
+
+class Plan(TypedDict, total=False):
+    """The limits for a key: at least one rate or allowance. A plan replaces both kinds of the quota's own."""
+
+    rates: str | Sequence[str]
+    """Up to four, as TOKENS/TIME or TOKENS/TIME:BURST, such as "60/m" or "1000/12h:50"."""
+    allowances: str | Sequence[str]
+    """Per-key quotas only: TOKENS/PERIOD, such as "1000/month", for a calendar minute, hour, day, week or month."""
+
+
+class QuotaSettings(Plan, total=False):
+    """The keyword arguments of `set_quota`. The manual's page on quotas explains them."""
+
+    per_key: bool
+    time_zone: str
+    """The IANA time zone in which the windows of allowances start. Default: "UTC"."""
+    plans: Mapping[str, Plan]
+    keys: Mapping[Key, str]
+    """Keys that take from another quota instead."""
+    shadow: bool
+    when_unavailable: Literal["allow", "deny"]
+    parent: str | None
+    weight: int
+    guaranteed_percent: int
+    borrow: bool
+    initial: int | None
+
+
+_PLAIN_FIELDS = {
+    "per_key": "perKey",
+    "when_unavailable": "whenUnavailable",
+    "guaranteed_percent": "guaranteedPercent",
+    **{name: name for name in ("shadow", "parent", "weight", "borrow", "initial")},
+}
+_RATE = re.compile(r"(\d{1,20})/([^:]{1,64})(?::(\d{1,20}))?", re.ASCII)
+_UNIT_WORD = re.compile(r"(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])")
+_TIME_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|$)", re.ASCII)
+_UNIT_MS = {"": 1, "ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_PERIODS = {
+    **{one: one for one in get_args(Period)},
+    **{"m": "minute", "min": "minute", "h": "hour", "d": "day", "w": "week", "mo": "month"},
+}
+_TOO_OLD = re.compile(r'unknown field: .*"(allowances|timeZone)"')  # From a member before 0.4.0.
+
+
+async def set_quota(transport: Transport, name: str, settings: QuotaSettings) -> int:
+    path, given = path_of("quotas", name), _check_fields(settings, QuotaSettings, "a quota")
+    # An omitted `allowances` or `timeZone` would keep its stored value.
+    body = {**_limit_of(given, "a quota"), "timeZone": given.get("time_zone", "UTC")}
+    body.update((field, given[option]) for option, field in _PLAIN_FIELDS.items() if option in given)
+    if keys := _check_mapping(given.get("keys", {}), "keys"):
+        body["keys"] = [[check_key(key), quota] for key, quota in keys.items()]
+    if plans := _check_mapping(given.get("plans", {}), "plans"):
+        body["plans"] = {
+            plan: _limit_of(_check_fields(limit, Plan, f"plan {plan}"), f"plan {plan}") for plan, limit in plans.items()
+        }
+    limits = [body, *body.get("plans", {}).values()]
+    try:
+        return await _put(transport, path, body)
+    except InvalidArgumentError as error:
+        if not _TOO_OLD.search(str(error)):
+            raise
+    if body.pop("timeZone") != "UTC" or any([limit.pop("allowances") for limit in limits]):
+        raise too_old(f"set the allowances or the time zone of {name}")
+    return await _put(transport, path, body)
+
+
+def too_old(action: str) -> LeaseholdError:
+    return LeaseholdError("UPGRADE_PENDING", f"cannot {action}: the member is older than 0.4.0; upgrade the cluster")
+
+
+async def _put(transport: Transport, path: str, body: dict[str, Any]) -> int:
+    headers = {"Idempotency-Key": uuid.uuid4().hex}
+    reply = await transport.send(Call("PUT", path, body, headers, expect=("version",), logged=True))
+    if reply.code is not None:
+        raise reply.error()
+    return int(reply.body["version"])
+
+
+def _check_mapping(value: object, what: str) -> Mapping[Any, Any]:
+    if not isinstance(value, Mapping):
+        raise InvalidArgumentError(f"{what} must be a dict; got {value!r:.80}")
+    return value
+
+
+def _check_fields(value: object, kind: type, what: str) -> Mapping[str, Any]:
+    for field in (fields := _check_mapping(value, what)):
+        if field not in kind.__annotations__:
+            raise InvalidArgumentError(f"{what} has no setting {field}; use one of {', '.join(kind.__annotations__)}")
+    return fields
+
+
+def _limit_of(given: Mapping[str, Any], what: str) -> dict[str, Any]:
+    rates, allowances = (_texts(given.get(field, ()), field) for field in ("rates", "allowances"))
+    if not rates and not allowances:
+        raise InvalidArgumentError(f'{what} needs rates, such as "60/m", or allowances, such as "1000/month"')
+    return {
+        "bandwidths": [parse_rate(one) for one in rates],
+        "allowances": [parse_allowance(one) for one in allowances],
+    }
+
+
+def _texts(value: object, what: str) -> Sequence[str]:
+    texts = [value] if isinstance(value, str) else value
+    if not isinstance(texts, Sequence) or not all(isinstance(one, str) for one in texts):
+        raise InvalidArgumentError(f"{what} must be a string or a list of strings; got {value!r:.80}")
+    return texts
+
+
+def parse_rate(text: str) -> dict[str, int]:
+    """The cluster checks the ranges."""
+    if match := _RATE.fullmatch(text):
+        time = _UNIT_WORD.sub(lambda word: word[0][0], match[2] if match[2][0].isdigit() else f"1{match[2]}")
+        parts = _TIME_PART.findall(time)
+        if "".join(map("".join, parts)) == time and (len(parts) == 1 or parts[-1][1]):
+            per_ms = sum(math.ceil(Fraction(number) * _UNIT_MS[unit]) for number, unit in parts)
+            return {"tokens": int(match[1]), "perMs": per_ms, "burst": int(match[3] or match[1])}
+    raise InvalidArgumentError(
+        f'a rate must be TOKENS/TIME or TOKENS/TIME:BURST, such as "60/m" or "1000/12h:50"; got {text!r:.80}. '
+        "For a calendar week or month, use an allowance"
+    )
+
+
+def parse_allowance(text: str) -> dict[str, Any]:
+    if (match := re.fullmatch(r"([0-9]{1,20})/([a-z]+)", text)) and match[2] in _PERIODS:
+        return {"tokens": int(match[1]), "per": _PERIODS[match[2]]}
+    raise InvalidArgumentError(
+        f'an allowance must be TOKENS/PERIOD with minute, hour, day, week or month, such as "1000/month"; '
+        f"got {text!r:.80}"
+    )
