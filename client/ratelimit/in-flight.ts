@@ -50,6 +50,11 @@ const reads = new WeakMap<QuotaInternals, Map<string, Promise<Reading | Admissio
 
 const markerOf = (key: string, wallMs: number) => `${MARKER_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashKey(key)}`
 
+/** The time in which the slowest limit regains a token, or 0 if the member does not report it. */
+function tokenMsOf({ limit, windowMs = 0, limits = [] }: Admission): number {
+  return Math.max(...[{ limit, windowMs }, ...limits].map((one) => one.windowMs / Math.max(1, one.limit)))
+}
+
 /**
  * Returns null if the key needs no marker, and an admission if the quota fails open. Such a decision takes 1.5 s, so a
  * take that followed would run out of time.
@@ -63,7 +68,7 @@ async function read(quota: QuotaInternals, { key, cost }: Charge, plan: string |
   ).catch(() => [])
   const own = await checked
   if (own.admitted && own.how === 'unavailable') return own
-  if (!own.windowMs || (own.windowMs / own.limit) * cost <= RETRY_MS) return null
+  if (tokenMsOf(own) * cost <= RETRY_MS) return null
   if (own.admitted ? own.how !== 'key' || own.shadow : own.reason) return null
   const [current, previous] = await markers
   if (!current?.windowMs) return null
@@ -72,7 +77,7 @@ async function read(quota: QuotaInternals, { key, cost }: Charge, plan: string |
     remaining: own.remaining,
     retryAfterMs: own.admitted ? 0 : own.retryAfterMs,
     marked: current.resetMs + previous!.resetMs > 0,
-    markTokens: Math.min(LIMITS.quotaTokensMax, Math.ceil((2 * PERIOD_MS * current.limit) / current.windowMs)),
+    markTokens: Math.min(LIMITS.quotaTokensMax, Math.ceil((2 * PERIOD_MS) / tokenMsOf(current))),
   }
 }
 

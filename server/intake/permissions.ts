@@ -13,6 +13,7 @@ import {
   ProtocolError,
   RIGHTS_FORMAT,
   TAKE,
+  TAKEN,
   type TakeRequest,
   type Verb,
 } from '@leasehold/protocol'
@@ -50,7 +51,10 @@ export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): 
   for (const { quota } of items) auth.authorize('quota:take', quota, readOnly ? 'quota:read' : undefined)
 }
 
-/** A key may be mapped to another quota. If the caller may not read that one, the denial names the requested quota. */
+/**
+ * A key may be mapped to another quota. If the caller may not read that one, the denial names the requested quota, and
+ * omits `limits`.
+ */
 export function redactDenial(
   auth: AuthContext,
   { items }: TakeRequest,
@@ -66,6 +70,21 @@ export function redactDenial(
   const { quota } = mapped ?? items[0]!
   const shown = detail.replace(usedUp, quota)
   return EXCEEDED.encode({ detail: shown, retryAfterMs, remaining, limit, resetMs, quota, windowMs })
+}
+
+/** Likewise omits the `limits` of an admission, which are those of its first item. */
+export function redactAdmission(
+  auth: AuthContext,
+  { items }: TakeRequest,
+  fields: readonly unknown[],
+  replica: Replica,
+): readonly unknown[] {
+  // `limits` is the only array, and most admissions have none.
+  if (!fields.some(Array.isArray)) return fields
+  const { quota, key } = items[0]!
+  const mapped = replica.state.quota(quota)?.spec.keys.find((pair) => pair[0] === key)?.[1]
+  if (mapped === undefined || auth.may('quota:read', mapped)) return fields
+  return TAKEN.encode({ ...TAKEN.decode(fields), limits: undefined })
 }
 
 /** A caller that may take tokens may also settle them. Resetting a key requires `quota:set`. */

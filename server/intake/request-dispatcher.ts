@@ -47,6 +47,7 @@ import {
   authorizeKeyChange,
   authorizeOp,
   authorizeTake,
+  redactAdmission,
   redactDenial,
   withCallerGroups,
 } from './permissions.js'
@@ -185,11 +186,12 @@ export class RequestDispatcher implements Recipient, ClientSession {
     this.#countFinished(entry, code, fields)
     if (entry.op === OP.cancelWait && code === OK && entry.key !== null) this.#table.dequeue(entry.key)
     this.#table.release(entry)
-    const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
-    this.#sink.answer(id, attempt, code, denied ? this.#shownDenial(take, fields) : fields)
+    this.#sink.answer(id, attempt, code, take === null ? fields : this.#shownTake(take, code, fields))
   }
 
-  #shownDenial(take: TakeRequest, fields: readonly unknown[]): readonly unknown[] {
+  #shownTake(take: TakeRequest, code: number, fields: readonly unknown[]): readonly unknown[] {
+    if (code === OK) return redactAdmission(this.#auth, take, fields, this.#intake.replica)
+    if (code !== ERRORS.QUOTA_EXCEEDED.wire) return fields
     const shown = redactDenial(this.#auth, take, fields, this.#intake.replica.state)
     return this.#revision >= ALLOWANCES_REVISION
       ? shown

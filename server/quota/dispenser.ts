@@ -5,7 +5,8 @@
 import { DRAWN, OK, type QuotaView, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from './limits.js'
 import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
-import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from './replies.js'
+import type { RateStates } from './rate-states.js'
+import { LEADER_UNAVAILABLE, type QuotaReplies, type RateReport, reportOf, TOO_MANY_ALLOTMENTS } from './replies.js'
 import type { Account } from './shared/account.js'
 import { ClientAllotments } from './shared/client-allotments.js'
 import type { TokenBalance } from './shared/token-balance.js'
@@ -17,18 +18,28 @@ interface QueueAdvice {
   readonly pollMs: number
 }
 
+/** The rates of an account whose limit has several. `isCurrent` is false if the leader has not responded. */
+type RatesOf = (account: TokenBalance, isCurrent: boolean) => RateStates
+
 export class Dispenser {
   readonly allotments = new ClientAllotments()
   readonly #replies: QuotaReplies
   readonly #validator: QuotaValidator
+  readonly #ratesOf: RatesOf
   /** Number of takes admitted over the limit by shadow quotas. */
   shadowAdmissions = 0
   /** Number of takes admitted unchecked because the leader was unavailable. */
   unavailableAdmissions = 0
 
-  constructor(replies: QuotaReplies, validator: QuotaValidator) {
+  constructor(replies: QuotaReplies, validator: QuotaValidator, ratesOf: RatesOf) {
+    this.#ratesOf = ratesOf
     this.#replies = replies
     this.#validator = validator
+  }
+
+  /** Undefined if the account's limit has one rate. */
+  report(account: TokenBalance, needed: number, isCurrent = true): RateReport | undefined {
+    return account.view.spec.bandwidths.length === 1 ? undefined : reportOf(this.#ratesOf(account, isCurrent), needed)
   }
 
   /** Whether no earlier request is waiting for any of the same accounts. */
@@ -52,7 +63,16 @@ export class Dispenser {
     const { view, remaining } = account
     // A leader on an older version does not send the time until a bucket is full.
     const resetMs = account.fullInMs?.(nowMs) || undefined
-    this.#replies.admitted(request.target, view, taken, remaining, how, account.nextMs?.(nowMs), resetMs)
+    this.#replies.admitted(
+      request.target,
+      view,
+      taken,
+      remaining,
+      how,
+      this.report(account, 0),
+      account.nextMs?.(nowMs),
+      resetMs,
+    )
     return true
   }
 
@@ -66,17 +86,17 @@ export class Dispenser {
 
   /** Replies that there are not enough tokens, and when to retry. Shadow quotas admit the take anyway. */
   deny(request: TokenRequest, nowMs: number): void {
-    const [{ account, tokens }] = request.needs as readonly [Need, ...Need[]]
+    const [{ account, tokens, least }] = request.needs as readonly [Need, ...Need[]]
     if (request.session !== null) this.replyToClient(request, 0, nowMs)
     else if (request.needs.every((need) => need.account.view.spec.shadow)) {
       this.shadowAdmissions++
-      this.#replies.admitted(request.target, account.view, tokens, 0, 'shadow')
+      this.#replies.admitted(request.target, account.view, tokens, 0, 'shadow', this.report(account, least))
     } else {
       const retryAfterMs = this.#retryAtMs(request, nowMs) - nowMs
-      const lacking = bottleneck(request.needs)
+      const { account: lacking, least: needed } = bottleneck(request.needs)
       const { view, remaining } = lacking
       const resetMs = lacking.fullInMs?.(nowMs)
-      this.#replies.exceeded(request.target, view, retryAfterMs, remaining, resetMs)
+      this.#replies.exceeded(request.target, view, retryAfterMs, remaining, this.report(lacking, needed), resetMs)
     }
   }
 
@@ -86,7 +106,7 @@ export class Dispenser {
     if (request.session === null && request.needs.every((need) => failsOpen(need.account.view))) {
       this.unavailableAdmissions++
       const { view, remaining } = account
-      this.#replies.admitted(request.target, view, tokens, remaining, 'unavailable')
+      this.#replies.admitted(request.target, view, tokens, remaining, 'unavailable', this.report(account, 0, false))
     } else this.#replies.reject(request.target, LEADER_UNAVAILABLE)
   }
 
@@ -215,14 +235,15 @@ export function shareEqually(tokens: number, wants: readonly number[]): readonly
 }
 
 /** Among the accounts that lack tokens, the one that will have them last. */
-function bottleneck(needs: readonly Need[]): TokenBalance {
-  let [{ account: found }] = needs as readonly [Need, ...Need[]]
+function bottleneck(needs: readonly Need[]): Need {
+  let found = needs[0]!
   let latestMs = Number.NEGATIVE_INFINITY
-  for (const { account, least } of needs) {
+  for (const need of needs) {
+    const { account, least } = need
     const untilMs = account.free < least ? account.availableAtMs(least) : Number.NEGATIVE_INFINITY
     if (untilMs <= latestMs) continue
     latestMs = untilMs
-    found = account
+    found = need
   }
   return found
 }

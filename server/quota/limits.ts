@@ -145,6 +145,7 @@ assertRules('quota', [
   [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
   [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],
   [l.keyBytesMax + 32 * l.keyBatchMax < REPLICA_LIMITS.peerMessageBytesMax, 'a full request fits a message'],
+  [192 * l.keyBatchMax < REPLICA_LIMITS.peerMessageBytesMax, 'a full response with four rates per key fits a message'],
   [l.unavailableMs < l.keyDedupMs, 'a resent adjustment is deduplicated'],
   [l.keyBackoffMs <= l.keyRejectionTtlMs, 'a cached rejection outlasts the backoff'],
   [l.syncMs < l.summaryTtlMs, 'a summary is valid until the next one arrives'],

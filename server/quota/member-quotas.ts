@@ -26,6 +26,7 @@ import { listUsage } from './allowances/usage-report.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
 import { Dispenser, failsOpen } from './dispenser.js'
 import type { AdjustmentOutcome } from './keyed/adjustment-forwarder.js'
+import { KeyAccount } from './keyed/key-account.js'
 import { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { resolveKeyOverride, withPlan } from './keyed/plans.js'
 import type { KeyResult } from './keyed/store/bucket-store.js'
@@ -34,16 +35,19 @@ import { isUndecided } from './keyed/waiting/leader-queues.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenRequest } from './pending-requests.js'
 import type { ClientSession, QuotaService, Top, UsageReport } from './quota-service.js'
+import { type RateStates, sharedRates } from './rate-states.js'
 import {
   DEADLINE_PASSED,
   LEADER_UNAVAILABLE,
   QuotaReplies,
   type ReplyTarget,
+  reportOf,
   SHUTTING_DOWN,
   TOO_MANY_WAITING,
 } from './replies.js'
 import { Account, refillWaitMs } from './shared/account.js'
 import { SharedLimiter } from './shared/shared-limiter.js'
+import type { TokenBalance } from './shared/token-balance.js'
 import { pausedMsOf, suspensionOf } from './suspensions.js'
 import { QuotaValidator } from './validation.js'
 
@@ -82,7 +86,9 @@ export class MemberQuotas implements QuotaService {
     this.#replies = new QuotaReplies(random)
     this.#validator = new QuotaValidator(replica)
     this.#rejections = new ConfirmedRejections(replica, this.#replies)
-    this.#dispenser = new Dispenser(this.#replies, this.#validator)
+    this.#dispenser = new Dispenser(this.#replies, this.#validator, (account, isCurrent) =>
+      this.#accountRates(account, isCurrent),
+    )
     this.#telemetry = telemetry
     this.#keyed = new KeyedLimiter({
       ...options,
@@ -161,7 +167,7 @@ export class MemberQuotas implements QuotaService {
       this.#keyed.recordDemand(single, nowMs)
       const result = mode === TAKE.all ? this.#keyed.takeLocally(view, single, nowMs) : null
       if (result !== null && (result.granted > 0 || !view.spec.shadow)) {
-        this.#replyForKey(target, withPlan(view, single.plan), result)
+        this.#replyForKey(target, withPlan(view, single.plan), result, single.cost)
         return
       }
     }
@@ -290,9 +296,9 @@ export class MemberQuotas implements QuotaService {
   }
 
   /** A refund that fails leaves the bucket charged, which errs on the side of the limit. */
-  #refund({ quota, key }: TakeItem, tokens: number): void {
+  #refund({ quota, key, plan }: TakeItem, tokens: number): void {
     const request = Buffer.from(this.#random.bytes(12)).toString('hex')
-    this.#adjustRates({ quota, key: key!, tokens: -tokens, request }, () => {})
+    this.#adjustRates({ quota, key: key!, tokens: -tokens, request, ...(plan && { plan }) }, () => {})
   }
 
   /** Queues a valid take that has `waitMs`. Returns false if it cannot wait, and must be decided like any other. */
@@ -319,19 +325,19 @@ export class MemberQuotas implements QuotaService {
     this.#keyed.recordDemand(item, nowMs)
     const result = suspensionOf(replica, items, nowMs) === null ? this.#keyed.takeIfFirst(view, resolved, nowMs) : null
     if (result !== null) {
-      this.#replyForKey(target, withPlan(view, resolved.plan), result)
+      this.#replyForKey(target, withPlan(view, resolved.plan), result, item.cost)
       return true
     }
     const [sinceMs, untilMs] = [nowMs - ageMs, waitMs === TAKE_WAIT_MS_MIN ? nowMs : nowMs + waitMs]
+    const least = mode === TAKE.upTo ? 1 : item.cost
     const done = (result: KeyResult | null) => {
       const atMs = this.#clock.monotonicMs()
-      if (result === null || !isUndecided(result)) this.#replyToWaiter(target, item, view, result, atMs)
+      if (result === null || !isUndecided(result)) this.#replyToWaiter(target, item, least, view, result, atMs)
       else {
         const rest = { waitMs: Math.max(TAKE_WAIT_MS_MIN, untilMs - atMs), ageMs: atMs - sinceMs }
         this.take({ ...request, ...rest }, target.to, target.id, target.attempt, Number.POSITIVE_INFINITY)
       }
     }
-    const least = mode === TAKE.upTo ? 1 : item.cost
     this.#keyed.waiters.add({ item, target, least, sinceMs, untilMs, onTurn, done }, nowMs)
     return true
   }
@@ -340,37 +346,61 @@ export class MemberQuotas implements QuotaService {
   #replyToWaiter(
     target: ReplyTarget,
     item: TakeItem,
+    least: number,
     original: QuotaView,
     result: KeyResult | null,
     nowMs: number,
   ): void {
     const current = this.#replica.state.quota(item.quota)
     if (!result?.granted && current !== null && this.#rejectIfSuspended([item], target, nowMs)) return
-    const view = withPlan(current ?? original, resolveKeyOverride(this.#replica, item).plan)
-    if (result !== null) this.#replyForKey(target, view, result)
+    const resolved = resolveKeyOverride(this.#replica, item)
+    const view = withPlan(current ?? original, resolved.plan)
+    if (result !== null) this.#replyForKey(target, view, result, least)
     else if (failsOpen(view)) {
       this.#telemetry.gauge('quota_admitted_unavailable', ++this.#dispenser.unavailableAdmissions)
-      this.#replies.admitted(target, view, item.cost, 0, 'unavailable')
+      this.#replies.admitted(target, view, item.cost, 0, 'unavailable', reportOf(this.#localRates(view, resolved), 0))
     } else this.#replies.reject(target, LEADER_UNAVAILABLE)
   }
 
-  #replyForKey(target: ReplyTarget, view: QuotaView, { granted, remaining, retryAfterMs, fullMs }: KeyResult): void {
-    if (granted > 0) this.#replies.admitted(target, view, granted, remaining, 'key', undefined, fullMs)
-    else this.#replies.exceeded(target, view, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
+  #replyForKey(target: ReplyTarget, view: QuotaView, result: KeyResult, needed: number): void {
+    const { granted, remaining, retryAfterMs, fullMs, rates } = result
+    const report = reportOf(rates, needed)
+    if (granted > 0) this.#replies.admitted(target, view, granted, remaining, 'key', report, undefined, fullMs)
+    else this.#replies.exceeded(target, view, Math.max(retryAfterMs, L.cycleMsMin), remaining, report, fullMs)
+  }
+
+  #accountRates(account: TokenBalance, isCurrent: boolean): RateStates {
+    const { view, name, free } = account
+    if (!(account instanceof KeyAccount)) return sharedRates(view.spec, this.#replica.state.flowsOf(name), free)
+    if (isCurrent) return account.ratesAt(this.#clock.monotonicMs())
+    return this.#localRates(view, {
+      quota: name,
+      key: account.key,
+      cost: 1,
+      ...(account.plan && { plan: account.plan }),
+    })
+  }
+
+  /** The rates of a resolved item, as far as this member knows without asking the leader. `view` has its limit. */
+  #localRates(view: QuotaView, item: TakeItem): RateStates {
+    if (view.spec.bandwidths.length === 1) return undefined
+    const nowMs = this.#clock.monotonicMs()
+    if (item.key !== null) return this.#keyed.localRates(item, nowMs)
+    const flows = this.#replica.state.flowsOf(item.quota)
+    if (flows.length === 0) return undefined
+    this.#startTicking()
+    return sharedRates(view.spec, flows, this.#shared.accounts.open(item.quota, nowMs).freeAt(nowMs))
   }
 
   /** Rejects a take, and returns true, if one of its items is paused or blocked. */
   #rejectIfSuspended(items: readonly TakeItem[], target: ReplyTarget, nowMs: number): boolean {
     const suspension = suspensionOf(this.#replica, items, nowMs)
     if (suspension === null) return false
-    const { quota, plan } = resolveKeyOverride(this.#replica, suspension.item)
+    const resolved = resolveKeyOverride(this.#replica, suspension.item)
     const { state } = this.#replica
     // The quota that a waiting take's key is mapped to may have been deleted.
-    this.#replies.suspended(
-      target,
-      withPlan(state.quota(quota) ?? state.quota(suspension.item.quota)!, plan),
-      suspension,
-    )
+    const view = withPlan(state.quota(resolved.quota) ?? state.quota(suspension.item.quota)!, resolved.plan)
+    this.#replies.suspended(target, view, suspension, this.#localRates(view, resolved))
     return true
   }
 
@@ -399,16 +429,18 @@ export class MemberQuotas implements QuotaService {
     if (key === null) {
       const free = this.#shared.accounts.open(quota, nowMs).freeAt(nowMs)
       const afterMs = refillWaitMs(this.#replica.state.flowsOf(quota), cost - free)
-      this.#replies.peeked(target, planView, free + this.#validator.available(quota), afterMs, 'exact')
+      const report = reportOf(this.#localRates(view, resolved), cost)
+      this.#replies.peeked(target, planView, free + this.#validator.available(quota), afterMs, 'exact', report)
       return
     }
     this.#replies.whenDone<KeyResult | null>(
       (done) => this.#keyed.peek(view, resolved, nowMs, done),
       (result) => {
         if (this.#rejectIfSuspended([item], target, this.#clock.monotonicMs())) return
+        const report = reportOf(result === null ? this.#localRates(planView, resolved) : result.rates, cost)
         if (result !== null)
-          this.#replies.peeked(target, planView, result.remaining, result.retryAfterMs, 'key', result.fullMs)
-        else if (mayFailOpen && failsOpen(view)) this.#replies.admitted(target, planView, 0, 0, 'unavailable')
+          this.#replies.peeked(target, planView, result.remaining, result.retryAfterMs, 'key', report, result.fullMs)
+        else if (mayFailOpen && failsOpen(view)) this.#replies.admitted(target, planView, 0, 0, 'unavailable', report)
         else this.#replies.reject(target, LEADER_UNAVAILABLE)
       },
     )

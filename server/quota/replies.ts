@@ -19,6 +19,7 @@ import type { Random } from '../ports/index.js'
 import type { Recipient } from '../replica/index.js'
 import type { AdjustmentResult } from './keyed/messages.js'
 import { QUOTA_LIMITS as L } from './limits.js'
+import { deniedLimitStates, limitStatesOf, type RateStates, windowMsOf } from './rate-states.js'
 import type { Suspension } from './suspensions.js'
 
 /** The recipient of a reply, and the request attempt that it answers. */
@@ -35,6 +36,14 @@ export interface Rejection {
   /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
   readonly tooLarge?: { readonly cost: number; readonly most: number }
 }
+
+/** What a reply reports of a limit with several rates: their state, and the tokens that the request needed. */
+export interface RateReport {
+  readonly rates: RateStates
+  readonly needed: number
+}
+
+export const reportOf = (rates: RateStates, needed: number): RateReport | undefined => rates && { rates, needed }
 
 const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, message: `${reason}; nothing was taken` })
 
@@ -92,6 +101,7 @@ export class QuotaReplies {
     taken: number,
     remaining: number,
     how: TakenHow,
+    report: RateReport | undefined,
     nextMs?: number,
     resetMs?: number,
   ): void {
@@ -107,20 +117,30 @@ export class QuotaReplies {
       resetMs: fullMs,
       how,
       nextMs: moreMs,
-      windowMs: windowMs(view),
+      windowMs: windowMsOf(view.spec),
       shadow,
+      limits: report && (how === 'shadow' ? deniedLimits(view, report) : limitStatesOf(report.rates, 0)),
     }
     this.send(target, OK, TAKEN.encode(reply))
   }
 
   /** Replies to a peek as to a take of no tokens. `afterMs` is the time until its cost is available, or 0. */
-  peeked(target: ReplyTarget, view: QuotaView, left: number, afterMs: number, how: TakenHow, resetMs?: number): void {
-    if (afterMs > 0 && !view.spec.shadow) this.exceeded(target, view, afterMs, left, resetMs)
-    else this.admitted(target, view, 0, left, afterMs > 0 ? 'shadow' : how, undefined, resetMs)
+  peeked(
+    target: ReplyTarget,
+    view: QuotaView,
+    left: number,
+    afterMs: number,
+    how: TakenHow,
+    report: RateReport | undefined,
+    resetMs?: number,
+  ): void {
+    if (afterMs > 0 && !view.spec.shadow) this.exceeded(target, view, afterMs, left, report, resetMs)
+    else this.admitted(target, view, 0, left, afterMs > 0 ? 'shadow' : how, report, undefined, resetMs)
   }
 
-  adjusted(target: ReplyTarget, { remaining, limit, fullMs, replayed }: AdjustmentResult): void {
-    this.send(target, OK, QUOTA_OPS.keyChange.reply.encode({ remaining, limit, resetMs: fullMs, replayed }))
+  adjusted(target: ReplyTarget, { remaining, limit, fullMs, replayed, rates }: AdjustmentResult): void {
+    const limits = limitStatesOf(rates, 1)
+    this.send(target, OK, QUOTA_OPS.keyChange.reply.encode({ remaining, limit, resetMs: fullMs, replayed, limits }))
   }
 
   /** Spreads the retries of clients that are rejected together. */
@@ -129,7 +149,14 @@ export class QuotaReplies {
   }
 
   /** Replies QUOTA_EXCEEDED, with jitter added to the retry time. */
-  exceeded(target: ReplyTarget, view: QuotaView, retryAfterMs: number, remaining: number, resetMs?: number): void {
+  exceeded(
+    target: ReplyTarget,
+    view: QuotaView,
+    retryAfterMs: number,
+    remaining: number,
+    report: RateReport | undefined,
+    resetMs?: number,
+  ): void {
     const laterMs = this.withJitter(retryAfterMs)
     const detail = `${view.name} is used up; nothing was taken`
     // The bucket cannot be full before the requested tokens are available.
@@ -141,17 +168,36 @@ export class QuotaReplies {
       limit: burstOf(view.spec),
       resetMs: fullMs,
       quota: view.name,
-      windowMs: windowMs(view),
+      windowMs: windowMsOf(view.spec),
+      limits: report && deniedLimits(view, report),
     })
     this.send(target, ERRORS.QUOTA_EXCEEDED.wire, fields)
   }
 
   /** Replies QUOTA_EXCEEDED for a pause or a block. `view` has the limit that otherwise applies to the item. */
-  suspended(target: ReplyTarget, view: QuotaView, { item: { quota }, retryAfterMs, blockedMs }: Suspension): void {
+  suspended(
+    target: ReplyTarget,
+    view: QuotaView,
+    { item: { quota }, retryAfterMs, blockedMs }: Suspension,
+    rates: RateStates,
+  ): void {
     const reason = blockedMs > 0 ? 'blocked' : 'paused'
     const detail = `${blockedMs > 0 ? `the key is blocked in ${quota}` : `${quota} is paused`}; nothing was taken`
-    const bucket = { remaining: 0, limit: burstOf(view.spec), resetMs: retryAfterMs, quota, windowMs: windowMs(view) }
-    const fields = EXCEEDED.encode({ detail, retryAfterMs, ...bucket, reason, blockedMs })
+    const bucket = {
+      remaining: 0,
+      limit: burstOf(view.spec),
+      resetMs: retryAfterMs,
+      quota,
+      windowMs: windowMsOf(view.spec),
+    }
+    const fields = EXCEEDED.encode({
+      detail,
+      retryAfterMs,
+      ...bucket,
+      reason,
+      blockedMs,
+      limits: limitStatesOf(rates, 0),
+    })
     this.send(target, ERRORS.QUOTA_EXCEEDED.wire, fields)
   }
 
@@ -166,11 +212,7 @@ export class QuotaReplies {
   }
 }
 
-/** Milliseconds to fill an empty bucket. Not rounded, because RateLimit-Policy derives the rate from it. */
-function windowMs({ spec }: QuotaView): number {
-  const ms = burstOf(spec) / tokensPerMsOf(spec)
-  return Math.abs(ms - Math.round(ms)) < ms * 1e-12 ? Math.round(ms) : ms
-}
+const deniedLimits = ({ spec }: QuotaView, { rates, needed }: RateReport) => deniedLimitStates(spec, rates, needed)
 
 /** An estimate of the time until the bucket is full again. */
 function fullInMs({ spec }: QuotaView, remaining: number): number {

@@ -19,6 +19,7 @@ import {
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
+import { redactAdmission, redactDenial } from '#server/intake/permissions.js'
 import t from '#tap'
 import { startCluster } from '../replica/support/cluster.js'
 import type { MemoryMember } from '../support/memory-member.js'
@@ -204,4 +205,46 @@ t.test('pauses and blocks survive a failover and a restart, and hold without a q
   t.same(await outcomes(), ['unavailable', 'unavailable'])
   const read = async (mode: TakeMode) => outcomeOf(await take(first, [item('keyed', 'k')], mode))
   t.same([await read(TAKE.check), await read(TAKE.peek)], ['unavailable', 'error'], 'only a check fails open')
+})
+
+t.test('replies list each rate of a shared quota or a key, also in a pause, unless the quota is hidden', async (t) => {
+  const bandwidths = [
+    { tokens: 100, perMs: 86_400_000, burst: 100 },
+    { tokens: 10, perMs: 3_600_000, burst: 10 },
+  ]
+  const shared = { ...QUOTA_DEFAULTS, bandwidths }
+  const { cluster, take, suspend } = await setup({
+    shared,
+    keyed: { ...shared, perKey: true, keys: [['m', 'shared']] },
+  })
+  const summary = ({ code, fields }: Reply) =>
+    (code === OK ? TAKEN : EXCEEDED)
+      .decode(fields)
+      .limits?.map(({ name, remaining, exhausted }) => `${name} ${remaining}${exhausted ? ' exhausted' : ''}`)
+      .join(', ')
+  const follower = cluster.running.find((member) => member !== cluster.leader)!
+  for (const one of [item('shared'), item('keyed', 'k')]) {
+    const items = [{ ...one, cost: 7 }]
+    t.equal(summary(await take(follower, items)), '1d 93, 1h 3')
+    await cluster.advance(2_500)
+    t.equal(summary(await take(follower, items)), '1d 93, 1h 3 exhausted')
+    t.equal(summary(await take(follower, items, TAKE.peek)), '1d 93, 1h 3 exhausted')
+    await suspend(one.quota, 1_000)
+    t.equal(summary(await take(follower, items)), '1d 93, 1h 3')
+    await cluster.advance(1_000)
+  }
+  const { replica } = follower
+  for (const [cost, expected] of [
+    [1, '1d 92, 1h 2'],
+    [7, '1d 92, 1h 2 exhausted'],
+  ] as const) {
+    const request = { mode: TAKE.all, items: [{ ...item('keyed', 'm'), cost }] }
+    const reply = await take(follower, request.items)
+    const shown = [true, false].map((mayRead) => {
+      const args = [{ may: () => mayRead } as never, request, reply.fields] as const
+      const fields = reply.code === OK ? redactAdmission(...args, replica) : redactDenial(...args, replica.state)
+      return summary({ ...reply, fields })
+    })
+    t.strictSame(shown, [expected, undefined])
+  }
 })

@@ -85,7 +85,7 @@ export class CountedAdjustments {
       else if (isGrant || limitsOf(spec).every((limit) => ratesOf(limit).length === 0))
         this.#reply(item, outcome.replayed, target)
       else
-        this.#deps.adjustRates({ quota, key, tokens, request }, (result) => {
+        this.#deps.adjustRates({ quota, key, tokens, request, ...(plan && { plan }) }, (result) => {
           if ('code' in result) replies.reject(target, INCOMPLETE)
           else this.#reply(item, outcome.replayed, target)
         })

@@ -81,7 +81,7 @@ export class AdjustmentForwarder {
         this.#pending.delete(number)
         done(pending.to === null ? UNSENT : UNANSWERED)
       } else if (to !== null && (pending.to !== to || nowMs - sentMs >= L.keyResendMs) && due.length < L.keyBatchMax) {
-        bytes += utf8Bytes(change.key) + change.quota.length + change.request.length
+        bytes += utf8Bytes(change.key) + change.quota.length + change.request.length + (change.plan?.length ?? 0)
         if (bytes > L.keyBytesMax) break
         pending.to = to
         pending.sentMs = nowMs
@@ -112,9 +112,10 @@ export class AdjustmentForwarder {
 
   #execute(change: KeyChange, nowMs: number): AdjustmentResult {
     const view = this.#replica.state.quota(change.quota)!
-    const replayed = this.#buckets.adjust(view, change, nowMs)
-    const { remaining, fullMs, limit } = this.#buckets.inspect(view, change.key, nowMs)
+    const plan = this.#replica.state.keyPlan(change.quota, change.key) ?? change.plan
+    const replayed = this.#buckets.adjust(view, plan ? { ...change, plan } : change, nowMs)
+    const { remaining, fullMs, limit, rates } = this.#buckets.inspect(view, change.key, nowMs, plan)
     this.#queues.wake(change.quota, change.key)
-    return { remaining, fullMs, limit, replayed }
+    return { remaining, fullMs, limit, replayed, rates }
   }
 }

@@ -1,6 +1,7 @@
 /** A member's local state for one key: tokens that the leader granted, and a cached rejection. */
 import { burstOf, type QuotaView, type TakeItem, tokensPerMsOf } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import { type RateStates, shiftRates } from '../rate-states.js'
 import type { TokenBalance } from '../shared/token-balance.js'
 import { withPlan } from './plans.js'
 import type { KeyResult } from './store/bucket-store.js'
@@ -38,6 +39,8 @@ export class KeyAccount implements TokenBalance {
   #updatedMs = Number.NEGATIVE_INFINITY
   #heldUntilMs = 0
   #fullAtMs = 0
+  /** The leader's rates, and when they arrived. */
+  #rates: { readonly states: RateStates; readonly atMs: number } | undefined
 
   constructor(quota: KeyedQuota, { key, plan }: TakeItem, nowMs: number) {
     this.quota = quota
@@ -60,6 +63,10 @@ export class KeyAccount implements TokenBalance {
 
   fullInMs(nowMs: number): number {
     return Math.ceil(Math.max(0, this.#fullAtMs - nowMs))
+  }
+
+  ratesAt(nowMs: number): RateStates {
+    return this.#rates && shiftRates(this.#rates.states, this.free, nowMs - this.#rates.atMs)
   }
 
   freeAt(nowMs: number): number {
@@ -86,12 +93,13 @@ export class KeyAccount implements TokenBalance {
   }
 
   /** Applies the leader's result. If the key is exhausted, the leader is not asked again for at least `backoffMs`. */
-  applyResult({ granted, retryAfterMs, remaining, fullMs }: KeyResult, backoffMs: number, nowMs: number): void {
+  applyResult({ granted, retryAfterMs, remaining, fullMs, rates }: KeyResult, backoffMs: number, nowMs: number): void {
     this.freeAt(nowMs)
     this.free += granted
     this.#leaderRemaining = remaining
     this.#updatedMs = nowMs
     this.#fullAtMs = nowMs + fullMs
+    this.#rates = rates && { states: rates, atMs: nowMs }
     this.#heldUntilMs = nowMs + L.keyHeldMs
     this.exhaustedUntilMs = retryAfterMs > 0 ? nowMs + Math.max(retryAfterMs, backoffMs) : 0
   }

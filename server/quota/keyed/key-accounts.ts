@@ -104,7 +104,7 @@ export class KeyAccounts {
       return
     }
     this.returning.delete(account)
-    this.buckets.take(view, account.key, { least: 0, wanted: 0, returned: account.unused }, nowMs)
+    this.buckets.take(view, account.key, { least: 0, wanted: 0, returned: account.unused, plan: account.plan }, nowMs)
     account.unused = 0
   }
 

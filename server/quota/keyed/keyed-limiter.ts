@@ -14,6 +14,7 @@ import type { Telemetry } from '../../ports/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
+import type { RateStates } from '../rate-states.js'
 import { mergeSummaries } from '../top-keys/space-saving.js'
 import { AdjustmentForwarder, type AdjustmentOutcome } from './adjustment-forwarder.js'
 import { KeyAccount } from './key-account.js'
@@ -53,7 +54,7 @@ export class KeyedLimiter {
 
   constructor(deps: KeyedLimiterDeps) {
     const { replica, clock, random, telemetry, keysMax, files } = deps
-    const buckets = new BucketStore(keysMax, random.bytes(SECRET_BYTES))
+    const buckets = new BucketStore(keysMax, random.bytes(SECRET_BYTES), () => replica.state.format)
     this.#deps = deps
     this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
     this.waiters = new KeyWaiters(deps, buckets, (nowMs) => this.#sync.start(nowMs))
@@ -107,6 +108,12 @@ export class KeyedLimiter {
     }
     this.#requests.peek({ item, sinceMs: nowMs, done })
     this.scheduleSend()
+  }
+
+  /** A key's rates, for a reply that cannot wait for the leader. A follower's copy is about a second old. */
+  localRates(item: TakeItem, nowMs: number): RateStates {
+    const view = this.#deps.replica.state.quota(item.quota)
+    return view?.spec.perKey ? this.#accounts.buckets.take(view, item.key!, peekRequest(item), nowMs).rates : undefined
   }
 
   /** Executes an adjustment on the leader, and invalidates this member's cached rejections of the key. */

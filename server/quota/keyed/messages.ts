@@ -4,18 +4,21 @@
  * count followed by that many groups of fields. Kinds 5 to 12 require format 3, and later ones format 5.
  *
  *   request      [1, seq, n × (quota, key, least, wanted, returned, plan or 0)]
- *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n]
+ *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n, rates]
  *   topKeys      [4, errorPerS, n × (quota, ratePerS), n × (index of the quota, key, ratePerS)]
- *   buckets      [5, secret, quota, version, width, rows]: changed buckets, see BucketRows
- *   adjust       [6, n × (number, quota, key, tokens, request)]
- *   adjusted     [7, n × (number, remaining, fullMs, limit, replayed)]
+ *   buckets      [5, secret, quota, version, width, rows, and with details: plans, kept]: changed buckets, see BucketRows
+ *   adjust       [6, n × (number, quota, key, tokens, request), then, if any names one: true, each plan or 0]
+ *   adjusted     [7, n × (number, remaining, fullMs, limit, replayed), rates]
  *   dedup        [8, secret, ids]: IDs of executed adjustments, 8 bytes each
  *   progress     [9, round, messages, copyVersion, complete]: ends each replication tick
  *   resync       [10]: requests a full sync in a new round
  *   versionQuery [11]: a new leader asks for the version of a member's copy
  *   version      [12, copyVersion]: the response
  *   wait         [13, stream, seq, ack, nowMs, ping, n × (the fields of a request, id, sinceMs, untilMs)]
- *   waited       [14, stream, seq, ack, n × (id, granted, retryAfterMs, remaining, fullMs, limit)]
+ *   waited       [14, stream, seq, ack, n × (id, granted, retryAfterMs, remaining, fullMs, limit), rates]
+ *
+ * `rates` is n × (perMs, limit, windowMs, remaining, resetMs) for each result. It is omitted if no result's limit has
+ * several rates, and by older versions.
  */
 import {
   checkBoolean,
@@ -32,9 +35,12 @@ import {
   unpack,
 } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
+import type { RateStates } from '../rate-states.js'
 import type { Summary } from '../top-keys/space-saving.js'
-import { type BucketRows, type KeyRequest, type KeyResult, rowBytes } from './store/bucket-store.js'
+import { type BucketRows, checkRows } from './store/bucket-rows.js'
+import type { KeyRequest, KeyResult } from './store/bucket-store.js'
 import { SECRET_BYTES } from './store/siphash.js'
+import { encodePlans } from './store/spec-epoch.js'
 
 /** `legacyList` is sent by older versions to list the keys that have buckets. It is ignored. */
 export const KEY_MESSAGE = {
@@ -128,6 +134,7 @@ export interface AdjustmentResult {
   readonly fullMs: number
   readonly limit: number
   readonly replayed: boolean
+  readonly rates?: RateStates
 }
 
 export interface AdjustedMessage {
@@ -195,7 +202,11 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         fullMs: checkNatural(f[fullsAt + (2 * (at - 3)) / 3] ?? 0, 'fullMs'),
         limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
       }))
-      return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), results }
+      return {
+        kind: KEY_MESSAGE.response,
+        seq: checkNatural(f[1], 'seq'),
+        results: withRates(results, f, 3 + 5 * results.length),
+      }
     }
     case KEY_MESSAGE.wait: {
       const rows = decodeRows(f, 6, 9, L.keyBatchMax, (at) => ({
@@ -215,7 +226,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         fullMs: checkNatural(f[at + 4], 'fullMs'),
         limit: checkNatural(f[at + 5], 'limit'),
       }))
-      return { kind: KEY_MESSAGE.waited, ...batchOf(f, rows) }
+      return { kind: KEY_MESSAGE.waited, ...batchOf(f, withRates(rows, f, 5 + 6 * rows.length)) }
     }
     case KEY_MESSAGE.buckets:
       return decodeBuckets(f)
@@ -230,9 +241,11 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
     case KEY_MESSAGE.topKeys:
       return { kind: KEY_MESSAGE.topKeys, summary: decodeSummary(f) }
     case KEY_MESSAGE.adjust: {
+      const plansAt = 2 + 5 * Number(f[1])
       const changes = decodeRows(f, 1, 5, L.keyBatchMax, (at) => {
         const { op: _, ...change } = decodeRequest(QUOTA_OPS.keyChange, f.slice(at + 1, at + 5))
-        return { number: checkNatural(f[at], 'number'), ...change }
+        const plan = f[plansAt] === true ? f[plansAt + 1 + (at - 2) / 5] : 0
+        return { number: checkNatural(f[at], 'number'), ...change, ...(typeof plan === 'string' && { plan }) }
       })
       return { kind: KEY_MESSAGE.adjust, changes }
     }
@@ -244,7 +257,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         limit: checkNatural(f[at + 3], 'limit'),
         replayed: checkBoolean(f[at + 4], 'replayed'),
       }))
-      return { kind: KEY_MESSAGE.adjusted, results }
+      return { kind: KEY_MESSAGE.adjusted, results: withRates(results, f, 2 + 5 * results.length) }
     }
     case KEY_MESSAGE.dedup:
       return { kind: KEY_MESSAGE.dedup, secret: checkSecret(f[1]), ids: decodeIds(f[2]) }
@@ -265,7 +278,7 @@ function toFields(m: KeyMessage): readonly unknown[] {
       f.push(m.seq, m.results.length)
       for (const { granted, retryAfterMs, remaining } of m.results) f.push(granted, retryAfterMs, remaining)
       for (const { fullMs, limit } of m.results) f.push(fullMs, limit)
-      return f
+      return appendRates(f, m.results)
     case KEY_MESSAGE.wait:
       f.push(m.stream, m.seq, m.ack, m.nowMs, m.ping, m.rows.length)
       for (const { quota, key, least, wanted, returned, plan, id, sinceMs, untilMs } of m.rows)
@@ -275,7 +288,7 @@ function toFields(m: KeyMessage): readonly unknown[] {
       f.push(m.stream, m.seq, m.ack, m.rows.length)
       for (const { id, granted, retryAfterMs, remaining, fullMs, limit } of m.rows)
         f.push(id, granted, retryAfterMs, remaining, fullMs, limit)
-      return f
+      return appendRates(f, m.rows)
     case KEY_MESSAGE.legacyList:
     case KEY_MESSAGE.resync:
     case KEY_MESSAGE.versionQuery:
@@ -288,16 +301,18 @@ function toFields(m: KeyMessage): readonly unknown[] {
       return f
     case KEY_MESSAGE.buckets:
       f.push(m.secret, m.quota, m.version, m.width, m.rows)
+      if (m.details !== undefined) f.push(encodePlans(m.details.plans), m.details.kept)
       return f
     case KEY_MESSAGE.adjust:
       f.push(m.changes.length)
       for (const { number, quota, key, tokens, request } of m.changes) f.push(number, quota, key, tokens, request)
+      if (m.changes.some(({ plan }) => plan !== undefined)) f.push(true, ...m.changes.map(({ plan }) => plan ?? 0))
       return f
     case KEY_MESSAGE.adjusted:
       f.push(m.results.length)
       for (const { number, remaining, fullMs, limit, replayed } of m.results)
         f.push(number, remaining, fullMs, limit, replayed)
-      return f
+      return appendRates(f, m.results)
     case KEY_MESSAGE.dedup:
       f.push(m.secret, encodeIds(m.ids))
       return f
@@ -311,6 +326,33 @@ function toFields(m: KeyMessage): readonly unknown[] {
       return f
     }
   }
+}
+
+function appendRates(f: unknown[], results: readonly { readonly rates?: RateStates }[]): readonly unknown[] {
+  if (results.every(({ rates }) => rates === undefined)) return f
+  for (const { rates = [] } of results) {
+    f.push(rates.length)
+    for (const { perMs, limit, windowMs, remaining, resetMs } of rates)
+      f.push(perMs, limit, windowMs, remaining, resetMs)
+  }
+  return f
+}
+
+/** Adds the rates that start at `from`, if the message has them. */
+function withRates<T>(results: readonly T[], f: readonly unknown[], from: number): readonly T[] {
+  if (typeof f[from] !== 'number') return results
+  let next = from
+  return results.map((result) => {
+    const rates = decodeRows(f, next, 5, LIMITS.quotaBandwidthsMax, (at) => ({
+      perMs: checkNatural(f[at], 'perMs'),
+      limit: checkNatural(f[at + 1], 'limit'),
+      windowMs: timeAt(f, at + 2),
+      remaining: checkNatural(f[at + 3], 'remaining'),
+      resetMs: timeAt(f, at + 4),
+    }))
+    next += 1 + 5 * rates.length
+    return rates.length === 0 ? result : { ...result, rates }
+  })
 }
 
 function requestAt(f: readonly unknown[], at: number): NamedKeyRequest {
@@ -367,12 +409,9 @@ function rateAt(f: readonly unknown[], at: number): number {
 }
 
 function decodeBuckets(f: readonly unknown[]): BucketsMessage {
-  const [, secret, quota, version, width, rows] = f
-  const widths = checkInteger(width, 'width', 1, LIMITS.quotaBandwidthsMax)
-  if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
-    throw invalidArgument('the bucket rows are truncated')
+  const [, secret, quota, version, width, rows, plans, kept] = f
   const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
-  return { kind: KEY_MESSAGE.buckets, secret: checkSecret(secret), ...named, width: widths, rows }
+  return { kind: KEY_MESSAGE.buckets, secret: checkSecret(secret), ...named, ...checkRows(width, rows, plans, kept) }
 }
 
 function checkSecret(secret: unknown): Uint8Array {

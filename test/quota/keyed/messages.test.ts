@@ -12,13 +12,14 @@ const request = fc.record(
   { quota: text, key: text, least: natural, wanted: natural, returned: natural, plan: text },
   { requiredKeys: ['quota', 'key', 'least', 'wanted', 'returned'] },
 )
-const result = fc.record({
-  granted: natural,
-  retryAfterMs: natural,
-  remaining: natural,
-  fullMs: natural,
-  limit: natural,
-})
+const rates = fc.array(
+  fc.record({ perMs: natural, limit: natural, windowMs: rate, remaining: natural, resetMs: natural }),
+  { minLength: 2, maxLength: 4 },
+)
+const result = fc.record(
+  { granted: natural, retryAfterMs: natural, remaining: natural, fullMs: natural, limit: natural, rates },
+  { requiredKeys: ['granted', 'retryAfterMs', 'remaining', 'fullMs', 'limit'] },
+)
 const batch = { stream: natural, seq: natural, ack: natural }
 const time = fc.integer().map((ms) => ms / 4)
 const waitRow = fc
@@ -32,13 +33,10 @@ const change = fc.record({
   request: fc.constantFrom('1', 'p!k'),
   tokens: fc.option(fc.integer({ min: -1_000, max: 1_000 })),
 })
-const adjusted = fc.record({
-  number: natural,
-  remaining: natural,
-  fullMs: natural,
-  limit: natural,
-  replayed: fc.boolean(),
-})
+const adjusted = fc.record(
+  { number: natural, remaining: natural, fullMs: natural, limit: natural, replayed: fc.boolean(), rates },
+  { requiredKeys: ['number', 'remaining', 'fullMs', 'limit', 'replayed'] },
+)
 const summary = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) =>
   fc.record({
     errorPerS: rate,
@@ -131,6 +129,9 @@ t.test('a malformed message throws ProtocolError and nothing else', async (t) =>
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, 'rows'],
+    [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(17), pack([1, '', 1, 1, 1, 1]), 1],
+    [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(17), pack([1, '', 1, 0, 1, 1]), 0],
+    [KEY_MESSAGE.response, 1, 1, 1, 1, 1, 1, 1, 2, 1_000],
     [KEY_MESSAGE.adjust, 1, 1, 'q', 'k', 1.5, 'name'],
     [KEY_MESSAGE.adjust, 1, 1, 'q', 'k', 1, ''],
     [KEY_MESSAGE.adjusted, 1, 1, 5, 5, 5, 'yes'],

@@ -6,11 +6,10 @@
 
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import { encodeKeyMessage, KEY_MESSAGE } from '../messages.js'
-import { type BucketRows, type BucketStore, rowBytes } from '../store/bucket-store.js'
+import { type BucketRows, countRows, rowBytesOf } from '../store/bucket-rows.js'
+import type { BucketStore } from '../store/bucket-store.js'
 import { MARK } from '../store/gcra-table.js'
-
-const countRows = (all: readonly BucketRows[]): number =>
-  all.reduce((sum, { rows, width }) => sum + rows.length / rowBytes(width), 0)
+import { encodePlans } from '../store/spec-epoch.js'
 
 export class BucketSender {
   readonly #buckets: BucketStore
@@ -78,7 +77,8 @@ export class BucketSender {
 
   #encodeRows(all: BucketRows): readonly Uint8Array[] {
     const { secret } = this.#buckets
-    const chunkSize = Math.floor(L.keyRowsBytes / rowBytes(all.width)) * rowBytes(all.width)
+    const room = L.keyRowsBytes - (all.details === undefined ? 0 : encodePlans(all.details.plans).length)
+    const chunkSize = Math.floor(room / rowBytesOf(all)) * rowBytesOf(all)
     return Array.from({ length: Math.ceil(all.rows.length / chunkSize) }, (_, chunk) => {
       const rows = all.rows.subarray(chunk * chunkSize, (chunk + 1) * chunkSize)
       return encodeKeyMessage({ kind: KEY_MESSAGE.buckets, secret, ...all, rows })

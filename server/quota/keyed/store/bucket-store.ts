@@ -3,11 +3,15 @@
  * copies. When the store is at capacity, a nearly full bucket is evicted. That forgets the least usage, and it means
  * that a flood of new keys mostly evicts its own.
  */
-import type { KeyChange, QuotaView } from '@leasehold/protocol'
+import { FORMATS, KEPT_USAGE_FORMAT, type KeyChange, type QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
+import type { RateStates } from '../../rate-states.js'
 import { AdjustmentDedup } from '../adjustment-dedup.js'
-import { GcraTable, MARK, SEGMENTS, type Segment } from './gcra-table.js'
+import { type BucketRows, readKept, rowBytes, rowBytesOf, writeRow } from './bucket-rows.js'
+import { convertUsage, type GcraRate, NOTHING_KEPT, usageToKeep } from './convert-usage.js'
+import { GcraTable, MARK, rateState, SEGMENTS, type Segment } from './gcra-table.js'
 import { SipHash } from './siphash.js'
+import { hasOneRate, migrationsOf } from './spec-epoch.js'
 
 /** A request for tokens from one key's bucket. */
 export interface KeyRequest {
@@ -19,7 +23,7 @@ export interface KeyRequest {
   /** The plan to apply. Defaults to the quota's own limit. */
   readonly plan?: string | undefined
   /** Tokens that older takes are owed. They do not count as available. */
-  readonly kept?: number
+  readonly owed?: number
 }
 
 /** The result of a KeyRequest. */
@@ -32,16 +36,7 @@ export interface KeyResult {
   fullMs: number
   /** The largest cost that can be taken at once. */
   limit: number
-}
-
-/** Serialized buckets of one quota, as they are replicated and persisted. */
-export interface BucketRows {
-  readonly quota: string
-  /** The version of the quota's spec that the rows were measured under. */
-  readonly version: number
-  /** Rows of 9 + 8 × width bytes, big-endian: key hash (8), plan index (1), and tokens used per bandwidth (float64). */
-  readonly rows: Uint8Array
-  readonly width: number
+  rates?: RateStates
 }
 
 /** A bucket's debt is capped at 34 years of refill. */
@@ -54,6 +49,7 @@ const SEGMENTS_PER_SWEEP = 32
 export class BucketStore {
   readonly #keysMax: number
   readonly #tables = new Map<string, GcraTable>()
+  readonly #format: () => number
   #hash: SipHash
   #sweepCursor = 0
   /** The segment index at which the next `drainRows` starts. */
@@ -68,7 +64,9 @@ export class BucketStore {
   /** How recent this copy is; see LeaderCatchUp. */
   copyVersion = 0
 
-  constructor(keysMax: number, secret: Uint8Array) {
+  /** `format` returns the cluster's active format, which decides what rows may contain. */
+  constructor(keysMax: number, secret: Uint8Array, format = (): number => FORMATS.max) {
+    this.#format = format
     this.#keysMax = keysMax
     this.#hash = new SipHash(secret)
   }
@@ -93,17 +91,17 @@ export class BucketStore {
 
   /** Refunds the returned tokens, then grants as many of the wanted ones as are available, or none if below `least`. */
   take(view: QuotaView, key: string, request: KeyRequest, nowMs: number): KeyResult {
-    const { least, wanted, returned, plan: name, kept = 0 } = request
+    const { least, wanted, returned, plan: name, owed = 0 } = request
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
     let cell = segment === undefined ? -1 : segment.find(high, low)
-    if (returned > 0 && cell >= 0) charge(segment!, cell, -returned, nowMs)
     const plan = table.planIndex(name)
+    if (returned > 0 && cell >= 0) charge(segment!, cell, -returned, nowMs, plan)
     const limit = table.limitOf(plan)
     // Switch even if the take is rejected, so that an upgraded key does not wait at its old rate.
     if (cell >= 0 && wanted > 0 && segment!.isFaster(cell, plan)) segment!.switchPlan(cell, plan, nowMs)
-    const available = Math.max(0, (cell < 0 ? limit : segment!.availableAt(cell, plan, nowMs)) - kept)
+    const available = Math.max(0, (cell < 0 ? limit : segment!.availableAt(cell, plan, nowMs)) - owed)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
       if (cell < 0) {
@@ -119,34 +117,42 @@ export class BucketStore {
     let retryAfterMs = lacks ? 1 : 0
     let fullMs = 0
     if (cell >= 0) {
-      if (lacks) retryAfterMs = segment!.waitMs(cell, plan, least + kept, nowMs)
-      fullMs = Math.ceil(Math.max(0, segment!.fullAtMs(cell) - nowMs))
+      if (lacks) retryAfterMs = segment!.waitMs(cell, plan, least + owed, nowMs)
+      fullMs = Math.ceil(Math.max(0, segment!.fullAtMsUnder(cell, plan) - nowMs))
     }
-    return { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
+    const result = { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
+    const rates = table.latest.plans[plan]!
+    if (rates.length === 1) return result
+    if (cell >= 0) return { ...result, rates: segment!.ratesAt(cell, plan, owed, nowMs) }
+    return { ...result, rates: rates.map((rate) => rateState(rate, rate.burst - owed, 0)) }
   }
 
-  /** Reads a key's bucket under the plan that it is stored with. */
-  inspect(view: QuotaView, key: string, nowMs: number): KeyResult {
+  /** Reads a key's bucket under the named plan, or else under the one that it is stored with. */
+  inspect(view: QuotaView, key: string, nowMs: number, name?: string): KeyResult {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.hash(key)
     const segment = table.segment(high)
     const cell = segment?.find(high, low) ?? -1
-    const plan = cell < 0 ? undefined : table.planName(segment!.plans[cell]!)
+    const plan = cell < 0 || table.planIndex(name) > 0 ? name : table.planName(segment!.plans[cell]!)
     return this.take(view, key, { least: 0, wanted: 0, returned: 0, plan }, nowMs)
   }
 
   /** Executes an adjustment once per request token. Returns true if it was a duplicate. */
-  adjust(view: QuotaView, { key, tokens, request }: KeyChange, nowMs: number): boolean {
+  adjust(view: QuotaView, { key, tokens, request, plan }: KeyChange, nowMs: number): boolean {
     const { high, low } = this.#hash.hash(`${view.name}\n${key}\n${request}`)
     if (this.dedup.add(high * 2 ** 21 + (low >>> 11), nowMs)) return true
     if (tokens === null) this.reset(view, key, nowMs)
-    else this.settle(view, key, tokens, nowMs)
+    else this.settle(view, key, tokens, nowMs, plan)
     return false
   }
 
-  /** Charges tokens unconditionally, which may put the bucket into debt. A negative number is a refund. */
-  settle(view: QuotaView, key: string, tokens: number, nowMs: number): void {
+  /**
+   * Charges tokens unconditionally, which may put the bucket into debt. A negative number is a refund. They go to the
+   * rates of the named plan, or else of the plan that the bucket is stored under.
+   */
+  settle(view: QuotaView, key: string, tokens: number, nowMs: number, name?: string): void {
     const table = this.#table(view, nowMs)
+    const plan = table.planIndex(name)
     const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
     let cell = segment?.find(high, low) ?? -1
@@ -154,9 +160,10 @@ export class BucketStore {
       if (tokens <= 0) return
       if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
       segment = table.openSegment(high)
-      cell = segment.add(high, low, nowMs)
+      cell = segment.add(high, low, nowMs, plan)
       this.count++
-    }
+    } else if (plan > 0) segment!.switchPlan(cell, plan, nowMs)
+    if (tokens === Number.NEGATIVE_INFINITY) segment!.keep(cell, NOTHING_KEPT)
     charge(segment!, cell, tokens, nowMs)
   }
 
@@ -189,12 +196,13 @@ export class BucketStore {
           while (
             isOccupied(segment, cell) &&
             (segment.marks[cell]! & (MARK.replicate | MARK.refunded)) === 0 &&
-            segment.fullAtMs(cell) <= nowMs
+            segment.expiresAtMs(cell) <= nowMs
           ) {
             segment.remove(cell)
             this.count--
           }
         }
+        segment.dropRefilled(nowMs)
         segment.shrink()
       }
     }
@@ -208,20 +216,25 @@ export class BucketStore {
    * unless they were refunded.
    */
   drainRows(mark: number, rowsMax: number, skipWithinMs: number, nowMs: number): readonly BucketRows[] {
-    const parts = new Map<GcraTable, Uint8Array[]>()
+    const parts = new Map<GcraTable, RowParts>()
+    const hasDetails = this.#format() >= KEPT_USAGE_FORMAT
     let left = rowsMax
     for (let step = 0; step < SEGMENTS && left > 0; step++) {
       for (const table of this.#tables.values()) {
         const segment = table.segment(this.#drainCursor << 24)
         if (segment === undefined || (segment.marked & mark) === 0) continue
-        const rows = drainSegment(segment, mark, skipWithinMs, nowMs)
-        if (rows.length === 0) continue
-        left -= rows.length / rowBytes(table.width)
-        parts.set(table, [...(parts.get(table) ?? []), rows])
+        const own = parts.get(table) ?? new Map()
+        parts.set(table, own)
+        left -= drainSegment(segment, mark, skipWithinMs, hasDetails, own, nowMs)
       }
       this.#drainCursor = (this.#drainCursor + 1) % SEGMENTS
     }
-    return [...parts].map(([{ name, version, width }, rows]) => ({ quota: name, version, width, rows: concat(rows) }))
+    return [...parts].flatMap(([{ name, version, width, latest }, own]) =>
+      [...own].map(([kept, rows]) => {
+        const details = hasDetails && (kept > 0 || !hasOneRate(latest)) && { details: { plans: latest, kept } }
+        return { quota: name, version, width, rows: concat(rows), ...details }
+      }),
+    )
   }
 
   /** Sets `mark` on every bucket, for a full sync or a full snapshot. */
@@ -242,9 +255,10 @@ export class BucketStore {
   /** Called when a full sync is complete. Fills the buckets that it did not mention. */
   resetUnconfirmed(nowMs: number): void {
     this.#forEach((segment, cell) => {
-      if ((segment.marks[cell]! & MARK.unconfirmed) === 0 || segment.fullAtMs(cell) <= nowMs) return
+      if ((segment.marks[cell]! & MARK.unconfirmed) === 0 || segment.expiresAtMs(cell) <= nowMs) return
       const { width } = segment.epoch
       segment.fullMs.fill(nowMs, cell * width, (cell + 1) * width)
+      segment.keep(cell, NOTHING_KEPT)
       segment.mark(cell, MARK.persist | MARK.refunded)
     })
   }
@@ -259,17 +273,22 @@ export class BucketStore {
    * Applies rows from another member or from disk, which were serialized `passedMs` ago. A row replaces the local
    * bucket, unless that has unreplicated changes and is emptier.
    *
-   * Rows from another version of the spec are matched to bandwidths by position if the widths are equal. Otherwise the
-   * largest usage applies to every bandwidth. Usage under an older version is capped at the current burst.
+   * Rows from another version of the spec are converted as in a change of the spec. Without details, they are matched
+   * to bandwidths by position if the widths are equal, and otherwise the largest usage applies to every bandwidth. Such
+   * usage under an older version is capped at the current burst.
    */
-  applyRows({ version, rows, width: rowWidth }: BucketRows, view: QuotaView, passedMs: number, nowMs: number): void {
+  applyRows(all: BucketRows, view: QuotaView, passedMs: number, nowMs: number): void {
+    const { version, rows, width: rowWidth, details } = all
     if (isFromDeletedQuota(version, view)) return
     const table = this.#table(view, nowMs)
     const { width } = table
     const [sameWidth, isOutdated] = [rowWidth === width, version < view.version]
     const data = new DataView(rows.buffer, rows.byteOffset, rows.length)
     const [taken, fullMs] = [new Float64Array(rowWidth), new Float64Array(width)]
-    for (let at = 0; at < rows.length; at += rowBytes(rowWidth)) {
+    const migrations = details && version !== view.version ? migrationsOf(details.plans, table.latest) : null
+    const writtenMs = nowMs - passedMs
+    let kept = NOTHING_KEPT
+    for (let at = 0; at < rows.length; at += rowBytesOf(all)) {
       const [high, low] = [data.getUint32(at), data.getUint32(at + 4)]
       const segment = table.openSegment(high)
       let cell = segment.find(high, low)
@@ -278,19 +297,30 @@ export class BucketStore {
         cell = segment.add(high, low, nowMs)
         this.count++
       }
-      const plan = Math.min(data.getUint8(at + 8), table.planCount - 1)
+      let plan = Math.min(data.getUint8(at + 8), (migrations?.length ?? table.planCount) - 1)
       for (let index = 0; index < rowWidth; index++) taken[index] = data.getFloat64(at + 9 + 8 * index)
-      let fullAtMs = nowMs
+      kept = readKept(data, at, all, kept, writtenMs)
       fullMs.fill(0)
-      for (const [index, { tokenMs, burst }] of segment.epoch.plans[plan]!.entries()) {
-        const tokens = sameWidth ? taken[index]! : Math.max(...taken)
-        fullMs[index] = nowMs - passedMs + tokenMs * (isOutdated ? Math.min(burst, tokens) : tokens)
-        fullAtMs = Math.max(fullAtMs, fullMs[index]!)
+      if (migrations === null) {
+        for (const [index, { tokenMs, burst }] of segment.epoch.plans[plan]!.entries()) {
+          const tokens = sameWidth ? taken[index]! : Math.max(...taken)
+          fullMs[index] = writtenMs + tokenMs * (isOutdated ? Math.min(burst, tokens) : tokens)
+        }
+      } else {
+        const migration = migrations[plan]!
+        const from = Float64Array.from(migration.before, ({ tokenMs }, index) => writtenMs + tokenMs * taken[index]!)
+        convertUsage(migration, from, 0, kept, fullMs, 0, nowMs)
+        kept = usageToKeep(migration, from, 0, kept, fullMs, 0, nowMs)
+        plan = migration.plan
       }
-      const soonerMs = segment.fullAtMs(cell) - fullAtMs
+      let expiresAtMs = nowMs
+      for (let index = 0; index < width; index++) expiresAtMs = Math.max(expiresAtMs, fullMs[index]!)
+      for (const one of kept) expiresAtMs = Math.max(expiresAtMs, one.fullMs)
+      const soonerMs = segment.expiresAtMs(cell) - expiresAtMs
       if (soonerMs > 0 && (segment.marks[cell]! & MARK.replicate) !== 0) continue
       segment.fullMs.set(fullMs, cell * width)
       segment.plans[cell] = plan
+      segment.keep(cell, kept)
       segment.mark(cell, soonerMs > L.keyReplicateMsMin ? MARK.persist | MARK.refunded : MARK.persist)
     }
   }
@@ -319,10 +349,10 @@ export class BucketStore {
       const cell = (this.#random + step) & (segment.cells - 1)
       if (!isOccupied(segment, cell)) continue
       tries--
-      const fullAtMs = segment.fullAtMs(cell)
-      if (fullAtMs >= soonestMs) continue
+      const expiresAtMs = segment.expiresAtMs(cell)
+      if (expiresAtMs >= soonestMs) continue
       victim = cell
-      soonestMs = fullAtMs
+      soonestMs = expiresAtMs
     }
     if (soonestMs > nowMs) this.evicted++
     segment.remove(victim)
@@ -338,23 +368,48 @@ export class BucketStore {
 /** Whether this version belongs to an earlier quota of the same name, which was deleted and then re-created. */
 const isFromDeletedQuota = (version: number, { made = 0 }: QuotaView): boolean => version < made
 const isOccupied = ({ hashes }: Segment, cell: number): boolean => hashes[2 * cell] !== 0 || hashes[2 * cell + 1] !== 0
-export const rowBytes = (width: number): number => 9 + 8 * width
+const hasPeriod = (rates: readonly GcraRate[], { perMs }: GcraRate): boolean => rates.some((one) => one.perMs === perMs)
 
-function charge(segment: Segment, cell: number, tokens: number, nowMs: number): void {
+/** Charges the usage of the periods that `plan` has. Kept usage does not go into debt, since it denies no take. */
+function charge(segment: Segment, cell: number, tokens: number, nowMs: number, plan = segment.plans[cell]!): void {
   const { epoch, fullMs } = segment
   const rates = epoch.plans[segment.plans[cell]!]!
+  const charged = epoch.plans[plan]!
   const base = cell * epoch.width
   for (let at = 0; at < rates.length; at++) {
+    if (charged !== rates && !hasPeriod(charged, rates[at]!)) continue
     const fromMs = Math.max(nowMs, fullMs[base + at]!)
     fullMs[base + at] = Math.max(nowMs, Math.min(nowMs + DEBT_MS_MAX, fromMs + tokens * rates[at]!.tokenMs))
   }
+  if (segment.keptOf(cell).length > 0) chargeKept(segment, cell, tokens, charged, nowMs)
   segment.mark(cell, MARK.replicate | MARK.persist | (tokens < 0 ? MARK.refunded : 0))
 }
 
-/** Serializes the segment's buckets that have `mark`, and clears it. */
-function drainSegment(segment: Segment, mark: number, skipWithinMs: number, nowMs: number): Uint8Array {
-  const { width, plans } = segment.epoch
+function chargeKept(segment: Segment, cell: number, tokens: number, charged: readonly GcraRate[], nowMs: number): void {
+  const kept = segment.keptOf(cell).map((one) => {
+    const { rate, fullMs } = one
+    if (fullMs <= nowMs || !hasPeriod(charged, rate)) return one
+    return { rate, fullMs: Math.min(fullMs + tokens * rate.tokenMs, Math.max(fullMs, nowMs + rate.windowMs)) }
+  })
+  segment.keep(cell, kept)
+}
+
+/** Rows by their number of kept rates, since the rows of a BucketRows all have one size. */
+type RowParts = Map<number, Uint8Array[]>
+
+/** Adds the segment's buckets that have `mark` to `parts`, and clears it. Returns their number. */
+function drainSegment(
+  segment: Segment,
+  mark: number,
+  skipWithinMs: number,
+  withKept: boolean,
+  parts: RowParts,
+  nowMs: number,
+): number {
+  const { width } = segment.epoch
   const rows = new DataView(new ArrayBuffer(segment.count * rowBytes(width)))
+  const add = (kept: number, bytes: Uint8Array) => parts.get(kept)?.push(bytes) ?? parts.set(kept, [bytes])
+  let count = 0
   let end = 0
   for (let cell = 0; cell < segment.cells; cell++) {
     if ((segment.marks[cell]! & mark) === 0) continue
@@ -362,17 +417,21 @@ function drainSegment(segment: Segment, mark: number, skipWithinMs: number, nowM
     // A refunded bucket is included even if it is full, because other copies still show it as emptier.
     const refunded = (segment.marks[cell]! & MARK.refunded) !== 0
     if ((segment.marks[cell]! & (MARK.replicate | MARK.persist)) === 0) segment.marks[cell]! &= ~MARK.refunded
-    if (segment.fullAtMs(cell) - nowMs < skipWithinMs && !refunded) continue
-    rows.setUint32(end, segment.hashes[2 * cell]!)
-    rows.setUint32(end + 4, segment.hashes[2 * cell + 1]!)
-    rows.setUint8(end + 8, segment.plans[cell]!)
-    for (const [at, { tokenMs }] of plans[segment.plans[cell]!]!.entries()) {
-      rows.setFloat64(end + 9 + 8 * at, Math.max(0, segment.fullMs[cell * width + at]! - nowMs) / tokenMs)
+    if (segment.expiresAtMs(cell) - nowMs < skipWithinMs && !refunded) continue
+    const kept = withKept ? segment.keptOf(cell) : NOTHING_KEPT
+    count++
+    if (kept.length === 0) {
+      writeRow(rows, end, segment, cell, kept, nowMs)
+      end += rowBytes(width)
+    } else {
+      const row = new Uint8Array(rowBytes(width, kept.length))
+      writeRow(new DataView(row.buffer), 0, segment, cell, kept, nowMs)
+      add(kept.length, row)
     }
-    end += rowBytes(width)
   }
   segment.marked &= ~mark
-  return new Uint8Array(rows.buffer, 0, end)
+  if (end > 0) add(0, new Uint8Array(rows.buffer, 0, end))
+  return count
 }
 
 function concat(parts: readonly Uint8Array[]): Uint8Array {

@@ -2,40 +2,27 @@
  * The hash table that holds the buckets of one per-key quota, in typed arrays. A bucket is a key's hash and, for each
  * bandwidth, the time at which it will be full again (GCRA, the generic cell rate algorithm of ITU-T I.371). Refilling
  * therefore needs no work, and a full bucket is equivalent to none. A key has one bucket for all plans. It is stored
- * under the plan of its last take, or under a faster plan that was requested since.
+ * under the plan of its last take, or under a faster plan that was requested since. Usage that this plan has no
+ * room for is kept beside the bucket.
  *
  * The table uses open addressing with linear probing. It is split into segments that resize independently, so that
  * growth never causes a long pause.
  */
-import type { Bandwidth, QuotaView } from '@leasehold/protocol'
-import { conversionOf, convertUsage, type GcraRate } from './convert-usage.js'
-
-/** The limits of one version of the quota's spec, under which a segment's times are interpreted. */
-interface SpecEpoch {
-  readonly version: number
-  /** Plan names by index. Index 0, named '', is the quota's default limit. */
-  readonly names: readonly string[]
-  readonly plans: readonly (readonly GcraRate[])[]
-  /** The largest cost that can be taken at once, per plan. */
-  readonly limits: readonly number[]
-  /** The emission interval of the slowest bandwidth, per plan. */
-  readonly tokenMs: readonly number[]
-  /** The largest number of bandwidths in any plan. */
-  readonly width: number
-  /** When this version took effect on this member. */
-  readonly sinceMs: number
-}
+import type { QuotaView } from '@leasehold/protocol'
+import type { RateState } from '../../rate-states.js'
+import {
+  conversionOf,
+  convertUsage,
+  countsIn,
+  type GcraRate,
+  type KeptUsage,
+  NOTHING_KEPT,
+  usageToKeep,
+} from './convert-usage.js'
+import { migrationsOf, newEpoch, type SpecEpoch } from './spec-epoch.js'
 
 export const SEGMENTS = 256
 const CELLS_MIN = 8
-/** The jitter tolerance is this fraction of the emission interval, up to `EARLY_MS_MAX`. */
-const EARLY_RATIO = 0.05
-const EARLY_MS_MAX = 1_000
-
-function toGcraRate({ tokens, perMs, burst }: Bandwidth): GcraRate {
-  const tokenMs = perMs / tokens
-  return { perMs, tokenMs, burst, earlyMs: Math.min(EARLY_RATIO * tokenMs, EARLY_MS_MAX) }
-}
 
 /**
  * Flags of a bucket.
@@ -56,6 +43,8 @@ export class Segment {
   marks = new Uint8Array(CELLS_MIN)
   /** The index of the plan that each bucket is stored under. */
   plans = new Uint8Array(CELLS_MIN)
+  /** Each bucket's kept usage. Null while no bucket has any, which is the usual case. */
+  kept: (readonly KeptUsage[])[] | null = null
   /** A superset of the marks that its buckets are to be drained for, so that clean segments can be skipped. */
   marked = 0
   count = 0
@@ -112,6 +101,7 @@ export class Segment {
     hashes[2 * hole] = 0
     hashes[2 * hole + 1] = 0
     this.marks[hole] = 0
+    this.keep(hole, NOTHING_KEPT)
     this.count--
   }
 
@@ -123,6 +113,31 @@ export class Segment {
     return last
   }
 
+  /** When the bucket will be equivalent to none: it is full, and its kept usage has refilled too. */
+  expiresAtMs(cell: number): number {
+    let last = this.fullAtMs(cell)
+    if (this.kept !== null) for (const { fullMs } of this.kept[cell]!) last = Math.max(last, fullMs)
+    return last
+  }
+
+  keptOf(cell: number): readonly KeptUsage[] {
+    return this.kept === null ? NOTHING_KEPT : this.kept[cell]!
+  }
+
+  /** Replaces the bucket's kept usage. */
+  keep(cell: number, kept: readonly KeptUsage[]): void {
+    if (this.kept === null && kept.length === 0) return
+    this.kept ??= new Array(this.cells).fill(NOTHING_KEPT)
+    this.kept[cell] = kept.length === 0 ? NOTHING_KEPT : kept
+  }
+
+  /** Releases the kept usage that has refilled. */
+  dropRefilled(nowMs: number): void {
+    const isUsed = ({ fullMs }: KeptUsage) => fullMs > nowMs
+    for (const [cell, kept] of this.kept?.entries() ?? []) if (!kept.every(isUsed)) this.keep(cell, kept.filter(isUsed))
+    if (this.kept?.every(({ length }) => length === 0)) this.kept = null
+  }
+
   /** Sets marks on a bucket that has changed, and clears `unconfirmed`. */
   mark(cell: number, marks: number): void {
     this.marks[cell] = (this.marks[cell]! & ~MARK.unconfirmed) | marks
@@ -131,15 +146,19 @@ export class Segment {
 
   /** Converts all buckets to the limits of `epoch`, and marks them to be written to disk again. */
   migrate(epoch: SpecEpoch): void {
-    const { names, plans, width: oldWidth } = this.epoch
-    const to = names.map((name) => Math.max(0, epoch.names.indexOf(name)))
-    const conversions = plans.map((before, plan) => conversionOf(before, epoch.plans[to[plan]!]!))
+    const { width: oldWidth } = this.epoch
+    const migrations = migrationsOf(this.epoch, epoch)
     const fullMs = new Float64Array(this.cells * epoch.width)
     for (let cell = 0; cell < this.cells; cell++) {
       if (this.hashes[2 * cell] === 0 && this.hashes[2 * cell + 1] === 0) continue
-      const plan = this.plans[cell]!
-      convertUsage(conversions[plan]!, this.fullMs, cell * oldWidth, fullMs, cell * epoch.width, epoch.sinceMs)
-      this.plans[cell] = to[plan]!
+      const migration = migrations[this.plans[cell]!]!
+      const kept = this.keptOf(cell)
+      const at = cell * oldWidth
+      const target = cell * epoch.width
+      convertUsage(migration, this.fullMs, at, kept, fullMs, target, epoch.sinceMs)
+      if (migration.keeps || kept.length > 0)
+        this.keep(cell, usageToKeep(migration, this.fullMs, at, kept, fullMs, target, epoch.sinceMs))
+      this.plans[cell] = migration.plan
       this.marks[cell]! |= MARK.persist
     }
     this.marked |= MARK.persist
@@ -159,7 +178,8 @@ export class Segment {
   #convert(cell: number, plan: number, nowMs: number): Float64Array {
     const { plans, width } = this.epoch
     const converted = new Float64Array(plans[plan]!.length)
-    convertUsage(conversionOf(plans[this.plans[cell]!]!, plans[plan]!), this.fullMs, cell * width, converted, 0, nowMs)
+    const conversion = conversionOf(plans[this.plans[cell]!]!, plans[plan]!)
+    convertUsage(conversion, this.fullMs, cell * width, this.keptOf(cell), converted, 0, nowMs)
     return converted
   }
 
@@ -176,8 +196,40 @@ export class Segment {
       for (const at of sources?.[index] ?? [index]) {
         longest = Math.max(longest, this.fullMs[cell * width + at]! - nowMs - usedMax * own[at]!.tokenMs)
       }
+      if (sources === null) continue
+      for (const kept of this.keptOf(cell))
+        if (countsIn(kept, rates[index]!, own))
+          longest = Math.max(longest, kept.fullMs - nowMs - usedMax * kept.rate.tokenMs)
     }
     return Math.ceil(longest)
+  }
+
+  /** When the bucket will be full, including the kept usage that counts under `plan`. */
+  fullAtMsUnder(cell: number, plan: number): number {
+    let last = this.fullAtMs(cell)
+    if (this.kept !== null && this.plans[cell] !== plan)
+      for (const index of this.epoch.plans[plan]!.keys()) last = Math.max(last, this.#rateFullAtMs(cell, plan, index))
+    return last
+  }
+
+  /** When one rate of another plan will be full, if the bucket stays under its own. */
+  #rateFullAtMs(cell: number, plan: number, index: number): number {
+    const { plans, width } = this.epoch
+    const [own, rates] = [plans[this.plans[cell]!]!, plans[plan]!]
+    const kept = this.keptOf(cell).filter((one) => countsIn(one, rates[index]!, own))
+    const inherited = conversionOf(own, rates).sources[index]!.map((at) => this.fullMs[cell * width + at]!)
+    return Math.max(...inherited, ...kept.map(({ fullMs }) => fullMs))
+  }
+
+  /** The state of each rate of `plan`, less the tokens that are `owed` to others. Does not modify the bucket. */
+  ratesAt(cell: number, plan: number, owed: number, nowMs: number): readonly RateState[] {
+    const { plans, width } = this.epoch
+    const converted = this.plans[cell] === plan ? null : this.#convert(cell, plan, nowMs)
+    return plans[plan]!.map((rate, index) => {
+      const fullMs = converted?.[index] ?? this.fullMs[cell * width + index]!
+      const resetAtMs = converted === null ? fullMs : this.#rateFullAtMs(cell, plan, index)
+      return rateState(rate, wholeTokens(tokensLeft(rate, fullMs - nowMs)) - owed, resetAtMs - nowMs)
+    })
   }
 
   /** Whether `plan` refills faster than the plan that the bucket is stored under. */
@@ -189,8 +241,10 @@ export class Segment {
   /** Converts the bucket to `plan`. */
   switchPlan(cell: number, plan: number, nowMs: number): void {
     if (this.plans[cell] === plan) return
-    const { width } = this.epoch
+    const { plans, width } = this.epoch
     const fullMs = this.#convert(cell, plan, nowMs)
+    const conversion = conversionOf(plans[this.plans[cell]!]!, plans[plan]!)
+    this.keep(cell, usageToKeep(conversion, this.fullMs, cell * width, this.keptOf(cell), fullMs, 0, nowMs))
     this.fullMs.fill(0, cell * width, (cell + 1) * width)
     this.fullMs.set(fullMs, cell * width)
     this.mark(cell, MARK.replicate | MARK.persist | MARK.refunded)
@@ -205,8 +259,9 @@ export class Segment {
   }
 
   #resize(cells: number): void {
-    const { hashes, fullMs, marks, plans } = this
-    const before = { hashes, fullMs, marks, plans }
+    const { hashes, fullMs, marks, plans, kept } = this
+    const before = { hashes, fullMs, marks, plans, kept }
+    this.kept = null
     this.hashes = new Uint32Array(2 * cells)
     this.fullMs = new Float64Array(cells * this.epoch.width)
     this.marks = new Uint8Array(cells)
@@ -219,7 +274,7 @@ export class Segment {
   }
 
   #copy(
-    { hashes, fullMs, marks, plans }: Pick<Segment, 'hashes' | 'fullMs' | 'marks' | 'plans'>,
+    { hashes, fullMs, marks, plans, kept }: Pick<Segment, 'hashes' | 'fullMs' | 'marks' | 'plans' | 'kept'>,
     from: number,
     to: number,
   ): void {
@@ -227,6 +282,7 @@ export class Segment {
     this.hashes[2 * to + 1] = hashes[2 * from + 1]!
     this.marks[to] = marks[from]!
     this.plans[to] = plans[from]!
+    if (kept !== null) this.keep(to, kept[from]!)
     const { width } = this.epoch
     for (let at = 0; at < width; at++) this.fullMs[to * width + at] = fullMs[from * width + at]!
   }
@@ -236,13 +292,22 @@ export class Segment {
 function availableTokens(rates: readonly GcraRate[], fullMs: Float64Array, base: number, nowMs: number): number {
   let least = Number.POSITIVE_INFINITY
   for (let at = 0; at < rates.length; at++) {
-    const { tokenMs, burst, earlyMs } = rates[at]!
-    const lackingMs = fullMs[base + at]! - nowMs - earlyMs
-    const left = lackingMs > 0 ? burst - lackingMs / tokenMs : burst
+    const left = tokensLeft(rates[at]!, fullMs[base + at]! - nowMs)
     if (left < least) least = left
   }
-  // The epsilon keeps floating-point error from costing a whole token.
-  return Math.max(0, Math.floor(least + 1e-6))
+  return wholeTokens(least)
+}
+
+function tokensLeft({ tokenMs, burst, earlyMs }: GcraRate, fullInMs: number): number {
+  const lackingMs = fullInMs - earlyMs
+  return lackingMs > 0 ? burst - lackingMs / tokenMs : burst
+}
+
+/** The epsilon keeps floating-point error from costing a whole token. */
+const wholeTokens = (tokens: number): number => Math.max(0, Math.floor(tokens + 1e-6))
+
+export function rateState({ perMs, burst, windowMs }: GcraRate, remaining: number, fullInMs: number): RateState {
+  return { perMs, limit: burst, windowMs, remaining: Math.max(0, remaining), resetMs: Math.ceil(Math.max(0, fullInMs)) }
 }
 
 export class GcraTable {
@@ -256,28 +321,28 @@ export class GcraTable {
     this.#epochs = [newEpoch(view, nowMs)]
   }
 
-  get #latest(): SpecEpoch {
+  get latest(): SpecEpoch {
     return this.#epochs[this.#epochs.length - 1]!
   }
 
   get version(): number {
-    return this.#latest.version
+    return this.latest.version
   }
   get width(): number {
-    return this.#latest.width
+    return this.latest.width
   }
   /** The index of a plan, or 0 (the default limit) if there is no such plan. */
   planIndex(name: string | undefined): number {
-    return name === undefined ? 0 : Math.max(0, this.#latest.names.indexOf(name))
+    return name === undefined ? 0 : Math.max(0, this.latest.names.indexOf(name))
   }
   planName(plan: number): string | undefined {
-    return plan === 0 ? undefined : this.#latest.names[plan]
+    return plan === 0 ? undefined : this.latest.names[plan]
   }
   get planCount(): number {
-    return this.#latest.plans.length
+    return this.latest.plans.length
   }
   limitOf(plan: number): number {
-    return this.#latest.limits[plan]!
+    return this.latest.limits[plan]!
   }
   get count(): number {
     let count = 0
@@ -297,7 +362,7 @@ export class GcraTable {
   }
 
   openSegment(high: number): Segment {
-    const segment = this.segment(high) ?? new Segment(this.#latest)
+    const segment = this.segment(high) ?? new Segment(this.latest)
     this.#segments[high >>> 24] = segment
     return segment
   }
@@ -311,7 +376,7 @@ export class GcraTable {
   }
 
   #migrate(segment: Segment): Segment {
-    if (segment.epoch !== this.#latest) {
+    if (segment.epoch !== this.latest) {
       for (const epoch of this.#epochs.slice(1 + this.#epochs.indexOf(segment.epoch))) segment.migrate(epoch)
     }
     return segment
@@ -325,12 +390,4 @@ export class GcraTable {
     )
     if (first > 0) this.#epochs = this.#epochs.slice(first)
   }
-}
-
-function newEpoch({ version, spec }: QuotaView, sinceMs: number): SpecEpoch {
-  const plans = [spec, ...Object.values(spec.plans)].map(({ bandwidths }) => bandwidths.map(toGcraRate))
-  const width = Math.max(...plans.map(({ length }) => length))
-  const limits = plans.map((rates) => Math.min(...rates.map(({ burst }) => burst)))
-  const tokenMs = plans.map((rates) => Math.max(...rates.map((rate) => rate.tokenMs)))
-  return { version, names: ['', ...Object.keys(spec.plans)], plans, limits, tokenMs, width, sinceMs }
 }

@@ -8,9 +8,12 @@ import type { Telemetry } from '../../../ports/index.js'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import { decodeIds, encodeIds } from '../messages.js'
-import { type BucketRows, type BucketStore, rowBytes } from './bucket-store.js'
+import { type BucketRows, checkRows } from './bucket-rows.js'
+import type { BucketStore } from './bucket-store.js'
+import { KEPT_MAX } from './convert-usage.js'
 import { MARK } from './gcra-table.js'
 import { SECRET_BYTES } from './siphash.js'
+import { encodePlans } from './spec-epoch.js'
 
 /** Small files in the member's data directory, each replaced atomically. */
 export interface KeyFiles {
@@ -30,6 +33,8 @@ interface FileContents {
 }
 
 const VERSION = 2
+/** Adds the details of each table. A file has this version only if it needs it, which takes format 5. */
+const DETAILS_VERSION = 3
 const FILE_COUNT = 16
 const SNAPSHOT_FILE = 'keys-whole'
 const deltaFile = (seq: number): string => `keys-${seq % FILE_COUNT}`
@@ -39,7 +44,7 @@ const deltaFile = (seq: number): string => `keys-${seq % FILE_COUNT}`
  */
 const VERSION_PENALTY = 3
 const CHECKSUM_BYTES = 4
-const BOUNDS = { depthMax: 1, itemsMax: 8 + 4 * LIMITS.quotasMax } as const
+const BOUNDS = { depthMax: 1, itemsMax: 8 + 6 * (1 + KEPT_MAX) * LIMITS.quotasMax } as const
 
 export class BucketPersistence {
   readonly #files: KeyFiles | null
@@ -128,8 +133,12 @@ export class BucketPersistence {
 }
 
 function encodeFile({ seq, clusterMs, secret, tables, copyVersion, ids }: FileContents): Uint8Array {
-  const rows = tables.flatMap(({ quota, version, width, rows }) => [quota, version, width, rows])
-  const body = pack([VERSION, seq, clusterMs, secret, tables.length, ...rows, copyVersion, encodeIds(ids)])
+  const fileVersion = tables.some(({ details }) => details !== undefined) ? DETAILS_VERSION : VERSION
+  const rows = tables.flatMap(({ quota, version, width, rows, details }) => {
+    const more = details === undefined ? [null, 0] : [encodePlans(details.plans), details.kept]
+    return [quota, version, width, rows, ...(fileVersion === VERSION ? [] : more)]
+  })
+  const body = pack([fileVersion, seq, clusterMs, secret, tables.length, ...rows, copyVersion, encodeIds(ids)])
   const bytes = new Uint8Array(body.length + CHECKSUM_BYTES)
   bytes.set(body)
   new DataView(bytes.buffer).setUint32(body.length, checksum(body))
@@ -143,14 +152,14 @@ function decodeFile(bytes: Uint8Array): FileContents {
     throw new Error('checksum mismatch')
   }
   const f = unpack(body, 0, body.length, BOUNDS)
-  if (f[0] !== VERSION || !(f[3] instanceof Uint8Array) || f[3].length !== SECRET_BYTES) {
+  const hasDetails = f[0] === DETAILS_VERSION
+  if ((f[0] !== VERSION && !hasDetails) || !(f[3] instanceof Uint8Array) || f[3].length !== SECRET_BYTES) {
     throw new Error('unsupported file version')
   }
   const tables = Array.from({ length: checkInteger(f[4], 'count', 0, f.length) }, (_, i): BucketRows => {
-    const at = 5 + 4 * i
-    const [width, rows] = [checkNatural(f[at + 2], 'width'), f[at + 3]]
-    if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('truncated rows')
-    return { quota: checkText(f[at], 'quota'), version: checkNatural(f[at + 1], 'version'), width, rows }
+    const at = 5 + (hasDetails ? 6 : 4) * i
+    const rows = checkRows(f[at + 2], f[at + 3], hasDetails ? f[at + 4] : null, f[at + 5])
+    return { quota: checkText(f[at], 'quota'), version: checkNatural(f[at + 1], 'version'), ...rows }
   })
   const more = { copyVersion: checkNatural(f.at(-2), 'copyVersion'), ids: decodeIds(f.at(-1)) }
   return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], tables, ...more }

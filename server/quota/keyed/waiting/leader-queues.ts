@@ -8,6 +8,7 @@ import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { Clock } from '../../../ports/index.js'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
+import { shiftRates } from '../../rate-states.js'
 import { suspensionOf } from '../../suspensions.js'
 import type { QuotaValidator } from '../../validation.js'
 import type { WaitRequest, WaitResult } from '../messages.js'
@@ -112,14 +113,15 @@ export class LeaderQueues {
     const queue = this.isEmpty ? undefined : this.#queues.get(idOf(view.name, key))
     if (queue === undefined) return buckets.take(view, key, request, nowMs)
     const { least, wanted, returned } = request
-    let result = buckets.take(view, key, { ...request, kept: queue.tokens }, nowMs)
+    let result = buckets.take(view, key, { ...request, owed: queue.tokens }, nowMs)
     if (returned > 0) this.#wake(queue)
     if (wanted === 0) return result
     const { place } = queue
     const inTurn = place !== null && least <= place.tokens
     if (result.granted === 0 && inTurn) {
-      const turn = { ...request, returned: 0, wanted: Math.min(wanted, place.tokens), kept: place.ahead }
-      result = { ...buckets.take(view, key, turn, nowMs), remaining: result.remaining }
+      const turn = { ...request, returned: 0, wanted: Math.min(wanted, place.tokens), owed: place.ahead }
+      const served = buckets.take(view, key, turn, nowMs)
+      result = { ...served, remaining: result.remaining, rates: shiftRates(served.rates, place.ahead - queue.tokens) }
     }
     const dueMs = nowMs + result.retryAfterMs * (1 + L.jitterRatio) + L.keyPollGraceMs
     const times = { dueMs, untilMs: dueMs + L.keyPollLateMs }
@@ -141,7 +143,10 @@ export class LeaderQueues {
       const waiter = source.waiters.get(id)
       if (waiter !== undefined) this.#end(waiter, UNDECIDED)
       const view = returned > 0 ? this.#deps.replica.state.quota(quota) : null
-      if (view?.spec.perKey) this.take(view, key, request, nowMs)
+      if (view?.spec.perKey) {
+        const plan = this.#deps.replica.state.keyPlan(quota, key) ?? request.plan
+        this.take(view, key, { ...request, plan }, nowMs)
+      }
       return
     }
     const queue = this.#queues.get(idOf(quota, key)) ?? this.#open(quota, key)
@@ -303,8 +308,8 @@ export class LeaderQueues {
       const { source, plan } = waiter
       const { least, wanted, sinceMs, untilMs } = waiter.request
       const yields = place !== null && sinceMs > place.sinceMs && (least <= place.room || holdsUp)
-      const kept = stalled + (yields ? place.tokens : 0)
-      const request = { least, wanted: source.ready ? wanted : 0, returned: 0, plan, kept }
+      const owed = stalled + (yields ? place.tokens : 0)
+      const request = { least, wanted: source.ready ? wanted : 0, returned: 0, plan, owed }
       const result = buckets.take(view, key, request, nowMs)
       if (result.granted > 0) this.#end(waiter, result)
       else if (result.retryAfterMs === 0) {
@@ -312,7 +317,7 @@ export class LeaderQueues {
         source.stalled.add(queue)
       }
       // A take that will be too late must not hold up the others.
-      else if (kept === 0 && nowMs + result.retryAfterMs - 1 >= untilMs) this.#end(waiter, result)
+      else if (owed === 0 && nowMs + result.retryAfterMs - 1 >= untilMs) this.#end(waiter, result)
       else return result.retryAfterMs
     }
     return 0
@@ -324,7 +329,8 @@ export class LeaderQueues {
     waiter.cancelTimer?.()
     source.waiters.delete(request.id)
     this.#count(waiter, -1)
-    source.results.push({ ...result, id: request.id, remaining: Math.max(0, result.remaining - queue.tokens) })
+    const remaining = Math.max(0, result.remaining - queue.tokens)
+    source.results.push({ ...result, id: request.id, remaining, rates: shiftRates(result.rates, -queue.tokens) })
   }
 
   #count({ queue, request }: Waiter, sign: 1 | -1): void {
