@@ -154,8 +154,8 @@ export const quotaMutants: readonly Mutant[] = [
   {
     name: 'quota: a take that does not wait ignores the queue of its key',
     violates: 'no take gets tokens that an older one is owed',
-    find: '{ ...request, kept: queue.tokens }',
-    replace: '{ ...request, kept: 0 }',
+    find: '{ ...request, owed: queue.tokens }',
+    replace: '{ ...request, owed: 0 }',
     tests: ['test/quota/keyed/waiting.test.ts'],
   },
   {

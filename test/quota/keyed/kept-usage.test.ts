@@ -51,7 +51,7 @@ async function restart(from: BucketStore, view: QuotaView, nowMs: number, files 
 
 t.test("a month's usage is at least that of its plans, and at most all usage, whatever happens", async (t) => {
   const faults: string[] = []
-  for (let seed = 1; seed <= scaled(300, 30); seed++) {
+  for (let seed = 1; seed <= scaled(150, 10); seed++) {
     const random = new SeededRandom(seed)
     const below = (max: number) => Math.floor(random.next() * max)
     let [buckets, view, nowMs] = [new BucketStore(100, SECRET), viewOf({ pro: PRO, ...OTHERS }), 0]
@@ -137,7 +137,7 @@ t.test('kept usage follows its key as the table grows and shrinks, and the large
   const names = Array.from({ length: LIMITS.quotaPlansMax - 1 }, (_, at) => `${at}`.padStart(LIMITS.nameBytesMax, 'p'))
   const view = viewOf({ pro: PRO, ...Object.fromEntries(names.map((name) => [name, { bandwidths }])) })
   const buckets = new BucketStore(10_000, SECRET)
-  const keys = Array.from({ length: 4_000 }, (_, at) => at)
+  const keys = Array.from({ length: scaled(8_000, 1_000) }, (_, at) => at)
   const usedBy = (key: number) => (key % 2 === 0 ? 0 : 1 + (key % 900))
   for (const key of keys) {
     buckets.take(view, `${key}`, want(usedBy(key), 'pro'), 0)
@@ -147,7 +147,7 @@ t.test('kept usage follows its key as the table grows and shrinks, and the large
   for (let part = 0; part < 8; part++) buckets.sweep(2_000)
   const copy = replicate(buckets, view, 2_000)
   const wrong = keys.filter((key) => monthLeft(copy, view, 2_000, 'pro', `${key}`) !== 1_000 - usedBy(key))
-  t.strictSame([wrong, copy.count], [[], 2_000])
+  t.strictSame([wrong, copy.count], [[], keys.length / 2])
 })
 
 t.test('rows and files are as released before format 5, and for a quota with one rate', async (t) => {

@@ -409,6 +409,7 @@ function drainSegment(
   const { width } = segment.epoch
   const rows = new DataView(new ArrayBuffer(segment.count * rowBytes(width)))
   const add = (kept: number, bytes: Uint8Array) => parts.get(kept)?.push(bytes) ?? parts.set(kept, [bytes])
+  segment.dropRefilled(nowMs)
   let count = 0
   let end = 0
   for (let cell = 0; cell < segment.cells; cell++) {

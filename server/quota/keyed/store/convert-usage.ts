@@ -28,6 +28,8 @@ export const NOTHING_KEPT: readonly KeptUsage[] = []
 export const KEPT_MAX = 8
 /** A smaller loss, in tokens, is floating-point error. */
 const LOSS_MIN = 1e-3
+/** A rate that fills this fast, such as the stand-in for none, measures usage too coarsely to pass it on. */
+const INSTANT_MS = 1
 
 /** Maps one limit to another. `sources[i]` has the indexes of the old bandwidths whose usage counts in `after[i]`. */
 export interface Conversion {
@@ -46,7 +48,9 @@ export function conversionOf(before: readonly GcraRate[], after: readonly GcraRa
     const same = before.findIndex((rate) => rate.perMs === perMs)
     if (same >= 0) return [same]
     const isLongest = after.every((rate) => rate.perMs <= perMs)
-    return [...before.keys()].filter((old) => isLongest || before[old]!.perMs < perMs)
+    return [...before.keys()].filter(
+      (old) => before[old]!.windowMs > INSTANT_MS && (isLongest || before[old]!.perMs < perMs),
+    )
   })
   return { before, after, sources }
 }
@@ -104,7 +108,7 @@ export function usageToKeep(
     const rival = lost.find((one) => one.rate.perMs === rate.perMs)
     let held = index < 0 ? 0 : (to[target + index]! - nowMs) / after[index]!.tokenMs
     if (rival !== undefined) held = (rival.fullMs - nowMs) / rival.rate.tokenMs
-    if ((fullMs - nowMs) / rate.tokenMs > held + LOSS_MIN)
+    if (rate.windowMs > INSTANT_MS && (fullMs - nowMs) / rate.tokenMs > held + LOSS_MIN)
       lost = lost.filter((one) => one !== rival).concat({ rate, fullMs })
   }
   return lost.length <= KEPT_MAX ? lost : lost.toSorted((a, b) => b.fullMs - a.fullMs).slice(0, KEPT_MAX)
