@@ -5,9 +5,12 @@
  * Invariant: at most one take request is in flight. While the last reply shows tokens, it covers as many takes as fit
  * and does not wait, so a busy key is not limited to one take per round trip. Otherwise it is the oldest take alone,
  * and waits. A member that cannot wait is polled. Tokens that arrive for a take that has ended are refunded.
+ *
+ * Allowances are billed, so a request that may have been charged to one is repeated under its ID until it has a result,
+ * even if its takes have ended. A new request would be charged again.
  */
 
-import { TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
+import { LIMITS, TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
 import { abortedError, type LeaseholdError } from '../errors.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import type { RequestOptions } from '../rpc/request.js'
@@ -15,8 +18,9 @@ import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { onAbort } from '../util/abort.js'
 import { NO_CONTEXT } from '../util/context.js'
+import { knowsAllowances } from './allowance-support.js'
 import { CURRENT_MS } from './exhaustion-cache.js'
-import { adjustKey, chargedTokens, sendTake } from './key-requests.js'
+import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
 import { canWait, KeyTakeCall } from './key-take-call.js'
 import { exceededError, unreachableError } from './results.js'
 import { type Queued, TakeQueue, type TakeRequest } from './take-queue.js'
@@ -24,6 +28,8 @@ import type { Admission } from './types.js'
 
 /** A member counts as unavailable if a request has no reply for this long. Also the backoff after a failed request. */
 const UNAVAILABLE_MS = 500
+/** How long a request is repeated. The cluster must still remember its first attempt. */
+const REPEAT_MS_MAX = LIMITS.retentionMs / 2
 
 export interface KeyQueueDeps extends RpcDeps {
   readonly wheel: TimerWheel
@@ -44,6 +50,8 @@ export interface KeyQueueOwner {
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
   readonly heldUntilMs: number
+  /** False if the last admission showed that the quota has no allowances. */
+  mayCountUsage: boolean
   /** Called when the queue has neither takes nor a request in flight. */
   idle(key: string): void
 }
@@ -53,6 +61,16 @@ interface KeyTake extends TakeRequest<Admission>, KeyCost {
 }
 type Rejection = Extract<Admission, { admitted: false }>
 
+/** A request, and the takes that it covers, oldest first. */
+interface Request {
+  readonly call: KeyTakeCall
+  readonly batch: readonly Queued<KeyTake>[]
+  /** The fewest tokens that it accepts. */
+  readonly least: number
+  /** When it first failed with an unknown outcome. */
+  failedMs?: number
+}
+
 /** The last reply, and the plan and smallest cost that it applies to. */
 interface Reply {
   readonly admission: Admission
@@ -61,14 +79,17 @@ interface Reply {
   readonly atMs: number
 }
 
+const isTransient = (error: LeaseholdError): boolean => error.retryable && error.code !== 'CLOSED'
+
 export class KeyQueue {
   readonly #deps: KeyQueueDeps
   readonly #owner: KeyQueueOwner
   readonly #key: string
   readonly #waiting = new TakeQueue<KeyTake>()
   readonly #alarm = new Alarm(() => this.#advance())
-  /** The request in flight, and the oldest take that it covers. */
-  #inFlight: { readonly call: KeyTakeCall; readonly first: Queued<KeyTake> } | null = null
+  #inFlight: Request | null = null
+  /** A request that has failed but may have been charged. It is the next to be sent. */
+  #unresolved: Request | null = null
   /** A take that the member did not let wait. It asks again when the next poll is due. */
   #polling: KeyTake | null = null
   #peeking = false
@@ -147,16 +168,20 @@ export class KeyQueue {
     const { first } = this.#waiting
     wheel.clear(this.#alarm)
     if (this.#inFlight !== null) {
-      const { call, first: sent } = this.#inFlight
+      const { call, batch } = this.#inFlight
       // A request that can still be answered stays in flight, so that its tokens can be refunded.
-      if (call.waits ? !sent.waiting || this.#owner.heldUntilMs > nowMs : first === null && !connections.open)
+      if (call.waits ? !batch[0]!.waiting || this.#owner.heldUntilMs > nowMs : first === null && !connections.open)
         call.cancel()
+    } else if (this.#unresolved !== null) {
+      const request = this.#unresolved
+      if (this.#backoffUntilMs > nowMs) wheel.set(this.#alarm, this.#backoffUntilMs)
+      else NO_CONTEXT.runInAsyncScope(() => this.#send(request, nowMs))
     } else if (first === null) this.#owner.idle(this.#key)
     else {
       const pollMs = first === this.#polling || !canWait(this.#deps) ? this.#nextPollMs(first) : 0
       const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, pollMs)
       if (dueMs > nowMs) wheel.set(this.#alarm, dueMs)
-      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#batch(first), nowMs))
+      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#newRequest(this.#batch(first), nowMs), nowMs))
     }
   }
 
@@ -196,7 +221,7 @@ export class KeyQueue {
     return batch
   }
 
-  #send(batch: readonly Queued<KeyTake>[], nowMs: number): void {
+  #newRequest(batch: readonly Queued<KeyTake>[], nowMs: number): Request {
     const first = batch[0]!
     const { plan, upTo, least, sinceMs, timeout } = first
     const cost = batch.reduce((sum, take) => sum + take.tokens, 0)
@@ -205,15 +230,26 @@ export class KeyQueue {
     const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
     const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.#key, plan)] }
     const call = new KeyTakeCall(this.#deps, take, sinceMs, Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0))
-    this.#inFlight = { call, first }
+    call.criticality = this.#waiting.criticality
+    return { call, batch, least: upTo ? 1 : cost }
+  }
+
+  #send(request: Request, nowMs: number): void {
+    const { call, batch, least } = request
+    this.#inFlight = request
+    this.#unresolved = null
     this.#sentMs = nowMs
     this.#woken = false
-    call.criticality = this.#waiting.criticality
-    call.submit()
-    void call.result
+    // Takes that still wait keep the process alive themselves.
+    call.keepAlive = call.attempt === 0
+    void call
+      .submit()
       .then(
-        (admission) => this.#answered(batch, admission, upTo ? 1 : cost),
-        (error: LeaseholdError) => this.#failed(batch, error),
+        (admission) => this.#answered(batch, admission, least),
+        (error: LeaseholdError) => {
+          this.#repeatIfCharged(request, error)
+          this.#failed(batch, error)
+        },
       )
       .then(() => {
         this.#inFlight = null
@@ -234,6 +270,7 @@ export class KeyQueue {
       this.#rejectHopeless(nowMs)
       return
     }
+    if (admission.how === 'key') this.#owner.mayCountUsage = admission.takenAtMs !== undefined
     let rest = admission.taken
     let unused = 0
     for (const take of batch) {
@@ -246,16 +283,37 @@ export class KeyQueue {
     if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused, batch[0]!.plan, admission.takenAtMs)
   }
 
-  /** A refund that fails leaves the tokens charged, which errs on the side of the limit. */
+  /** A refund of usage is repeated through an outage. Any other that fails errs on the side of the limit. */
   #refund(tokens: number, plan: string | undefined, takenAtMs: number | undefined): void {
     const deps = this.#deps
     const refund = { quota: this.#owner.quota, key: this.#key, tokens: -tokens, plan, takenAtMs }
-    adjustKey(deps, refund, { timeoutMs: deps.timeoutMs }).then(
-      () => {
-        if (this.size > 0) this.wake()
-      },
-      () => {},
-    )
+    const [id, untilMs] = [newAdjustmentId(deps), deps.clocks.monotonicMs() + REPEAT_MS_MAX]
+    const retry = new Alarm(() => send(false))
+    const send = (keepAlive: boolean): void =>
+      void adjustKey(deps, refund, { timeoutMs: deps.timeoutMs, keepAlive }, id).then(
+        () => {
+          if (this.size > 0) this.wake()
+        },
+        (error: LeaseholdError) => {
+          const nextMs = deps.clocks.monotonicMs() + UNAVAILABLE_MS
+          if (takenAtMs !== undefined && isTransient(error) && nextMs < untilMs) deps.wheel.set(retry, nextMs)
+        },
+      )
+    send(true)
+  }
+
+  get #mayCountUsage(): boolean {
+    return this.#owner.mayCountUsage && knowsAllowances(this.#deps)
+  }
+
+  #repeatIfCharged(request: Request, error: LeaseholdError): void {
+    const nowMs = this.#deps.clocks.monotonicMs()
+    // A repeat that is rejected before it is sent reports only on itself.
+    if (error.executed === 'unknown') request.failedMs ??= nowMs
+    if (request.failedMs === undefined || nowMs > request.failedMs + REPEAT_MS_MAX || !this.#mayCountUsage) return
+    if (error.code !== 'ABORTED' && !isTransient(error)) return
+    this.#unresolved = request
+    this.#backoffUntilMs = nowMs + UNAVAILABLE_MS
   }
 
   #failed(batch: readonly Queued<KeyTake>[], error: LeaseholdError): void {
@@ -270,7 +328,7 @@ export class KeyQueue {
       // The member has no room for another waiter, but still decides a take that does not wait.
       this.#backoffUntilMs = this.#nextPollMs(batch[0]!)
       this.#woken = true
-    } else if (error.retryable && error.code !== 'CLOSED') {
+    } else if (isTransient(error)) {
       this.#lastError = error
       this.#backoffUntilMs = this.#deps.clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
     } else this.failAll(error)
@@ -301,7 +359,7 @@ export class KeyQueue {
 
   /** Rejects a take early if it must miss its deadline. While an older take waits, no other reply would show that. */
   #peekFor(take: Queued<KeyTake>): void {
-    const { call, first } = this.#inFlight ?? {}
+    const { call, batch: [first] = [] } = this.#inFlight ?? {}
     if (this.#peeking || !take.waiting || !call?.waits || take.timeout.deadlineMs >= first!.timeout.deadlineMs) return
     const { clocks, timeoutMs } = this.#deps
     const { least: cost, plan } = take
@@ -326,6 +384,8 @@ export class KeyQueue {
     const isAnswering = this.#lastError === null && !isOverdue
     const admission = this.#reply?.admission
     const isShort = this.#room(this.#waiting.first!) < this.#waiting.tokens
+    const { call, batch } = this.#inFlight ?? this.#unresolved ?? {}
+    const mayBeCharged = this.#mayCountUsage && call?.executed === 'unknown' && batch!.includes(take)
     if (rejection !== null) take.done(rejection)
     else if (admission !== undefined && isShort && isAnswering) {
       const { limit, resetMs, windowMs } = admission
@@ -335,7 +395,11 @@ export class KeyQueue {
     } else if (this.#sawInvalid && isAnswering) {
       // A backlog of invalid takes must not look like an outage, which a caller may answer by failing open.
       take.failed(exceededError(this.#owner.quota, UNAVAILABLE_MS))
-    } else take.failed(this.#lastError ?? unreachableError(this.#owner.quota))
+    } else take.failed(mayBeCharged ? this.#unknownOutcome() : (this.#lastError ?? unreachableError(this.#owner.quota)))
     this.#advanceSoon()
+  }
+
+  #unknownOutcome(): LeaseholdError {
+    return this.#lastError?.executed === 'unknown' ? this.#lastError : unreachableError(this.#owner.quota, 'unknown')
   }
 }

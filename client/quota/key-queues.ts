@@ -17,6 +17,7 @@ const POLL_MS_PER_KEY = 5
 
 export class KeyQueues implements KeyQueueOwner {
   readonly quota: string
+  mayCountUsage = true
   readonly #deps: KeyQueueDeps
   readonly #pause: Pause
   readonly #queues = new Map<string, KeyQueue>()

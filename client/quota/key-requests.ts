@@ -104,7 +104,7 @@ export interface Adjustment {
 export function adjustKey(
   deps: MemberDeps,
   { quota, key, tokens, plan, takenAtMs }: Adjustment,
-  options: RequestOptions,
+  options: RequestOptions & { readonly keepAlive?: boolean },
   request = newAdjustmentId(deps),
 ): Promise<KeyInfo> {
   const args = checked(() => ({ quota: checkName(quota, 'name'), key: checkQuotaKey(key), tokens, request }))
@@ -118,6 +118,7 @@ export function adjustKey(
       return knowsAllowances(deps) ? { ...args, ...newer } : args
     },
     ok: keyInfoOf,
+    keepAlive: options.keepAlive ?? true,
   })
 }
 

@@ -13,7 +13,7 @@ import {
   type TakeRequest,
   WAITING_TAKES_REVISION,
 } from '@leasehold/protocol'
-import { abortedError, type LeaseholdError } from '../errors.js'
+import { abortedError, type Executed, type LeaseholdError } from '../errors.js'
 import { Call, CallbackCall, STATE } from '../rpc/call.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
@@ -30,8 +30,6 @@ export const canWait = ({ connections }: Deps): boolean => connections.revision 
 export class KeyTakeCall extends Call {
   override readonly op = OP.take
   override readonly paced = true
-  /** Rejects with ABORTED if the call is canceled before it has a result. */
-  readonly result: Promise<Admission>
   readonly #deps: Deps
   readonly #take: TakeRequest
   readonly #sinceMs: number
@@ -46,10 +44,6 @@ export class KeyTakeCall extends Call {
     this.#take = take
     this.#sinceMs = sinceMs
     this.#waitMs = waitMs
-    this.result = new Promise((resolve, reject) => {
-      this.#resolve = resolve
-      this.#reject = reject
-    })
   }
 
   /** Whether its latest attempt asks to wait. */
@@ -62,8 +56,14 @@ export class KeyTakeCall extends Call {
     return this.state === STATE.queued
   }
 
-  submit(): void {
-    this.#deps.calls.submit(this, this.#replyByMs() + this.#waitMs)
+  /** Rejects with ABORTED if the call is canceled before it has a result. May be called again after a rejection. */
+  submit(): Promise<Admission> {
+    if (this.attempt > 0) this.#waitMs = TAKE_WAIT_MS_MIN
+    return new Promise((resolve, reject) => {
+      this.#resolve = resolve
+      this.#reject = reject
+      this.#deps.calls.submit(this, this.#replyByMs() + this.#waitMs)
+    })
   }
 
   /** Withdraws the take. If a member may have it, its result can still arrive until the member confirms. */
@@ -72,9 +72,11 @@ export class KeyTakeCall extends Call {
     if (this.attempt === 0 || !connections.open) this.#abandon()
     else if (this.waits && !this.#canceled) {
       this.#canceled = true
-      const ended = () => this.waits && this.#abandon()
+      // The member confirms only after it has answered a take that it charged.
+      const answered = () => this.waits && this.#abandon(this.isQueued ? 'no' : this.executed)
+      const failed = () => this.waits && this.#abandon()
       const fields = () => encodeRequest(QUOTA_OPS.cancelTake, { id: this.id })
-      const options = { op: OP.cancelTake, persistent: true, fields, answered: ended, failed: ended }
+      const options = { op: OP.cancelTake, persistent: true, fields, answered, failed }
       calls.submit(new CallbackCall(options), this.#replyByMs())
     }
   }
@@ -111,8 +113,8 @@ export class KeyTakeCall extends Call {
     return this.#deps.clocks.monotonicMs() + Math.max(this.#deps.timeoutMs, REQUEST_MS_MIN)
   }
 
-  #abandon(): void {
+  #abandon(executed: Executed = this.executed): void {
     this.#deps.calls.withdraw(this)
-    this.#reject(abortedError(AbortSignal.abort(), this.executed))
+    this.#reject(abortedError(AbortSignal.abort(), executed))
   }
 }
