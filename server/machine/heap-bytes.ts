@@ -28,7 +28,7 @@ export const ROW_BYTES = {
   /** Like `usage`, it includes a boxed number: V8 boxes `used` in every counter once one is above 2^31. */
   usageCounter: 64,
   /** Added to a counter that has extra tokens. */
-  usageGrant: 56,
+  usageGrant: 72,
   /** Includes the longest principal, zones and meta, since they change in place. */
   worker: 1_600,
   assignment: 320,

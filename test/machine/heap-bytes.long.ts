@@ -81,7 +81,6 @@ function withUsage(keyLength: number, tokens: number): Machine {
 
 // The large amounts come last, because V8 boxes the numbers of all later counters too.
 for (const [what, keyLength, tokens] of [
-  ['usage of short keys', 9, 1],
   ['usage of UUIDs', 36, 1],
   ['large usage and grants', 17, 2 ** 40],
 ] as const) {

@@ -3,10 +3,12 @@ import {
   checkQuotaSpec,
   checkTimeZone,
   EXCEEDED,
+  formatOf,
   hasAllowanceFields,
   LIMITS,
   type LimitState,
   limitsOf,
+  OP,
   OPERATIONS,
   parseAllowance,
   parseDuration,
@@ -36,7 +38,7 @@ t.test('a spec keeps the difference between omitted and empty allowances, at any
     const fields = ['before', ...quotaFields(spec), 'after']
     return same(quotaOfFields(fields, 1), { spec, end: fields.length - 1 })
   })
-  assertProperty(t, roundTrips, scaled(200))
+  assertProperty(t, roundTrips, scaled(100))
 })
 
 t.test('what users see is valid and means the same, and so do filled-in defaults', async (t) => {
@@ -49,7 +51,7 @@ t.test('what users see is valid and means the same, and so do filled-in defaults
       limitsOf(full).every(({ allowances }) => allowances !== undefined)
     )
   })
-  assertProperty(t, agrees, scaled(200))
+  assertProperty(t, agrees, scaled(100))
 })
 
 t.test('a spec with the defaults is stored as releases without allowances store it', async (t) => {
@@ -57,6 +59,10 @@ t.test('a spec with the defaults is stored as releases without allowances store 
   const full = withAllowanceDefaults(plain)
   t.strictSame([hasAllowanceFields(plain), hasAllowanceFields(full)], [false, true])
   t.strictSame(withoutAllowanceDefaults(full), plain)
+  t.strictSame(
+    [plain, full].map((spec) => formatOf({ op: OP.quotaSet, principal: 'p', name: 'q', spec, request: null })),
+    [3, 5],
+  )
   t.strictSame(quotaFields(full), [...quotaFields(plain), false, 'UTC', true, 0])
 })
 

@@ -114,7 +114,7 @@ t.test('a quota that is created again during the sweep of its old usage keeps on
   f.do(remove('q'))
   f.do(setKeyed('q', { allowances: ['10/month'] }))
   const disk = new FakeDisk()
-  const kept = keys.filter((key) => key.startsWith('k1') || key.endsWith('99'))
+  const kept = keys.filter((key) => key.startsWith('k1') || key.endsWith('999'))
   f.at(f.nowMs, ...kept.map((key) => take([f.item(key, 2)])))
   disk.checkpoint(f.machine)
   const restarted = disk.load(limits)
@@ -130,7 +130,8 @@ t.test('a quota that is created again during the sweep of its old usage keeps on
     f.page('current').usage.map(({ key, used }) => `${key} ${used}`),
     kept.toSorted().map((key) => `${key} 2`),
   )
-  t.strictSame(reloaded(f.machine).usageSize.keys, kept.length)
+  t.equal(reloaded(f.machine).usageSize.keys, kept.length)
+  t.strictSame([f.take('k5'), f.used('k5')], ['done', 1], 'a key is found where a block was removed')
 })
 
 t.test('one step of the sweep reads a bounded number of keys', async (t) => {
