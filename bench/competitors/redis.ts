@@ -1,6 +1,6 @@
 /**
- * Drivers for one Redis server, without replicas: a fenced lock that is synced to disk before each reply, and a token
- * bucket that is synced every second (so a crash loses up to a second of decisions). Both are Lua scripts.
+ * Drivers for one Redis server, without replicas: a fenced lock and a counter that are synced to disk before each reply,
+ * and a token bucket that is synced every second (so a crash loses up to a second of decisions). All are Lua scripts.
  */
 import { existsSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -29,8 +29,25 @@ if admitted == 1 then level = level - cost end
 redis.call('HSET', KEYS[1], 'level', level, 'at', now)
 return admitted`
 
+/** Adds one to the key of a window, unless that exceeds the limit. Returns 1 if admitted, else 0. */
+const COUNTER = `
+local used = redis.call('INCRBY', KEYS[1], 1)
+if used == 1 then redis.call('EXPIRE', KEYS[1], 5356800) end
+if used <= tonumber(ARGV[1]) then return 1 end
+redis.call('DECRBY', KEYS[1], 1)
+return 0`
+
+export interface Counters {
+  readonly unit: Unit
+  admitted(): number
+  /** The sum of all counters. */
+  used(): Promise<number>
+}
+
 const SCRIPTS = {
   bucket: BUCKET,
+  counter: COUNTER,
+  sum: "local sum = 0 for _, key in ipairs(redis.call('KEYS', '*')) do sum = sum + redis.call('GET', key) end return sum",
   /** Returns the fencing token, or 0 if the lock is held. */
   lock: "return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) and redis.call('INCR', KEYS[2]) or 0",
   /** This and `renew` check the owner, because the lock may have expired and gone to another. */
@@ -117,6 +134,22 @@ export class RedisServer implements CompetitorCluster {
     return (lane: number, done: Done) => {
       const key = keys[next++ % keys.length]!
       this.#run(lane, 'bucket', ['1', key, rate, full, '1'], (text) => done(text === '1' || text === '0'))
+    }
+  }
+
+  /** Each unit is one take against a counter, cycling through the keys. The server must hold no other keys. */
+  counters(keys: number, keyOf: (n: number) => string, limit: number): Counters {
+    let next = 0
+    let admitted = 0
+    const most = String(limit)
+    return {
+      unit: (lane, done) =>
+        this.#run(lane, 'counter', ['1', keyOf(next++ % keys), most], (text) => {
+          if (text === '1') admitted++
+          done(text === '1')
+        }),
+      admitted: () => admitted,
+      used: () => new Promise((resolve) => this.#run(0, 'sum', ['0'], (text) => resolve(Number(text)))),
     }
   }
 

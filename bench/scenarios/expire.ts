@@ -6,6 +6,7 @@
 import { BENCH } from '../limits.js'
 import { type LoadResult, openLoop } from '../load/driver.js'
 import { Latency } from '../measure/latency.js'
+import { longestStall, POLL_MS, pollStalls, type Sample } from '../measure/stalls.js'
 import { RawLeases } from '../raw/leases.js'
 import { openSessions, type RawSession } from '../raw/session.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -18,44 +19,12 @@ const RENEWED_TTL_MS = 3_600_000
 const FILL_IN_FLIGHT = 512
 const RENEWALS_PER_S = 2_000
 const IN_FLIGHT_MAX = 8_192
-const POLL_MS = 100
 /** How long the load continues after the first lease is due: twice the target. */
 const WATCH_SECONDS = 10
 /** Replaces WATCH_SECONDS under --shrink. */
 const SHORT_WATCH_SECONDS = 1.5
 /** Time allowed for acquiring all leases before the first is due. */
 const FILL_MS = 15_000
-
-interface Sample {
-  readonly atMs: number
-  readonly leases: number
-  readonly stallMs: number
-}
-
-/** Samples the gauges every 100 ms until stopped. The stall gauge is the maximum since the previous sample. */
-function poll(server: ServerProcess): { samples: Sample[]; stop(): Promise<void> } {
-  const samples: Sample[] = []
-  let stopped = false
-  const loop = (async () => {
-    while (!stopped) {
-      const [leases = Number.NaN, stall = Number.NaN] = await server.metrics([
-        'leasehold_leases',
-        'leasehold_loop_stall_seconds',
-      ])
-      samples.push({ atMs: performance.now(), leases, stallMs: stall * 1_000 })
-      await new Promise((resolve) => setTimeout(resolve, POLL_MS))
-    }
-  })()
-  return {
-    samples,
-    async stop() {
-      stopped = true
-      await loop
-    },
-  }
-}
-
-const longestStall = (samples: readonly Sample[]) => Math.max(...samples.map((s) => s.stallMs))
 
 interface RenewalRun {
   readonly load: LoadResult
@@ -71,7 +40,7 @@ async function runRenewals(
   warmSeconds: number,
 ): Promise<RenewalRun> {
   const units: (readonly [number, number])[] = []
-  const polling = poll(server)
+  const polling = pollStalls(server, 'leasehold_leases')
   const load = await openLoop({
     unit: renewed.renewals(),
     ratePerS: RENEWALS_PER_S,
@@ -101,7 +70,7 @@ async function measure(bench: Bench, server: ServerProcess, sessions: readonly R
     throw new Error('setup took too long: the leases were due before the idle phase ended')
   const warmSeconds = (dueMs - performance.now()) / 1_000
   const busy = await runRenewals(server, renewed, bench.shrink > 1 ? SHORT_WATCH_SECONDS : WATCH_SECONDS, warmSeconds)
-  const endedMs = busy.samples.find((s) => s.atMs > dueMs && s.leases <= RENEWED)?.atMs ?? Number.NaN
+  const endedMs = busy.samples.find((s) => s.atMs > dueMs && s.gauge <= RENEWED)?.atMs ?? Number.NaN
   return { idle, busy, dueMs, endedMs }
 }
 

@@ -1,6 +1,7 @@
 /** All scenarios, in the order in which `all` runs them. */
 import type { Scenario } from '../scenario.js'
 import { access } from './access.js'
+import { allowance } from './allowance.js'
 import { catchup } from './catch-up.js'
 import { check } from './check.js'
 import { connections } from './connections.js'
@@ -55,6 +56,7 @@ export const SCENARIOS: readonly Scenario[] = [
   fairness,
   keyed,
   customers,
+  allowance,
   heavy,
   gateway,
   shards,

@@ -6,11 +6,11 @@ import { type Client, createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
 import { RedisServer, redis } from '../competitors/redis.js'
 import { BENCH } from '../limits.js'
-import { closedLoop, type Done, openLoop, type Unit } from '../load/driver.js'
-import { type CpuCost, cpuOfAll, measureCpu } from '../measure/cpu.js'
+import { type Done, openLoop, type Unit } from '../load/driver.js'
+import { compare, type Decider, REDIS_ROUNDS } from '../load/side-by-side.js'
 import { median } from '../measure/latency.js'
 import { openSessions, type RawSession } from '../raw/session.js'
-import type { Figure, Target } from '../report/report.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
 import { isInstalled } from './notes.js'
@@ -23,9 +23,7 @@ const IN_FLIGHT = 64
 const UNLIMITED = { tokens: 1_000_000_000, perMs: 1_000, burst: 1_000_000_000 }
 const PER_KEY = { tokens: 100, perMs: 1_000, burst: 100 }
 const KEYS = [1, 1_000, 1_000_000] as const
-const REDIS_TARGET: Target = { sense: 'at least', times: 1, of: 'absolute' }
 const SLOW_PER_S = 1_000
-const REDIS_ROUNDS = 3
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
@@ -89,24 +87,18 @@ function keyedTakes(sessions: readonly RawSession[], keys: readonly string[]): U
   }
 }
 
-/** One side of a comparison: its decisions, and its server processes. */
-interface Decider {
-  readonly unit: Unit
-  readonly pids: readonly number[]
-}
-
 async function measureServer(bench: Bench, { pid }: ServerProcess, sessions: readonly RawSession[]): Promise<Figure[]> {
   const other = isInstalled(bench, redis) ? await RedisServer.start(bench.parent, BENCH.connections, 'everysec') : null
   const inRedis = (keys: readonly string[], { tokens, burst }: typeof PER_KEY): Decider | null =>
     other && { unit: other.takes(keys, tokens, burst), pids: other.pids }
   try {
     const shared = { unit: takes(sessions, 'bench/exact'), pids: [pid] }
-    const figures = await compare(bench, 'shared quota', shared, inRedis(['bucket'], UNLIMITED))
+    const figures = await compare(bench, 'shared quota', IN_FLIGHT, shared, inRedis(['bucket'], UNLIMITED))
     for (const count of KEYS) {
       const keys = Array.from({ length: count }, (_, n) => `customer-${n}`)
       const label = `per key, ${count.toLocaleString('en')} ${count === 1 ? 'key' : 'keys'}`
       const perKey = { unit: keyedTakes(sessions, keys), pids: [pid] }
-      figures.push(...(await compare(bench, label, perKey, inRedis(keys, PER_KEY))))
+      figures.push(...(await compare(bench, label, IN_FLIGHT, perKey, inRedis(keys, PER_KEY))))
     }
     bench.note(
       `Server-side decisions have ${IN_FLIGHT} in flight. Redis is one server with an fsync every second, and gets the same keys by pipelined EVALSHA. The two alternate for ${REDIS_ROUNDS} rounds; figures are medians over rounds.`,
@@ -115,40 +107,6 @@ async function measureServer(bench: Bench, { pid }: ServerProcess, sessions: rea
   } finally {
     await other?.close()
   }
-}
-
-async function decisions({ unit, pids }: Decider, seconds: number): Promise<CpuCost> {
-  const cost = await measureCpu(cpuOfAll(pids), () => closedLoop({ unit, inFlight: IN_FLIGHT, seconds }))
-  if (cost.load.failed > 0) throw new Error(`${cost.load.failed} decisions failed`)
-  return cost
-}
-
-function decisionFigures(label: string, rounds: readonly CpuCost[]): Figure[] {
-  return [
-    { name: `${label}: decisions`, value: median(rounds.map(({ load }) => load.perS)), unit: '/s' },
-    { name: `${label}: p50`, value: median(rounds.map(({ load }) => load.latency.p50)), unit: 'ms' },
-    { name: `${label}: p99`, value: median(rounds.map(({ load }) => load.latency.p99)), unit: 'ms' },
-    { name: `${label}: driver CPU`, value: median(rounds.map(({ driverPercent }) => driverPercent)), unit: '%' },
-  ]
-}
-
-/** Alternates between Leasehold and Redis, so that changes in the machine's speed affect both. */
-async function compare(bench: Bench, label: string, leasehold: Decider, other: Decider | null): Promise<Figure[]> {
-  const ours: CpuCost[] = []
-  const theirs: CpuCost[] = []
-  for (let round = 0; round < REDIS_ROUNDS; round++) {
-    ours.push(await decisions(leasehold, bench.seconds / 2))
-    if (other !== null) theirs.push(await decisions(other, bench.seconds / 2))
-  }
-  const figures = decisionFigures(label, ours)
-  bench.progress(`${label}: ${Math.round(figures[0]!.value)}/s`)
-  if (other === null) return figures
-  const ratio = median(ours.map(({ load }, round) => load.perS / theirs[round]!.load.perS))
-  return [
-    ...figures,
-    ...decisionFigures(`${label}, Redis`, theirs),
-    { name: `${label}: Leasehold / Redis`, value: ratio, unit: 'x', target: REDIS_TARGET },
-  ]
 }
 
 async function commitIndex(server: ServerProcess): Promise<number> {

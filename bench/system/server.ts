@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { BENCH } from '../limits.js'
-import { inspectFlag, liveBytes } from '../measure/heap.js'
+import { evaluate, inspectFlag, liveBytes } from '../measure/heap.js'
 import { processCpuMs, processRssBytes } from '../measure/process-usage.js'
 
 const MAIN = fileURLToPath(new URL('../../../server/dist/cli/main.js', import.meta.url))
@@ -153,6 +153,12 @@ export class ServerProcess {
   /** Live memory after a full garbage collection. Needs `inspectPort`. */
   liveBytes(): Promise<number> {
     return liveBytes(this.#options.inspectPort!)
+  }
+
+  /** Moves the server's wall clock to this Unix time, until it restarts. Needs `inspectPort`. */
+  async setDate(atMs: number): Promise<void> {
+    const shifted = `((now, shiftMs) => () => now() + shiftMs)(Date.now, ${atMs} - Date.now())`
+    await evaluate(this.#options.inspectPort!, `Date.now = ${shifted}`)
   }
 
   /** CPU time used so far by all threads, or 0 if /proc is unavailable. */
