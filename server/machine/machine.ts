@@ -295,6 +295,11 @@ export class Machine {
     return this.#state.usage.list(quota, query)
   }
 
+  /** The IDs of the windows that `listUsage` reads. */
+  listedWindows(quota: string, query: Pick<UsagePageQuery, 'window' | 'per' | 'atMs'>): readonly number[] {
+    return this.#state.usage.listedWindows(quota, query)
+  }
+
   /** Null if the quota has no windows from which the date follows. */
   dateFloor(quota: string): DateFloor | null {
     return this.#state.usage.floorOf(quota)

@@ -13,6 +13,7 @@ export class EmptyState implements AppliedState {
   usageOf: AppliedState['usageOf'] = () => []
   hasUsage: AppliedState['hasUsage'] = () => false
   listUsage: AppliedState['listUsage'] = () => ({ usage: [], next: null })
+  listedWindows: AppliedState['listedWindows'] = () => []
   dateFloor: AppliedState['dateFloor'] = () => null
   wasTaken: AppliedState['wasTaken'] = () => false
   access = new Machine().access

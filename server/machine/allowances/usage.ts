@@ -138,6 +138,15 @@ export class Usage {
     return { usage, next: null }
   }
 
+  /** The IDs of the windows that `list` reads. IDs increase, and are never reused. */
+  listedWindows(quota: string, { window, per, atMs }: Pick<UsagePageQuery, 'window' | 'per' | 'atMs'>): number[] {
+    const isListed = (one: Window): boolean => {
+      const [fromMs, toMs] = window === 'current' ? [one.startMs, one.endMs] : [one.endMs, one.nextEndMs]
+      return one.per === (per ?? one.per) && fromMs <= atMs && atMs < toMs && this.#isLive(one)
+    }
+    return [...(this.#byQuota.get(quota) ?? [])].filter(isListed).map(({ id }) => id)
+  }
+
   /** Drops all of a quota's windows now. The sweep removes their counters. */
   removeAll(quota: string): void {
     for (const window of this.#byQuota.get(quota) ?? [])

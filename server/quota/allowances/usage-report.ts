@@ -1,19 +1,38 @@
-/** Lists the usage of a quota's keys. The cursor carries the date of the first page, so that all show the same windows. */
+/**
+ * Lists the usage of a quota's keys. The cursor carries the date of the first page, so that all show the same windows.
+ * If one of those is dropped meanwhile, the listing fails instead of omitting the remaining keys.
+ */
 import { invalidArgument, ProtocolError, type UsageQuery } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import type { UsageReport } from '../quota-service.js'
 import type { UsageLog } from './usage-log.js'
 
-/** Throws ProtocolError: QUOTA_NOT_FOUND, INVALID_ARGUMENT, or NO_QUORUM if the date is unknown. */
+interface Cursor {
+  readonly atMs: number
+  /** The greatest ID among the windows that the listing has read, and their number. */
+  readonly lastWindow: number
+  readonly windows: number
+  readonly after: string
+}
+
+const DROPPED =
+  'a listed window expired, or the quota was deleted, after the first page; start over, or list only a longer period'
+
+/** Throws ProtocolError: QUOTA_NOT_FOUND, INVALID_ARGUMENT, CURSOR_COMPACTED, or NO_QUORUM if the date is unknown. */
 export function listUsage({ state }: Replica, log: UsageLog, { name, ...query }: UsageQuery): UsageReport {
   const view = state.quota(name)
   if (view === null) throw new ProtocolError('QUOTA_NOT_FOUND', `there is no quota ${name}`)
   if (!view.spec.perKey) throw invalidArgument(`${name} has no usage by key, because it is not a per-key quota`)
-  const { atMs, after } = query.after === null ? { atMs: dateOf(log, name), after: null } : parseCursor(query.after)
+  const cursor = query.after === null ? null : parseCursor(query.after)
+  const { atMs, after } = cursor ?? { atMs: dateOf(log, name), after: null }
+  const ids = state.listedWindows(name, { ...query, atMs })
+  if (cursor !== null && ids.filter((id) => id <= cursor.lastWindow).length < cursor.windows)
+    throw new ProtocolError('CURSOR_COMPACTED', DROPPED)
   const { usage, next } = state.listUsage(name, { ...query, after, atMs })
   return {
     usage: usage.map((row) => ({ ...row, plan: state.keyPlan(name, row.key) })),
-    next: next === null ? null : `${atMs}.${Buffer.from(next).toString('base64url')}`,
+    next:
+      next === null ? null : `${atMs}.${Math.max(0, ...ids)}.${ids.length}.${Buffer.from(next).toString('base64url')}`,
   }
 }
 
@@ -23,8 +42,9 @@ function dateOf(log: UsageLog, quota: string): number {
   return date.atMs
 }
 
-function parseCursor(cursor: string): { atMs: number; after: string } {
-  const [, atMs, key] = /^(\d{1,15})\.([\w-]+)$/.exec(cursor) ?? []
+function parseCursor(cursor: string): Cursor {
+  const [, atMs, lastWindow, windows, key] = /^(\d{1,15})\.(\d{1,16})\.(\d{1,9})\.([\w-]+)$/.exec(cursor) ?? []
   if (key === undefined) throw invalidArgument('after must be the `next` of the previous page')
-  return { atMs: Number(atMs), after: Buffer.from(key, 'base64url').toString() }
+  const after = Buffer.from(key, 'base64url').toString()
+  return { atMs: Number(atMs), lastWindow: Number(lastWindow), windows: Number(windows), after }
 }

@@ -179,6 +179,19 @@ t.test('the newest takes are remembered, in a bounded table that a restart does 
   t.strictSame([remembered(), sizeOf(f, 'takes')], [[], 0])
 })
 
+t.test('the windows that a listing reads are known until they are dropped', async (t) => {
+  const f = new AllowanceFixture()
+  const count = (window: 'current' | 'previous', per: 'day' | null, atMs: number) =>
+    f.machine.listedWindows('q', { window, per, atMs }).length
+  const atMs = f.dateMs
+  t.equal(count('current', null, atMs), 0)
+  f.take('a')
+  t.strictSame([count('current', null, atMs), count('current', 'day', atMs), count('previous', null, atMs)], [1, 0, 0])
+  t.strictSame([count('current', null, atMs + MONTH_MS), count('previous', null, atMs + MONTH_MS)], [0, 1])
+  f.pass(3 * MONTH_MS)
+  t.equal(count('current', null, atMs), 0)
+})
+
 t.test('a stored row of an unknown shape is rejected', async (t) => {
   const { tables } = new Machine()
   const load = (table: string, key: string, fields: unknown[]) =>

@@ -211,3 +211,15 @@ t.test('the pages of a report show the same windows, although one ends between t
   t.throws(() => page('b'), { code: 'INVALID_ARGUMENT' })
   t.throws(() => page(null, 'missing'), { code: 'QUOTA_NOT_FOUND' })
 })
+
+t.test('a report fails if its window is dropped between two pages', async (t) => {
+  const f = await Allowances.of(1, { allowances: ['10/minute', '10/day'] })
+  for (const key of ['a', 'b']) await f.take(1, { key })
+  const page = (per: 'day' | null, after: string | null) =>
+    f.services[0]!.usage({ name: 'q', window: 'current', per, after, limit: 1 })
+  const [all, days] = [page(null, null), page('day', null)]
+  await f.cluster.advance(125_000)
+  await f.take(1, { key: 'c' })
+  t.throws(() => page(null, all.next), { code: 'CURSOR_COMPACTED' })
+  t.match(page('day', days.next).usage, [{ key: 'b' }])
+})

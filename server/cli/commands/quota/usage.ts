@@ -50,7 +50,7 @@ export const usage = command({
     const query = { window: previous ? 'previous' : 'current', limit: String(LIMITS.pageMax), ...(per && { per }) }
     let count = 0
     try {
-      for await (const rows of pages(http, quota, new URLSearchParams(query), io)) {
+      for await (const rows of pages(http, name, new URLSearchParams(query), io)) {
         if (rows.length > 0) await io.out(format(rows))
         count += rows.length
       }
@@ -66,23 +66,15 @@ export const usage = command({
 })
 
 /** Yields every page, including empty ones. Throws CliError if rows may be missing. */
-async function* pages(
-  http: HttpClient,
-  { name, version }: Body<'Quota'>,
-  query: URLSearchParams,
-  io: Io,
-): AsyncGenerator<Page['usage']> {
+async function* pages(http: HttpClient, name: string, query: URLSearchParams, io: Io): AsyncGenerator<Page['usage']> {
   for (;;) {
     const page = await read<Page | null>(http, quotaPath(name, `/keys?${query}`), io).catch(explainOlderServer)
     if (!Array.isArray(page?.usage) || page.next === undefined)
       throw new CliError(EXIT.unavailable, 'the response is not a page of usage; check --url and any proxy')
     yield page.usage
-    if (page.next === null) break
+    if (page.next === null) return
     query.set('after', page.next)
   }
-  // The quota may have been deleted and created again between two pages, which erases its usage.
-  if (query.has('after') && (await read<Body<'Quota'>>(http, quotaPath(name), io)).version !== version)
-    throw new CliError(EXIT.rejected, `${name} was changed while its usage was listed; run the command again`)
 }
 
 async function read<T>(http: HttpClient, path: string, io: Io): Promise<T> {
