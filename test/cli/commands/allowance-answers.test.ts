@@ -1,5 +1,6 @@
 /** `leasehold quota usage`, and the retries of a take, against scripted responses. */
 import { createServer, type IncomingMessage } from 'node:http'
+import { text } from 'node:stream/consumers'
 import t, { type Test } from '#tap'
 import { listenOnFreePort } from '../../support/listen.js'
 import { inProcess } from '../../support/process.js'
@@ -7,14 +8,16 @@ import { inProcess } from '../../support/process.js'
 /** Responds with the next of `script`, or drops the connection if that is null. */
 async function scripted(t: Test, ...script: (object | null)[]) {
   const requests: IncomingMessage[] = []
-  const member = createServer((request, response) => {
+  const bodies: string[] = []
+  const member = createServer(async (request, response) => {
     if (request.url === '/healthz') return response.end('{}')
     requests.push(request)
+    bodies.push(await text(request))
     const next: { status?: number } | null | undefined = script.shift()
     return next ? response.writeHead(next.status ?? 200).end(JSON.stringify(next)) : request.socket.destroy()
   })
   const url = `http://127.0.0.1:${await listenOnFreePort(t, member)}`
-  return { requests, run: (line: string) => inProcess(['quota', ...line.split(' '), '--url', url]) }
+  return { requests, bodies, run: (line: string) => inProcess(['quota', ...line.split(' '), '--url', url]) }
 }
 
 const QUOTA = {
@@ -88,6 +91,12 @@ t.test('a take whose outcome is unknown is repeated only if it counts against an
     const { run } = await scripted(t, null, ...script, taken)
     t.match(await run('take api --key k'), { code: 3, err: /may or may not have been executed/ })
   }
+})
+
+t.test('quota set omits, and so keeps, the allowances of a quota that it may not read', async (t) => {
+  const { run, bodies } = await scripted(t, { status: 403, code: 'FORBIDDEN' }, QUOTA)
+  t.equal((await run('set api --per-key --rate 1/s --plan-allowance pro=1/day --json')).code, 0)
+  t.same(bodies.at(-1)!.match(/"(allowances|timeZone)":[^:]*/g), ['"allowances":[{"tokens"'])
 })
 
 t.test('a server that predates allowances is reported as too old', async (t) => {

@@ -1,7 +1,17 @@
 /** An in-memory member for the tests of `apply` and `export`, and generators of valid configurations. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { checkPoolSpec, checkQuotaSpec, type PoolSpec, type QuotaSpec, type Rule, VERBS } from '@leasehold/protocol'
+import {
+  checkPoolSpec,
+  checkQuotaSpec,
+  LIMITS,
+  PERIODS,
+  type PoolSpec,
+  type QuotaSpec,
+  type Rule,
+  VERBS,
+  withoutAllowanceDefaults,
+} from '@leasehold/protocol'
 import { createQuotas } from '@leasehold/server/quota'
 import type { Test } from 'tap'
 import fc from '../../support/fast-check.js'
@@ -80,6 +90,15 @@ const bandwidths = fc.uniqueArray(
   { minLength: 1, maxLength: 4, selector: ({ perMs }) => perMs },
 )
 
+const allowances = fc.uniqueArray(
+  fc.record({ tokens: fc.constantFrom(0, 1, LIMITS.allowanceTokensMax), per: fc.constantFrom(...PERIODS) }),
+  { maxLength: 2, selector: ({ per }) => per },
+)
+const plan = fc.oneof(
+  fc.record({ bandwidths, allowances }),
+  fc.record({ allowances: allowances.filter(({ length }) => length > 0) }),
+)
+
 const quotaDraft = fc.record({
   bandwidths,
   shadow: fc.boolean(),
@@ -91,7 +110,8 @@ const quotaDraft = fc.record({
   borrow: fc.boolean(),
   initial: fc.constantFrom(null, 0, 1),
   keys: fc.uniqueArray(key, { maxLength: 6 }),
-  plans: fc.dictionary(fc.constantFrom(...NAMES), fc.record({ bandwidths }), { maxKeys: 2 }),
+  plans: fc.dictionary(fc.constantFrom(...NAMES), plan, { maxKeys: 2 }),
+  windows: fc.record({ allowances, timeZone: fc.constantFrom('UTC', 'Etc/GMT+1', 'Asia/Kolkata') }),
 })
 
 /** A valid set of quotas with some of these names, each after those that it links to. */
@@ -100,11 +120,14 @@ export function quotaSets(names = [...NAMES, '__proto__']): fc.Arbitrary<Map<str
   return fc.uniqueArray(drafts, { selector: ([one]) => one, maxLength: 8, size: 'max' }).map((entries) => {
     const specs = new Map<string, QuotaSpec>()
     const parents: { name: string; depth: number; free: number }[] = []
-    for (const [name, { kind, link, percent, borrow, initial, keys, plans, ...common }] of entries) {
+    for (const [name, { kind, link, percent, borrow, initial, keys, plans, windows, ...common }] of entries) {
       const linked = parents[link % parents.length]
       if (kind === 'perKey') {
         const overrides = linked === undefined ? [] : keys.map((one) => [one, linked.name])
-        specs.set(name, checkQuotaSpec({ ...common, perKey: true, plans, keys: overrides }))
+        specs.set(
+          name,
+          withoutAllowanceDefaults(checkQuotaSpec({ ...common, ...windows, perKey: true, plans, keys: overrides })),
+        )
         continue
       }
       const parent = kind === 'child' && linked !== undefined && linked.depth < 4 ? linked : undefined

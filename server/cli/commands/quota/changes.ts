@@ -42,10 +42,11 @@ async function supportedConditionHeaders(
   return conditionHeaders(version)
 }
 
-/** Null if the quota does not exist, or the caller may not read it. */
-async function readSpec(http: HttpClient, name: string): Promise<QuotaSpec | null> {
+/** Null if the quota does not exist, and undefined if the caller may not read it. */
+async function readSpec(http: HttpClient, name: string): Promise<QuotaSpec | null | undefined> {
   const { status, body } = await http.request({ method: 'GET', path: quotaPath(name), expect: [403, 404] })
-  return status === 200 ? specOf(body) : null
+  if (status === 403) return undefined
+  return status === 404 ? null : specOf(body)
 }
 
 const set = command({
@@ -65,17 +66,19 @@ const set = command({
     const http = connect(settings, io)
     const headers = await supportedConditionHeaders(http, settings['if-version'])
     const before = await readSpec(http, name)
-    const erasesUsage = before !== null && periodsOf(before).length > 0 && !spec.perKey
+    const erasesUsage = before && periodsOf(before).length > 0 && !spec.perKey
     if (erasesUsage && periodsOf(spec).length === 0) {
       const why = `${name} has allowances, and omitting --per-key would erase the usage of all its keys`
       throw new CliError(EXIT.rejected, `${why}; add --per-key, or delete the quota first. Nothing was changed`)
     }
-    const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body: specToSend(spec, before) })
+    // No warning would be possible, so the server keeps the allowances that the spec omits.
+    const body = before === undefined ? spec : specToSend(spec, before)
+    const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body })
     const response = await http
       .request<Body<'QuotaSetResponse'>>(query)
       .catch(explainOlderServer)
       .catch(explainWithFlags(specChecks(spec)))
-    for (const loss of before === null ? [] : describeLosses(before, spec))
+    for (const loss of before ? describeLosses(before, spec) : [])
       io.err(`leasehold: warning: quota ${name}: ${loss}\n`)
     io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
   },
