@@ -1,0 +1,107 @@
+/** With real processes, usage, grants and anchors survive snapshots, backups and recovery, and wait for their format. */
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import t, { type Test } from '#tap'
+import { startEtcd, WITH_ETCD } from '../etcd/real/deployment.js'
+import { inProcess } from '../support/process.js'
+import { ProcessCluster } from '../support/process-cluster.js'
+
+const QUOTA = '/v1/quotas/api'
+/** Two weeks from today, so that no window turns during the test. */
+const ANCHOR = ((new Date().getUTCDate() + 13) % 28) + 1
+
+async function call(url: string, method: string, path: string, body?: object, key?: string) {
+  const response = await fetch(`${url}${path}`, {
+    method,
+    headers: { ...(body && { 'content-type': 'application/json' }), ...(key && { 'idempotency-key': key }) },
+    body: body === undefined ? null : JSON.stringify(body),
+  })
+  return { ...((await response.json()) as Record<string, unknown>), status: response.status } as Record<string, unknown>
+}
+
+const take = (url: string, cost: number, key: string) => call(url, 'POST', `${QUOTA}/take`, { key: 'acme', cost }, key)
+
+async function run(...args: string[]): Promise<void> {
+  const { code, err } = await inProcess(args)
+  if (code !== 0) throw new Error(`${args.join(' ')}: ${err}`)
+}
+
+/** Returns a function that asserts that a member has the same usage. */
+async function fill(t: Test, url: string) {
+  const spec = { perKey: true, allowances: [{ tokens: 100, per: 'month' }], timeZone: 'Asia/Kathmandu' }
+  await call(url, 'PUT', QUOTA, spec)
+  await call(url, 'PUT', `${QUOTA}/keys/acme/anchor`, { anchor: ANCHOR })
+  await call(url, 'POST', `${QUOTA}/keys/acme/grant`, { tokens: 50 })
+  t.match(await take(url, 120, 'first'), { status: 200, remaining: 30 })
+  const report = await call(url, 'GET', `${QUOTA}/keys`)
+  t.match(report, { usage: [{ key: 'acme', used: 120, granted: 50, start: /T18:15:00/ }] })
+  return (url: string, when: string) =>
+    t.test(when, async (t) => {
+      t.match(await take(url, 120, 'first'), { status: 200 }, 'a retry is replayed')
+      t.match(await take(url, 31, when.replaceAll(' ', '-')), { status: 429, exhausted: ['month'] })
+      t.same(await call(url, 'GET', `${QUOTA}/keys`), report)
+      t.match(await call(url, 'GET', `${QUOTA}/keys/acme`), { anchor: ANCHOR })
+    })
+}
+
+t.test('on Raft', { timeout: 180_000 }, async (t) => {
+  const cluster = new ProcessCluster(t)
+  await cluster.serve('old')
+  await cluster.plan('n1', 'n2')
+  const check = await fill(t, cluster.url('old'))
+  const backup = join(cluster.folder, 'backup')
+  await run('backup', backup, '--url', cluster.url('old'))
+  await cluster.kill('old')
+
+  rmSync(join(cluster.data('old'), 'side'))
+  await run('recover', '--accept-loss', '--name', 'old', '--data', cluster.data('old'))
+  cluster.startAlone('old')
+  await cluster.settled('old')
+  await check(cluster.url('old'), 'after a salvage')
+  await cluster.kill('old')
+
+  await run('restore', backup, '--data', cluster.data('n1'), '--peer-listen', cluster.peerAddress('n1'))
+  cluster.start('n1', { listed: ['n1'] })
+  await cluster.settled('n1')
+  await check(cluster.url('n1'), 'after a restore')
+
+  // The restored log lacks the first entries, so a new member needs a snapshot.
+  const joined = cluster.start('n2', { listed: ['n1', 'n2'] })
+  await cluster.change('n1', 'add', `n2=${cluster.peerAddress('n2')}`)
+  await joined.waitForOutput('snapshot installed')
+  await cluster.settled('n1', 'n2')
+  await check(cluster.url('n2'), 'after a snapshot')
+})
+
+t.test('on etcd', WITH_ETCD, async (t) => {
+  const { endpoints } = await startEtcd(t)
+  const flags = (name: string): string[] => ['--etcd-prefix', name === 'old' ? '/old/' : '/new/']
+  const cluster = new ProcessCluster(t, { etcd: endpoints, flags })
+  await cluster.serve('old')
+  const check = await fill(t, cluster.url('old'))
+  const backup = join(cluster.folder, 'backup')
+  await run('backup', backup, '--url', cluster.url('old'))
+  await cluster.kill('old')
+
+  await run('restore', backup, '--data', cluster.data('n1'))
+  await cluster.serve('n1')
+  await check(cluster.url('n1'), 'after a restore')
+
+  await cluster.serve('n2')
+  await cluster.process('n2').waitForOutput('loading a snapshot from etcd')
+  await check(cluster.url('n2'), 'after a snapshot')
+})
+
+t.test('a held format rejects allowances, but not their absence', { timeout: 60_000 }, async (t) => {
+  const cluster = new ProcessCluster(t, { flags: ['--hold-format', '4'] })
+  await cluster.serve('n1')
+  const url = cluster.url('n1')
+  const rates = { perKey: true, bandwidths: [{ tokens: 10, perMs: 1_000 }] }
+  const allowances = [{ tokens: 100, per: 'month' }]
+  const pending = { code: 'UPGRADE_PENDING' }
+  t.match(await call(url, 'PUT', QUOTA, { ...rates, allowances }), pending)
+  t.match(await call(url, 'PUT', QUOTA, { ...rates, plans: { pro: { allowances } } }), pending)
+  t.match(await call(url, 'PUT', QUOTA, { ...rates, allowances: [], timeZone: 'UTC' }), { status: 200 })
+  t.match(await call(url, 'PUT', `${QUOTA}/keys/acme/anchor`, { anchor: 5 }), pending)
+  t.match(await take(url, 1, 'first'), { status: 200 })
+})

@@ -1,0 +1,50 @@
+/** Takes from allowances fill etcd like any other write, so they are rejected before acquires are. */
+import t from '#tap'
+import { Allowances } from '../quota/allowances/fixture.js'
+import { FREQUENT_SNAPSHOTS } from './support/engines.js'
+import { type ModelCluster, onModel } from './support/model-cluster.js'
+
+const QUOTA_BYTES = 400_000
+
+async function withQuota(cluster: ModelCluster): Promise<Allowances> {
+  const q = new Allowances(cluster)
+  await q.set({ allowances: ['1000000/month'] })
+  return q
+}
+
+/** Takes for 20 keys at once, and returns the distinct outcomes. */
+async function takeAll(q: Allowances): Promise<string[]> {
+  return [...new Set(await q.answered(...Array.from({ length: 20 }, (_, key) => q.start(1, { key: `k${key}` }))))]
+}
+
+t.test('without compaction, takes stop at half of the quota, leases continue, and takes resume', async (t) => {
+  const cluster = await onModel(t, 2, { quotaBytes: QUOTA_BYTES, limits: FREQUENT_SNAPSHOTS })
+  const { etcd, leader } = cluster
+  const q = await withQuota(cluster)
+  while ((await takeAll(q)).includes('took 1')) await cluster.advance(100)
+  await cluster.advance(2_500)
+  t.same(await takeAll(q), ['LIMIT_REACHED'])
+  t.equal(Math.floor((10 * etcd.size.usedBytes) / QUOTA_BYTES), 5)
+  t.match(
+    leader.replica.usageRejection(() => false),
+    /half of its quota.*--etcd-compact/,
+  )
+  t.equal(leader.logged('etcd half full'), 1)
+  t.ok(await leader.acquire('lease'))
+
+  // etcd updates its size only after a write.
+  const [staleSize, { revision }] = [etcd.size, etcd]
+  for (const member of cluster.members)
+    cluster.etcdClient(member).size = async () => (etcd.revision === revision ? staleSize : etcd.size)
+  etcd.compact(revision)
+  await cluster.advance(7_000)
+  t.same(await takeAll(q), ['took 1'])
+})
+
+t.test('with --etcd-compact, a steady flow that writes the quota several times is never rejected', async (t) => {
+  const cluster = await onModel(t, 2, { quotaBytes: QUOTA_BYTES, limits: FREQUENT_SNAPSHOTS, compact: true })
+  const q = await withQuota(cluster)
+  const outcomes = new Set<string>()
+  for (let round = 0; round < 1_000; round++) for (const outcome of await takeAll(q)) outcomes.add(outcome)
+  t.same([...outcomes], ['took 1'])
+})

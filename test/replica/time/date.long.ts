@@ -1,0 +1,90 @@
+/** On both engines, every ready member knows the true date although one wall clock is wrong by a year. */
+import t, { type Test } from '#tap'
+import { Cluster, type Member } from '../../etcd/support/cluster.js'
+import { ModelCluster } from '../../etcd/support/model-cluster.js'
+import { raftEngine } from '../../support/memory-member.js'
+
+const YEAR_MS = 365 * 86_400_000
+const ENGINES = {
+  Raft: () => new Cluster({ engine: (ports, member) => raftEngine(ports, member, 3) }),
+  etcd: () => new ModelCluster(),
+}
+
+/** Checks the members' dates at every step. `errors` has what was found, and must stay empty. */
+function watch(t: Test, cluster: Cluster) {
+  const watched = { errors: new Set<string>(), hasFloor: false, checks: 0 }
+  const check = (): void => {
+    const trueMs = cluster.clock.wallMs()
+    for (const { name, replica } of cluster.members.filter(({ ready }) => ready)) {
+      const dateMs = replica.dateMs(watched.hasFloor ? trueMs - 60_000 : null)
+      if (dateMs === null || Math.abs(dateMs - trueMs) > 1_000)
+        watched.errors.add(`${name}: ${dateMs && Math.round((dateMs - trueMs) / YEAR_MS)}`)
+      watched.checks++
+    }
+  }
+  cluster.clock.every(5, check)
+  t.teardown(() => cluster.close())
+  return watched
+}
+
+for (const [engine, create] of Object.entries(ENGINES)) {
+  t.test(`${engine}: with correct clocks, a ready member needs no floor`, async (t) => {
+    const cluster = create()
+    const watched = watch(t, cluster)
+    await cluster.start(3)
+    for (const member of cluster.members) {
+      await member.stop()
+      await member.start()
+    }
+    for (const member of cluster.members) member.kill()
+    for (const member of cluster.members) member.launch()
+    await cluster.settled()
+    await cluster.advance(100)
+    t.same([...watched.errors], [])
+    t.ok(watched.checks > 0)
+  })
+
+  for (const role of ['leader', 'follower']) {
+    for (const wrongMs of [YEAR_MS, -YEAR_MS]) {
+      t.test(`${engine}: the clock of a ${role} is a year ${wrongMs > 0 ? 'ahead' : 'behind'}`, async (t) => {
+        const cluster = create()
+        const watched = watch(t, cluster)
+        await cluster.start(3)
+        await cluster.advance(1_000)
+        const wrong = role === 'leader' ? cluster.leader : cluster.followers[0]
+        const launch = (member: Member): void => member.launch().clock.shiftWall(member === wrong ? wrongMs : 0)
+        wrong.clock.shiftWall(wrongMs)
+        await cluster.advance(2_500)
+        t.same(
+          cluster.members.map((member) => member.logged('clock differs from the other members')),
+          cluster.members.map((member) => Number(member === wrong)),
+        )
+        for (const member of cluster.members) {
+          member.isolate()
+          await cluster.advance(5_000)
+          cluster.network.heal()
+          await cluster.settled()
+          member.freeze(4_000)
+          await cluster.advance(5_000)
+          member.kill()
+          await cluster.advance(5_000)
+          launch(member)
+          await cluster.settled()
+          await cluster.advance(1_000)
+        }
+        t.same([...watched.errors], [], 'through partitions, pauses and kills, without a floor')
+
+        watched.hasFloor = true
+        for (const absent of cluster.members.filter((member) => member !== wrong)) {
+          for (const member of cluster.members) member.kill()
+          for (const member of cluster.members) if (member !== absent) launch(member)
+          await cluster.settled()
+          await cluster.advance(1_000)
+          launch(absent)
+          await cluster.settled()
+        }
+        t.same([...watched.errors], [], 'through a restart of every member, of which one is late')
+      })
+    }
+  }
+}
