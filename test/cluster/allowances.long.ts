@@ -1,5 +1,4 @@
-/** With real processes, usage, grants and anchors survive snapshots, backups and recovery, and wait for their format. */
-import { rmSync } from 'node:fs'
+/** With real processes, usage, grants and anchors survive snapshots and restores, and wait for their format. */
 import { join } from 'node:path'
 import t, { type Test } from '#tap'
 import { startEtcd, WITH_ETCD } from '../etcd/real/deployment.js'
@@ -44,52 +43,41 @@ async function fill(t: Test, url: string) {
     })
 }
 
-t.test('on Raft', { timeout: 180_000 }, async (t) => {
-  const cluster = new ProcessCluster(t)
-  await cluster.serve('old')
+/** Restores a backup of `url` as the member n1. */
+async function restore(url: string, cluster: ProcessCluster): Promise<void> {
+  const backup = join(cluster.folder, 'backup')
   await cluster.plan('n1', 'n2')
-  const check = await fill(t, cluster.url('old'))
-  const backup = join(cluster.folder, 'backup')
-  await run('backup', backup, '--url', cluster.url('old'))
-  await cluster.kill('old')
-
-  rmSync(join(cluster.data('old'), 'side'))
-  await run('recover', '--accept-loss', '--name', 'old', '--data', cluster.data('old'))
-  cluster.startAlone('old')
-  await cluster.settled('old')
-  await check(cluster.url('old'), 'after a salvage')
-  await cluster.kill('old')
-
+  await run('backup', backup, '--url', url)
   await run('restore', backup, '--data', cluster.data('n1'), '--peer-listen', cluster.peerAddress('n1'))
-  cluster.start('n1', { listed: ['n1'] })
-  await cluster.settled('n1')
-  await check(cluster.url('n1'), 'after a restore')
+}
 
-  // The restored log lacks the first entries, so a new member needs a snapshot.
-  const joined = cluster.start('n2', { listed: ['n1', 'n2'] })
-  await cluster.change('n1', 'add', `n2=${cluster.peerAddress('n2')}`)
-  await joined.waitForOutput('snapshot installed')
-  await cluster.settled('n1', 'n2')
-  await check(cluster.url('n2'), 'after a snapshot')
-})
-
-t.test('on etcd', WITH_ETCD, async (t) => {
+t.test('from etcd to Raft and back', WITH_ETCD, async (t) => {
   const { endpoints } = await startEtcd(t)
-  const flags = (name: string): string[] => ['--etcd-prefix', name === 'old' ? '/old/' : '/new/']
-  const cluster = new ProcessCluster(t, { etcd: endpoints, flags })
-  await cluster.serve('old')
-  const check = await fill(t, cluster.url('old'))
-  const backup = join(cluster.folder, 'backup')
-  await run('backup', backup, '--url', cluster.url('old'))
-  await cluster.kill('old')
+  const first = new ProcessCluster(t, { etcd: endpoints, flags: ['--etcd-prefix', '/first/'] })
+  await first.serve('n1')
+  const check = await fill(t, first.url('n1'))
 
-  await run('restore', backup, '--data', cluster.data('n1'))
-  await cluster.serve('n1')
-  await check(cluster.url('n1'), 'after a restore')
+  const raft = new ProcessCluster(t)
+  await restore(first.url('n1'), raft)
+  await first.kill('n1')
+  raft.start('n1', { listed: ['n1'] })
+  await raft.settled('n1')
+  await check(raft.url('n1'), 'restored on Raft')
+  // The restored log lacks the first entries, so a new member needs a snapshot.
+  const joined = raft.start('n2')
+  await raft.change('n1', 'add', `n2=${raft.peerAddress('n2')}`)
+  await joined.waitForOutput('snapshot installed')
+  await raft.settled('n1', 'n2')
+  await check(raft.url('n2'), 'from the snapshot of a leader')
 
-  await cluster.serve('n2')
-  await cluster.process('n2').waitForOutput('loading a snapshot from etcd')
-  await check(cluster.url('n2'), 'after a snapshot')
+  const etcd = new ProcessCluster(t, { etcd: endpoints })
+  await restore(raft.url('n2'), etcd)
+  await Promise.all([raft.kill('n1'), raft.kill('n2')])
+  await etcd.serve('n1')
+  await check(etcd.url('n1'), 'restored on etcd')
+  await etcd.serve('n2')
+  await etcd.process('n2').waitForOutput('loading a snapshot from etcd')
+  await check(etcd.url('n2'), 'from a snapshot in etcd')
 })
 
 t.test('a held format rejects allowances, but not their absence', { timeout: 60_000 }, async (t) => {

@@ -24,6 +24,7 @@ const perSecond = (rate: number): string => `0+${rate * 30}x${SAMPLES}`
 const RECEIVED: Series = ['leasehold_requests_received_total', perSecond(100), perSecond(100)]
 const READY: Series = ['leasehold_ready', 1, 1]
 const BUDGET: Series = ['leasehold_state_budget_bytes', 100, 100]
+const USAGE_BUDGET: Series = ['leasehold_usage_budget_bytes', 100, 100]
 
 const CASES: Readonly<Record<string, readonly Series[]>> = {
   NoLeader: [
@@ -63,6 +64,22 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
   ],
   PoolFrozen: [['leasehold_pool_frozen{pool="p"}', 1, 0]],
   StateBudgetExhausted: [BUDGET, ['leasehold_state_bytes', 96, 94]],
+  UsageBudgetExhausted: [USAGE_BUDGET, ['leasehold_usage_bytes', 96, 94]],
+  // n2 has no usage of allowances, in these two cases.
+  EtcdHalfFull: [
+    ['leasehold_etcd_used_bytes', 46, 44],
+    ['leasehold_etcd_quota_bytes', 100, 100],
+    ['leasehold_usage_keys', 1, 1],
+    ['leasehold_etcd_used_bytes{instance="n2"}', 0, 55],
+    ['leasehold_etcd_quota_bytes{instance="n2"}', 100, 100],
+    ['leasehold_usage_keys{instance="n2"}', 0, 0],
+  ],
+  DateJumped: [
+    ['leasehold_date_jump_seconds', -6, 0],
+    ['leasehold_usage_keys', 1, 1],
+    ['leasehold_date_jump_seconds{instance="n2"}', 0, 60],
+    ['leasehold_usage_keys{instance="n2"}', 0, 0],
+  ],
   ClientOverShare: [['leasehold_refusals_total{cause="share"}', perSecond(1.1), perSecond(0.9)]],
   SlowDisk: [
     ['leasehold_flush_seconds_sum', perSecond(0.51), perSecond(0.49)],
@@ -81,6 +98,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
   ],
   EventLoopStalled: [['leasehold_loop_stall_seconds', 0.6, 0.4]],
   ClockRunsFast: [['leasehold_cluster_pace', 1.011, 1.009]],
+  ClockDiffers: [['leasehold_clock_offset_seconds', -6, 4]],
   // Only the leader's view counts.
   VoterUnreachable: [
     ['leasehold_voters', 3, 3],
@@ -96,6 +114,7 @@ const CASES: Readonly<Record<string, readonly Series[]>> = {
   ],
   PoolWorkersWaiting: [['leasehold_pool_workers{pool="p",state="waiting"}', 1, 0]],
   StateBudgetNearlyUsed: [BUDGET, ['leasehold_state_bytes', 81, 79]],
+  UsageBudgetNearlyUsed: [USAGE_BUDGET, ['leasehold_usage_bytes', 71, 69]],
   // A lagging member has not applied the latest backup's record.
   BackupMissing: [
     ['leasehold_backup_age_seconds', 27 * HOUR, 25 * HOUR],

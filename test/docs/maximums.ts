@@ -26,6 +26,7 @@ const REQUESTS = [
   ['`slots`; holders in one read', count(L.slotsMax, L.holdersPerReadMax)],
   ['rows per page', count(L.pageMax)],
   ['rates; plans per quota', count(L.quotaBandwidthsMax, L.quotaPlansMax)],
+  ['tokens in an allowance or a grant', count(L.allowanceTokensMax)],
   ['workers per pool', count(L.poolWorkersMax)],
   ['`meta`†', bytes(L.metaBytesMax)],
   ['HTTP body†; URL†', `${bytes(HTTP.bodyBytesMax)}; ${bytes(HTTP.urlBytesMax)}`],
@@ -35,7 +36,7 @@ const REQUESTS = [
 const CAPACITY = [
   ['Raft voters, or members on etcd', count(L.votersMax)],
   ['quotas; pools', count(L.quotasMax, L.poolsMax)],
-  ['keys with assigned plans; isolated shards', count(L.keyPlansMax, L.assignmentsMax)],
+  ['keys with assigned plans; with anchors; isolated shards', count(L.keyPlansMax, L.keyAnchorsMax, L.assignmentsMax)],
   [`blocked keys (a block or pause lasts up to ${time(L.suspensionMsMax)})`, count(L.keyBlocksMax)],
   [`API keys (a TTL lasts up to ${time(L.keyTtlMsMax)}); roles`, count(L.accessKeysMax, L.rolesMax)],
   ['waiters per lease; session; member', count(L.waitersPerNameMax, INTAKE.waitingPerSessionMax, INTAKE.waitingMax)],

@@ -119,6 +119,11 @@ t.test('problems appear at their thresholds', async (t) => {
     return all.map(({ severity, code }) => `${severity} ${code}`)
   }
   t.same(found({}), [])
+  t.same(found({ clock_offset_seconds: 5, usage_bytes: 70, usage_budget_bytes: 100 }), [])
+  t.same(found({ clock_offset_seconds: -6, usage_bytes: 96, usage_budget_bytes: 100 }), [
+    'warning CLOCK_DIFFERS',
+    'critical USAGE_BUDGET',
+  ])
   t.same(found({ certificate_end_seconds: 8 * DAY_S, state_bytes: 80, state_budget_bytes: 100 }, DAY_S * 1_000), [])
   t.same(found({ certificate_end_seconds: 6 * DAY_S, state_bytes: 81, state_budget_bytes: 100 }, DAY_S * 2_000), [
     'warning CERTIFICATE_EXPIRING',

@@ -67,5 +67,6 @@ def describe(name: str, years: range, anchors: range) -> dict[str, object]:
 
 if __name__ == "__main__":
     first_year, end_year, last_anchor = map(int, sys.argv[1:4])
-    for name in sys.argv[4:] or sorted(available_timezones() - {"Factory", "localtime"}):
+    names = sorted(name for name in available_timezones() if name[0].isupper() and name != "Factory")
+    for name in sys.argv[4:] or names:
         print(json.dumps(describe(name, range(first_year, end_year), range(1, last_anchor + 1))))

@@ -12,6 +12,8 @@ const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
 const CERTIFICATE_MS = { warning: 7 * DAY_MS, critical: DAY_MS }
 const STATE_SHARE = { warning: 0.8, critical: 0.95 }
+const USAGE_SHARE = { warning: 0.7, critical: 0.95 }
+const CLOCK_OFFSET_S_MAX = 5
 const BACKUP_AGE_MS_MAX = 26 * HOUR_MS
 const FROZEN_POOLS_NAMED_MAX = 5
 
@@ -28,6 +30,9 @@ export function memberProblems(member: string, unready: string | null, gauge: Ga
     const severity = leftMs < CERTIFICATE_MS.critical ? 'critical' : 'warning'
     add(severity, 'CERTIFICATE_EXPIRING', `A certificate of ${member} ${when}. Replace its file; no restart is needed.`)
   }
+  const offsetS = Math.abs(gauge('clock_offset_seconds'))
+  if (offsetS > CLOCK_OFFSET_S_MAX)
+    add('warning', 'CLOCK_DIFFERS', `The clock of ${member} differs from the others by ${Math.round(offsetS)} s.`)
   if (gauge('jwt_issuers_failing') > 0)
     add('warning', 'JWT_KEYS_FAILING', `${member} cannot refresh the keys of a JWT issuer. Its log has the reason.`)
   return problems
@@ -42,6 +47,13 @@ export function clusterProblems(gauge: Gauges, backupAgeMs: number | null): Prob
       severity: share > STATE_SHARE.critical ? 'critical' : 'warning',
       code: 'STATE_BUDGET',
       detail: `The state uses ${Math.floor(100 * share)}% of its memory budget. At 100%, new leases are rejected.`,
+    })
+  const usage = gauge('usage_budget_bytes') > 0 ? gauge('usage_bytes') / gauge('usage_budget_bytes') : 0
+  if (usage > USAGE_SHARE.warning)
+    problems.push({
+      severity: usage > USAGE_SHARE.critical ? 'critical' : 'warning',
+      code: 'USAGE_BUDGET',
+      detail: `The usage of allowances takes ${Math.floor(100 * usage)}% of its memory budget. At 100%, new keys are rejected.`,
     })
   if (backupAgeMs !== null && backupAgeMs > BACKUP_AGE_MS_MAX)
     problems.push({

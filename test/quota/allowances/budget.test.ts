@@ -31,17 +31,3 @@ t.test('the default is a quarter of the budget for the state', async (t) => {
   for (let key = 0; key < 100 && (await q.take(1, { key: `k${key}` })) === 'took 1'; key++);
   t.equal(Math.floor(q.cluster.leader.replica.state.usageSize.bytes / 200), 25)
 })
-
-for (const [name, usageBytesMax, withinMs] of [
-  ['at the budget', 1, 125_000],
-  ['below the budget', 1_000_000, 185_000],
-] as const) {
-  t.test(`${name}, an idle cluster drops old windows`, async (t) => {
-    const q = new Allowances(await startCluster(1, 1, { usageBytesMax }))
-    await q.set({ allowances: ['5/minute'] })
-    await q.take(1)
-    await q.cluster.advance(withinMs)
-    t.same(q.cluster.leader.replica.state.usageSize, { keys: 0, bytes: 0 })
-    t.equal(await q.take(1, { key: 'new' }), 'took 1')
-  })
-}

@@ -18,6 +18,7 @@ import { silent } from '@leasehold/server/ports'
 import { createQuotas } from '@leasehold/server/quota'
 import type { Recipient } from '@leasehold/server/replica'
 import { type Cluster, startCluster } from '../../replica/support/cluster.js'
+import type { MemoryCluster, PeerNetwork } from '../../support/memory-cluster.js'
 
 export interface TakeOptions extends Partial<TakeRequest> {
   /** The index of the member. Defaults to a follower, if there is one. */
@@ -62,12 +63,12 @@ export class Caller implements Recipient {
 const remainders = (limits: readonly LimitState[] = []) =>
   Object.fromEntries(limits.map(({ name, remaining }) => [name, remaining]))
 
-export class Allowances {
-  readonly cluster: Cluster
+export class Allowances<AnyCluster extends MemoryCluster<PeerNetwork> = Cluster> {
+  readonly cluster: AnyCluster
   readonly services: readonly ReturnType<typeof createQuotas>[]
   #requests = 0
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: AnyCluster) {
     this.cluster = cluster
     const { random } = cluster
     this.services = cluster.members.map(({ replica, clock }) =>

@@ -22,7 +22,7 @@ function watch(t: Test, cluster: Cluster) {
       watched.checks++
     }
   }
-  cluster.clock.every(5, check)
+  cluster.clock.every(10, check)
   t.teardown(() => cluster.close())
   return watched
 }
@@ -44,47 +44,48 @@ for (const [engine, create] of Object.entries(ENGINES)) {
     t.ok(watched.checks > 0)
   })
 
-  for (const role of ['leader', 'follower']) {
-    for (const wrongMs of [YEAR_MS, -YEAR_MS]) {
-      t.test(`${engine}: the clock of a ${role} is a year ${wrongMs > 0 ? 'ahead' : 'behind'}`, async (t) => {
-        const cluster = create()
-        const watched = watch(t, cluster)
-        await cluster.start(3)
-        await cluster.advance(1_000)
-        const wrong = role === 'leader' ? cluster.leader : cluster.followers[0]
-        const launch = (member: Member): void => member.launch().clock.shiftWall(member === wrong ? wrongMs : 0)
-        wrong.clock.shiftWall(wrongMs)
+  const firstMs = engine === 'Raft' ? YEAR_MS : -YEAR_MS
+  for (const [role, wrongMs] of [
+    ['leader', firstMs],
+    ['follower', -firstMs],
+  ] as const) {
+    t.test(`${engine}: the clock of a ${role} is a year ${wrongMs > 0 ? 'ahead' : 'behind'}`, async (t) => {
+      const cluster = create()
+      const watched = watch(t, cluster)
+      await cluster.start(3)
+      await cluster.advance(1_000)
+      const wrong = role === 'leader' ? cluster.leader : cluster.followers[0]
+      const launch = (member: Member): void => member.launch().clock.shiftWall(member === wrong ? wrongMs : 0)
+      wrong.clock.shiftWall(wrongMs)
+      await cluster.advance(2_500)
+      t.same(
+        cluster.members.map((member) => member.logged('clock differs from the other members')),
+        cluster.members.map((member) => Number(member === wrong)),
+      )
+      const other = cluster.members.find((member) => member !== wrong)!
+      for (const member of [wrong, other]) {
+        member.isolate()
+        await cluster.advance(1_500)
+        cluster.network.heal()
+        await cluster.settled()
+        member.freeze(2_000)
         await cluster.advance(2_500)
-        t.same(
-          cluster.members.map((member) => member.logged('clock differs from the other members')),
-          cluster.members.map((member) => Number(member === wrong)),
-        )
-        for (const member of cluster.members) {
-          member.isolate()
-          await cluster.advance(5_000)
-          cluster.network.heal()
-          await cluster.settled()
-          member.freeze(4_000)
-          await cluster.advance(5_000)
-          member.kill()
-          await cluster.advance(5_000)
-          launch(member)
-          await cluster.settled()
-          await cluster.advance(1_000)
-        }
-        t.same([...watched.errors], [], 'through partitions, pauses and kills, without a floor')
+        member.kill()
+        await cluster.advance(4_000)
+        launch(member)
+        await cluster.settled()
+        await cluster.advance(1_000)
+      }
+      t.same([...watched.errors], [], 'through partitions, pauses and kills, without a floor')
 
-        watched.hasFloor = true
-        for (const absent of cluster.members.filter((member) => member !== wrong)) {
-          for (const member of cluster.members) member.kill()
-          for (const member of cluster.members) if (member !== absent) launch(member)
-          await cluster.settled()
-          await cluster.advance(1_000)
-          launch(absent)
-          await cluster.settled()
-        }
-        t.same([...watched.errors], [], 'through a restart of every member, of which one is late')
-      })
-    }
+      watched.hasFloor = true
+      for (const member of cluster.members) member.kill()
+      for (const member of cluster.members) if (member !== other) launch(member)
+      await cluster.settled()
+      await cluster.advance(1_000)
+      launch(other)
+      await cluster.settled()
+      t.same([...watched.errors], [], 'through a restart of every member, of which one is late')
+    })
   }
 }

@@ -97,6 +97,26 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget; at 100%, acquires are rejected"
           runbook: docs/operations/runbook.md#state-budget
+      - alert: LeaseholdUsageBudgetExhausted
+        expr: max by (job) (leasehold_usage_bytes / leasehold_usage_budget_bytes) > 0.95
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: usage takes {{ $value | humanizePercentage }} of its budget; at 100%, new keys are rejected"
+          runbook: docs/operations/runbook.md#usage-budget
+      - alert: LeaseholdEtcdHalfFull
+        expr: max by (job) (leasehold_etcd_used_bytes / leasehold_etcd_quota_bytes and leasehold_usage_keys > 0) > 0.45
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: etcd uses {{ $value | humanizePercentage }} of its quota; at 50%, takes from allowances are rejected"
+          runbook: docs/operations/runbook.md#etcd-half-full
+      - alert: LeaseholdDateJumped
+        expr: max by (job) (abs(leasehold_date_jump_seconds) and leasehold_usage_keys > 0) > 5
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: the date that allowances use has jumped by {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#date-jumped
 
       # Ticket: can wait for working hours.
       - alert: LeaseholdClientOverShare
@@ -153,6 +173,13 @@ groups:
         annotations:
           summary: "Cluster time runs more than 1% faster than the clock of {{ $labels.instance }}"
           runbook: docs/operations/runbook.md#clock-running-fast
+      - alert: LeaseholdClockDiffers
+        expr: abs(leasehold_clock_offset_seconds) > 5
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the other members by {{ $value | humanizeDuration }}"
+          runbook: docs/operations/runbook.md#clock-differs
       - alert: LeaseholdVoterUnreachable
         expr: leasehold_voters - leasehold_voters_live > 0 and leasehold_leading == 1
         for: 5m
@@ -202,6 +229,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget"
           runbook: docs/operations/runbook.md#state-budget-nearly-used
+      - alert: LeaseholdUsageBudgetNearlyUsed
+        expr: max by (job) (leasehold_usage_bytes / leasehold_usage_budget_bytes) > 0.7
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: usage takes {{ $value | humanizePercentage }} of its budget"
+          runbook: docs/operations/runbook.md#usage-budget-nearly-used
       - alert: LeaseholdBackupMissing
         expr: min by (job) (leasehold_backup_age_seconds) > 26 * 3600
         for: 10m

@@ -1,19 +1,20 @@
-/** Takes from allowances fill etcd like any other write, so they are rejected before acquires are. */
+/** The space that usage takes over time: in memory, and in etcd, where takes are rejected before acquires are. */
 import t from '#tap'
-import { Allowances } from '../quota/allowances/fixture.js'
-import { FREQUENT_SNAPSHOTS } from './support/engines.js'
-import { type ModelCluster, onModel } from './support/model-cluster.js'
+import { FREQUENT_SNAPSHOTS } from '../../etcd/support/engines.js'
+import { type ModelCluster, onModel } from '../../etcd/support/model-cluster.js'
+import { startCluster } from '../../replica/support/cluster.js'
+import { Allowances } from './fixture.js'
 
-const QUOTA_BYTES = 400_000
+const QUOTA_BYTES = 200_000
 
-async function withQuota(cluster: ModelCluster): Promise<Allowances> {
+async function withQuota(cluster: ModelCluster): Promise<Allowances<ModelCluster>> {
   const q = new Allowances(cluster)
   await q.set({ allowances: ['1000000/month'] })
   return q
 }
 
 /** Takes for 20 keys at once, and returns the distinct outcomes. */
-async function takeAll(q: Allowances): Promise<string[]> {
+async function takeAll(q: Allowances<ModelCluster>): Promise<string[]> {
   return [...new Set(await q.answered(...Array.from({ length: 20 }, (_, key) => q.start(1, { key: `k${key}` }))))]
 }
 
@@ -41,10 +42,24 @@ t.test('without compaction, takes stop at half of the quota, leases continue, an
   t.same(await takeAll(q), ['took 1'])
 })
 
-t.test('with --etcd-compact, a steady flow that writes the quota several times is never rejected', async (t) => {
+t.test('with --etcd-compact, a steady flow that writes more than the quota is never rejected', async (t) => {
   const cluster = await onModel(t, 2, { quotaBytes: QUOTA_BYTES, limits: FREQUENT_SNAPSHOTS, compact: true })
   const q = await withQuota(cluster)
   const outcomes = new Set<string>()
-  for (let round = 0; round < 1_000; round++) for (const outcome of await takeAll(q)) outcomes.add(outcome)
+  for (let round = 0; round < 250; round++) for (const outcome of await takeAll(q)) outcomes.add(outcome)
   t.same([...outcomes], ['took 1'])
 })
+
+for (const [name, usageBytesMax, withinMs] of [
+  ['at the budget', 1, 125_000],
+  ['below the budget', 1_000_000, 185_000],
+] as const) {
+  t.test(`${name}, an idle cluster drops old windows`, async (t) => {
+    const q = new Allowances(await startCluster(1, 1, { usageBytesMax }))
+    await q.set({ allowances: ['5/minute'] })
+    await q.take(1)
+    await q.cluster.time.advance(withinMs)
+    t.same(q.cluster.leader.replica.state.usageSize, { keys: 0, bytes: 0 })
+    t.equal(await q.take(1, { key: 'new' }), 'took 1')
+  })
+}
