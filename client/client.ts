@@ -10,6 +10,7 @@ import { PoolFrameRouter } from './pool/frame-router.js'
 import type { Pool } from './pool/pool.js'
 import { PoolApi } from './pool/pool-api.js'
 import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './pool/types.js'
+import { AbandonedTakes } from './quota/abandoned-takes.js'
 import { grantTokens, listUsage, setKeyAnchor } from './quota/allowance-requests.js'
 import type { Quota } from './quota/quota.js'
 import { QuotaApi } from './quota/quota-api.js'
@@ -58,6 +59,7 @@ const REVOKE_OPTIONS: KnownOptions<RevokeOptions> = { ...WAIT_OPTIONS, token: tr
 interface ClientCore extends Core {
   readonly watches: WatchRegistry
   readonly poolFrames: PoolFrameRouter
+  readonly abandonedTakes: AbandonedTakes
   /** Receives what concerns quotas, once the client has set it. */
   readonly quotas: { api: QuotaApi | null }
   readonly reassemble: () => ClientCore
@@ -303,7 +305,9 @@ export class Client extends LeaseClient {
    * ```
    */
   async grantTokens(name: string, key: string, tokens: number, options: GrantOptions = {}): Promise<GrantResult> {
-    return grantTokens(this.#core, name, key, tokens, options)
+    const result = await grantTokens(this.#core, name, key, tokens, options)
+    this.#quotas.wake(name, key)
+    return result
   }
 
   /**
@@ -409,7 +413,8 @@ function assembleWithStreams(setup: Setup): ClientCore {
     },
     hasPools: () => poolFrames.hasReceivers,
   })
-  return { ...core, watches, poolFrames, quotas, reassemble: () => assembleWithStreams(setup) }
+  const abandonedTakes = new AbandonedTakes(core)
+  return { ...core, watches, poolFrames, quotas, abandonedTakes, reassemble: () => assembleWithStreams(setup) }
 }
 
 /**

@@ -15,7 +15,7 @@ import { ignore } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { knowsAllowances, type MemberDeps, sendIfSupported } from './allowance-support.js'
-import { keyInfoOf, newAdjustmentId } from './key-requests.js'
+import { keyInfoOf, newAdjustmentId } from './key-adjustments.js'
 import type { GrantOptions, GrantResult, UsageListOptions, UsagePage } from './types.js'
 
 const GRANT_OPTIONS: KnownOptions<GrantOptions> = { ...WAIT_OPTIONS, per: true, plan: true, idempotencyKey: true }

@@ -17,8 +17,11 @@ export interface QuotaInternals {
   connectionLost(): void
   /** Turns an admission of `client.admit()` into a reservation, so that the middleware can refund it. */
   reservationOf(key: string, admission: Extract<Admission, { admitted: true }>, plan?: string): Reservation
+  /** Refunds an admission that allowances counted. Resolves with whether it succeeded. */
+  refund(key: string, tokens: number, plan: string | undefined, takenAtMs: number): Promise<boolean>
   /** The middleware's access to its markers. Clients before 0.4.0 lack these three. */
   readonly clocks: Clocks
   check(key: string, cost: number, plan: string | undefined, timeoutMs: number): Promise<Admission>
+  /** Adjusts only the key's rates. */
   adjust(key: string, tokens: number): Promise<unknown>
 }

@@ -5,22 +5,19 @@
  * Invariant: at most one take request is in flight. While the last reply shows tokens, it covers as many takes as fit
  * and does not wait, so a busy key is not limited to one take per round trip. Otherwise it is the oldest take alone,
  * and waits. A member that cannot wait is polled. Tokens that arrive for a take that has ended are refunded.
- *
- * Allowances are billed, so a request that may have been charged to one is repeated under its ID until it has a result,
- * even if its takes have ended. A new request would be charged again.
+ * A request that may have charged an allowance is repeated under its own ID, so that it is charged once.
  */
 
 import { LIMITS, TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
-import { abortedError, type LeaseholdError } from '../errors.js'
-import type { RpcDeps } from '../rpc/call-options.js'
+import { abortedError, LeaseholdError } from '../errors.js'
 import type { RequestOptions } from '../rpc/request.js'
 import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { onAbort } from '../util/abort.js'
 import { NO_CONTEXT } from '../util/context.js'
-import { knowsAllowances } from './allowance-support.js'
 import { CURRENT_MS } from './exhaustion-cache.js'
-import { adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import { adjustKey } from './key-adjustments.js'
+import { chargedTokens, sendTake, type TakeDeps } from './key-requests.js'
 import { canWait, KeyTakeCall } from './key-take-call.js'
 import { exceededError, unreachableError } from './results.js'
 import { type Queued, TakeQueue, type TakeRequest } from './take-queue.js'
@@ -28,10 +25,10 @@ import type { Admission } from './types.js'
 
 /** A member counts as unavailable if a request has no reply for this long. Also the backoff after a failed request. */
 const UNAVAILABLE_MS = 500
-/** How long a request is repeated. The cluster must still remember its first attempt. */
-const REPEAT_MS_MAX = LIMITS.retentionMs / 2
+/** The errors that the client makes up when it has no reply to go by. */
+const NO_RESULT: ReadonlySet<string> = new Set(['ABORTED', 'CLOSED', 'UNREACHABLE', 'OVERLOADED'])
 
-export interface KeyQueueDeps extends RpcDeps {
+export interface KeyQueueDeps extends TakeDeps {
   readonly wheel: TimerWheel
   readonly connections: ConnectionManager
 }
@@ -50,26 +47,14 @@ export interface KeyQueueOwner {
   readonly pollMs: number
   /** No request is sent before then: this process has asked for a pause, which the member may not know of yet. */
   readonly heldUntilMs: number
-  /** False if the last admission showed that the quota has no allowances. */
-  mayCountUsage: boolean
   /** Called when the queue has neither takes nor a request in flight. */
-  idle(key: string): void
+  idle(queue: KeyQueue): void
 }
 
 interface KeyTake extends TakeRequest<Admission>, KeyCost {
   readonly sinceMs: number
 }
 type Rejection = Extract<Admission, { admitted: false }>
-
-/** A request, and the takes that it covers, oldest first. */
-interface Request {
-  readonly call: KeyTakeCall
-  readonly batch: readonly Queued<KeyTake>[]
-  /** The fewest tokens that it accepts. */
-  readonly least: number
-  /** When it first failed with an unknown outcome. */
-  failedMs?: number
-}
 
 /** The last reply, and the plan and smallest cost that it applies to. */
 interface Reply {
@@ -79,17 +64,29 @@ interface Reply {
   readonly atMs: number
 }
 
-const isTransient = (error: LeaseholdError): boolean => error.retryable && error.code !== 'CLOSED'
+/** A request, and the takes that it covers, oldest first. */
+interface Request {
+  readonly call: KeyTakeCall
+  readonly batch: readonly Queued<KeyTake>[]
+}
+
+const isWaiting = ({ waiting }: Queued<KeyTake>): boolean => waiting
+
+/** A cost above an allowance fits no window, and would block the takes behind it forever. */
+function isHopeless({ least, timeout }: Queued<KeyTake>, { retryAfterMs, limits }: Rejection, nowMs: number): boolean {
+  if (timeout.deadlineMs <= nowMs + retryAfterMs) return true
+  return limits?.some(({ kind, limit, exhausted }) => kind === 'allowance' && exhausted && limit < least) === true
+}
 
 export class KeyQueue {
+  readonly key: string
   readonly #deps: KeyQueueDeps
   readonly #owner: KeyQueueOwner
-  readonly #key: string
   readonly #waiting = new TakeQueue<KeyTake>()
   readonly #alarm = new Alarm(() => this.#advance())
   #inFlight: Request | null = null
-  /** A request that has failed but may have been charged. It is the next to be sent. */
-  #unresolved: Request | null = null
+  /** A request that failed, but may have been charged. The next one continues it. */
+  #inDoubt: Request | null = null
   /** A take that the member did not let wait. It asks again when the next poll is due. */
   #polling: KeyTake | null = null
   #peeking = false
@@ -106,11 +103,16 @@ export class KeyQueue {
   constructor(deps: KeyQueueDeps, owner: KeyQueueOwner, key: string) {
     this.#deps = deps
     this.#owner = owner
-    this.#key = key
+    this.key = key
   }
 
   get size(): number {
     return this.#waiting.size
+  }
+
+  /** The plan of the oldest take. */
+  get plan(): string | undefined {
+    return this.#waiting.first?.plan
   }
 
   /** Resolves with the admission, or with a rejection once the tokens cannot arrive in time. */
@@ -132,9 +134,9 @@ export class KeyQueue {
         sinceMs: clocks.monotonicMs(),
         criticality: criticality ?? null,
         done: leaving(resolve),
-        failed: leaving(reject),
+        failed: leaving((error: LeaseholdError) => reject(this.#errorFor(take, error))),
       }
-      const take = this.#waiting.add(request, this.#timedOut)
+      const take: Queued<KeyTake> = this.#waiting.add(request, this.#timedOut)
       const stop = onAbort(signal, () => {
         take.failed(abortedError(signal!, 'no'))
         this.#advanceSoon()
@@ -167,21 +169,21 @@ export class KeyQueue {
     const nowMs = wheel.checkStall()
     const { first } = this.#waiting
     wheel.clear(this.#alarm)
+    if (this.#inDoubt?.batch.some(isWaiting) === false) {
+      this.#deps.abandonedTakes.add(this.#inDoubt.call)
+      this.#inDoubt = null
+    }
     if (this.#inFlight !== null) {
       const { call, batch } = this.#inFlight
       // A request that can still be answered stays in flight, so that its tokens can be refunded.
       if (call.waits ? !batch[0]!.waiting || this.#owner.heldUntilMs > nowMs : first === null && !connections.open)
         call.cancel()
-    } else if (this.#unresolved !== null) {
-      const request = this.#unresolved
-      if (this.#backoffUntilMs > nowMs) wheel.set(this.#alarm, this.#backoffUntilMs)
-      else NO_CONTEXT.runInAsyncScope(() => this.#send(request, nowMs))
-    } else if (first === null) this.#owner.idle(this.#key)
+    } else if (first === null) this.#owner.idle(this)
     else {
       const pollMs = first === this.#polling || !canWait(this.#deps) ? this.#nextPollMs(first) : 0
       const dueMs = Math.max(this.#owner.heldUntilMs, this.#backoffUntilMs, pollMs)
       if (dueMs > nowMs) wheel.set(this.#alarm, dueMs)
-      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#newRequest(this.#batch(first), nowMs), nowMs))
+      else NO_CONTEXT.runInAsyncScope(() => this.#send(this.#inDoubt?.batch ?? this.#batch(first), nowMs))
     }
   }
 
@@ -206,7 +208,10 @@ export class KeyQueue {
   #room({ plan }: KeyTake): number {
     if (this.#reply === null || this.#reply.plan !== plan) return 0
     const { admission } = this.#reply
-    if (admission.admitted) return chargedTokens(admission) > 0 ? admission.remaining : admission.limit
+    if (admission.admitted) {
+      const isEnforced = admission.how === 'key' || admission.how === 'exact'
+      return Math.min(isEnforced ? admission.remaining : admission.limit, LIMITS.quotaTokensMax)
+    }
     return Math.min(admission.remaining, this.#reply.least - 1)
   }
 
@@ -221,35 +226,26 @@ export class KeyQueue {
     return batch
   }
 
-  #newRequest(batch: readonly Queued<KeyTake>[], nowMs: number): Request {
+  #send(batch: readonly Queued<KeyTake>[], nowMs: number): void {
     const first = batch[0]!
     const { plan, upTo, least, sinceMs, timeout } = first
     const cost = batch.reduce((sum, take) => sum + take.tokens, 0)
     // Waiting needs a reply from which the other takes can learn why they time out.
     const waits = this.#reply !== null && this.#lastError === null && !this.#woken && this.#room(first) < least
     const leftMs = Math.min(Math.ceil(timeout.deadlineMs - nowMs), TAKE_WAIT_MS_MAX)
-    const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.#key, plan)] }
-    const call = new KeyTakeCall(this.#deps, take, sinceMs, Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0))
-    call.criticality = this.#waiting.criticality
-    return { call, batch, least: upTo ? 1 : cost }
-  }
-
-  #send(request: Request, nowMs: number): void {
-    const { call, batch, least } = request
-    this.#inFlight = request
-    this.#unresolved = null
+    const take = { mode: upTo ? TAKE.upTo : TAKE.all, items: [takeItem(this.#owner.quota, cost, this.key, plan)] }
+    const waitMs = Math.max(TAKE_WAIT_MS_MIN, waits ? leftMs : 0)
+    const call = new KeyTakeCall(this.#deps, take, sinceMs, waitMs, this.#inDoubt?.call)
+    this.#inFlight = { call, batch }
+    this.#inDoubt = null
     this.#sentMs = nowMs
     this.#woken = false
-    // Takes that still wait keep the process alive themselves.
-    call.keepAlive = call.attempt === 0
-    void call
-      .submit()
+    call.criticality = this.#waiting.criticality
+    call.submit()
+    void call.result
       .then(
-        (admission) => this.#answered(batch, admission, least),
-        (error: LeaseholdError) => {
-          this.#repeatIfCharged(request, error)
-          this.#failed(batch, error)
-        },
+        (admission) => this.#answered(batch, admission, upTo ? 1 : cost),
+        (error: LeaseholdError) => this.#failed(batch, error),
       )
       .then(() => {
         this.#inFlight = null
@@ -261,7 +257,10 @@ export class KeyQueue {
     const nowMs = this.#deps.wheel.checkStall()
     this.#reply = { admission, plan: batch[0]!.plan, least, atMs: nowMs }
     this.#lastError = null
-    if (this.#inFlight!.call.waits) {
+    const { call } = this.#inFlight!
+    this.#deps.abandonedTakes.observe(call.take, admission)
+    this.#deps.abandonedTakes.add(call)
+    if (call.waits) {
       // The reply to a wait is up to date, whatever happened since it was sent.
       this.#woken = false
       if (!admission.admitted) this.#polling = batch[0]!
@@ -270,7 +269,6 @@ export class KeyQueue {
       this.#rejectHopeless(nowMs)
       return
     }
-    if (admission.how === 'key') this.#owner.mayCountUsage = admission.takenAtMs !== undefined
     let rest = admission.taken
     let unused = 0
     for (const take of batch) {
@@ -283,40 +281,32 @@ export class KeyQueue {
     if (unused > 0 && chargedTokens(admission) > 0) this.#refund(unused, batch[0]!.plan, admission.takenAtMs)
   }
 
-  /** A refund of usage is repeated through an outage. Any other that fails errs on the side of the limit. */
+  /** A refund that fails leaves the tokens charged, which errs on the side of the limit. */
   #refund(tokens: number, plan: string | undefined, takenAtMs: number | undefined): void {
     const deps = this.#deps
-    const refund = { quota: this.#owner.quota, key: this.#key, tokens: -tokens, plan, takenAtMs }
-    const [id, untilMs] = [newAdjustmentId(deps), deps.clocks.monotonicMs() + REPEAT_MS_MAX]
-    const retry = new Alarm(() => send(false))
-    const send = (keepAlive: boolean): void =>
-      void adjustKey(deps, refund, { timeoutMs: deps.timeoutMs, keepAlive }, id).then(
-        () => {
-          if (this.size > 0) this.wake()
-        },
-        (error: LeaseholdError) => {
-          const nextMs = deps.clocks.monotonicMs() + UNAVAILABLE_MS
-          if (takenAtMs !== undefined && isTransient(error) && nextMs < untilMs) deps.wheel.set(retry, nextMs)
-        },
-      )
-    send(true)
+    const refund = { quota: this.#owner.quota, key: this.key, tokens: -tokens, plan, takenAtMs }
+    const refunded =
+      takenAtMs === undefined
+        ? adjustKey(deps, refund, { timeoutMs: deps.timeoutMs }).catch(() => false)
+        : deps.abandonedTakes.refund({ ...refund, takenAtMs })
+    void refunded.then((done) => done && this.size > 0 && this.wake())
   }
 
-  get #mayCountUsage(): boolean {
-    return this.#owner.mayCountUsage && knowsAllowances(this.#deps)
-  }
-
-  #repeatIfCharged(request: Request, error: LeaseholdError): void {
-    const nowMs = this.#deps.clocks.monotonicMs()
-    // A repeat that is rejected before it is sent reports only on itself.
-    if (error.executed === 'unknown') request.failedMs ??= nowMs
-    if (request.failedMs === undefined || nowMs > request.failedMs + REPEAT_MS_MAX || !this.#mayCountUsage) return
-    if (error.code !== 'ABORTED' && !isTransient(error)) return
-    this.#unresolved = request
-    this.#backoffUntilMs = nowMs + UNAVAILABLE_MS
+  /** A take that leaves while its request is unanswered may be charged, until that is refunded. */
+  #errorFor(take: Queued<KeyTake>, error: LeaseholdError): LeaseholdError {
+    const { call, batch } = this.#inDoubt ?? this.#inFlight ?? {}
+    if (error.executed !== 'no' || !NO_RESULT.has(error.code) || call?.executed !== 'unknown') return error
+    if (this.#deps.abandonedTakes.isCounted(this.#owner.quota) === false || !batch!.includes(take)) return error
+    const { code, message, retryAfterMs, retryable, cause } = error
+    return new LeaseholdError(code, message, { executed: 'unknown', retryAfterMs, retryable, cause })
   }
 
   #failed(batch: readonly Queued<KeyTake>[], error: LeaseholdError): void {
+    const { abandonedTakes } = this.#deps
+    const { call } = this.#inFlight!
+    const isRepeated = error.retryable || error.code === 'ABORTED'
+    if (isRepeated && abandonedTakes.concerns(call)) this.#inDoubt = this.#inFlight
+    else abandonedTakes.add(call)
     if (error.code === 'ABORTED') return
     if (error.code === 'INVALID_ARGUMENT') {
       // It concerns one cost or plan. The burst may have been lowered, so a batch is retried one take at a time.
@@ -324,11 +314,11 @@ export class KeyQueue {
       this.#lastError = null
       if (batch.length > 1) this.#reply = null
       else if (batch[0]!.waiting) batch[0]!.failed(error)
-    } else if (error.code === 'LIMIT_REACHED' && this.#inFlight!.call.waits) {
+    } else if (error.code === 'LIMIT_REACHED' && call.waits) {
       // The member has no room for another waiter, but still decides a take that does not wait.
       this.#backoffUntilMs = this.#nextPollMs(batch[0]!)
       this.#woken = true
-    } else if (isTransient(error)) {
+    } else if (error.retryable && error.code !== 'CLOSED') {
       this.#lastError = error
       this.#backoffUntilMs = this.#deps.clocks.monotonicMs() + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
     } else this.failAll(error)
@@ -349,7 +339,7 @@ export class KeyQueue {
     const waiting = this.#waiting
     const rejectIfLate = (take: Queued<KeyTake>): boolean => {
       const rejection = this.#rejectionOf(take, nowMs)
-      if (rejection === null || take.timeout.deadlineMs > nowMs + rejection.retryAfterMs) return false
+      if (rejection === null || !isHopeless(take, rejection, nowMs)) return false
       take.done(rejection)
       return true
     }
@@ -359,19 +349,20 @@ export class KeyQueue {
 
   /** Rejects a take early if it must miss its deadline. While an older take waits, no other reply would show that. */
   #peekFor(take: Queued<KeyTake>): void {
-    const { call, batch: [first] = [] } = this.#inFlight ?? {}
+    const { call, batch } = this.#inFlight ?? {}
+    const first = batch?.[0]
     if (this.#peeking || !take.waiting || !call?.waits || take.timeout.deadlineMs >= first!.timeout.deadlineMs) return
     const { clocks, timeoutMs } = this.#deps
     const { least: cost, plan } = take
     this.#peeking = true
-    void sendTake(this.#deps, TAKE.peek, [{ quota: this.#owner.quota, key: this.#key, cost, plan }], { timeoutMs })
+    void sendTake(this.#deps, TAKE.peek, [{ quota: this.#owner.quota, key: this.key, cost, plan }], { timeoutMs })
       .catch(() => null)
       .then((reply) => {
         this.#peeking = false
         if (reply?.admitted !== false) return
-        const dueMs = clocks.monotonicMs() + reply.retryAfterMs
+        const nowMs = clocks.monotonicMs()
         for (let next: Queued<KeyTake> | null = take; next !== null; next = next.newer)
-          if (next.waiting && next.plan === plan && next.least >= cost && next.timeout.deadlineMs <= dueMs)
+          if (next.waiting && next.plan === plan && next.least >= cost && isHopeless(next, reply, nowMs))
             next.done(reply)
         this.#advance()
       })
@@ -384,22 +375,20 @@ export class KeyQueue {
     const isAnswering = this.#lastError === null && !isOverdue
     const admission = this.#reply?.admission
     const isShort = this.#room(this.#waiting.first!) < this.#waiting.tokens
-    const { call, batch } = this.#inFlight ?? this.#unresolved ?? {}
-    const mayBeCharged = this.#mayCountUsage && call?.executed === 'unknown' && batch!.includes(take)
+    const call = this.#inFlight?.call
     if (rejection !== null) take.done(rejection)
+    // The call is still retrying, but this must not look like an outage either.
+    else if (call?.rejection?.code === 'LIMIT_REACHED' && !call.waits) take.failed(this.#deps.calls.errorOf(call))
     else if (admission !== undefined && isShort && isAnswering) {
       const { limit, resetMs, windowMs } = admission
       const retryAfterMs = (admission.admitted ? admission.nextMs : admission.retryAfterMs) ?? resetMs
-      const optional = windowMs === undefined ? {} : { windowMs }
+      const limits = admission.limits?.map((one) => ({ ...one, exhausted: one.remaining < this.#waiting.tokens }))
+      const optional = { ...(windowMs !== undefined && { windowMs }), ...(limits && { limits }) }
       take.done({ admitted: false, retryAfterMs, remaining: 0, limit, resetMs, quota: this.#owner.quota, ...optional })
     } else if (this.#sawInvalid && isAnswering) {
       // A backlog of invalid takes must not look like an outage, which a caller may answer by failing open.
       take.failed(exceededError(this.#owner.quota, UNAVAILABLE_MS))
-    } else take.failed(mayBeCharged ? this.#unknownOutcome() : (this.#lastError ?? unreachableError(this.#owner.quota)))
+    } else take.failed(this.#lastError ?? unreachableError(this.#owner.quota))
     this.#advanceSoon()
-  }
-
-  #unknownOutcome(): LeaseholdError {
-    return this.#lastError?.executed === 'unknown' ? this.#lastError : unreachableError(this.#owner.quota, 'unknown')
   }
 }

@@ -17,10 +17,10 @@ const POLL_MS_PER_KEY = 5
 
 export class KeyQueues implements KeyQueueOwner {
   readonly quota: string
-  mayCountUsage = true
   readonly #deps: KeyQueueDeps
   readonly #pause: Pause
-  readonly #queues = new Map<string, KeyQueue>()
+  /** By key. A key has one queue, unless `#queueFor` separates its plans. */
+  readonly #queues = new Map<string, KeyQueue[]>()
   #waiting = 0
 
   constructor(deps: KeyQueueDeps, quota: string, pause: Pause) {
@@ -41,10 +41,11 @@ export class KeyQueues implements KeyQueueOwner {
   async take(key: string, cost: KeyCost, options: RequestOptions): Promise<Admission> {
     checked(() => takeItem(this.quota, cost.tokens, key, cost.plan))
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
-    const queue = this.#queues.get(key) ?? new KeyQueue(this.#deps, this, key)
+    const queues = this.#queues.get(key) ?? []
+    const queue = this.#queueFor(queues, cost.plan) ?? new KeyQueue(this.#deps, this, key)
     if (queue.size >= WAITING_PER_KEY_MAX) throw tooManyWaitingError(queue.size, `one key of quota ${this.quota}`)
     if (this.#waiting >= WAITING_MAX) throw tooManyWaitingError(this.#waiting, `quota ${this.quota}`)
-    this.#queues.set(key, queue)
+    if (!queues.includes(queue)) this.#queues.set(key, [...queues, queue])
     this.#count(1)
     try {
       return await queue.add(cost, options)
@@ -55,16 +56,27 @@ export class KeyQueues implements KeyQueueOwner {
 
   /** Makes the takes of one key, or of all keys, ask again now. */
   wake(key?: string): void {
-    if (key !== undefined) this.#queues.get(key)?.wake()
-    else for (const queue of this.#queues.values()) queue.wake()
+    for (const queue of key === undefined ? this.#all() : (this.#queues.get(key) ?? [])) queue.wake()
   }
 
-  idle(key: string): void {
-    this.#queues.delete(key)
+  idle(queue: KeyQueue): void {
+    const others = this.#queues.get(queue.key)?.filter((other) => other !== queue) ?? []
+    if (others.length > 0) this.#queues.set(queue.key, others)
+    else this.#queues.delete(queue.key)
   }
 
   close(): void {
-    for (const queue of this.#queues.values()) queue.failAll(closedError('no'))
+    for (const queue of this.#all()) queue.failAll(closedError('no'))
+  }
+
+  #all(): readonly KeyQueue[] {
+    return [...this.#queues.values()].flat()
+  }
+
+  /** A take may wait weeks for its plan's allowance. Takes under another plan, as after an upgrade, must pass it. */
+  #queueFor(queues: readonly KeyQueue[], plan: string | undefined): KeyQueue | undefined {
+    if (this.#deps.abandonedTakes.isCounted(this.quota) !== true) return queues[0]
+    return queues.find((queue) => queue.size === 0 || queue.plan === plan)
   }
 
   /** Waiting takes keep the process alive, even if no request is in flight. */

@@ -5,20 +5,17 @@
 
 import {
   encodeRequest,
-  OK,
   OP,
   QUOTA_OPS,
   TAKE_WAIT_MS_MIN,
-  TAKEN,
   type TakeRequest,
   WAITING_TAKES_REVISION,
 } from '@leasehold/protocol'
-import { abortedError, type Executed, type LeaseholdError } from '../errors.js'
-import { Call, CallbackCall, STATE } from '../rpc/call.js'
+import { abortedError } from '../errors.js'
+import { CallbackCall, STATE } from '../rpc/call.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
-import { admissionOf, denialOf } from './key-requests.js'
-import type { Admission } from './types.js'
+import { TakeCall } from './take-call.js'
 
 /** The least time that a request is given, whatever the client's `timeout`. A reply that comes too late loses tokens. */
 const REQUEST_MS_MIN = 2_000
@@ -27,23 +24,18 @@ type Deps = RpcDeps & { readonly connections: ConnectionManager }
 
 export const canWait = ({ connections }: Deps): boolean => connections.revision >= WAITING_TAKES_REVISION
 
-export class KeyTakeCall extends Call {
-  override readonly op = OP.take
-  override readonly paced = true
+/** `result` rejects with ABORTED if the call is canceled before it has one. */
+export class KeyTakeCall extends TakeCall {
   readonly #deps: Deps
-  readonly #take: TakeRequest
   readonly #sinceMs: number
   #waitMs: number
   #canceled = false
-  #resolve!: (admission: Admission) => void
-  #reject!: (error: unknown) => void
 
-  constructor(deps: Deps, take: TakeRequest, sinceMs: number, waitMs: number) {
-    super()
+  constructor(deps: Deps, take: TakeRequest, sinceMs: number, waitMs: number, earlier?: TakeCall) {
+    super(take, earlier)
     this.#deps = deps
-    this.#take = take
     this.#sinceMs = sinceMs
-    this.#waitMs = waitMs
+    this.#waitMs = earlier === undefined ? waitMs : TAKE_WAIT_MS_MIN
   }
 
   /** Whether its latest attempt asks to wait. */
@@ -56,14 +48,8 @@ export class KeyTakeCall extends Call {
     return this.state === STATE.queued
   }
 
-  /** Rejects with ABORTED if the call is canceled before it has a result. May be called again after a rejection. */
-  submit(): Promise<Admission> {
-    if (this.attempt > 0) this.#waitMs = TAKE_WAIT_MS_MIN
-    return new Promise((resolve, reject) => {
-      this.#resolve = resolve
-      this.#reject = reject
-      this.#deps.calls.submit(this, this.#replyByMs() + this.#waitMs)
-    })
+  submit(): void {
+    this.#deps.calls.submit(this, this.#replyByMs() + this.#waitMs)
   }
 
   /** Withdraws the take. If a member may have it, its result can still arrive until the member confirms. */
@@ -72,8 +58,7 @@ export class KeyTakeCall extends Call {
     if (this.attempt === 0 || !connections.open) this.#abandon()
     else if (this.waits && !this.#canceled) {
       this.#canceled = true
-      // The member confirms only after it has answered a take that it charged.
-      const answered = () => this.waits && this.#abandon(this.isQueued ? 'no' : this.executed)
+      const answered = () => this.waits && this.#abandon(this.isQueued)
       const failed = () => this.waits && this.#abandon()
       const fields = () => encodeRequest(QUOTA_OPS.cancelTake, { id: this.id })
       const options = { op: OP.cancelTake, persistent: true, fields, answered, failed }
@@ -88,7 +73,7 @@ export class KeyTakeCall extends Call {
     }
     const ageMs = Math.round(this.#deps.clocks.monotonicMs() - this.#sinceMs)
     return encodeRequest(QUOTA_OPS.take, {
-      take: this.#take,
+      take: this.take,
       ...(canWait(this.#deps) && { waitMs: this.#waitMs, ageMs }),
     })
   }
@@ -97,24 +82,15 @@ export class KeyTakeCall extends Call {
     return this.#waitMs
   }
 
-  override answered(code: number, fields: readonly unknown[]): void {
-    try {
-      this.#resolve(code === OK ? admissionOf(TAKEN.decode(fields)) : denialOf(code, fields))
-    } catch (error) {
-      this.#reject(error)
-    }
-  }
-
-  override failed(error: LeaseholdError): void {
-    this.#reject(error)
-  }
-
   #replyByMs(): number {
     return this.#deps.clocks.monotonicMs() + Math.max(this.#deps.timeoutMs, REQUEST_MS_MIN)
   }
 
-  #abandon(executed: Executed = this.executed): void {
+  /** `confirmed`: the member that had queued the take has withdrawn it. */
+  #abandon(confirmed = false): void {
+    if (this.state === STATE.idle) return
     this.#deps.calls.withdraw(this)
-    this.#reject(abortedError(AbortSignal.abort(), executed))
+    this.failed(abortedError(AbortSignal.abort(), this.executed))
+    this.inDoubt &&= !confirmed
   }
 }

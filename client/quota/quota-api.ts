@@ -21,7 +21,8 @@ import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { sendIfSupported, specForMember } from './allowance-support.js'
 import { INTERNALS } from './internals.js'
-import { adjustKey, keyInfoOf, sendTake } from './key-requests.js'
+import { adjustKey, keyInfoOf } from './key-adjustments.js'
+import { sendTake } from './key-requests.js'
 import { Quota } from './quota.js'
 import type { QuotaDeps } from './quota-state.js'
 import { traceTake } from './take-events.js'
@@ -72,11 +73,17 @@ export class QuotaApi {
 
   async close(): Promise<void> {
     await Promise.all([...this.#open.values()].map((quota) => quota.close()))
+    await this.#deps.abandonedTakes.close()
   }
 
   /** Handles a `paused` push. */
   paused(name: string, pausedMs: number): void {
     this.#open.peek(name)?.[INTERNALS].paused(pausedMs)
+  }
+
+  /** Call it when a key has gained tokens, so that its takes are not rejected on an earlier reply. */
+  wake(name: string, key: string): void {
+    this.#open.peek(name)?.[INTERNALS].keys.wake(key)
   }
 
   connectionLost(): void {
@@ -183,6 +190,7 @@ export class QuotaApi {
       plan: plan === null ? null : checkName(plan, 'plan'),
     }))
     await sendRequest(this.#deps, callOptions, { operation: QUOTA_OPS.keyPlanSet, args, ok: ignore })
+    this.wake(name, key)
   }
 }
 

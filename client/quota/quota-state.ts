@@ -8,6 +8,7 @@ import type { RpcDeps } from '../rpc/call-options.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
+import type { AbandonedTakes } from './abandoned-takes.js'
 import type { Allotment } from './allotment.js'
 import { CachedQuotaSpec } from './cached-spec.js'
 import { DemandEstimator } from './demand-estimator.js'
@@ -21,6 +22,7 @@ import { UsageReporter, type UsageReporterDeps } from './usage-reporter.js'
 export const COLD_RETRY_MS = 20
 
 export interface QuotaDeps extends RpcDeps, UsageReporterDeps {
+  readonly abandonedTakes: AbandonedTakes
   readonly stats: StatsRecorder
   readonly clockRate: Pick<ClockRateMonitor, 'drift'>
 }

@@ -6,8 +6,9 @@ import { parseCallOptions, parseWaitMs, WAIT_OPTIONS } from '../rpc/call-options
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import { INTERNALS, type QuotaInternals } from './internals.js'
+import { adjustKey } from './key-adjustments.js'
 import { KeyQueues } from './key-queues.js'
-import { adjustKey, sendTake } from './key-requests.js'
+import { sendTake } from './key-requests.js'
 import { LocalQuota } from './local-quota.js'
 import { type QuotaDeps, QuotaState } from './quota-state.js'
 import { Reservation, reserve } from './reservation.js'
@@ -17,6 +18,8 @@ import { traceTake } from './take-events.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTakeResult } from './types.js'
 
 const OPTIONS: KnownOptions<TakeOptions> = { ...WAIT_OPTIONS, upTo: true, key: true, plan: true }
+/** Allowances ignore a settle for a window that they do not have. */
+const LONG_AGO_MS = 1
 
 /**
  * A quota that this process takes from locally, as returned by `client.quota()`. It prefetches tokens from the cluster
@@ -47,10 +50,13 @@ export class Quota implements AsyncDisposable {
       paused: (pausedMs) => this.#local.paused(pausedMs),
       connectionLost: () => this.#local.connectionLost(),
       reservationOf: (key, admission, plan) => new Reservation(deps, name, key, admission, plan),
+      refund: (key, tokens, plan, takenAtMs) =>
+        deps.abandonedTakes.refund({ quota: name, key, tokens: -tokens, plan, takenAtMs }),
       clocks: deps.clocks,
       check: async (key, cost, plan, timeoutMs) =>
         sendTake(deps, TAKE.check, [{ quota: name, key, cost, plan }], { timeoutMs }),
-      adjust: async (key, tokens) => adjustKey(deps, { quota: name, key, tokens }, { timeoutMs: deps.timeoutMs }),
+      adjust: async (key, tokens) =>
+        adjustKey(deps, { quota: name, key, tokens, takenAtMs: LONG_AGO_MS }, { timeoutMs: deps.timeoutMs }),
     }
   }
 

@@ -6,7 +6,8 @@ import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
 import type { MemberDeps } from './allowance-support.js'
-import { type Adjustment, adjustKey, chargedTokens, newAdjustmentId, sendTake } from './key-requests.js'
+import { type Adjustment, adjustKey, newAdjustmentId } from './key-adjustments.js'
+import { chargedTokens, sendTake, type TakeDeps } from './key-requests.js'
 import { exceededError } from './results.js'
 import type { Admission, KeyInfo, ReserveOptions } from './types.js'
 
@@ -56,7 +57,7 @@ export class Reservation {
 }
 
 export async function reserve(
-  deps: MemberDeps,
+  deps: TakeDeps,
   quota: string,
   tokens: number,
   options: ReserveOptions,
@@ -65,7 +66,7 @@ export async function reserve(
   const { key, plan } = options ?? {}
   if (typeof key !== 'string') throw invalidArgument(`missing key for quota ${quota}: call reserve(${tokens}, { key })`)
   const callOptions = parseCallOptions(deps, 'reserve', options, OPTIONS)
-  const admission = await sendTake(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], callOptions)
+  const admission = await sendTake(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], callOptions, true)
   if (!admission.admitted) throw exceededError(quota, admission.retryAfterMs, admission)
   return new Reservation(deps, quota, key, admission, plan)
 }

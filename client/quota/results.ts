@@ -3,7 +3,7 @@
  */
 
 import type { LimitState, SuspensionReason } from '@leasehold/protocol'
-import { type Executed, LeaseholdError, NeverAdmittedError } from '../errors.js'
+import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { TryTakeResult } from './types.js'
 
 export const TAKEN: TryTakeResult = Object.freeze({ ok: true, how: 'exact' })
@@ -46,7 +46,7 @@ export function tooManyWaitingError(count: number, what: string): LeaseholdError
 }
 
 /** The take timed out before any member replied. */
-export function unreachableError(name: string, executed: Executed = 'no'): LeaseholdError {
+export function unreachableError(name: string): LeaseholdError {
   const detail = `timed out waiting for a member to grant tokens of ${name}`
-  return new LeaseholdError('UNREACHABLE', detail, { executed })
+  return new LeaseholdError('UNREACHABLE', detail, { executed: 'no' })
 }

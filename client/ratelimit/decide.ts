@@ -7,15 +7,16 @@ import {
   type Duration,
   ERRORS,
   type ErrorCode,
+  type LimitState,
   rateLimit,
-  rateLimitPolicy,
+  rateLimitHeaderValues,
   retryAfter,
   type SuspensionReason,
   type WhenUnavailable,
 } from '@leasehold/protocol'
 import { invalidArgument, LeaseholdError, NeverAdmittedError } from '../errors.js'
 import { INTERNALS, type QuotaInternals } from '../quota/internals.js'
-import { describeRejection } from '../quota/results.js'
+import { type Cause, describeRejection } from '../quota/results.js'
 import type { Admission, Taken, TakeOptions, TryTakeResult, WaitingAdmitOptions } from '../quota/types.js'
 import { parseWaitMs } from '../rpc/call-options.js'
 import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
@@ -100,6 +101,10 @@ export interface Problem {
   readonly retryAfterMs?: number
   /** Present if the quota is paused or the key is blocked. */
   readonly reason?: SuspensionReason
+  /** Each rate and allowance of the key. Absent if its only limit is one rate. */
+  readonly limits?: readonly LimitState[]
+  /** Present with `limits`: the names of those that ran out, such as `1m` or `month`. */
+  readonly exhausted?: readonly string[]
   /** The quota tokens requested. Present only if the quota can never admit that many. */
   readonly cost?: number
   /** The highest cost that the quota can admit. Present together with `cost`. */
@@ -188,7 +193,8 @@ function checkCount({ count, key, refund500 = false }: AnyOptions): void {
 
 /**
  * Builds the `RateLimit` and `RateLimit-Policy` headers for a decision, plus `Retry-After` for a denial. Use it if you
- * call `client.admit()` and write the response yourself. An admission by a `shadow` quota has no headers, because
+ * call `client.admit()` and write the response yourself. The first item describes all limits together. If there is more
+ * than one rate, or an allowance, an item for each follows. An admission by a `shadow` quota has no headers, because
  * callers that pace themselves by them would obey its limit.
  *
  * @example
@@ -202,11 +208,8 @@ export function rateLimitHeaders(name: string, admission: Admission): Headers {
   // Members before 0.4.0 report only `how`.
   if (admission.admitted && (admission.shadow || admission.how === 'shadow')) return NO_HEADERS
   const nextMs = admission.admitted ? admission.nextMs : admission.retryAfterMs
-  const { limit, windowMs } = admission
-  const headers = {
-    ratelimit: rateLimit(name, { ...admission, nextMs }),
-    'ratelimit-policy': rateLimitPolicy(name, limit, windowMs === undefined ? null : limit / windowMs),
-  }
+  const values = rateLimitHeaderValues(name, { ...admission, nextMs })
+  const headers = { ratelimit: values.rateLimit, 'ratelimit-policy': values.policy }
   return admission.admitted ? headers : { ...headers, 'retry-after': retryAfter(admission.retryAfterMs) }
 }
 
@@ -267,7 +270,7 @@ function charge(
   limiter: Limiter,
   name: string,
   options: AnyOptions,
-  { cost, key, plan }: KeyAndCost,
+  { cost, key, plan: found }: KeyAndCost,
   disconnected: DisconnectSignal,
 ): Verdict | Promise<Verdict> {
   if (cost === 0) return PASSES
@@ -280,16 +283,18 @@ function charge(
       return rejection('INVALID_ARGUMENT', `missing rate-limit key for ${name}`, {})
     }
     const bucket = key ?? NO_KEY
+    const plan = found ?? undefined
+    const verdictOf = found === null ? toVerdictWithoutPlan : toVerdict
     const admit = (options: WaitingAdmitOptions) => limiter.admit(name, bucket, cost, options)
     const admitOptions = wait === undefined ? { timeout: DEFAULT_WAIT } : { wait, signal: disconnected() }
     if (options.count === undefined)
-      return admitKey(admit, name, plan, admitOptions).then((admission) => toVerdict(name, admission), failed)
+      return admitKey(admit, name, plan, admitOptions).then((admission) => verdictOf(name, admission), failed)
     const quota = (limiter.quota(name) as { readonly [INTERNALS]?: QuotaInternals })[INTERNALS]
     if (quota === undefined) throw invalidArgument('count needs a Leasehold client as the limiter')
     const tracked = (options: WaitingAdmitOptions) => admitInFlight(quota, { key: bucket, cost }, options, admit)
     return admitKey(quota.clocks === undefined ? admit : tracked, name, plan, admitOptions).then((admission) => {
-      const verdict = toVerdict(name, admission)
-      return admission.admitted ? { ...verdict, end: endOf(quota, name, bucket, admission) } : verdict
+      const verdict = verdictOf(name, admission)
+      return admission.admitted ? { ...verdict, end: endOf(quota, name, bucket, plan, admission) } : verdict
     }, failed)
   }
   // tryTake() does not distinguish a closed client from an outage.
@@ -328,15 +333,27 @@ function endOf(
   quota: QuotaInternals,
   name: string,
   key: string,
+  plan: string | undefined,
   admission: Extract<MarkedAdmission, { admitted: true }>,
 ) {
-  const reservation = quota.reservationOf(key, admission)
+  const { taken, takenAtMs, unmark } = admission
+  if (takenAtMs !== undefined) {
+    return (refund: boolean): void => {
+      if (!refund) unmark?.()
+      else
+        void quota.refund(key, taken, plan, takenAtMs).then((done) => {
+          if (!done) warn('refund', `failed in quota ${name}`)
+          unmark?.()
+        })
+    }
+  }
+  const reservation = quota.reservationOf(key, admission, plan)
   return (refund: boolean): void => {
     if (refund && reservation.tokens > 0)
       reservation.settle(0).catch((error: LeaseholdError) => {
         if (error.code !== 'CLOSED') warn('refund', `failed in quota ${name}: ${error.code}`)
       })
-    admission.unmark?.()
+    unmark?.()
   }
 }
 
@@ -353,7 +370,19 @@ function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResu
 function toVerdict(name: string, admission: Admission): Verdict {
   const headers = rateLimitHeaders(name, admission)
   if (admission.admitted) return { passes: true, headers }
-  return exceeded(name, headers, admission.retryAfterMs, admission.reason)
+  return exceeded(name, headers, admission.retryAfterMs, admission)
+}
+
+/**
+ * The request's plan is unknown, so the quota's own limit was used. A paying customer is often far above its allowance,
+ * and must not be told to come back next month. Failing open would let callers who can break the lookup go unlimited.
+ */
+function toVerdictWithoutPlan(name: string, admission: Admission): Verdict {
+  const allowances = admission.limits?.filter(({ kind }) => kind === 'allowance') ?? []
+  if (admission.admitted) return allowances.length > 0 ? PASSES : toVerdict(name, admission)
+  if (admission.reason === undefined && allowances.some(({ exhausted }) => exhausted))
+    return undecided(name, DEFAULT_RETRY_AFTER_MS)
+  return toVerdict(name, admission)
 }
 
 const isProgrammingError = (error: unknown): boolean =>
@@ -376,7 +405,7 @@ function handleError(name: string, options: AnyOptions, error: unknown): Verdict
       ratelimit: rateLimit(name, { remaining: 0, resetMs: afterMs }),
       'retry-after': retryAfter(afterMs),
     }
-    return exceeded(name, headers, afterMs, error.reason as SuspensionReason | undefined)
+    return exceeded(name, headers, afterMs, error as Cause)
   }
   if (error.code === 'QUOTA_NOT_FOUND') {
     const { whenMissing = 'error' } = options
@@ -386,6 +415,11 @@ function handleError(name: string, options: AnyOptions, error: unknown): Verdict
   }
   // These last as long as the client does, so `whenUnavailable: 'allow'` would disable the limit for good.
   if (error.code === 'CLOSED' || error.code === 'WRONG_CLUSTER') return undecided(name, afterMs)
+  // Anyone who chooses keys, or sends enough requests, can cause this one.
+  if (error.code === 'LIMIT_REACHED') {
+    warn('quota', `cannot be used: ${error.message}`)
+    return undecided(name, afterMs)
+  }
   if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN') warn('quota', `may not be used: ${error.message}`)
   return unavailable(name, options, afterMs)
 }
@@ -399,9 +433,11 @@ function undecided(name: string, afterMs: number): Verdict {
   return rejection('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
 }
 
-function exceeded(name: string, headers: Headers, afterMs: number, reason: SuspensionReason | undefined): Verdict {
-  const verdict = rejection('QUOTA_EXCEEDED', describeRejection(name, { reason }), headers, afterMs)
-  return reason === undefined ? verdict : { ...verdict, body: { ...verdict.body, reason } }
+function exceeded(name: string, headers: Headers, afterMs: number, cause: Cause): Verdict {
+  const { reason, limits } = cause
+  const verdict = rejection('QUOTA_EXCEEDED', describeRejection(name, cause), headers, afterMs)
+  const each = limits && { limits, exhausted: limits.filter((one) => one.exhausted).map((one) => one.name) }
+  return { ...verdict, body: { ...verdict.body, ...(reason && { reason }), ...each } }
 }
 
 function rejection(

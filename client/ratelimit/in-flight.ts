@@ -1,14 +1,15 @@
 /**
  * Admits requests for a limiter with `count`, and distinguishes tokens that are spent from tokens that requests in
  * flight hold and may refund. A key's bucket cannot show the difference, so each such request also charges a marker: a
- * second bucket in the same quota, which every process can read.
+ * second bucket in the same quota, which every process can read. Markers use only the quota's own rates, and never
+ * its allowances. If it has no rates, each process knows only its own requests.
  *
  * Invariants:
  * - Unless the quota fails open, only a take admits a request. A lost or stale mark changes a wait, never the limit.
  * - A request is marked before its take and unmarked after its refund, so an empty key without a mark is used up.
  * - A request marks only if it expects tokens, so rejected requests cannot keep each other waiting.
  */
-import { LIMITS } from '@leasehold/protocol'
+import { LIMITS, type LimitState } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import type { QuotaInternals } from '../quota/internals.js'
 import type { Admission, WaitingAdmitOptions } from '../quota/types.js'
@@ -36,7 +37,7 @@ interface Reading {
   /** 0 if the key had enough. */
   readonly retryAfterMs: number
   readonly marked: boolean
-  /** The tokens of one mark: enough that the marker does not refill while it is read. */
+  /** The tokens of one mark: enough that the marker does not refill while it is read. 0 without a marker. */
   readonly markTokens: number
 }
 
@@ -48,12 +49,16 @@ type Charge = Readonly<{ key: string; cost: number }>
 /** The reads in flight, by quota handle. */
 const reads = new WeakMap<QuotaInternals, Map<string, Promise<Reading | Admission | null>>>()
 
-const markerOf = (key: string, wallMs: number) => `${MARKER_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashKey(key)}`
+/** The number of requests in flight for each key that has no marker, by quota handle. */
+const localMarks = new WeakMap<QuotaInternals, Map<string, number>>()
 
-/** The time in which the slowest limit regains a token, or 0 if the member does not report it. */
-function tokenMsOf({ limit, windowMs = 0, limits = [] }: Admission): number {
-  return Math.max(...[{ limit, windowMs }, ...limits].map((one) => one.windowMs / Math.max(1, one.limit)))
-}
+type Limit = Pick<LimitState, 'kind' | 'limit' | 'windowMs' | 'resetMs'>
+
+const limitsOf = ({ limits, limit, windowMs, resetMs }: Admission): readonly Limit[] =>
+  limits ?? (windowMs ? [{ kind: 'rate', limit, windowMs, resetMs }] : [])
+const isRate = ({ kind }: Limit): boolean => kind === 'rate'
+
+const markerOf = (key: string, wallMs: number) => `${MARKER_PREFIX}${Math.floor(wallMs / PERIOD_MS)} ${hashKey(key)}`
 
 /**
  * Returns null if the key needs no marker, and an admission if the quota fails open. Such a decision takes 1.5 s, so a
@@ -68,25 +73,38 @@ async function read(quota: QuotaInternals, { key, cost }: Charge, plan: string |
   ).catch(() => [])
   const own = await checked
   if (own.admitted && own.how === 'unavailable') return own
-  if (tokenMsOf(own) * cost <= RETRY_MS) return null
+  if (limitsOf(own).every((one) => isRate(one) && (one.windowMs / one.limit) * cost <= RETRY_MS)) return null
   if (own.admitted ? own.how !== 'key' || own.shadow : own.reason) return null
-  const [current, previous] = await markers
-  if (!current?.windowMs) return null
+  const states = await markers
+  if (states.length === 0) return null
+  const rates = states.flatMap(limitsOf).filter(isRate)
+  const perMs = rates.length === 0 ? 0 : Math.min(...rates.map(({ limit, windowMs }) => limit / windowMs))
   return {
     free: Math.max(cost, own.remaining),
     remaining: own.remaining,
     retryAfterMs: own.admitted ? 0 : own.retryAfterMs,
-    marked: current.resetMs + previous!.resetMs > 0,
-    markTokens: Math.min(LIMITS.quotaTokensMax, Math.ceil((2 * PERIOD_MS) / tokenMsOf(current))),
+    marked: rates.some(({ resetMs }) => resetMs > 0) || localMarks.get(quota)?.has(key) === true,
+    markTokens: Math.min(LIMITS.quotaTokensMax, Math.ceil(2 * PERIOD_MS * perMs)),
   }
 }
 
 /** Returns the function that removes the mark. */
 function mark(quota: QuotaInternals, key: string, { markTokens }: Reading): () => void {
+  if (markTokens === 0) return markLocally(quota, key)
   const marker = markerOf(key, quota.clocks.wallMs() - SKEW_MS)
   const adjust = (tokens: number) => quota.adjust(marker, tokens).catch(() => {})
   const marked = adjust(markTokens)
   return () => void marked.then(() => adjust(-markTokens))
+}
+
+function markLocally(quota: QuotaInternals, key: string): () => void {
+  const marks = localMarks.get(quota) ?? new Map<string, number>()
+  localMarks.set(quota, marks.set(key, (marks.get(key) ?? 0) + 1))
+  return () => {
+    const left = marks.get(key)! - 1
+    if (left > 0) marks.set(key, left)
+    else marks.delete(key)
+  }
 }
 
 /** Calls `admit`, and waits up to `options.wait` for refunds while requests in flight hold the key's tokens. */

@@ -30,7 +30,10 @@ export interface KeyAndCostOptions<Request> {
   readonly cost?: number | ((request: Request) => Awaitable<number>) | undefined
   /** Selects the request's bucket in a `perKey` quota. With a key, the cluster decides each request. */
   readonly key?: ((request: Request) => Awaitable<Key>) | undefined
-  /** Selects one of the quota's `plans`. If it throws, or returns `undefined` or an unknown name, no plan is used. */
+  /**
+   * Selects one of the quota's `plans`. If it throws, or returns `undefined` or an unknown name, no plan is used.
+   * If it throws and the quota's own allowance is used up, the response is 503, because the plan may allow more.
+   */
   readonly plan?: ((request: Request) => Awaitable<string | undefined>) | undefined
   /** Returns `true` for requests that always pass and are not counted. */
   readonly skip?: ((request: Request) => Awaitable<boolean>) | undefined
@@ -46,7 +49,8 @@ export interface KeyAndCostOptions<Request> {
 export interface KeyAndCost {
   readonly cost: number
   readonly key: string | null | undefined
-  readonly plan?: string | undefined
+  /** Null if the `plan` option threw. */
+  readonly plan?: string | null | undefined
 }
 
 /** Runs the callbacks. The result is synchronous if they all are and none throws. */
@@ -67,7 +71,7 @@ function evaluateCallbacks<Request>(
   const results = [
     evaluate(() => (typeof cost === 'function' ? cost(request) : (cost ?? 1)), toCost, rethrow),
     key === undefined ? undefined : evaluate(() => key(request), toKey, withoutKey === undefined ? rethrow : noKey),
-    plan === undefined ? undefined : evaluate(() => plan(request), toPlan, noPlan),
+    plan === undefined ? undefined : evaluate<KeyAndCost['plan']>(() => plan(request), toPlan, noPlan),
   ] as const
   if (results.some(isPromise)) return Promise.all(results).then(toKeyAndCost)
   return toKeyAndCost(results as CallbackResults)
@@ -99,8 +103,9 @@ function noKey(error: unknown): null {
   return null
 }
 
-function noPlan(error: unknown): undefined {
+function noPlan(error: unknown): null {
   warn('plan', `throws: ${String(error)}`)
+  return null
 }
 
 const invalid = (detail: string) =>

@@ -1,11 +1,13 @@
 /** Combines a limiter's response headers with those that earlier limiters set on the same response. */
 import type { Headers } from './decide.js'
 
-/** Captures `t` of each RateLimit item that has no tokens left. */
-const EXHAUSTED = /;\s*r=0;\s*t=(\d+)/g
+/** Captures the name and `t` of each RateLimit item that has no tokens left. */
+const EXHAUSTED = /(?:"([^"]*)")?;\s*r=0;\s*t=(\d+)/g
+/** Captures the quota in the name of an item for one of its limits. */
+const ONE_LIMIT = /^(.+):(?:\d+(?:ms|[smhd])|minute|hour|day|week|month)$/
 
 /**
- * The headers to set. RateLimit and RateLimit-Policy are lists, and get one more item. Retry-After becomes the longest
+ * The headers to set. RateLimit and RateLimit-Policy are lists, and get more items. Retry-After becomes the longest
  * known wait, which includes that of an earlier limiter whose last token this request took.
  */
 export function mergeHeaders(own: Headers, existing: (name: string) => unknown): [name: string, value: string][] {
@@ -13,13 +15,21 @@ export function mergeHeaders(own: Headers, existing: (name: string) => unknown):
   return Object.entries(own).map(([name, value]) => {
     if (name === 'ratelimit' || name === 'ratelimit-policy') return [name, append(earlier(name), value)]
     if (name !== 'retry-after') return [name, value]
-    const refills = [...earlier('ratelimit').matchAll(EXHAUSTED)].map((match) => match[1])
-    const seconds = [value, earlier(name), ...refills].map(Number).filter(Number.isInteger)
+    const seconds = [value, earlier(name), ...refills(earlier('ratelimit'))].map(Number).filter(Number.isInteger)
     return [name, String(Math.max(...seconds))]
   })
 }
 
-function append(list: string, item: string): string {
-  if (list === '') return item
-  return list.split(', ').includes(item) ? list : `${list}, ${item}`
+/** The item of a single limit is skipped: its `t` is the time until it is whole again, not until its next token. */
+function refills(list: string): readonly string[] {
+  return [...list.matchAll(EXHAUSTED)].flatMap(([, name = '', seconds]) => {
+    const quota = ONE_LIMIT.exec(name)?.[1]
+    return quota !== undefined && list.includes(`"${quota}";`) ? [] : [seconds!]
+  })
+}
+
+function append(list: string, items: string): string {
+  if (list === '') return items
+  const known = list.split(', ')
+  return [list, ...items.split(', ').filter((item) => !known.includes(item))].join(', ')
 }

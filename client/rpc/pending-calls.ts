@@ -90,7 +90,7 @@ export class PendingCalls implements CallTable {
 
   /**
    * Starts a call. Its `answered` or `failed` is called later, never synchronously. A `startMs` delays the first
-   * attempt until then, and charges it to the retry budget. A call that has failed may be submitted again, and keeps its ID.
+   * attempt until then, and charges it to the retry budget. A call that has an ID continues that request.
    */
   submit(call: Call, deadlineMs: number, startMs = 0): void {
     const { criticality, stats } = this.#deps

@@ -19,6 +19,7 @@ import { CHANGED, DETAIL, EMPTY, GROUPS, IF_VERSION, LIMIT, NEXT, PAGE, REPLAYED
 import {
   composite,
   type Field,
+  flag,
   integer,
   internal,
   NAME,
@@ -227,6 +228,9 @@ export const QUOTA_OPS = {
   /**
    * `waitMs` and `ageMs` are those of TakeRequest, and require WAITING_TAKES_REVISION. A take that waits first gets a
    * QUEUED reply without fields. A later attempt of the same request replaces it.
+   *
+   * An `abandoned` attempt takes nothing, and requires ALLOWANCES_REVISION. If allowances were charged for an earlier
+   * attempt, it gets that admission, which its client can refund. Otherwise it gets STALE, and they will not be charged.
    */
   take: query(
     {
@@ -236,6 +240,10 @@ export const QUOTA_OPS = {
         take: internal({ write: takeFields, read: readTake }),
         waitMs: tagged(integer(0, TAKE_WAIT_MS_MAX, 'How long to wait for tokens'), { tag: 1, format: QUOTA_FORMAT }),
         ageMs: tagged(natural('How long the take has already waited'), { tag: 2, format: QUOTA_FORMAT }),
+        abandoned: tagged(flag('Only find out whether an earlier attempt was charged'), {
+          tag: 3,
+          format: QUOTA_FORMAT,
+        }),
       },
       reply: TAKEN,
       permissions: ['quota:take', 'quota:read'],

@@ -36,6 +36,8 @@ export interface TakeRequest {
   readonly waitMs?: number | undefined
   /** With `waitMs`: how long it has already waited elsewhere. A key's queue is ordered by age. */
   readonly ageMs?: number | undefined
+  /** Its caller has given up, so it only finds out whether allowances were charged for an earlier attempt. */
+  readonly abandoned?: boolean | undefined
   /** Who takes turns for a shared quota with it; by default its session. Set by the member, and never sent. */
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */

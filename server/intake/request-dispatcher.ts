@@ -287,11 +287,19 @@ export class RequestDispatcher implements Recipient, ClientSession {
   }
 
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
-  #takeOf({ take, waitMs, ageMs }: Message<'take'>, { id }: Header): TakeRequest {
+  #takeOf({ take, waitMs, ageMs, abandoned }: Message<'take'>, { id }: Header): TakeRequest {
     if (this.#sink.notify === undefined) return take
     const { principal, scope } = this.#sender
     const { mode, items } = take
-    return { mode, items, waitMs, ageMs, idempotencyKey: `${principal} ${scope} ${id}`, countsAttempts: true }
+    return {
+      mode,
+      items,
+      waitMs,
+      ageMs,
+      abandoned,
+      idempotencyKey: `${principal} ${scope} ${id}`,
+      countsAttempts: true,
+    }
   }
 
   #submitDraw(request: DrawRequest, header: Header): void {

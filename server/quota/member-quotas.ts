@@ -37,6 +37,7 @@ import { AWAITING, type Need, newTokenRequest, PendingTokenRequests, type TokenR
 import type { ClientSession, QuotaService, Top, UsageReport } from './quota-service.js'
 import { type RateStates, sharedRates } from './rate-states.js'
 import {
+  ABANDONED,
   DEADLINE_PASSED,
   LEADER_UNAVAILABLE,
   QuotaReplies,
@@ -152,6 +153,10 @@ export class MemberQuotas implements QuotaService {
     }
     if (!(to instanceof CountedTake) && items.some(this.#isCounted)) {
       this.#counted.take({ ...request, items }, target, deadlineMs, confirmed)
+      return
+    }
+    if (request.abandoned) {
+      this.#replies.reject(target, ABANDONED)
       return
     }
     if (request.waitMs && this.#enqueue({ ...request, items }, target, nowMs)) return

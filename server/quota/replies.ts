@@ -47,6 +47,7 @@ export const reportOf = (rates: RateStates, needed: number): RateReport | undefi
 
 const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, message: `${reason}; nothing was taken` })
 
+export const ABANDONED: Rejection = { code: 'STALE', message: 'the take was abandoned; no allowance was charged' }
 export const SHUTTING_DOWN = notTaken('SHUTTING_DOWN', 'this member is shutting down')
 export const TOO_MANY_WAITING = notTaken('OVERLOADED', 'too many requests are waiting for tokens')
 export const DEADLINE_PASSED = notTaken('OVERLOADED', 'the deadline passed while the request waited for tokens')

@@ -31,7 +31,14 @@ import type { ConfirmedRejections } from '../confirmed-rejections.js'
 import { failsOpen } from '../dispenser.js'
 import { resolveKeyOverride, withPlan } from '../keyed/plans.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { type QuotaReplies, type Rejection, type ReplyTarget, SHUTTING_DOWN, TOO_MANY_WAITING } from '../replies.js'
+import {
+  ABANDONED,
+  type QuotaReplies,
+  type Rejection,
+  type ReplyTarget,
+  SHUTTING_DOWN,
+  TOO_MANY_WAITING,
+} from '../replies.js'
 import { suspensionOf } from '../suspensions.js'
 import type { QuotaValidator } from '../validation.js'
 import { CountedTake, type OnRates } from './counted-take.js'
@@ -123,7 +130,8 @@ export class CountedTakes {
 
   #decide(take: CountedTake): void {
     const { replica, log } = this.#deps
-    if (!take.fenced && replica.state.wasTaken(take.fingerprint)) this.#fence(take, () => this.#restart(take))
+    if (take.request.abandoned) this.#fence(take, () => this.#reject(take, ABANDONED))
+    else if (!take.fenced && replica.state.wasTaken(take.fingerprint)) this.#fence(take, () => this.#restart(take))
     else if (take.isRead && !take.confirmed && (take.request.mode === TAKE.peek || !replica.leads))
       this.#confirm(take, () => this.#restart(take))
     else {

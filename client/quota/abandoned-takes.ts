@@ -1,0 +1,147 @@
+/**
+ * Refunds allowances that were charged for takes whose callers got no admission. A rate forgets such a charge soon, but
+ * an allowance would bill it. Each take in doubt gets one more attempt, which only finds out whether it was charged.
+ */
+
+import { encodeRequest, OK, OP, QUOTA_OPS, TAKE, type TakeRequest } from '@leasehold/protocol'
+import { CallbackCall } from '../rpc/call.js'
+import type { Timer } from '../time/clocks.js'
+import { NO_CONTEXT } from '../util/context.js'
+import { knowsAllowances, type MemberDeps } from './allowance-support.js'
+import { type Adjustment, newAdjustmentId } from './key-adjustments.js'
+import { TakeCall } from './take-call.js'
+import type { Admission } from './types.js'
+
+/** Half of the time for which the cluster remembers a take or a refund. */
+const RETRY_MS = 300_000
+/** How long `close` waits, and how long a refund keeps the process alive. */
+const CLOSE_MS = 1_000
+const LOOKUPS_MAX = 64
+/** Further takes stay charged, if they were. */
+const BACKLOG_MAX = 10_000
+const QUOTAS_MAX = 10_000
+
+type Deps = MemberDeps & { readonly connections: { readonly open: boolean } }
+
+class LookupCall extends TakeCall {
+  override readonly paced = false
+  override readonly persistent = true
+  override keepAlive = false
+  override context = NO_CONTEXT
+  readonly #deps: MemberDeps
+
+  constructor(deps: MemberDeps, earlier: TakeCall) {
+    super(earlier.take, earlier)
+    this.#deps = deps
+  }
+
+  override fields(): readonly unknown[] {
+    if (!knowsAllowances(this.#deps)) throw new Error('a cluster with an older member has no allowances')
+    return encodeRequest(QUOTA_OPS.take, { take: this.take, abandoned: true })
+  }
+}
+
+export class AbandonedTakes {
+  readonly #deps: Deps
+  /** Whether each quota counts usage, as of the last reply that showed it. */
+  readonly #counted = new Map<string, boolean>()
+  readonly #backlog: { readonly call: TakeCall; readonly untilMs: number }[] = []
+  readonly #pending = new Set<Promise<unknown>>()
+  #lookups = 0
+
+  constructor(deps: Deps) {
+    this.#deps = deps
+  }
+
+  /** Whether the quota has allowances, or undefined if no reply has shown it. */
+  isCounted(quota: string): boolean | undefined {
+    return knowsAllowances(this.#deps) && this.#counted.get(quota)
+  }
+
+  observe({ mode, items }: TakeRequest, admission: Admission): void {
+    const { quota, key } = items[0]!
+    if (key === null || items.length > 1) return
+    const counted = admission.admitted
+      ? admission.takenAtMs !== undefined
+      : admission.limits?.some(({ kind }) => kind === 'allowance') === true
+    const isCharged = admission.admitted && admission.how === 'key' && mode <= TAKE.upTo
+    if (!counted && !isCharged) return
+    if (this.#counted.size > QUOTAS_MAX) this.#counted.clear()
+    this.#counted.set(quota, counted)
+  }
+
+  /** Whether allowances may have been charged for a call that has ended, without its result showing it. */
+  concerns({ inDoubt, take: { mode, items } }: TakeCall): boolean {
+    return (
+      inDoubt && mode <= TAKE.upTo && items.some(({ quota, key }) => key !== null && this.isCounted(quota) !== false)
+    )
+  }
+
+  /** Takes over a call that has ended, and that nobody will continue. */
+  add(call: TakeCall): void {
+    if (!this.concerns(call) || this.#backlog.length >= BACKLOG_MAX) return
+    this.#backlog.push({ call, untilMs: this.#deps.clocks.monotonicMs() + RETRY_MS })
+    this.#advance()
+  }
+
+  /** Refunds counted tokens, and retries through an outage. Resolves with whether it succeeded. */
+  refund({ plan, ...adjustment }: Adjustment & { readonly takenAtMs: number }): Promise<boolean> {
+    const { calls, clocks } = this.#deps
+    const args = { ...adjustment, ...(plan !== undefined && { plan }), request: newAdjustmentId(this.#deps) }
+    let timer: Timer
+    const refunded = new Promise<boolean>((resolve) => {
+      const call = new CallbackCall({
+        op: OP.keyChange,
+        persistent: true,
+        keepAlive: true,
+        fields: () => encodeRequest(QUOTA_OPS.keyChange, args),
+        answered: (code) => resolve(code === OK),
+        failed: () => resolve(false),
+      })
+      calls.submit(call, clocks.monotonicMs() + RETRY_MS)
+      timer = clocks.after(CLOSE_MS, () => calls.setKeepAlive(call, false))
+    })
+    return this.#track(refunded.finally(() => timer.cancel()))
+  }
+
+  /** Waits briefly for the lookups and refunds in flight. */
+  async close(): Promise<void> {
+    if (this.#pending.size === 0 || !this.#deps.connections.open) return
+    await new Promise<void>((resolve) => {
+      const timer = this.#deps.clocks.after(CLOSE_MS, resolve)
+      timer.hold(true)
+      void Promise.all(this.#pending).then(() => {
+        timer.cancel()
+        resolve()
+      })
+    })
+  }
+
+  #track<T>(work: Promise<T>): Promise<T> {
+    this.#pending.add(work)
+    return work.finally(() => this.#pending.delete(work))
+  }
+
+  #advance(): void {
+    while (this.#lookups < LOOKUPS_MAX && this.#backlog.length > 0) {
+      const { call, untilMs } = this.#backlog.shift()!
+      if (untilMs > this.#deps.clocks.monotonicMs()) void this.#track(this.#lookUp(call, untilMs))
+    }
+  }
+
+  async #lookUp(earlier: TakeCall, untilMs: number): Promise<void> {
+    const call = new LookupCall(this.#deps, earlier)
+    const { mode, items } = call.take
+    this.#lookups++
+    this.#deps.calls.submit(call, untilMs)
+    const admission = await call.result.catch(() => null)
+    if (admission?.admitted && admission.takenAtMs !== undefined) {
+      const { taken, takenAtMs } = admission
+      for (const { quota, key, cost, plan } of items)
+        if (key !== null)
+          await this.refund({ quota, key, tokens: mode === TAKE.upTo ? -taken : -cost, plan, takenAtMs })
+    }
+    this.#lookups--
+    this.#advance()
+  }
+}

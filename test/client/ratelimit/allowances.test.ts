@@ -1,0 +1,102 @@
+/** The middleware on quotas that have allowances. */
+import { type Admission, LeaseholdError, type QuotaSpecInput } from '@leasehold/client'
+import { type FetchRateLimitOptions, type Problem, rateLimitFetch } from '@leasehold/client/ratelimit'
+import type { TestCluster } from '@leasehold/client/testing'
+import t from '#tap'
+import { captureWarnings, claim } from '../support/assertions.js'
+
+const request = () => new Request('http://api.test/')
+const key = () => 'k'
+
+async function setUp(cluster: TestCluster, spec: QuotaSpecInput, options: FetchRateLimitOptions = {}) {
+  const client = cluster.client()
+  await cluster.until(client.setQuota('q', { perKey: true, ...spec }))
+  const route = rateLimitFetch(client, 'q', { key, ...options })(async (_, status: number, ms: number) => {
+    await new Promise<void>((resolve) => cluster.machine().after(ms, resolve))
+    return new Response(null, { status })
+  })
+  const usage = async (window: 'current' | 'previous' = 'current') =>
+    (await cluster.until(client.listUsage('q', { window }))).usage.map((one) => `${one.key}=${one.used}`).join()
+  return { client, usage, send: (status = 200, ms = 0) => route(request(), status, ms) }
+}
+
+claim('headers list every limit, and a 429 names the one that ran out', async (t, cluster) => {
+  const { send } = await setUp(cluster, { bandwidths: ['60/m'], allowances: ['100/day'] }, { cost: 60 })
+  const { headers } = await cluster.until(send())
+  t.equal(headers.get('ratelimit-policy'), '"q";q=60;w=60, "q:1m";q=60;w=60, "q:day";q=100;w=86400')
+  t.match(headers.get('ratelimit'), /^"q";r=0;t=1, "q:1m";r=0;t=60, "q:day";r=40;t=\d+$/)
+  await cluster.advance(60_000)
+  const { detail, exhausted, limits } = (await (await cluster.until(send())).json()) as Problem
+  t.strictSame([detail, exhausted, limits?.length], ['the allowance of q for this day is used up', ['day'], 2])
+})
+
+claim('a stacked limiter does not wait until an earlier rate is whole again', async (t, cluster) => {
+  const { client } = await setUp(cluster, { bandwidths: ['60/m'], allowances: ['100/day'] })
+  await cluster.until(client.setQuota('inner', { perKey: true, bandwidths: ['1/5s'] }))
+  await cluster.until(client.admit('inner', 'k'))
+  const inner = rateLimitFetch(client, 'inner', { key })(() => new Response())
+  const { status, headers } = await cluster.until(rateLimitFetch(client, 'q', { key, cost: 60 })(inner)(request()))
+  t.equal(status, 429)
+  t.match(headers.get('retry-after'), /^[56]$/)
+  t.strictSame(headers.get('ratelimit-policy')!.match(/"[^"]+"/g), ['"q"', '"q:1m"', '"q:day"', '"inner"'])
+})
+
+for (const bandwidths of [[], ['100/m']] as const) {
+  claim(`count bills only the responses that count, with ${bandwidths.length} rates`, async (t, cluster) => {
+    const { send, usage } = await setUp(cluster, { bandwidths, allowances: ['2/month'] }, { count: [401] })
+    const burst = async (status: number) =>
+      (await cluster.until(Promise.all([1, 2, 3].map(() => send(status, 100))))).map(
+        ({ status, headers }) => `${status}${headers.get('retry-after') === '1' ? ' soon' : ''}`,
+      )
+    t.strictSame(await burst(200), ['200', '200', '429 soon'])
+    await cluster.advance(100)
+    t.equal(await usage(), '')
+    t.strictSame(await burst(401), ['401', '401', '429 soon'])
+    await cluster.advance(100)
+    t.strictSame(await burst(200), ['429', '429', '429'])
+    t.equal(await usage(), 'k=2')
+  })
+}
+
+claim('a refund reaches the window of its request, through an outage', async (t, cluster) => {
+  const { client, send, usage } = await setUp(cluster, { allowances: ['5/minute'] }, { count: [401] })
+  const slow = send(200, 1_000)
+  await cluster.advance(500)
+  await cluster.stop()
+  await cluster.advance(60_000)
+  await cluster.start()
+  await cluster.until(Promise.all([slow, cluster.client().admit('q', 'k'), client.ready({ timeout: '1m' })]))
+  await cluster.advance(5_000)
+  t.strictSame([await usage('previous'), await usage()], ['', 'k=1'])
+})
+
+claim('a request that gets 503 because the decision is late is not billed', async (t, cluster) => {
+  const { send, usage } = await setUp(cluster, { allowances: ['5/month'] })
+  cluster.network.latencyMs = () => 150
+  t.equal((await cluster.until(send())).status, 503)
+  await cluster.advance(2_000)
+  t.equal(await usage(), '')
+})
+
+claim('a failed plan lookup does not lock a paying customer out', async (t, cluster) => {
+  captureWarnings(t)
+  const plan = () => Promise.reject(new Error('the database is down'))
+  const { send } = await setUp(cluster, { allowances: ['1/month'] }, { plan, whenUnavailable: 'allow' })
+  const [first, second] = [await cluster.until(send()), await cluster.until(send())]
+  t.strictSame([first.status, first.headers.get('ratelimit')], [200, null])
+  t.strictSame([second.status, second.headers.get('retry-after')], [503, '1'])
+})
+
+t.test('LIMIT_REACHED never fails open', async (t) => {
+  captureWarnings(t)
+  const admit = (): Promise<Admission> =>
+    Promise.reject(new LeaseholdError('LIMIT_REACHED', 'full', { executed: 'no' }))
+  for (const wait of [undefined, '1s'] as const) {
+    const limit = rateLimitFetch({ admit, quota: () => t.fail() as never }, 'q', {
+      key,
+      wait,
+      whenUnavailable: 'allow',
+    })
+    t.equal((await limit(() => new Response())(request())).status, 503)
+  }
+})
