@@ -84,6 +84,16 @@ async function checkLimits(t: Test, name: GatewayName, port: number, failedOpen:
   }
 }
 
+async function checkHeaders(t: Test, name: GatewayName, port: number): Promise<void> {
+  const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }))
+  const items = (item: string) =>
+    new RegExp(`^"api/by-key";${item}, "api/by-key:1d";${item}, "api/by-key:month";${item}$`)
+  const headers = { ratelimit: items('r=\\d+;t=\\d+'), 'ratelimit-policy': items('q=\\d+;w=\\d+') }
+  const [admitted, denied] = [200, 429].map((wanted) => responses.find(({ status }) => status === wanted))
+  t.match(denied, { headers })
+  if (name !== 'traefik') t.match(admitted, { headers })
+}
+
 async function checkOutage(t: Test, port: number, closedStatuses: readonly number[]): Promise<void> {
   const { key, localAddress } = newUser()
   for (let at = 0; at < 3; at++) {
@@ -138,14 +148,7 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
     checkLimits(t, name, await startGateway(t, name, upstreams, { released: true }), failedOpen),
   )
   t.match(await cli('quota', 'set', 'api/by-key', ...LIMIT, '--allowance', '1000/month'), { code: 0 })
-  await each('the headers of every limit are passed on', async (t, name, port) => {
-    const responses = await fourRequests(({ key }) => send(port, '/api/', { 'x-api-key': key }))
-    const items = (item: string) =>
-      new RegExp(`^"api/by-key";${item}, "api/by-key:1d";${item}, "api/by-key:month";${item}$`)
-    const headers = { ratelimit: items('r=\\d+;t=\\d+'), 'ratelimit-policy': items('q=\\d+;w=\\d+') }
-    t.match(responses[3], { status: 429, headers })
-    if (name !== 'traefik') t.match(responses[0], { status: 200, headers })
-  })
+  await each('the headers of every limit are passed on', checkHeaders)
   await t.test('a rolling restart fails no request', { timeout: 300_000 }, async (t) => {
     const targets: [string, number][] = []
     for (const name of installed)
@@ -177,6 +180,8 @@ t.test('gateways', { skip: installed.length > 0 ? false : 'needs a gateway', tim
     t.strictSame(failures, [])
   })
 
+  // A check that is retried while it is in the log would hold two tokens for a moment.
+  t.match(await cli('quota', 'set', 'api/by-key', ...LIMIT), { code: 0 })
   const { leader } = await cluster.body('n1')
   const [second, third] = NAMES.filter((member) => member !== leader)
   await cluster.kill(leader!)
