@@ -37,6 +37,9 @@ const [ID, CHECK, OUTCOME, AT_MS, OLDER, WIDTH] = [0, 1, 2, 3, 4, 5]
 /** A block takes entries for this share of the retention time, and is kept for that much longer. */
 const OPEN_SHARE = 0.1
 
+/** The shift avoids a floating-point remainder, which is slow. */
+const chainOf = (check: number, chains: Float64Array): number => (check >>> 0) % chains.length
+
 function newBlock(number: number, openedMs: number): Block {
   return { saved: 0, change: -1, number, openedMs, count: 0, entries: new Float64Array(BLOCK_ENTRIES * WIDTH) }
 }
@@ -79,9 +82,10 @@ export class RecentRequests {
   find({ id, check }: Fingerprint): RecentRequest | null {
     if (this.#chains === null || id === 0) return null
     const first = this.#blocks[0]!.number
-    for (let number = this.#chains[check % this.#chains.length]!; number >= first * BLOCK_ENTRIES; ) {
-      const { entries } = this.#blocks[Math.floor(number / BLOCK_ENTRIES) - first]!
-      const at = (number % BLOCK_ENTRIES) * WIDTH
+    for (let number = this.#chains[chainOf(check, this.#chains)]!; number >= first * BLOCK_ENTRIES; ) {
+      const block = Math.floor(number / BLOCK_ENTRIES)
+      const { entries } = this.#blocks[block - first]!
+      const at = (number - block * BLOCK_ENTRIES) * WIDTH
       if (entries[at + ID] === id && entries[at + CHECK] === check)
         return { outcome: entries[at + OUTCOME]!, atMs: entries[at + AT_MS]! }
       number = entries[at + OLDER]!
@@ -130,7 +134,7 @@ export class RecentRequests {
 
   #link({ number, entries }: Block, index: number): void {
     this.#chains ??= new Float64Array(this.#limits.usageRequestsMax)
-    const chain = entries[index * WIDTH + CHECK]! % this.#chains.length
+    const chain = chainOf(entries[index * WIDTH + CHECK]!, this.#chains)
     entries[index * WIDTH + OLDER] = this.#chains[chain]!
     this.#chains[chain] = number * BLOCK_ENTRIES + index
   }

@@ -147,6 +147,22 @@ t.test('one step of the sweep reads a bounded number of keys', async (t) => {
   t.equal(f.machine.usageSize.keys, 300)
 })
 
+t.test('the windows of a listing are those of its period and date that have not been dropped', async (t) => {
+  const f = new AllowanceFixture()
+  const listed = (window: 'current' | 'previous', per: 'week' | null, atMs = f.dateMs) =>
+    f.machine.listedWindows('q', { window, per, atMs })
+  t.strictSame(listed('current', null), [])
+  f.do(setKeyed('q', { allowances: ['5/week', '10/month'] }))
+  f.take('a')
+  const [week, month] = listed('current', null)
+  t.strictSame([listed('current', 'week'), listed('previous', null)], [[week], []])
+  f.pass(MONTH_MS)
+  t.strictSame([listed('current', null), listed('previous', null)], [[], [month]])
+  t.strictSame(listed('current', null, EPOCH_MS), [week, month])
+  f.do(remove('q'))
+  t.strictSame(listed('previous', null), [])
+})
+
 t.test('the largest page fits a frame', async (t) => {
   const f = new AllowanceFixture()
   f.do(setKeyed('q', { allowances: PERIODS.map((per) => ({ tokens: 9, per })) }))
