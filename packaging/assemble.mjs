@@ -78,10 +78,29 @@ export function assembleWorkspace(name, into) {
     gather(into, entriesOf('client'), { ...CLIENT, server: 'cjs/server' }, ['server'])
     shareTypes(into, '.')
     shimRequire(into, 'testing')
+    minify(join(into, 'cjs/server'))
   } else {
     const entries = name === 'server' ? [...entriesOf('server'), MAIN] : entriesOf(name)
     gather(into, [...entries, ...entries.map(typesOf)], { ...SERVER, [name]: '.' })
     if (name === 'server') copyConsole(into)
+  }
+}
+
+/**
+ * Keeps the names of functions and classes, for stack traces, and the syntax in which Node finds a CommonJS module's
+ * exports. The compiler's names for imported modules, such as `index_js_1`, are numbered instead.
+ */
+function minify(folder) {
+  const { transformSync } = createRequire(join(ROOT, 'console/package.json'))('esbuild')
+  for (const path of readdirSync(folder, { recursive: true }).filter((path) => path.endsWith('.js'))) {
+    const source = readFileSync(join(folder, path), 'utf8')
+    const imports = [...source.matchAll(/^(?:const|var) (\w+_\d+) = (?:__import\w+\()?require\(/gm)].map(
+      ([, name]) => name,
+    )
+    const numbered = source.replace(/\b\w+_\d+\b/g, (name) =>
+      imports.includes(name) ? `$${imports.indexOf(name)}` : name,
+    )
+    writeFileSync(join(folder, path), transformSync(numbered, { minifyWhitespace: true, minifyIdentifiers: true }).code)
   }
 }
 
