@@ -29,6 +29,8 @@ async function assertChaosPasses(t: Test, flags: readonly string[]): Promise<voi
   for (const failure of output.match(/^FAILED.*(?:\n {8}.*){0,3}/gm) ?? []) t.fail(failure.replace(/\s+/g, ' '))
   t.equal(code, 0, 'exits with 0')
   t.ok(/^[1-9]\d* requests, \d+ outcomes unknown, 0 violations$/m.test(output), 'requests were checked')
+  const allowances = /^allowances: .*/m.exec(output)?.[0].replace(/\d+ unknown/, '') ?? '0'
+  t.notMatch(allowances, /\b0\b/, 'allowances admitted and denied takes, and their windows turned')
 }
 
 t.test('chaos on Raft: no acknowledged write is lost, and every history is linearizable', (t) =>

@@ -10,6 +10,7 @@ import { fetchHistory } from './fetch-histories.js'
 import { extendArchive } from './history-archive.js'
 import { ChaosMember } from './member.js'
 import { SmallDisk } from './small-disk.js'
+import { WallClock } from './wall-clock.js'
 
 export type ChaosEngine = 'raft' | 'etcd'
 
@@ -22,6 +23,8 @@ export interface ChaosClusterOptions {
   readonly network: Network | null
   /** Whether each data directory gets its own small volume. */
   readonly smallDisks: boolean
+  /** How far the members' wall clocks are ahead of the machine's. */
+  readonly shiftMs: number
 }
 
 const CLIENT_PORT = 7420
@@ -55,7 +58,7 @@ export class ChaosCluster {
 
   /** Resolves once all members are ready. */
   static async open(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { engine, members: count, folder, network, smallDisks } = options
+    const { engine, members: count, folder, network, smallDisks, shiftMs } = options
     const etcd = engine === 'etcd' ? await ChaosEtcd.start(network, count + 1) : null
     const numbers = Array.from({ length: count }, (_, i) => i + 1)
     const ports = network === null ? await freePorts(2 * count) : []
@@ -73,7 +76,9 @@ export class ChaosCluster {
       const dataPath = join(folder, `n${number}`, 'data')
       const logPath = join(folder, `n${number}.log`)
       const commandPrefix = network?.commandPrefix(number) ?? []
-      return new ChaosMember({ number, dataPath, logPath, url: `http://${clientAt(number)}`, flags, commandPrefix })
+      const clock = new WallClock(join(folder, `n${number}.clock`), shiftMs)
+      const url = `http://${clientAt(number)}`
+      return new ChaosMember({ number, dataPath, logPath, url, flags, commandPrefix, clock })
     })
     const cluster = new ChaosCluster(members, network, disks, etcd)
     try {
@@ -159,6 +164,7 @@ export class ChaosCluster {
   }
 
   async close(): Promise<void> {
+    for (const { clock } of this.members) clock.stopJumping()
     this.network?.heal()
     await Promise.all(this.members.map((member) => member.end('SIGKILL')))
     await this.etcd?.close()

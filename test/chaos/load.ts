@@ -3,19 +3,25 @@
  * progress as a JSON line four times a second. On SIGTERM it writes the history to the configured file and exits.
  */
 import { writeFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createClient } from '@leasehold/client'
 import { Recorder } from '../kill/recorder.js'
 import { StoppedError } from '../kill/workload.js'
 import { seededDraw } from '../support/random.js'
+import { ALLOWANCE_QUOTAS, type AllowanceHistory } from './allowance-history.js'
+import { AllowanceWorkload } from './allowance-workload.js'
 import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosRead, PREFIX, REGISTER_TTL_MS } from './history.js'
 import { findUnusedQuotas, type Take } from './quota-checker.js'
-import { QuotaWorkload } from './quota-workload.js'
+import { QuotaWorkload, retry } from './quota-workload.js'
 import { ChaosWorker, runContender, runLeaseWorker, runRegisterWorker, runSlotContender } from './workloads.js'
 
 export interface LoadConfig {
   readonly urls: readonly string[]
   readonly seed: number
   readonly file: string
+  /** How far the scenario's true time is ahead of the machine's clock. */
+  readonly shiftMs: number
 }
 
 /** One line of progress output. */
@@ -31,6 +37,7 @@ export interface LoadFile extends ChaosHistory {
   /** Quota requests to a member whose outcome is unknown. */
   readonly undecided: number
   readonly denied: number
+  readonly allowances: AllowanceHistory
   /** Errors of workers that stopped before the end of the run. Each one is a violation. */
   readonly workerErrors: readonly string[]
 }
@@ -44,6 +51,10 @@ export const LEASE_TTL_MS = 1_000
 /** TTLs of uncontended leases. The short ones expire during an outage. */
 export const UNCONTENDED_TTL_MS = { short: 500, long: 20_000 } as const
 const CONTENDED_TTL_MS = 1_500
+const ALLOWANCE_ROUND_MS = 200
+const FINAL_REPORT_MS_MAX = 60_000
+/** Some clients give up during most outages, and others retry through them. */
+const ALLOWANCE_TIMEOUTS_MS = [1_500, 5_000, 10_000]
 
 /** The TTL that the workloads use for this lease name. */
 export function ttlMsOf(name: string): number {
@@ -53,7 +64,8 @@ export function ttlMsOf(name: string): number {
   return name.includes('/short-') ? UNCONTENDED_TTL_MS.short : UNCONTENDED_TTL_MS.long
 }
 
-function run({ urls, seed, file }: LoadConfig): void {
+function run(config: LoadConfig): void {
+  const { urls, seed, file } = config
   const random = seededDraw(seed)
   const recorders = Array.from({ length: CLIENTS }, () => new Recorder())
   const reads: ChaosRead[] = []
@@ -63,7 +75,9 @@ function run({ urls, seed, file }: LoadConfig): void {
     return new ChaosClient({ name: `client-${i}`, number: i + 1, urls, random: ownRandom })
   })
   const quotaWorkload = new QuotaWorkload(urls)
+  const allowances = startAllowances(config)
   const workers = [
+    allowances.done,
     ...clients.flatMap((client, i) => startWorkers(client, recorders[i]!, reads, random)),
     ...quotaWorkload.start(),
   ]
@@ -74,12 +88,18 @@ function run({ urls, seed, file }: LoadConfig): void {
   }
   let quotasInUse = false
   const progressTimer = setInterval(() => {
-    quotasInUse ||= findUnusedQuotas(quotaWorkload.takes).length === 0
+    quotasInUse ||=
+      findUnusedQuotas(quotaWorkload.takes).length === 0 &&
+      allowances.workload.takes.some(({ outcome }) => outcome === 'admitted')
     const progress: LoadProgress = { acknowledged: recorders.map(({ acknowledged }) => acknowledged), quotasInUse }
     process.stdout.write(`${JSON.stringify(progress)}\n`)
   }, PROGRESS_INTERVAL_MS)
-  process.once('SIGTERM', () => {
+  process.once('SIGTERM', async () => {
     clearInterval(progressTimer)
+    allowances.workload.stop()
+    const untilMs = performance.now() + FINAL_REPORT_MS_MAX
+    while (!(await allowances.workload.readAllReports(false)) && performance.now() < untilMs) await sleep(100)
+    if (performance.now() >= untilMs) workerErrors.push('the final usage could not be read')
     const requests = recorders.flatMap((recorder) => recorder.requests)
     const { takes, unknown, denied } = quotaWorkload
     const all: LoadFile = {
@@ -88,12 +108,26 @@ function run({ urls, seed, file }: LoadConfig): void {
       takes,
       undecided: unknown,
       denied,
+      allowances: { takes: allowances.workload.takes, reports: allowances.workload.reports },
       workerErrors: [...workerErrors],
     }
     writeFileSync(file, JSON.stringify(all))
     for (const client of clients) client.stop()
     process.exit(0)
   })
+}
+
+function startAllowances({ urls, seed, shiftMs }: LoadConfig): { workload: AllowanceWorkload; done: Promise<unknown> } {
+  const clients = ALLOWANCE_TIMEOUTS_MS.map((timeout, i) =>
+    createClient({ endpoints: urls.map((_url, k) => urls[(i + k) % urls.length]!), name: `payer-${i}`, timeout }),
+  )
+  const nowMs = () => performance.timeOrigin + performance.now() + shiftMs
+  const random = seededDraw(seed + 1)
+  const workload = new AllowanceWorkload({ clients, roundMs: ALLOWANCE_ROUND_MS, random, nowMs, sleep })
+  const created = Object.entries(ALLOWANCE_QUOTAS).map(([name, quota]) =>
+    retry(() => clients[0]!.setQuota(name, { ...quota, perKey: true })),
+  )
+  return { workload, done: Promise.all(created).then(() => workload.run()) }
 }
 
 function startWorkers(

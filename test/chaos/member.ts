@@ -5,6 +5,7 @@ import { appendFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { startLeasehold } from '../support/process.js'
 import { killAtExit } from './exit-hooks.js'
+import type { WallClock } from './wall-clock.js'
 
 const READY_MS_MAX = 90_000
 const OUTPUT_CHARS_MAX = 16_384
@@ -22,6 +23,7 @@ export interface ChaosMemberOptions {
   readonly flags: readonly string[]
   /** A command prefix, such as `ip netns exec NAME`. */
   readonly commandPrefix: readonly string[]
+  readonly clock: WallClock
 }
 
 export class ChaosMember {
@@ -29,6 +31,7 @@ export class ChaosMember {
   readonly name: string
   readonly url: string
   readonly dataPath: string
+  readonly clock: WallClock
   /** Set while an injected fault may make the process exit. */
   mayExit = false
   /** Exit status and last output for each exit that no fault explains. */
@@ -44,6 +47,7 @@ export class ChaosMember {
     this.name = `n${options.number}`
     this.url = options.url
     this.dataPath = options.dataPath
+    this.clock = options.clock
   }
 
   get alive(): boolean {
@@ -55,9 +59,9 @@ export class ChaosMember {
   }
 
   start(): void {
-    const { flags, commandPrefix, dataPath, logPath } = this.#options
+    const { flags, commandPrefix, dataPath, logPath, clock } = this.#options
     const args = ['serve', '--name', this.name, '--data', dataPath, ...flags]
-    const { child } = startLeasehold(args, {}, { wrapper: commandPrefix })
+    const { child } = startLeasehold(args, clock.env, { wrapper: commandPrefix, nodeFlags: clock.nodeFlags })
     this.#child = child
     killAtExit(child)
     this.mayExit = false

@@ -70,7 +70,7 @@ export class QuotaWorkload {
 }
 
 /** Retries on retryable errors, because the cluster may have no leader yet. */
-async function retry<T>(task: () => Promise<T>): Promise<T> {
+export async function retry<T>(task: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await task()

@@ -15,6 +15,7 @@ import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { etcdMissing } from '#bench/system/etcd-cluster.js'
 import { currentNetwork, type Network, networkUnavailable, rerunInNetwork } from '#bench/system/network.js'
+import { NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
 import type { ChaosEngine } from './cluster.js'
 import { ETCD_NODES } from './etcd.js'
 import { ETCD_NEMESES } from './etcd-nemeses.js'
@@ -128,6 +129,7 @@ async function runAndReport(
     operations: 0,
     acknowledged: 0,
     tokens: { admitted: 0, denied: 0, undecided: 0 },
+    allowances: NO_ALLOWANCE_COUNTS,
   }))
   const { violations, injections, operations, acknowledged, tokens } = result
   const seconds = ((performance.now() - startMs) / 1_000).toFixed(1)

@@ -8,14 +8,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import type { Network } from '#bench/system/network.js'
 import { seededDraw } from '../support/random.js'
+import { type AllowanceCounts, checkAllowances } from './allowance-checker.js'
 import { checkChaos } from './checker.js'
 import { ChaosCluster, type ChaosEngine } from './cluster.js'
 import { killAtExit } from './exit-hooks.js'
 import { fetchHistories } from './fetch-histories.js'
 import { completeHistories } from './history-archive.js'
 import type { LoadConfig, LoadFile, LoadProgress } from './load.js'
-import type { InjectedFault, Nemesis } from './nemeses.js'
+import { type InjectedFault, type Nemesis, pickFollower } from './nemeses.js'
 import { checkTakes, totalAdmitted } from './quota-checker.js'
+import { shiftToEndOfMonth } from './wall-clock.js'
 
 export interface ScenarioOptions {
   readonly engine: ChaosEngine
@@ -43,6 +45,7 @@ export interface ScenarioResult {
   readonly acknowledged: number
   /** Quota tokens admitted, takes that members denied, and takes with an unknown outcome. */
   readonly tokens: { readonly admitted: number; readonly denied: number; readonly undecided: number }
+  readonly allowances: AllowanceCounts
 }
 
 const STEADY_MS = 1_000
@@ -52,19 +55,31 @@ const PAUSE_BETWEEN_FAULTS_MS_MAX = { raft: 1_000, etcd: 400 } as const
 const PROGRESS_MS_MAX = 20_000
 /** A scenario with fewer acknowledged writes for each fault has proved nothing. */
 const WRITES_PER_FAULT_MIN = 50
+/** Most scenarios last only seconds, so the members' clocks are set to end a month this soon after the load begins. */
+const MONTH_ENDS_MS_MAX = 3_000
+/** The error of a member's date. It estimates the others' clocks from messages, which faults and load delay. */
+const DATE_SKEW_MS = 3_000
 const LOAD = fileURLToPath(new URL('./load.js', import.meta.url))
+
+/** How long the last scenario took to start its cluster and its load, as an estimate for the next. */
+let startupMs = 5_000
 
 export async function runScenario(options: ScenarioOptions): Promise<ScenarioResult> {
   const { engine, folder, network, members, nemesis, seed } = options
   await mkdir(folder, { recursive: true })
   const smallDisks = nemesis.requires.includes('small disks')
-  const cluster = await ChaosCluster.open({ engine, members, folder, network, smallDisks })
+  const startMs = performance.now()
+  const shiftMs = shiftToEndOfMonth(startupMs + MONTH_ENDS_MS_MAX * seededDraw(seed + 2)())
+  const cluster = await ChaosCluster.open({ engine, members, folder, network, smallDisks, shiftMs })
   const load = new LoadProcess({
     urls: cluster.members.map(({ url }) => url),
     seed,
+    shiftMs,
     file: join(folder, 'history.json'),
   })
   try {
+    await load.waitForProgress()
+    startupMs = performance.now() - startMs
     const { injections, violations } = await injectFaults(cluster, load, options)
     const history = await load.stop()
     const held = await fetchHistories(cluster.members)
@@ -83,6 +98,7 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
       : []
     const { takes, workerErrors } = history
     const quotaViolations = checkTakes(takes)
+    const allowances = checkAllowances(history.allowances, DATE_SKEW_MS)
     const all = [
       ...violations,
       ...cluster.unexpectedExits,
@@ -90,22 +106,29 @@ export async function runScenario(options: ScenarioOptions): Promise<ScenarioRes
       ...archived.violations,
       ...checked.violations,
       ...quotaViolations,
+      ...allowances.violations,
       ...views,
     ]
     if (quotaViolations.length > 0) await writeFile(join(folder, 'takes.json'), JSON.stringify(takes))
+    if (allowances.violations.length > 0)
+      await writeFile(join(folder, 'allowances.json'), JSON.stringify(history.allowances))
     for (const [model, lines] of Object.entries(checked.lines))
       if (all.length > 0) await writeFile(join(folder, `${model}.jsonl`), lines)
     const requests = history.requests.length + history.reads.length
     const unknown = history.requests.filter(({ outcome }) => outcome === null).length
     const tokens = { admitted: totalAdmitted(takes), denied: history.denied, undecided: history.undecided }
-    return { violations: all, injections, requests, unknown, operations: checked.operations, acknowledged, tokens }
+    const counts = { requests, unknown, operations: checked.operations, acknowledged, tokens }
+    return { violations: all, injections, ...counts, allowances: allowances.counts }
   } finally {
     await load.close()
     await cluster.close()
   }
 }
 
-/** Injects faults until the time is up, heals the cluster, and waits until every client makes progress. */
+/**
+ * Injects faults until the time is up, heals the cluster, and waits until every client makes progress. One member's wall
+ * clock keeps jumping, even after that.
+ */
 async function injectFaults(
   cluster: ChaosCluster,
   load: LoadProcess,
@@ -114,10 +137,13 @@ async function injectFaults(
   const random = seededDraw(seed)
   const violations: string[] = []
   const injections: InjectedFault[] = []
-  await load.waitForProgress()
   await sleep(STEADY_MS)
   const endMs = performance.now() + faultMs
   try {
+    if (cluster.members.length >= 3) {
+      const jumping = seed % 2 === 0 ? await cluster.leader() : await pickFollower(cluster, seededDraw(seed + 3))
+      jumping.clock.keepJumping(seededDraw(seed + 4))
+    }
     while (performance.now() < endMs || injections.length < injectionsMin) {
       const started = new Date().toISOString()
       // Adding the seed varies whether the leader or a follower is the first target.

@@ -12,6 +12,7 @@ const scenario = (injections: InjectedFault[], violations: string[] = []) => ({
   unknown: 2,
   violations,
   tokens,
+  allowances: { admitted: 7, denied: 6, unknown: 5, settled: 4, exhausted: 3, turned: 2, exact: 1 },
 })
 
 t.test('counts injections by fault and by target', async (t) => {
@@ -29,6 +30,7 @@ t.test('counts injections by fault and by target', async (t) => {
       'a 4 leader 2, follower 2',
       'b 1 several 1',
       'quotas: 14 tokens admitted, 10 takes denied by members, 2 with unknown outcome',
+      'allowances: 14 takes admitted, 12 denied, 10 unknown, 8 settled; 6 windows exhausted, 4 turned; 2 report rows exact',
       '20 requests, 4 outcomes unknown, 1 violations',
     ],
   )

@@ -1,4 +1,5 @@
 /** Totals over the scenarios of a chaos run: injections by fault and target, requests and violations. */
+import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from './allowance-checker.js'
 import { type FaultTarget, MIXED, type Nemesis } from './nemeses.js'
 import type { ScenarioResult } from './scenario.js'
 
@@ -16,6 +17,7 @@ export class ChaosTally {
   #unknown = 0
   #violations = 0
   #tokens = { admitted: 0, denied: 0, undecided: 0 }
+  #allowances = NO_ALLOWANCE_COUNTS
 
   /** `supported` lists the nemeses that can run here. `hasFollowers` is false for a single member. */
   constructor(supported: readonly Pick<Nemesis, 'name' | 'alternates'>[], hasFollowers: boolean) {
@@ -33,6 +35,7 @@ export class ChaosTally {
     unknown,
     violations,
     tokens,
+    allowances,
   }: Omit<ScenarioResult, 'operations' | 'acknowledged'>): void {
     for (const { kind, target } of injections) {
       const counts = this.#injections.get(kind) ?? { leader: 0, follower: 0, several: 0 }
@@ -42,6 +45,7 @@ export class ChaosTally {
     this.#requests += requests
     this.#unknown += unknown
     for (const kind of ['admitted', 'denied', 'undecided'] as const) this.#tokens[kind] += tokens[kind]
+    this.#allowances = addCounts(this.#allowances, allowances)
     this.#violations += violations.filter((line) => !DETAIL_LINE.test(line)).length
   }
 
@@ -76,6 +80,7 @@ export class ChaosTally {
     return [
       ...kinds,
       `quotas: ${admitted} tokens admitted, ${denied} takes denied by members, ${undecided} with unknown outcome`,
+      describeCounts(this.#allowances),
       `${requests} requests, ${unknown} outcomes unknown, ${violations} violations`,
     ]
   }

@@ -99,7 +99,14 @@ class Contenders {
 const missing = process.platform === 'linux' ? pythonMissing() : 'needs Linux, where all processes share one clock'
 
 t.test('Python and Node contend for the same leases', { skip: missing ?? false, timeout: 400_000 }, async (t) => {
-  const options = { engine: 'raft', members: 3, folder: t.testdir(), network: null, smallDisks: false } as const
+  const options = {
+    engine: 'raft',
+    members: 3,
+    folder: t.testdir(),
+    network: null,
+    smallDisks: false,
+    shiftMs: 0,
+  } as const
   const cluster = await ChaosCluster.open(options)
   t.teardown(() => cluster.close())
 
