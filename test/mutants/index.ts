@@ -1,5 +1,6 @@
 /** All mutants. Each one breaks a safety property; performance and presentation have none. */
 import { accessMutants } from './access.js'
+import { allowanceMutants } from './allowances.js'
 import { checkerMutants } from './checkers.js'
 import { clientMutants } from './client.js'
 import { clusterMutants } from './cluster.js'
@@ -13,6 +14,7 @@ import { storageMutants } from './storage.js'
 
 export const mutants: readonly Mutant[] = [
   ...accessMutants,
+  ...allowanceMutants,
   ...checkerMutants,
   ...clientMutants,
   ...clusterMutants,

@@ -4,6 +4,9 @@ import { SEED } from '../support/seed.js'
 const MINUTES = Number(process.env.TEST_SIM_MINUTES ?? 0)
 if (!(MINUTES >= 0)) throw new Error(`TEST_SIM_MINUTES must be 0 or more, got "${process.env.TEST_SIM_MINUTES}"`)
 
+/** The share of the budget for the allowance scenario, which runs first. */
+export const ALLOWANCES_SHARE = 0.2
+
 /** Test options that leave 80 minutes for a starved simulation, or twice its budget. */
 export const LONG = { timeout: Math.max(80, 2 * MINUTES) * 60_000 }
 

@@ -2,8 +2,8 @@
  * The simulator's command line:
  *
  *   npm run sim -- [--engine raft|etcd] [--seeds N] [--from S] [--minutes M] [--lanes THREADS] [--once] [--stop]
- *                  [--sizes 1,3,5]
- *   npm run sim -- [--engine raft|etcd] --seed S [--history FILE]
+ *                  [--sizes 1,3,5] [--allowances]
+ *   npm run sim -- [--engine raft|etcd] --seed S [--allowances] [--history FILE]
  *
  * Runs N seeds, or as many as fit in M minutes. Each seed runs twice to check determinism, unless --once is given.
  * --stop ends the run at the first failure. A failure prints the violation, the latest events and a replay command.
@@ -46,6 +46,7 @@ function parseOptions(args: readonly string[]): CliOptions | null {
       minutes: { type: 'string' },
       lanes: { type: 'string', default: String(Math.min(2, availableParallelism())) },
       once: { type: 'boolean', default: false },
+      allowances: { type: 'boolean', default: false },
       stop: { type: 'boolean', default: false },
       sizes: { type: 'string', default: SIZES.join() },
     },
@@ -56,21 +57,21 @@ function parseOptions(args: readonly string[]): CliOptions | null {
   const [from, lanes] = [Number(values.seed ?? values.from), Number(values.lanes)]
   const sizes = values.sizes.split(',').map(Number)
   const integers = [seeds, from, lanes, ...sizes].every((n) => Number.isInteger(n) && n > 0)
-  const { once, stop } = values
+  const { once, stop, allowances } = values
   const file = values.history ?? null
   const history = file !== null
   const engine = ENGINE_NAMES.find((name) => name === values.engine)
   if (engine === undefined || !integers || !(minutes > 0) || lanes > LANES_MAX || (history && !one)) return null
-  return { engine, seeds, from, minutes, lanes, sizes, twice: !once, stop, history, file }
+  return { engine, seeds, from, minutes, lanes, sizes, twice: !once, stop, allowances, history, file }
 }
 
 /** Runs all seeds on a pool of threads, until done or interrupted. */
 function runAll(
-  { engine, seeds, from, minutes, lanes, sizes, twice, stop, history = false }: CliOptions,
+  { engine, seeds, from, minutes, lanes, sizes, twice, stop, allowances = false, history = false }: CliOptions,
   onOutcome: (outcome: Outcome) => void,
   interrupted: AbortSignal,
 ): Promise<void> {
-  const options: RunOptions = { engine, sizes, twice, history }
+  const options: RunOptions = { engine, sizes, twice, allowances, history }
   const untilMs = performance.now() + minutes * 60_000
   let last = from + seeds
   let next = from

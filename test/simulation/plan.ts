@@ -38,6 +38,11 @@ const INTENSITIES: Readonly<Record<EngineName, Intensity>> = {
   etcd: { faultIntervalMs: [200, 2_000], loopsPerClient: [1] },
 }
 
+/** Leases only keep the cluster busy here, and the scenario moves one wall clock itself. */
+export function forAllowances(plan: Plan): Plan {
+  return { ...plan, clients: 3, loopsPerClient: 1, faults: plan.faults.filter((kind) => kind !== 'wall clock jump') }
+}
+
 export function createPlan(rng: Prng, sizes: readonly number[], engine: EngineName): Plan {
   const members = rng.pick(sizes)
   const possible = FAULTS[engine].filter(

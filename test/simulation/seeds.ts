@@ -1,6 +1,7 @@
 /** Runs seeds and summarizes them: failures, replay commands and fault counts. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { addCounts, describeCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowance-checker.js'
 import type { EngineName } from './engines/engine.js'
 import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { type Outcome, type SimulationOptions, simulate } from './simulation.js'
@@ -9,6 +10,8 @@ import { type Outcome, type SimulationOptions, simulate } from './simulation.js'
 export const SIMULATED_MS_MIN = 120_000
 /** From this many seeds on, every fault kind must have occurred and nearly every history must have a verdict. */
 export const EVERY_KIND_SEEDS = 40
+/** From this many seeds on, the allowance scenario must have admitted, denied and settled takes, and turned windows. */
+export const ALLOWANCE_SEEDS = 4
 /** Maximum share of lease histories that may exceed the linearizability checker's step limit. */
 const UNDECIDED_SHARE_MAX = 0.01
 /** Below this many seeds a looser share applies, because a few hard histories may cluster by chance. */
@@ -47,18 +50,24 @@ export function regressionSeeds(root: string): number[] {
 }
 
 /** Returns the command that replays a seed. It includes the sizes, because they affect what the seed does. */
-export function replayCommand(seed: number, sizes: readonly number[], engine: EngineName = 'raft'): string {
+export function replayCommand(
+  seed: number,
+  sizes: readonly number[],
+  engine: EngineName = 'raft',
+  allowances = false,
+): string {
   const chosen = sizes.join() === SIZES.join() ? '' : ` --sizes ${sizes.join()}`
-  return `npm run sim -- --seeds 1 --from ${seed}${chosen}${engine === 'raft' ? '' : ` --engine ${engine}`}`
+  const scenario = `${engine === 'raft' ? '' : ` --engine ${engine}`}${allowances ? ' --allowances' : ''}`
+  return `npm run sim -- --seeds 1 --from ${seed}${chosen}${scenario}`
 }
 
 /** Formats a violation and the events before it. test/mutants/runner.ts parses the first line. */
-export function report({ engine, seed, violation, lastEvents }: Outcome, sizes: readonly number[]): string {
+export function report({ engine, seed, violation, lastEvents, allowances }: Outcome, sizes: readonly number[]): string {
   const { step, atMs, what } = violation!
   return [
     `seed ${seed} fails at step ${step}, ${atMs.toFixed(3)} ms: ${what}`,
     ...lastEvents.slice(-EVENTS_SHOWN).map((line) => `  ${line}`),
-    `  replay: ${replayCommand(seed, sizes, engine)}`,
+    `  replay: ${replayCommand(seed, sizes, engine, Boolean(allowances))}`,
   ].join('\n')
 }
 
@@ -74,6 +83,8 @@ export class Summary {
   sharedSeen = 0
   names = 0
   undecided = 0
+  /** Null outside the allowance scenario. */
+  allowances: Outcome['allowances'] = null
   readonly injected: Map<FaultKind, number>
 
   constructor(engine: EngineName) {
@@ -92,12 +103,18 @@ export class Summary {
     this.sharedSeen += outcome.sharedSeen
     this.names += outcome.names
     this.undecided += outcome.undecided
+    if (outcome.allowances) this.allowances = addCounts(this.allowances ?? NO_ALLOWANCE_COUNTS, outcome.allowances)
     for (const [kind, count] of outcome.injected) this.injected.set(kind, (this.injected.get(kind) ?? 0) + count)
   }
 
   /** Coverage gaps of the run as a whole, even if every seed passed. Short runs are exempt. */
   get coverageGaps(): readonly string[] {
     const seeds = this.passed + this.failed
+    if (this.allowances !== null) {
+      const { unknown: _, ...required } = this.allowances
+      const isVacuous = seeds >= ALLOWANCE_SEEDS && Object.values(required).includes(0)
+      return isVacuous ? [`too little was exercised: ${describeCounts(this.allowances)}`] : []
+    }
     if (seeds < EVERY_KIND_SEEDS) return []
     const gaps = [...this.injected].flatMap(([kind, count]) => (count === 0 ? [`never injected: ${kind}`] : []))
     const shareMax = seeds < WHOLE_RUN_SEEDS ? UNDECIDED_SHARE_MAX_SHORT_RUN : UNDECIDED_SHARE_MAX
@@ -111,11 +128,14 @@ export class Summary {
 
   lines(): string[] {
     const hours = (this.simulatedMs / 3_600_000).toFixed(1)
-    return [
-      `${hours} simulated hours, ${this.operations} operations, ${this.executed} commands executed`,
+    const workloads = [
       `${this.admitted} tokens admitted by quotas, within the bound in every seed that passed`,
       `${this.admittedByKey} tokens admitted by per-key quotas, with no light key denied`,
       `${this.maps} pool maps read, with identical content for each version`,
+    ]
+    return [
+      `${hours} simulated hours, ${this.operations} operations, ${this.executed} commands executed`,
+      ...(this.allowances === null ? workloads : [describeCounts(this.allowances)]),
       `${this.names} lease histories checked for linearizability, ${this.undecided} of them without a verdict`,
       ...[...this.injected].map(([kind, count]) => `  ${kind.padEnd(28)}${String(count).padStart(8)}`),
     ]

@@ -6,6 +6,7 @@
 import { type ChainedEvent, historySeq } from '@leasehold/protocol'
 import { countEvents } from '@leasehold/server/storage'
 import { LOG_LIMITS } from '#server/log/index.js'
+import { type AllowanceCounts, NO_ALLOWANCE_COUNTS } from '../chaos/allowance-checker.js'
 import { PoolOracle } from '../machine/model/pools.js'
 import { VirtualNetwork } from '../support/virtual-network.js'
 import { CommittedLog, type WatchedMachine } from './checkers/committed-log.js'
@@ -27,7 +28,8 @@ import { Scheduler } from './env/scheduler.js'
 import { Trace } from './env/trace.js'
 import type { FaultCounts, FaultKind } from './nemesis/fault-kinds.js'
 import { Nemesis } from './nemesis/nemesis.js'
-import { createPlan, type Plan } from './plan.js'
+import { createPlan, forAllowances, type Plan } from './plan.js'
+import { AllowanceScenario } from './workload/allowance-scenario.js'
 import { Client, type ClientEnvironment } from './workload/client.js'
 import { NAMES, runLeaseWorkload } from './workload/lease-workload.js'
 import { PoolWorkload } from './workload/pool-workload.js'
@@ -74,6 +76,8 @@ export interface Outcome {
   readonly admittedByKey: number
   /** Pool maps that readers accepted. */
   readonly maps: number
+  /** Null outside the allowance scenario. */
+  readonly allowances: AllowanceCounts | null
   readonly grantsSeen: number
   /** Grants and renewals that a client relied on while another held the same lease. */
   readonly sharedSeen: number
@@ -92,6 +96,8 @@ export interface SimulationOptions {
   readonly engine: EngineName
   /** Cluster sizes to choose from. */
   readonly sizes: readonly number[]
+  /** Run the allowance scenario instead of the quota and pool workloads. */
+  readonly allowances?: boolean
   /** Include the client history in the outcome. */
   readonly history?: boolean
 }
@@ -110,6 +116,7 @@ class Simulation implements ClientEnvironment {
   readonly leadership: LeadershipChecker
   readonly times: Times
   finishing = false
+  allowanceCounts = NO_ALLOWANCE_COUNTS
   /** Time by which a snapshot that was unreadable will have been resent. */
   #snapshotRetryMs = 0
   started = 0
@@ -120,12 +127,14 @@ class Simulation implements ClientEnvironment {
   readonly #expiry: ExpiryChecker
   readonly #quotaWorkload: QuotaWorkload | null
   readonly #poolWorkload: PoolWorkload | null
+  readonly #allowances: AllowanceScenario | null
   readonly #connections = new Set<Connection>()
   readonly #cuts = new Set<{ client: number; member: string; direction: 'both' | 'toMember' | 'toClient' }>()
 
-  constructor(seed: number, { sizes, engine: engineName }: SimulationOptions) {
+  constructor(seed: number, { sizes, engine: engineName, allowances }: SimulationOptions) {
     this.#rng = new Prng(seed)
-    this.plan = createPlan(this.#rng.fork(), sizes, engineName)
+    const general = createPlan(this.#rng.fork(), sizes, engineName)
+    this.plan = allowances ? forAllowances(general) : general
     const times = { healthyMs: 0, stalledMs: 0 }
     this.times = times
     this.leadership = new LeadershipChecker(
@@ -163,8 +172,10 @@ class Simulation implements ClientEnvironment {
     const onDisruption = () => this.#liveness.recordDisruption()
     // A separate generator, so that these workloads do not affect the seed's other random choices.
     const workloadRng = new Prng(~seed)
-    this.#quotaWorkload = workloadRng.chance(QUOTAS_SHARE) ? new QuotaWorkload(this, workloadRng.fork()) : null
-    this.#poolWorkload = workloadRng.chance(POOLS_SHARE) ? new PoolWorkload(this, workloadRng.fork()) : null
+    this.#allowances = allowances ? new AllowanceScenario(this, workloadRng.fork()) : null
+    const includes = (share: number) => !allowances && workloadRng.chance(share)
+    this.#quotaWorkload = includes(QUOTAS_SHARE) ? new QuotaWorkload(this, workloadRng.fork()) : null
+    this.#poolWorkload = includes(POOLS_SHARE) ? new PoolWorkload(this, workloadRng.fork()) : null
     if (this.#poolWorkload !== null) committedLog.model.poolOracle = new PoolOracle(limits)
     const clientNetwork = {
       breakOne: () => this.#breakOne(),
@@ -268,6 +279,7 @@ class Simulation implements ClientEnvironment {
 
   #onExit(member: Member): void {
     for (const connection of this.#openConnections()) if (connection.host.name === member.name) connection.close()
+    this.#allowances?.links.onExit(member)
     this.nemesis.onExit(member)
   }
 
@@ -280,6 +292,7 @@ class Simulation implements ClientEnvironment {
       for (let i = 0; i < this.plan.loopsPerClient; i++) loops.push(runLeaseWorkload(client, this.clients.length))
     this.#quotaWorkload?.begin(this.clients)
     this.#poolWorkload?.begin(this.clients)
+    this.#allowances?.begin(this.clients[0]!)
     void this.#readFromAll()
     this.#sample()
     const { faultyMs } = this.plan
@@ -289,6 +302,7 @@ class Simulation implements ClientEnvironment {
     await this.nemesis.injectUntil(enough)
     this.trace.note(this.scheduler.nowMs, 'heal')
     this.nemesis.heal()
+    this.#allowances?.heal()
     await this.#expectWithin(RECOVERY_MS_MAX, 'a healed cluster serves', () =>
       this.members.every(({ host }) => host !== null),
     )
@@ -298,6 +312,7 @@ class Simulation implements ClientEnvironment {
     let finished = 0
     for (const one of loops) one.then(() => finished++)
     await this.#expectWithin(FINISH_MS_MAX, 'every request completes', () => finished === loops.length)
+    if (this.#allowances !== null) this.allowanceCounts = await this.#allowances.finish()
     await this.#expectWithin(
       EXPIRY_MS_MAX,
       'abandoned leases expire',
@@ -432,6 +447,7 @@ export async function simulate(seed: number, options: SimulationOptions): Promis
     admitted: sim.admitted,
     admittedByKey: sim.admittedByKey,
     maps: sim.maps,
+    allowances: options.allowances ? sim.allowanceCounts : null,
     grantsSeen: mutualExclusion.grantsSeen,
     sharedSeen: mutualExclusion.sharedSeen,
     leaders: sim.leadership.leaderCount,

@@ -6,8 +6,9 @@ import { report, SIZES, Summary } from './seeds.js'
 import { SimulationWorker } from './simulation-worker.js'
 
 /** Runs consecutive `seeds` until one fails. The first `twice` of them run twice, to check determinism. */
-export function testSeeds(engine: EngineName, seeds: Iterable<number>, twice: number): void {
-  const title = `on ${engine}, invariants hold under faults, the cluster recovers, and runs are deterministic`
+export function testSeeds(engine: EngineName, seeds: Iterable<number>, twice: number, allowances = false): void {
+  const subject = allowances ? 'allowances' : 'invariants'
+  const title = `on ${engine}, ${subject} hold under faults, the cluster recovers, and runs are deterministic`
   t.setTimeout(LONG.timeout)
   t.test(title, LONG, async (t) => {
     const summary = new Summary(engine)
@@ -16,12 +17,12 @@ export function testSeeds(engine: EngineName, seeds: Iterable<number>, twice: nu
     let first: number | undefined
     for (const seed of seeds) {
       first ??= seed
-      const outcome = (await worker.run(seed, { engine, sizes: SIZES, twice: seed < first + twice }))!
+      const outcome = (await worker.run(seed, { engine, sizes: SIZES, allowances, twice: seed < first + twice }))!
       summary.add(outcome)
       if (outcome.violation !== null) return void t.fail(report(outcome, SIZES))
     }
-    const replay = `npm run sim -- --engine ${engine} --from ${first} --seeds ${summary.passed}`
+    const replay = `npm run sim -- --engine ${engine} --from ${first} --seeds ${summary.passed}${allowances ? ' --allowances' : ''}`
     for (const line of [`seeds run: ${replay}`, ...summary.lines()]) t.comment(line)
-    t.equal(summary.coverageGaps.join(), '', 'every fault kind occurred, and the histories got verdicts')
+    t.equal(summary.coverageGaps.join(), '', 'the seeds exercised what they should')
   })
 }

@@ -48,6 +48,8 @@ const CLOCK_RATE_MAX = 1.005
 export class AllowanceModel {
   /** Only those that are per-key. */
   readonly quotas = new Map<string, Quota>()
+  /** Each takes its ID from the counter of fencing tokens. */
+  windowsOpened = 0
   readonly #limits: MachineLimits
   #windows: Window[] = []
   #counters: Counter[] = []
@@ -250,6 +252,7 @@ export class AllowanceModel {
     if (window === undefined) {
       window = { ...bounds, quota, opened: held ? null : { atMs, timeMs: this.#timeMs }, dropMs: 0 }
       this.#windows.push(window)
+      this.windowsOpened++
     }
     const counter = { key, window, used: 0, granted: 0 }
     this.#counters.push(counter)

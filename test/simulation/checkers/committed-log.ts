@@ -3,16 +3,17 @@
  * application of that index, by any member or incarnation, must have the same entry and result, and the reference model
  * must agree. Replies must come from this log, in an order consistent with real time.
  */
-import type { ClientCommand, Reply } from '@leasehold/protocol'
+import { type ClientCommand, OP, type Reply } from '@leasehold/protocol'
 import type { ApplyResult, Entry, MachineLimits } from '@leasehold/server/machine'
 import { Machine } from '@leasehold/server/machine'
-import { Model, withoutDetail } from '../../machine/model/model.js'
+import { withoutDetail } from '../../machine/model/model.js'
 import type { Scheduler } from '../env/scheduler.js'
 import type { Trace } from '../env/trace.js'
 import { canonical } from './canonical.js'
 import { digestTables } from './digest.js'
 import type { Invariants } from './invariant.js'
 import type { MutualExclusionChecker } from './mutual-exclusion.js'
+import { ReferenceModel } from './reference-model.js'
 
 /** Entries between state comparisons. Computing a digest costs more than applying an entry. */
 const DIGEST_EVERY = 64
@@ -39,7 +40,7 @@ export class CommittedLog {
   ackedIndex = 0
   /** Commands that were executed, retries and replays included. */
   executed = 0
-  readonly model: Model
+  readonly model: ReferenceModel
   readonly #invariants: Invariants
   readonly #scheduler: Scheduler
   readonly #trace: Trace
@@ -65,7 +66,7 @@ export class CommittedLog {
     this.#trace = deps.trace
     this.#mutualExclusion = deps.mutualExclusion
     this.#onCommitted = onCommitted
-    this.model = new Model(deps.limits)
+    this.model = new ReferenceModel(deps.limits)
   }
 
   get lastIndex(): number {
@@ -117,6 +118,8 @@ export class CommittedLog {
     for (const command of applied.executed ? entry.commands : []) {
       if (!('principal' in command)) continue
       this.executed++
+      // Members write these themselves.
+      if (command.op === OP.usageTake || command.op === OP.usageAdjust) continue
       const key = canonical(command)
       const unexecuted = this.#unexecuted.get(key) ?? 0
       this.#invariants.check(

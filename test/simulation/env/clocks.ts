@@ -9,7 +9,9 @@ import type { Scheduler } from './scheduler.js'
 
 /** Maximum clock rate error that Leasehold assumes. */
 export const RATE_ERROR = 0.005
-const START_WALL_MS = Date.UTC(2026, 0, 1)
+export const START_WALL_MS = Date.UTC(2026, 0, 1)
+/** Maximum error of a wall clock at the start. */
+export const WALL_SKEW_MS = 5_000
 const LATE_MS = 1
 const LATE_MS_MAX = 12
 
@@ -25,7 +27,7 @@ export class Oscillator {
     this.#scheduler = scheduler
     this.rate = rng.between(1 - RATE_ERROR, 1 + RATE_ERROR)
     this.#baseTrueMs = scheduler.nowMs
-    this.#wallShiftMs = START_WALL_MS + rng.between(-5_000, 5_000)
+    this.#wallShiftMs = START_WALL_MS + rng.between(-WALL_SKEW_MS, WALL_SKEW_MS)
   }
 
   monotonicMs(): number {

@@ -4,6 +4,7 @@
  */
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
 import { ERRORS, LEASE_VIEW } from '@leasehold/protocol'
+import type { Clock } from '@leasehold/server/ports'
 import type { ClientSession, QuotaService } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import type { CommittedLog } from '../checkers/committed-log.js'
@@ -13,8 +14,8 @@ import type { Process } from './process.js'
 import type { Scheduler } from './scheduler.js'
 import type { Trace } from './trace.js'
 
-const LATENCY_MS = 0.4
-const LATENCY_MS_MAX = 30
+export const LATENCY_MS = 0.4
+export const LATENCY_MS_MAX = 30
 /** Maximum time for the member to notice a disconnect. */
 const NOTICE_MS_MAX = 3_000
 
@@ -24,7 +25,7 @@ export interface Host {
   readonly process: Process
   readonly replica: Replica
   readonly quotaService: QuotaService
-  monotonicMs(): number
+  readonly clock: Clock
 }
 
 export interface ConnectionDeps {
@@ -132,7 +133,7 @@ export class Connection implements Recipient {
     committedLog.recordSent(command)
     this.#toMember(() => {
       const { host } = this
-      host.replica.submit(command, this, id, attempt, host.monotonicMs() + remainingMs)
+      host.replica.submit(command, this, id, attempt, host.clock.monotonicMs() + remainingMs)
     })
     return sent
   }
@@ -152,7 +153,7 @@ export class Connection implements Recipient {
     onReceived: OnReply = () => {},
   ): void {
     this.#quotaRequests.set(id, { onSent, onReceived })
-    this.#toMember(() => call(this.host.quotaService, this.#quotaRecipient, this.host.monotonicMs()))
+    this.#toMember(() => call(this.host.quotaService, this.#quotaRecipient, this.host.clock.monotonicMs()))
   }
 
   reply(id: number, attempt: number, code: number, fields: readonly unknown[]): void {

@@ -192,7 +192,7 @@ export class Member {
     if (!process.alive) return
     this.note('serving')
     const quotaService = createQuotas({ replica, clock, random: this.#quotaRng.fork(), telemetry: silent })
-    this.host = { name: this.name, process, replica, quotaService, monotonicMs: () => clock.monotonicMs() }
+    this.host = { name: this.name, process, replica, quotaService, clock }
   }
 
   /** Returns a transport on which each send is a possible crash point. */

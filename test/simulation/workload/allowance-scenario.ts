@@ -1,0 +1,134 @@
+/**
+ * The allowance scenario: the workload and the checker of chaos runs, on real clients. Besides the seed's faults, the
+ * clients lose replies, all members crash at once, and one member's wall clock keeps jumping by a year.
+ */
+import { checkQuotaSpec, OK, OP } from '@leasehold/protocol'
+import { type AllowanceCounts, checkAllowances } from '../../chaos/allowance-checker.js'
+import { ALLOWANCE_QUOTAS } from '../../chaos/allowance-history.js'
+import { AllowanceWorkload } from '../../chaos/allowance-workload.js'
+import type { Invariants } from '../checkers/invariant.js'
+import { ClientLinks } from '../env/client-links.js'
+import { RATE_ERROR, START_WALL_MS, WALL_SKEW_MS } from '../env/clocks.js'
+import type { Member } from '../env/member.js'
+import type { Prng } from '../env/prng.js'
+import type { Scheduler } from '../env/scheduler.js'
+import type { Plan } from '../plan.js'
+import type { Client } from './client.js'
+
+export interface AllowanceScenarioDeps {
+  readonly scheduler: Scheduler
+  readonly invariants: Invariants
+  readonly plan: Plan
+  readonly members: readonly Member[]
+}
+
+const YEAR_MS = 365 * 86_400_000
+const JUMP_EVERY_MS_MAX = 15_000
+const PARTITION_EVERY_MS_MAX = 5_000
+/** A member estimates the others' clocks from messages, which may be delayed. */
+const CLOCK_DELAY_MS = 2_000
+const ROUND_MS = 150
+/** Some clients give up during most outages, and others retry through them. */
+const TIMEOUTS_MS = [1_500, 6_000, 20_000]
+/** Deadline for a healed cluster to answer what is in flight, and then the reports. */
+const FINISH_MS_MAX = 120_000
+/** Time for clients to reconnect and refund the takes that they withdrew. */
+const REFUND_MS_MAX = 15_000
+
+export class AllowanceScenario {
+  readonly links: ClientLinks
+  readonly #sim: AllowanceScenarioDeps
+  readonly #rng: Prng
+  readonly #workload: AllowanceWorkload
+  /** The true date at the start. A month ends during the faults. */
+  readonly #startMs: number
+  /** The member whose clock is wrong, if the others are a majority. */
+  readonly #wrong: Member | null
+  #errorMs = 0
+  #healed = false
+
+  constructor(sim: AllowanceScenarioDeps, rng: Prng) {
+    const { scheduler, members, plan } = sim
+    this.#sim = sim
+    this.#rng = rng
+    this.#wrong = members.length < 3 ? null : rng.pick(members)
+    this.#startMs = START_WALL_MS - rng.int(plan.faultyMs)
+    for (const { oscillator } of members) oscillator.jump(this.#startMs - START_WALL_MS)
+    this.links = new ClientLinks(scheduler, members, rng.fork())
+    this.#workload = new AllowanceWorkload({
+      clients: TIMEOUTS_MS.map((timeout, at) => this.links.createClient({ name: `taker-${at}`, timeout })),
+      roundMs: ROUND_MS,
+      random: () => rng.next(),
+      nowMs: () => this.#startMs + scheduler.nowMs,
+      sleep: (ms) => scheduler.sleep(ms),
+    })
+  }
+
+  /** `admin` creates the quotas. */
+  begin(admin: Client): void {
+    const { scheduler, invariants, plan, members } = this.#sim
+    this.links.replyLossRate = this.#rng.pick([0.01, 0.05])
+    this.#run(admin).catch((error: Error) => invariants.fail(`the allowance workload threw: ${error.stack}`))
+    void this.#jumpLoop()
+    void this.#partitionLoop()
+    scheduler.after(this.#rng.int(plan.faultyMs), () => {
+      for (const member of members) member.crash('all members killed')
+    })
+  }
+
+  heal(): void {
+    this.#healed = true
+    this.links.replyLossRate = 0
+    for (const { network } of this.links.all) network.heal()
+    this.#setClockError(0)
+  }
+
+  /** Stops the workload, reads the final usage, and checks the history. */
+  async finish(): Promise<AllowanceCounts> {
+    const { scheduler, invariants } = this.#sim
+    const workload = this.#workload
+    const untilMs = scheduler.nowMs + FINISH_MS_MAX
+    workload.stop()
+    while (workload.inFlight > 0 && scheduler.nowMs < untilMs) await scheduler.sleep(100)
+    await scheduler.sleep(REFUND_MS_MAX)
+    while (!(await workload.readAllReports(true)) && scheduler.nowMs < untilMs) await scheduler.sleep(100)
+    invariants.check(scheduler.nowMs < untilMs, `not within ${FINISH_MS_MAX} ms: takes end, and usage can be read`)
+    const skewMs = WALL_SKEW_MS + RATE_ERROR * scheduler.nowMs + CLOCK_DELAY_MS
+    const { violations, counts } = checkAllowances(workload, skewMs)
+    invariants.check(violations.length === 0, () => violations.slice(0, 5).join('\n  '))
+    return counts
+  }
+
+  async #run(admin: Client): Promise<void> {
+    for (const [name, quota] of Object.entries(ALLOWANCE_QUOTAS)) {
+      const spec = checkQuotaSpec({ ...quota, perKey: true })
+      const command = { op: OP.quotaSet, principal: admin.name, name, spec, request: null }
+      while ((await admin.call(() => command))?.code !== OK);
+    }
+    await this.#workload.run()
+  }
+
+  async #jumpLoop(): Promise<void> {
+    while (!this.#healed) {
+      this.#setClockError(this.#rng.pick([-YEAR_MS, 0, YEAR_MS].filter((ms) => ms !== this.#errorMs)))
+      await this.#sim.scheduler.sleep(this.#rng.int(JUMP_EVERY_MS_MAX))
+    }
+  }
+
+  #setClockError(errorMs: number): void {
+    this.#wrong?.note('clock error in years', String(errorMs / YEAR_MS))
+    this.#wrong?.oscillator.jump(errorMs - this.#errorMs)
+    this.#errorMs = errorMs
+  }
+
+  /** Delays a client's messages, so that an attempt can arrive after its retry. */
+  async #partitionLoop(): Promise<void> {
+    const { scheduler } = this.#sim
+    while (!this.#healed) {
+      const { network } = this.#rng.pick(this.links.all)
+      network.partition()
+      await scheduler.sleep(this.#rng.int(PARTITION_EVERY_MS_MAX))
+      network.heal()
+    }
+  }
+}
