@@ -25,6 +25,11 @@ const UNANSWERED: Rejection = {
   message: 'the leader did not reply; retry with the same idempotency key',
 }
 
+const quotaGone = ({ quota }: KeyChange): Rejection => ({
+  code: 'QUOTA_NOT_FOUND',
+  message: `there is no longer a per-key quota ${quota}`,
+})
+
 interface PendingAdjustment {
   readonly change: KeyChange
   readonly sinceMs: number
@@ -76,7 +81,7 @@ export class AdjustmentForwarder {
       const { change, sinceMs, sentMs, done } = pending
       if (this.#replica.leads) {
         this.#pending.delete(number)
-        done(this.#execute(change, nowMs))
+        done(this.#hasBuckets(change) ? this.#execute(change, nowMs) : quotaGone(change))
       } else if (nowMs - sinceMs >= L.unavailableMs) {
         this.#pending.delete(number)
         done(pending.to === null ? UNSENT : UNANSWERED)
@@ -96,7 +101,7 @@ export class AdjustmentForwarder {
     const { leads, state } = this.#replica
     if (!leads || state.format < KEY_FORMAT) return
     // An adjustment for a quota that this member has not applied yet gets no reply, so the follower resends it.
-    const known = changes.filter(({ quota }) => state.quota(quota)?.spec.perKey === true)
+    const known = changes.filter((change) => this.#hasBuckets(change))
     const results = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
     this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.adjusted, results }))
   }
@@ -108,6 +113,10 @@ export class AdjustmentForwarder {
       this.#pending.delete(number)
       pending.done(outcome)
     }
+  }
+
+  #hasBuckets({ quota }: KeyChange): boolean {
+    return this.#replica.state.quota(quota)?.spec.perKey === true
   }
 
   #execute(change: KeyChange, nowMs: number): AdjustmentResult {
