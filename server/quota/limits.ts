@@ -119,7 +119,9 @@ export const QUOTA_LIMITS = {
   // Allowances
 
   /** Maximum number of takes and adjustments that a member has in the log. The rest of its queue is for leases. */
-  usageCommandsMax: 8_192,
+  usageCommandsMax: 16_384,
+  /** New takes are rejected from this number on, so that they leave room for settles and refunds. */
+  usageTakesMax: 8_192,
   /** Interval at which takes that wait for a new window check for a grant, a refund or a changed limit. */
   allowanceRecheckMs: 500,
   /** Clocks that are behind the date that follows from cluster time by more than this have moved backward. */
@@ -142,6 +144,7 @@ assertRules('quota', [
   [l.idleMs + l.unavailableMs < LIMITS.quotaGrantMs, 'idle tokens are returned before they expire'],
   [l.announceMs < REPLICA_LIMITS.drawRecentMs, 'the leader does not forget a waiter'],
   [l.allotmentsPerSessionMax <= l.allotmentsMax, 'the session limit is within the member limit'],
+  [l.usageTakesMax < l.usageCommandsMax, 'new takes leave room for settles'],
   [l.waitingMax < l.keyAccountsMax, 'some key account can always be evicted'],
   [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.peerMessageBytesMax, 'a chunk of bucket rows fits a message'],
   [l.keyBytesMax + 32 * l.keyBatchMax < REPLICA_LIMITS.peerMessageBytesMax, 'a full request fits a message'],

@@ -113,7 +113,7 @@ export class MemberQuotas implements QuotaService {
       dropSuspended: (nowMs) => this.#dropSuspended(nowMs),
     })
     this.#random = random
-    this.#usageLog = new UsageLog(replica, clock, this.#replies)
+    this.#usageLog = new UsageLog(replica, clock, this.#replies, telemetry)
     const counting = { replica, replies: this.#replies, log: this.#usageLog }
     this.#counted = new CountedTakes({
       ...counting,
@@ -294,7 +294,8 @@ export class MemberQuotas implements QuotaService {
   }
 
   #adjustRates(change: KeyChange, done: (outcome: AdjustmentOutcome) => void): void {
-    const rejection = this.#validator.validateAdjustment(change)
+    // A take or a settle may leave the log after `close`, and must not restart the timers.
+    const rejection = this.#shared.closed ? SHUTTING_DOWN : this.#validator.validateAdjustment(change)
     this.#startTicking()
     if (rejection !== null) done(rejection)
     else this.#replies.whenDone((then) => this.#keyed.adjust(change, this.#clock.monotonicMs(), then), done)
@@ -337,8 +338,13 @@ export class MemberQuotas implements QuotaService {
     const least = mode === TAKE.upTo ? 1 : item.cost
     const done = (result: KeyResult | null) => {
       const atMs = this.#clock.monotonicMs()
-      if (result === null || !isUndecided(result)) this.#replyToWaiter(target, item, least, view, result, atMs)
+      const granted = result?.granted ?? 0
+      // The quota may have gained allowances while the take waited. It then starts over, and keeps its age.
+      const isUncounted = granted > 0 && !(target.to instanceof CountedTake) && this.#isCounted(item)
+      if (result === null || !(isUncounted || isUndecided(result)))
+        this.#replyToWaiter(target, item, least, view, result, atMs)
       else {
+        if (isUncounted) this.#refund(item, granted)
         const rest = { waitMs: Math.max(TAKE_WAIT_MS_MIN, untilMs - atMs), ageMs: atMs - sinceMs }
         this.take({ ...request, ...rest }, target.to, target.id, target.attempt, Number.POSITIVE_INFINITY)
       }

@@ -87,6 +87,7 @@ export class CountedTakes {
   /** Takes that wait for a new window, or for a grant, a refund or a larger plan before that. */
   readonly #parked = new Set<CountedTake>()
   #timer: { readonly atMs: number; readonly cancel: () => void } | null = null
+  #closed = false
 
   constructor(deps: CountedTakesDeps) {
     this.#deps = deps
@@ -116,6 +117,7 @@ export class CountedTakes {
   }
 
   close(): void {
+    this.#closed = true
     this.#timer?.cancel()
     for (const take of this.#parked) this.#reject(take, SHUTTING_DOWN)
   }
@@ -123,7 +125,7 @@ export class CountedTakes {
   /** Starts over from the current state. */
   #restart(take: CountedTake): void {
     if (take.ended) return
-    const rejection = this.#deps.validator.validate(take.request.items)
+    const rejection = this.#closed ? SHUTTING_DOWN : this.#deps.validator.validate(take.request.items)
     if (rejection === null) this.#decide(take)
     else this.#reject(take, rejection)
   }

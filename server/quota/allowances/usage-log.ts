@@ -14,7 +14,7 @@ import {
   type UsageOutcome,
   type UsageTake,
 } from '@leasehold/protocol'
-import type { Clock } from '../../ports/index.js'
+import type { Clock, Telemetry } from '../../ports/index.js'
 import type { Recipient, Replica } from '../../replica/index.js'
 import { digestOf, type Fingerprint } from '../../replica/index.js'
 import { resolveKeyOverride } from '../keyed/plans.js'
@@ -25,6 +25,11 @@ import { windowAt } from './calendar.js'
 const DATE_UNKNOWN: Rejection = {
   code: 'NO_QUORUM',
   message: "the date cannot be determined from the members' clocks; nothing was executed",
+}
+
+const LOG_FULL: Rejection = {
+  code: 'OVERLOADED',
+  message: 'too many changes of usage are waiting to be committed; nothing was executed',
 }
 
 export const NO_FINGERPRINT: Fingerprint = { id: 0, check: 0 }
@@ -40,17 +45,20 @@ export class UsageLog implements Recipient {
   readonly #replica: Replica
   readonly #clock: Clock
   readonly #replies: QuotaReplies
+  readonly #telemetry: Telemetry
   readonly #inFlight = new Map<number, Done>()
   #lastId = 0
 
-  constructor(replica: Replica, clock: Clock, replies: QuotaReplies) {
+  constructor(replica: Replica, clock: Clock, replies: QuotaReplies, telemetry: Telemetry) {
     this.#replica = replica
     this.#clock = clock
     this.#replies = replies
+    this.#telemetry = telemetry
   }
 
+  /** Whether new takes must be rejected. There is still room for settles, and for takes that are past their rates. */
   get isFull(): boolean {
-    return this.#inFlight.size >= L.usageCommandsMax
+    return this.#inFlight.size >= L.usageTakesMax
   }
 
   /** Whether usage is counted for the item's key. */
@@ -101,6 +109,10 @@ export class UsageLog implements Recipient {
 
   /** `done` may be called during this call. Its replies are flushed afterward. */
   submit(command: UsageTake | UsageAdjust, deadlineMs: number, done: Done): void {
+    if (this.#inFlight.size >= L.usageCommandsMax) {
+      done(LOG_FULL)
+      return
+    }
     this.#inFlight.set(++this.#lastId, done)
     this.#replica.submit(command, this, this.#lastId, 1, deadlineMs)
   }
@@ -108,13 +120,16 @@ export class UsageLog implements Recipient {
   reply(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
     const done = this.#inFlight.get(id)!
     this.#inFlight.delete(id)
-    this.#replies.collect(() =>
-      done(
-        code === OK
-          ? USAGE_OUTCOME.decode(fields)
-          : { code: errorOfWire(code), message: FAILURE.decode(fields).detail },
-      ),
-    )
+    const outcome =
+      code === OK ? USAGE_OUTCOME.decode(fields) : { code: errorOfWire(code), message: FAILURE.decode(fields).detail }
+    this.#replies.collect(() => {
+      try {
+        done(outcome)
+      } catch (error) {
+        // The replica would detach this recipient, and with it the commands of all other callers.
+        this.#telemetry.log('warn', 'recipient failed', { reason: String(error) })
+      }
+    })
   }
 
   flush(): void {
