@@ -6,6 +6,8 @@
  * and does not wait, so a busy key is not limited to one take per round trip. Otherwise it is the oldest take alone,
  * and waits. A member that cannot wait is polled. Tokens that arrive for a take that has ended are refunded.
  * A request that may have charged an allowance is repeated under its own ID, so that it is charged once.
+ *
+ * A take that an allowance denies may wait for weeks. It moves to a queue for its plan and cost, and lets others pass.
  */
 
 import { LIMITS, TAKE, TAKE_WAIT_MS_MAX, TAKE_WAIT_MS_MIN, takeItem } from '@leasehold/protocol'
@@ -49,10 +51,14 @@ export interface KeyQueueOwner {
   readonly heldUntilMs: number
   /** Called when the queue has neither takes nor a request in flight. */
   idle(queue: KeyQueue): void
+  /** The queue of the key's takes with this plan and cost that wait for an allowance. */
+  deferredQueue(key: string, cost: KeyCost): KeyQueue
 }
 
 interface KeyTake extends TakeRequest<Admission>, KeyCost {
   readonly sinceMs: number
+  /** Moves it to the owner's `deferredQueue`. */
+  readonly defer: (nowMs: number) => void
 }
 type Rejection = Extract<Admission, { admitted: false }>
 
@@ -78,8 +84,13 @@ function isHopeless({ least, timeout }: Queued<KeyTake>, { retryAfterMs, limits 
   return limits?.some(({ kind, limit, exhausted }) => kind === 'allowance' && exhausted && limit < least) === true
 }
 
+const lacksAllowance = ({ limits }: Rejection): boolean =>
+  limits?.some(({ kind, exhausted }) => kind === 'allowance' && exhausted) === true
+
 export class KeyQueue {
   readonly key: string
+  /** The plan and cost of all its takes, or null for the key's main queue. */
+  readonly deferred: string | null
   readonly #deps: KeyQueueDeps
   readonly #owner: KeyQueueOwner
   readonly #waiting = new TakeQueue<KeyTake>()
@@ -100,23 +111,20 @@ export class KeyQueue {
   /** The last reply, or the one in flight, is known to be out of date. */
   #woken = false
 
-  constructor(deps: KeyQueueDeps, owner: KeyQueueOwner, key: string) {
+  constructor(deps: KeyQueueDeps, owner: KeyQueueOwner, key: string, deferred: string | null) {
     this.#deps = deps
     this.#owner = owner
     this.key = key
+    this.deferred = deferred
   }
 
   get size(): number {
     return this.#waiting.size
   }
 
-  /** The plan of the oldest take. */
-  get plan(): string | undefined {
-    return this.#waiting.first?.plan
-  }
-
   /** Resolves with the admission, or with a rejection once the tokens cannot arrive in time. */
-  add(cost: KeyCost, { signal, timeoutMs, criticality }: RequestOptions): Promise<Admission> {
+  add(cost: KeyCost, options: RequestOptions, sinceMs = this.#deps.clocks.monotonicMs()): Promise<Admission> {
+    const { signal, timeoutMs, criticality } = options
     return new Promise((resolve, reject) => {
       const { clocks, wheel } = this.#deps
       const leaving =
@@ -131,9 +139,13 @@ export class KeyQueue {
       const request = {
         ...cost,
         least,
-        sinceMs: clocks.monotonicMs(),
+        sinceMs,
         criticality: criticality ?? null,
         done: leaving(resolve),
+        defer: leaving((nowMs: number) => {
+          const rest = { ...options, timeoutMs: deadlineMs - nowMs }
+          resolve(this.#owner.deferredQueue(this.key, cost).add(cost, rest, sinceMs))
+        }),
         failed: leaving((error: LeaseholdError) => reject(this.#errorFor(take, error))),
       }
       const take: Queued<KeyTake> = this.#waiting.add(request, this.#timedOut)
@@ -142,6 +154,7 @@ export class KeyQueue {
         this.#advanceSoon()
       })
       wheel.start(take.timeout, timeoutMs)
+      const { deadlineMs } = take.timeout
       this.#rejectHopeless(clocks.monotonicMs())
       this.#peekFor(take)
       this.#advance()
@@ -333,7 +346,7 @@ export class KeyQueue {
     return retryAfterMs > 0 ? { ...reply.admission, retryAfterMs } : null
   }
 
-  /** Rejects the new and the oldest takes if a current reply shows that their tokens cannot arrive in time. */
+  /** Rejects the new and the oldest takes if a current reply shows that they cannot succeed in time, or defers them. */
   #rejectHopeless(nowMs: number): void {
     if (this.#reply?.admission.admitted !== false || nowMs - this.#reply.atMs >= CURRENT_MS) return
     const waiting = this.#waiting
@@ -344,7 +357,12 @@ export class KeyQueue {
       return true
     }
     for (let take = waiting.takeUnchecked(); take !== null; take = waiting.takeUnchecked()) rejectIfLate(take)
-    while (waiting.first !== null && rejectIfLate(waiting.first));
+    for (let { first } = waiting; first !== null; first = waiting.first) {
+      if (rejectIfLate(first)) continue
+      const rejection = this.deferred === null ? this.#rejectionOf(first, nowMs) : null
+      if (rejection === null || !lacksAllowance(rejection)) return
+      first.defer(nowMs)
+    }
   }
 
   /** Rejects a take early if it must miss its deadline. While an older take waits, no other reply would show that. */

@@ -12,15 +12,23 @@ import type { Admission } from './types.js'
 
 /** Well below WAITING_MAX, so that one exhausted key cannot lock out the others. */
 const WAITING_PER_KEY_MAX = 10_000
-/** Polls slow down as more keys wait, to about 200 per second in all. */
-const POLL_MS_PER_KEY = 5
+/** Polls slow down as more queues wait, to about 200 per second in all. */
+const POLL_MS_PER_QUEUE = 5
+
+/** A key's queues, by `KeyQueue.deferred`, and the number of their takes. */
+interface WaitingKey {
+  readonly queues: Map<string | null, KeyQueue>
+  waiting: number
+}
+
+const nameOf = ({ tokens, upTo, plan }: KeyCost): string => `${upTo ? 1 : tokens} ${plan ?? ''}`
 
 export class KeyQueues implements KeyQueueOwner {
   readonly quota: string
   readonly #deps: KeyQueueDeps
   readonly #pause: Pause
-  /** By key. A key has one queue, unless `#queueFor` separates its plans. */
-  readonly #queues = new Map<string, KeyQueue[]>()
+  readonly #keys = new Map<string, WaitingKey>()
+  #queues = 0
   #waiting = 0
 
   constructor(deps: KeyQueueDeps, quota: string, pause: Pause) {
@@ -30,7 +38,7 @@ export class KeyQueues implements KeyQueueOwner {
   }
 
   get pollMs(): number {
-    return Math.max(POLL_MS, this.#queues.size * POLL_MS_PER_KEY)
+    return Math.max(POLL_MS, this.#queues * POLL_MS_PER_QUEUE)
   }
 
   get heldUntilMs(): number {
@@ -41,28 +49,35 @@ export class KeyQueues implements KeyQueueOwner {
   async take(key: string, cost: KeyCost, options: RequestOptions): Promise<Admission> {
     checked(() => takeItem(this.quota, cost.tokens, key, cost.plan))
     if (options.signal?.aborted) throw abortedError(options.signal, 'no')
-    const queues = this.#queues.get(key) ?? []
-    const queue = this.#queueFor(queues, cost.plan) ?? new KeyQueue(this.#deps, this, key)
-    if (queue.size >= WAITING_PER_KEY_MAX) throw tooManyWaitingError(queue.size, `one key of quota ${this.quota}`)
+    const waiting = this.#keys.get(key)?.waiting ?? 0
+    if (waiting >= WAITING_PER_KEY_MAX) throw tooManyWaitingError(waiting, `one key of quota ${this.quota}`)
     if (this.#waiting >= WAITING_MAX) throw tooManyWaitingError(this.#waiting, `quota ${this.quota}`)
-    if (!queues.includes(queue)) this.#queues.set(key, [...queues, queue])
-    this.#count(1)
+    // It must not pass equal takes that were deferred.
+    const queue = this.#keys.get(key)?.queues.get(nameOf(cost)) ?? this.#queueOf(key, null)
+    const ofKey = this.#keys.get(key)!
+    this.#count(ofKey, 1)
     try {
       return await queue.add(cost, options)
     } finally {
-      this.#count(-1)
+      this.#count(ofKey, -1)
     }
   }
 
   /** Makes the takes of one key, or of all keys, ask again now. */
   wake(key?: string): void {
-    for (const queue of key === undefined ? this.#all() : (this.#queues.get(key) ?? [])) queue.wake()
+    for (const queue of key === undefined ? this.#all() : (this.#keys.get(key)?.queues.values() ?? [])) queue.wake()
   }
 
   idle(queue: KeyQueue): void {
-    const others = this.#queues.get(queue.key)?.filter((other) => other !== queue) ?? []
-    if (others.length > 0) this.#queues.set(queue.key, others)
-    else this.#queues.delete(queue.key)
+    const queues = this.#keys.get(queue.key)?.queues
+    if (queues?.get(queue.deferred) !== queue) return
+    queues.delete(queue.deferred)
+    this.#queues--
+    if (queues.size === 0) this.#keys.delete(queue.key)
+  }
+
+  deferredQueue(key: string, cost: KeyCost): KeyQueue {
+    return this.#queueOf(key, nameOf(cost))
   }
 
   close(): void {
@@ -70,17 +85,24 @@ export class KeyQueues implements KeyQueueOwner {
   }
 
   #all(): readonly KeyQueue[] {
-    return [...this.#queues.values()].flat()
+    return [...this.#keys.values()].flatMap(({ queues }) => [...queues.values()])
   }
 
-  /** A take may wait weeks for its plan's allowance. Takes under another plan, as after an upgrade, must pass it. */
-  #queueFor(queues: readonly KeyQueue[], plan: string | undefined): KeyQueue | undefined {
-    if (this.#deps.abandonedTakes.isCounted(this.quota) !== true) return queues[0]
-    return queues.find((queue) => queue.size === 0 || queue.plan === plan)
+  #queueOf(key: string, deferred: string | null): KeyQueue {
+    const ofKey = this.#keys.get(key) ?? { queues: new Map<string | null, KeyQueue>(), waiting: 0 }
+    let queue = ofKey.queues.get(deferred)
+    if (queue === undefined) {
+      queue = new KeyQueue(this.#deps, this, key, deferred)
+      ofKey.queues.set(deferred, queue)
+      this.#keys.set(key, ofKey)
+      this.#queues++
+    }
+    return queue
   }
 
   /** Waiting takes keep the process alive, even if no request is in flight. */
-  #count(change: 1 | -1): void {
+  #count(ofKey: WaitingKey, change: 1 | -1): void {
+    ofKey.waiting += change
     this.#waiting += change
     this.#deps.calls.setWaiter(this, this.#waiting > 0)
   }

@@ -1,5 +1,5 @@
 /** Allowances through the client: specs, results, and usage that equals what callers were told, whatever fails. */
-import type { Client, QuotaSpecInput } from '@leasehold/client'
+import type { Client, QuotaSpecInput, TakeOptions } from '@leasehold/client'
 import { SeededRandom, type TestCluster } from '@leasehold/client/testing'
 import { scaled } from '../../support/effort.js'
 import { claim, failure } from '../support/assertions.js'
@@ -181,6 +181,28 @@ claim('a take that waits for next month notices a grant and an upgrade', async (
   t.equal((await cluster.until(quota.take(1, { key: 'k', plan: 'pro' }), 100)).taken, 1)
   await cluster.until(operator.setKeyPlan('q', 'k', 'pro'))
   t.equal((await cluster.until(second!, 1_200)).taken, 1)
+})
+
+claim('a take that waits for next month lets other costs and plans pass, but not its equals', async (t, cluster) => {
+  await setUp(cluster, { allowances: ['10/month'], plans: { pro: { allowances: ['13/month'] } } })
+  const [operator, quota] = [cluster.client(), cluster.client().quota('q')]
+  await cluster.until(operator.admit('q', 'k', 8))
+  const admitted: string[] = []
+  const take = (name: string, tokens: number, options: TakeOptions = {}) =>
+    quota.take(tokens, { key: 'k', timeout: FOREVER, ...options }).then(
+      () => admitted.push(name),
+      ({ code }) => admitted.push(`${name} ${code}`),
+    )
+  const controller = new AbortController()
+  void [take('first', 4), take('gone', 4, { signal: controller.signal }), take('second', 4)]
+  await cluster.until(Promise.all([take('small', 1), take('pro', 4, { plan: 'pro' })]), 500)
+  controller.abort()
+  await cluster.until(operator.grantTokens('q', 'k', 11))
+  void take('third', 4)
+  await cluster.advance(3_000)
+  await cluster.until(quota.close())
+  await cluster.advance(0)
+  t.strictSame(admitted, ['small', 'pro', 'gone ABORTED', 'first', 'second', 'third CLOSED'])
 })
 
 claim('takes that share a request stay within the largest cost', async (t, cluster) => {
