@@ -84,10 +84,13 @@ export class AbandonedTakes {
     this.#advance()
   }
 
-  /** Refunds counted tokens, and retries through an outage. Resolves with whether it succeeded. */
-  refund({ plan, ...adjustment }: Adjustment & { readonly takenAtMs: number }): Promise<boolean> {
+  /** Refunds or settles counted tokens, and retries through an outage. Resolves with whether it succeeded. */
+  refund(
+    { plan, ...adjustment }: Adjustment & { readonly takenAtMs: number },
+    request = newAdjustmentId(this.#deps),
+  ): Promise<boolean> {
     const { calls, clocks } = this.#deps
-    const args = { ...adjustment, ...(plan !== undefined && { plan }), request: newAdjustmentId(this.#deps) }
+    const args = { ...adjustment, ...(plan !== undefined && { plan }), request }
     let timer: Timer
     const refunded = new Promise<boolean>((resolve) => {
       const call = new CallbackCall({

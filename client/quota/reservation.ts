@@ -1,11 +1,10 @@
 /** Reserve and settle: takes an estimated cost from a key before the work, and corrects it afterwards. */
 
 import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
-import { checked, invalidArgument } from '../errors.js'
+import { checked, invalidArgument, LeaseholdError } from '../errors.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
 import type { KnownOptions } from '../util/unknown-options.js'
-import type { MemberDeps } from './allowance-support.js'
 import { type Adjustment, adjustKey, newAdjustmentId } from './key-adjustments.js'
 import { chargedTokens, sendTake, type TakeDeps } from './key-requests.js'
 import { exceededError } from './results.js'
@@ -21,13 +20,14 @@ export class Reservation {
   readonly key: string
   /** The tokens taken. 0 if `shadow` or `whenUnavailable: 'allow'` admitted the work without counting it. */
   readonly tokens: number
-  readonly #deps: MemberDeps
+  readonly #deps: TakeDeps
   readonly #adjustmentId: string
   readonly #take: Pick<Adjustment, 'plan' | 'takenAtMs'>
+  #isRetrying = false
 
   /** Internal. Use `Quota.reserve()`. */
   constructor(
-    deps: MemberDeps,
+    deps: TakeDeps,
     quota: string,
     key: string,
     admission: Extract<Admission, { admitted: true }>,
@@ -46,13 +46,33 @@ export class Reservation {
    * negative. Allowances are corrected in the windows of the reservation, even if those have ended.
    * The settlement is applied only once, so it is safe to call this again after an error.
    *
+   * With allowances, a settlement that is aborted or meets an outage is also retried in the background for 5 minutes.
+   *
    * @returns The state of the key afterwards.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
     const callOptions = parseCallOptions(this.#deps, 'settle', options)
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
     const adjustment = { quota: this.quota, key: this.key, tokens: actual - this.tokens, ...this.#take }
-    return adjustKey(this.#deps, adjustment, callOptions, this.#adjustmentId)
+    try {
+      return await adjustKey(this.#deps, adjustment, callOptions, this.#adjustmentId)
+    } catch (error) {
+      throw error instanceof LeaseholdError ? this.#retryLater(adjustment, error) : error
+    }
+  }
+
+  /** A rate soon forgets an estimate, but an allowance would bill it. Returns the error for the caller. */
+  #retryLater(adjustment: Adjustment, error: LeaseholdError): LeaseholdError {
+    const { takenAtMs } = adjustment
+    const { code, message, retryAfterMs, retryable, cause } = error
+    if (takenAtMs === undefined || code === 'CLOSED' || !(retryable || code === 'ABORTED')) return error
+    if (!this.#isRetrying) {
+      this.#isRetrying = true
+      void this.#deps.abandonedTakes.refund({ ...adjustment, takenAtMs }, this.#adjustmentId).then(() => {
+        this.#isRetrying = false
+      })
+    }
+    return new LeaseholdError(code, message, { executed: 'unknown', retryAfterMs, retryable, cause })
   }
 }
 

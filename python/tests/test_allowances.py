@@ -244,6 +244,30 @@ class ExactnessTest(AllowanceCase):
             stub.handle = lambda request: forward(self.member, request)
             until(lambda stub=stub: any(b"/settle" in one for one in stub.requests) and self.used() == {})
 
+    def test_a_settle_that_fails_or_is_canceled_is_completed_in_the_background_once(self):
+        async def main(key, arrives, cancels):
+            def fail_settle(request):
+                if arrives:
+                    forward(self.member, request)
+                return problem(504, "OUTCOME_UNKNOWN")
+
+            stub = self.proxy({})
+            async with AsyncClient(stub.url, timeout=30) as client:
+                reservation = await client.quota(self.name).reserve(6, key=key)
+                stub.handle, client._transport.timeout = fail_settle, 0.05
+                settle = asyncio.create_task(reservation.settle(4))
+                await asyncio.sleep(0)
+                if cancels:
+                    settle.cancel()
+                await asyncio.wait([settle])
+                self.assertTrue(settle.cancelled() or settle.exception().executed == "unknown")
+                stub.handle = lambda request: forward(self.member, request)
+                await asyncio.to_thread(until, lambda: client._transport.refunds._wakeup is None)
+
+        for case in (("lost", False, False), ("applied", True, False), ("canceled", False, True)):
+            asyncio.run(main(*case))
+        self.assertEqual(self.used(), {"lost": 4, "applied": 4, "canceled": 4})
+
     def assert_raises(self, function, *args, **options):
         with self.assertRaises(LeaseholdError) as caught:
             function(*args, **options)

@@ -21,7 +21,7 @@ from .errors import LeaseholdError
 Job = Callable[[], Coroutine[Any, Any, None]]
 
 _JOBS_MAX = 65536
-_AGE_MAX = 600.0  # The cluster remembers a take for no longer.
+_AGE_MAX = 300.0  # Half of the time for which the cluster remembers a take or a settle.
 _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
 _FLUSH_MAX = 2.0
 

@@ -143,14 +143,23 @@ def refund(transport: Transport, items: Sequence[Item], admission: Admission, ke
         )
 
 
+def settle_later(transport: Transport, name: str, body: dict[str, Any], key: str) -> None:
+    """Completes the settle of a counted take in the background, or its estimate would be billed."""
+    transport.refunds.add(name, lambda: _settle(transport, name, body, key))
+
+
 async def _refund(transport: Transport, items: Sequence[Item], admission: Admission, key: str) -> None:
     for index, (name, take) in enumerate(items):
         if take.key is not None and admission.charged:
             body = settle_body(take, replace(admission, charged=take.cost), 0)
-            call = Call("POST", f"{path_of('quotas', name)}/settle", body, {"Idempotency-Key": f"{key}.{index}"})
-            # A key that is mapped to a shared quota cannot be refunded, and a deleted quota need not be.
-            if (reply := await _send_once(transport, call)).code not in (None, "INVALID_ARGUMENT", "QUOTA_NOT_FOUND"):
-                raise reply.error()
+            await _settle(transport, name, body, f"{key}.{index}")
+
+
+async def _settle(transport: Transport, name: str, body: dict[str, Any], key: str) -> None:
+    call = Call("POST", f"{path_of('quotas', name)}/settle", body, {"Idempotency-Key": key})
+    # A key that is mapped to a shared quota cannot be refunded, and a deleted quota need not be.
+    if (reply := await _send_once(transport, call)).code not in (None, "INVALID_ARGUMENT", "QUOTA_NOT_FOUND"):
+        raise reply.error()
 
 
 async def _send_once(transport: Transport, call: Call) -> Reply:

@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 from ._config import Duration, check_name, check_seconds, path_of
 from ._runtime import run
 from ._take_queue import WaitingTake
-from ._take_request import TakeRequest
+from ._take_request import TakeRequest, settle_later
 from ._takes import Admission, Key, Take, check_integer, check_key, check_take, settle_body
 from ._transport import Call, Transport
 from .errors import InvalidArgumentError, LeaseholdError, QuotaExceededError
@@ -78,7 +78,7 @@ class AsyncQuota:
         """See `Quota.reserve`."""
         key = check_key(key)
         admission = await self.take(cost, key=key, plan=plan, wait=wait)
-        return AsyncReservation(self._transport, self._path, Take(cost, key, plan), admission)
+        return AsyncReservation(self._transport, self.name, Take(cost, key, plan), admission)
 
     async def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
         """See `Quota.get_key`."""
@@ -178,17 +178,25 @@ def _query(**fields: object) -> str:
 class AsyncReservation:
     """`Reservation` for asyncio."""
 
-    def __init__(self, transport: Transport, path: str, take: Take, admission: Admission) -> None:
-        self._transport, self._path, self._take, self._admission = transport, path, take, admission
-        self._headers = {"Idempotency-Key": uuid.uuid4().hex}
+    def __init__(self, transport: Transport, name: str, take: Take, admission: Admission) -> None:
+        self._transport, self._name, self._take, self._admission = transport, name, take, admission
+        self._key = uuid.uuid4().hex
         self.tokens, self.limits = admission.charged, admission.limits
 
     async def settle(self, actual: int) -> None:
         """See `Reservation.settle`."""
         body = settle_body(self._take, self._admission, actual)
-        reply = await self._transport.send(Call("POST", f"{self._path}/settle", body, self._headers))
-        if reply.code is not None:
-            raise reply.error()
+        call = Call("POST", f"{path_of('quotas', self._name)}/settle", body, {"Idempotency-Key": self._key})
+        try:
+            if (reply := await self._transport.send(call)).code is not None:
+                raise reply.error()
+        except BaseException as error:
+            is_transient = error.retryable if isinstance(error, LeaseholdError) else not isinstance(error, Exception)
+            if is_transient and "takenAtMs" in body:
+                settle_later(self._transport, self._name, body, self._key)
+                if isinstance(error, LeaseholdError):
+                    error.executed = "unknown"
+            raise
 
 
 class Quota:
@@ -265,5 +273,8 @@ class Reservation:
         self.tokens, self.limits = reservation.tokens, reservation.limits
 
     def settle(self, actual: int) -> None:
-        """Refunds or charges the difference from the actual cost. It applies once, in the reservation's window."""
+        """Refunds or charges the difference from the actual cost. It applies once, in the reservation's window.
+
+        With allowances, a settle that is canceled or meets an outage is also retried in the background for 5 minutes.
+        """
         run(self._reservation.settle(actual))

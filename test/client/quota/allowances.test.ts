@@ -146,6 +146,21 @@ claim('takes that end without their reply say so, and are refunded', async (t, c
   )
 })
 
+claim('a settle that is aborted or meets an outage is completed in the background, once', async (t, cluster) => {
+  const { client, quota } = await setUp(cluster)
+  const [a, b, c] = await cluster.until(Promise.all([...'abc'].map((key) => quota.reserve(6, { key }))))
+  const errors = [failure(a!.settle(4, { signal: AbortSignal.abort() })), failure(b!.settle(5, { timeout: '1s' }))]
+  await loseReply(cluster)
+  errors.push(failure(c!.settle(9, { timeout: '1s' })))
+  for (const error of errors) t.equal((await cluster.until(error)).executed, 'unknown')
+  await cluster.advance(60_000)
+  await cluster.start()
+  await cluster.advance(15_000)
+  t.strictSame(await used(cluster, client), { a: 4, b: 5, c: 9 })
+  await cluster.until(c!.settle(9))
+  t.strictSame(await used(cluster, client), { a: 4, b: 5, c: 9 })
+})
+
 claim('close() waits for the refund of an aborted take', async (t, cluster) => {
   const { client } = await setUp(cluster)
   cluster.network.latencyMs = () => 10
