@@ -57,6 +57,8 @@ export const LIMITS = {
   allowanceTokensMax: 100_000_000_000_000,
   /** Takes whose IDs are remembered, so that a retry is not charged again. Settles, resets and grants have as many. */
   usageRequestsMax: 524_288,
+  /** How long the ID of a grant is remembered. Payment providers repeat a webhook for days. */
+  grantRetentionMs: 7 * 24 * HOUR_MS,
   /** Blocked keys, across all quotas. */
   keyBlocksMax: 100_000,
   /** The longest pause of a quota or block of a key. */

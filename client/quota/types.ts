@@ -149,7 +149,7 @@ export interface GrantOptions extends AdmitOptions {
   readonly per?: Period | undefined
   /**
    * Identifies the grant, for example by a payment's ID: 1 to 255 visible ASCII characters. A repeat for the same key
-   * within 10 minutes grants nothing, whichever process sends it.
+   * within 7 days grants nothing, whichever process sends it.
    * @defaultValue each call is a new grant
    */
   readonly idempotencyKey?: string | undefined

@@ -28,6 +28,7 @@ export const MACHINE_LIMITS = {
   quotaGrantMs: LIMITS.quotaGrantMs,
   keyPlansMax: LIMITS.keyPlansMax,
   keyAnchorsMax: LIMITS.keyAnchorsMax,
+  grantRetentionMs: LIMITS.grantRetentionMs,
   usageRequestsMax: LIMITS.usageRequestsMax,
   /** A key's counters for one period. It has two or three, unless cluster time lags far behind the date. */
   usageWindowsPerPeriodMax: 8,

@@ -121,9 +121,16 @@ export class Machine {
       state.issuerKeySets.table,
       state.anchors.table,
     ]
-    const { usage, recentTakes, recentAdjustments } = state
+    const { usage, recentTakes, recentAdjustments, recentGrants } = state
     // Usage has a budget of its own. Recent requests are bounded in number, and mostly outside the heap.
-    this.tables = [...tables, usage.windows, usage.table, recentTakes.table, recentAdjustments.table]
+    this.tables = [
+      ...tables,
+      usage.windows,
+      usage.table,
+      recentTakes.table,
+      recentAdjustments.table,
+      recentGrants.table,
+    ]
     this.#sizedTables = tables
   }
 

@@ -40,6 +40,7 @@ export class State {
   readonly usage: Usage
   readonly recentTakes: RecentRequests
   readonly recentAdjustments: RecentRequests
+  readonly recentGrants: RecentRequests
   readonly pools: Pools
   readonly access = new Access()
   readonly issuerKeySets = new IssuerKeySets()
@@ -64,8 +65,9 @@ export class State {
     this.members = new Members(limits, this.meta)
     this.quotas = new Quotas(limits, this.meta, this.members)
     this.usage = new Usage(limits, this.meta, () => this.nextToken())
-    this.recentTakes = new RecentRequests('takes', limits, this.meta)
-    this.recentAdjustments = new RecentRequests('adjustments', limits, this.meta)
+    this.recentTakes = new RecentRequests('takes', limits.retentionMs, limits, this.meta)
+    this.recentAdjustments = new RecentRequests('adjustments', limits.retentionMs, limits, this.meta)
+    this.recentGrants = new RecentRequests('grants', limits.grantRetentionMs, limits, this.meta)
     this.pools = new Pools(limits, this.meta)
   }
 
@@ -92,6 +94,7 @@ export class State {
     this.usage.buildIndexes()
     this.recentTakes.buildIndexes()
     this.recentAdjustments.buildIndexes()
+    this.recentGrants.buildIndexes()
     this.pools.buildIndexes()
     for (const record of this.records.buildIndexes()) this.waiters.get(record.ref)!.record = record
   }

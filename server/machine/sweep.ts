@@ -32,6 +32,7 @@ export function sweep(state: State, wallMs: number): void {
       if (pool !== null) reconcile(state, pool)
       else if (state.recentTakes.due) state.recentTakes.sweepOne()
       else if (state.recentAdjustments.due) state.recentAdjustments.sweepOne()
+      else if (state.recentGrants.due) state.recentGrants.sweepOne()
       else if (state.usage.due) state.usage.sweepOne()
       else return
     }
@@ -53,6 +54,7 @@ export function sweepDue(state: State, wallMs: number): boolean {
     state.pools.due() !== null ||
     state.recentTakes.due ||
     state.recentAdjustments.due ||
+    state.recentGrants.due ||
     state.usage.due
   )
 }

@@ -163,6 +163,7 @@ t.test('a checkpoint stores the whole state, and loading it restores the state',
       ['usage', 0],
       ['takes', 0],
       ['adjustments', 0],
+      ['grants', 0],
     ],
   )
   d.machine = disk.load({})

@@ -233,7 +233,7 @@ class Quota:
     def grant(self, key: Key, tokens: int, *, per: Period | None = None, idempotency_key: str | None = None) -> None:
         """Adds tokens to a key's allowance for `per`, by default to all of them, until the current window ends.
 
-        A call that repeats an `idempotency_key` within 10 minutes adds nothing.
+        A call that repeats an `idempotency_key` within 7 days adds nothing.
         """
         run(self._quota.grant(key, tokens, per=per, idempotency_key=idempotency_key))
 

@@ -1,5 +1,5 @@
 /**
- * The outcomes of recent takes, or of recent adjustments, by fingerprint. When it is full it drops its oldest, so it
+ * The outcomes of recent takes, settles and resets, or grants, by fingerprint. When it is full it drops its oldest, so it
  * never rejects a request. The idempotency records of other commands would fill up at 1,700 takes a second.
  *
  * Entries are appended to stored blocks, and numbered. The index is a hash table whose chains run from the newest entry
@@ -46,6 +46,7 @@ function newBlock(number: number, openedMs: number): Block {
 
 export class RecentRequests {
   readonly table: Table<Block>
+  readonly #retentionMs: number
   readonly #limits: MachineLimits
   readonly #meta: MetaTable
   /** Oldest first, with consecutive numbers from 1 or above. */
@@ -53,7 +54,8 @@ export class RecentRequests {
   /** The number of the newest entry of each chain, or 0. Allocated only while there are entries. */
   #chains: Float64Array | null = null
 
-  constructor(name: string, limits: MachineLimits, meta: MetaTable) {
+  constructor(name: string, retentionMs: number, limits: MachineLimits, meta: MetaTable) {
+    this.#retentionMs = retentionMs
     this.#limits = limits
     this.#meta = meta
     this.table = new Table<Block>({
@@ -119,7 +121,7 @@ export class RecentRequests {
 
   /** As a share of the retention time. */
   #ageOf({ openedMs }: Block): number {
-    return (this.#meta.row.timeMs - openedMs) / this.#limits.retentionMs
+    return (this.#meta.row.timeMs - openedMs) / this.#retentionMs
   }
 
   #openBlock(): Block {

@@ -113,7 +113,8 @@ function charge(counters: readonly Counter[], tokens: number): void {
 
 export function usageAdjust(state: State, command: UsageAdjust): Reply {
   const { kind, per, item, principal } = command
-  if (state.recentAdjustments.find(command) !== null) return replyWith({ replayed: true })
+  const recent = kind === 'grant' ? state.recentGrants : state.recentAdjustments
+  if (recent.find(command) !== null) return replyWith({ replayed: true })
   const rejection = checkItem(state, item)
   if (rejection !== null) return rejection
   const counters = countersToAdjust(state, command)
@@ -124,7 +125,7 @@ export function usageAdjust(state: State, command: UsageAdjust): Reply {
   } else charge(counters, kind === 'reset' ? Number.NEGATIVE_INFINITY : item.tokens)
   // These change what a customer is billed, and are an operator's doing.
   if (kind !== 'settle') state.events.emitQuota('quotaSet', item.quota, item.version, principal, item.key)
-  state.recentAdjustments.add(command, 0, item.atMs)
+  recent.add(command, 0, item.atMs)
   return replyWith({})
 }
 

@@ -45,6 +45,11 @@ interface Quota {
 const DONE: UsageOutcome = { outcome: 'done', replayed: false, taken: 0, atMs: 0, item: 0, usage: [] }
 const CLOCK_RATE_MAX = 1.005
 
+/** Grants are remembered apart from other adjustments. */
+type Table = number | 'grant'
+const tableOf = (command: UsageTake | UsageAdjust): Table =>
+  command.op === OP.usageAdjust && command.kind === 'grant' ? 'grant' : command.op
+
 export class AllowanceModel {
   /** Only those that are per-key. */
   readonly quotas = new Map<string, Quota>()
@@ -54,7 +59,7 @@ export class AllowanceModel {
   #windows: Window[] = []
   #counters: Counter[] = []
   /** Oldest first. A request is remembered until 110% of the retention time after its group's first. */
-  #requests: { op: number; id: number; groupMs: number; outcome: UsageOutcome | null; attempt: number }[] = []
+  #requests: { table: Table; id: number; groupMs: number; outcome: UsageOutcome | null; attempt: number }[] = []
   #timeMs = 0
 
   constructor(limits: MachineLimits) {
@@ -65,7 +70,9 @@ export class AllowanceModel {
     this.#timeMs = timeMs
     this.#windows = this.#windows.filter(({ dropMs }) => dropMs > timeMs)
     this.#counters = this.#counters.filter(({ window }) => this.#windows.includes(window))
-    this.#requests = this.#requests.filter(({ groupMs }) => 10 * (timeMs - groupMs) < 11 * this.#limits.retentionMs)
+    this.#requests = this.#requests.filter(
+      ({ table, groupMs }) => 10 * (timeMs - groupMs) < 11 * this.#retentionMs(table),
+    )
   }
 
   /** Returns the outcome of a usage command, and for any other whether it succeeded. */
@@ -96,7 +103,7 @@ export class AllowanceModel {
   }
 
   wasTaken(id: number): boolean {
-    return this.#requests.some((one) => one.op === OP.usageTake && one.id === id && one.outcome !== null)
+    return this.#requests.some((one) => one.table === OP.usageTake && one.id === id && one.outcome !== null)
   }
 
   dateFloor(quota: string): { atMs: number; untilMs: number } | null {
@@ -146,12 +153,17 @@ export class AllowanceModel {
     return true
   }
 
-  #remember({ op, id }: UsageTake | UsageAdjust, outcome: UsageOutcome | null, attempt: number): void {
+  #retentionMs(table: Table): number {
+    return table === 'grant' ? this.#limits.grantRetentionMs : this.#limits.retentionMs
+  }
+
+  #remember(command: UsageTake | UsageAdjust, outcome: UsageOutcome | null, attempt: number): void {
+    const [table, id] = [tableOf(command), command.id]
     if (id === 0) return
-    const lastMs = this.#requests.findLast((one) => one.op === op)?.groupMs ?? Number.NEGATIVE_INFINITY
-    const size = this.#requests.filter((one) => one.op === op && one.groupMs === lastMs).length
-    const joins = size % 64 > 0 && 10 * (this.#timeMs - lastMs) < this.#limits.retentionMs
-    this.#requests.push({ op, id, groupMs: joins ? lastMs : this.#timeMs, outcome, attempt })
+    const lastMs = this.#requests.findLast((one) => one.table === table)?.groupMs ?? Number.NEGATIVE_INFINITY
+    const size = this.#requests.filter((one) => one.table === table && one.groupMs === lastMs).length
+    const joins = size % 64 > 0 && 10 * (this.#timeMs - lastMs) < this.#retentionMs(table)
+    this.#requests.push({ table, id, groupMs: joins ? lastMs : this.#timeMs, outcome, attempt })
   }
 
   #isOutdated({ quota, key, version, anchor }: UsageItem): boolean {
@@ -161,7 +173,7 @@ export class AllowanceModel {
 
   #take(command: UsageTake): UsageOutcome {
     const { op, id, items, attempt, upTo } = command
-    const earlier = this.#requests.filter((one) => one.op === op && one.id === id)
+    const earlier = this.#requests.filter((one) => one.table === op && one.id === id)
     const charged = earlier.find(({ outcome }) => outcome !== null)
     if (charged !== undefined) return { ...charged.outcome!, replayed: true, usage: [] }
     if (earlier.some((one) => one.attempt > attempt)) return { ...DONE, outcome: 'superseded' }
@@ -185,8 +197,9 @@ export class AllowanceModel {
   }
 
   #adjust(command: UsageAdjust): UsageOutcome {
-    const { op, id, kind, per, takenAtMs, item } = command
-    if (this.#requests.some((one) => one.op === op && one.id === id)) return { ...DONE, replayed: true }
+    const { id, kind, per, takenAtMs, item } = command
+    if (this.#requests.some((one) => one.table === tableOf(command) && one.id === id))
+      return { ...DONE, replayed: true }
     if (this.#isOutdated(item)) return { ...DONE, outcome: 'outdated' }
     if (takenAtMs === 0 && item.tokens > 0) this.#open(item)
     for (const window of item.windows) {

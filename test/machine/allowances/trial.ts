@@ -53,6 +53,7 @@ class Trial {
       sweepPerEntryMax,
       // The model forgets requests on time, which a slow sweep does not.
       retentionMs: sweepPerEntryMax > 2 ? 10_001 : 10_000_000,
+      grantRetentionMs: sweepPerEntryMax > 2 ? 30_001 : 30_000_000,
       keyAnchorsMax: 3,
       usageRequestsMax: 16_384,
       usageWindowsPerPeriodMax: this.#pick([2, 3, 8]),

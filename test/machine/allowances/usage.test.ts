@@ -195,6 +195,17 @@ t.test('the newest takes are remembered, in a bounded table that a restart does 
   t.strictSame([remembered(), sizeOf(f, 'takes')], [[], 0])
 })
 
+t.test('a repeated grant is ignored for a week', async (t) => {
+  const f = new AllowanceFixture()
+  const grant = () => f.at(f.nowMs, adjust('grant', f.item('g'), { id: 7, check: 7 })).events.length
+  t.equal(grant(), 1)
+  f.pass(LIMITS.grantRetentionMs)
+  f.reload()
+  t.equal(grant(), 0)
+  f.pass(LIMITS.grantRetentionMs / 10)
+  t.strictSame([sizeOf(f, 'grants'), grant()], [0, 1])
+})
+
 t.test('the windows that a listing reads are known until they are dropped', async (t) => {
   const f = new AllowanceFixture()
   const count = (window: 'current' | 'previous', per: 'day' | null, atMs: number) =>
