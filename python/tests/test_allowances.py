@@ -268,6 +268,15 @@ class ExactnessTest(AllowanceCase):
             asyncio.run(main(*case))
         self.assertEqual(self.used(), {"lost": 4, "applied": 4, "canceled": 4})
 
+    def test_a_reservation_that_fails_open_but_commits_is_charged_only_by_its_settle(self):
+        failed_open = {"admitted": True, "taken": 5, "remaining": 10, "limit": 10, "resetMs": 0, "how": "unavailable"}
+        for key, wait in (("at once", 0), ("waiting", 60)):
+            client = self.connect(self.proxy({1: response(200, failed_open)}).url)
+            reservation = client.quota(self.name).reserve(5, key=key, wait=wait)
+            until(lambda client=client: client._transport.refunds._wakeup is None)
+            reservation.settle(3)
+        self.assertEqual(self.used(), {"at once": 3, "waiting": 3})
+
     def assert_raises(self, function, *args, **options):
         with self.assertRaises(LeaseholdError) as caught:
             function(*args, **options)

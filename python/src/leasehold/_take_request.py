@@ -70,6 +70,8 @@ class TakeRequest:
 
     def abandon(self) -> None:
         """Refunds the take in the background, if it was counted. Idempotent."""
+        if self._admission is not None and self._admission._failed_open:
+            self._admission, self._call.maybe_executed = None, True  # It may still commit.
         if self._admission is not None:
             refund(self._transport, self._items, self._admission, self._key)
         elif self._call.maybe_executed and self._transport.counted.get(self._names) is not False:

@@ -69,15 +69,12 @@ class AsyncQuota:
         self, cost: int = 1, *, key: Key | None = None, plan: str | None = None, wait: Duration = math.inf
     ) -> Admission:
         """See `Quota.take`."""
-        admission = await self._admit(check_take(cost, key, plan), check_seconds(wait, "wait"), self._transport.timeout)
-        if not admission:
-            raise QuotaExceededError(self.name, admission.retry_after, admission.reason, admission.limits)
-        return admission
+        return await self._take(check_take(cost, key, plan), wait)
 
     async def reserve(self, cost: int, *, key: Key, plan: str | None = None, wait: Duration = 0.0) -> AsyncReservation:
         """See `Quota.reserve`."""
         key = check_key(key)
-        admission = await self.take(cost, key=key, plan=plan, wait=wait)
+        admission = await self._take(check_take(cost, key, plan), wait, reserves=True)
         return AsyncReservation(self._transport, self.name, Take(cost, key, plan), admission)
 
     async def get_key(self, key: Key, *, plan: str | None = None) -> KeyState:
@@ -121,8 +118,19 @@ class AsyncQuota:
         """See `Quota.unblock`."""
         await self._write("DELETE", f"blocks/{_segment(key)}", None)
 
+    async def _take(self, take: Take, wait: Duration, reserves: bool = False) -> Admission:
+        admission = await self._admit(take, check_seconds(wait, "wait"), self._transport.timeout, reserves=reserves)
+        if not admission:
+            raise QuotaExceededError(self.name, admission.retry_after, admission.reason, admission.limits)
+        return admission
+
     async def _admit(
-        self, take: Take, wait: float, timeout: float, proceeds: Callable[[LeaseholdError], bool] | None = None
+        self,
+        take: Take,
+        wait: float,
+        timeout: float,
+        proceeds: Callable[[LeaseholdError], bool] | None = None,
+        reserves: bool = False,
     ) -> Admission:
         """If the caller `proceeds` despite an error, whatever was charged stays charged."""
         pending: WaitingTake | TakeRequest
@@ -131,11 +139,14 @@ class AsyncQuota:
         else:
             pending = TakeRequest(self._transport, [(self.name, take)])
         try:
-            return await (pending.run() if isinstance(pending, WaitingTake) else pending.send(timeout))
+            admission = await (pending.run() if isinstance(pending, WaitingTake) else pending.send(timeout))
         except BaseException as error:
             if not (proceeds and isinstance(error, LeaseholdError) and proceeds(error)):
                 pending.abandon()
             raise
+        if reserves and admission._failed_open:
+            pending.abandon()  # Its settle charges the whole cost.
+        return admission
 
     async def _usage_page(self, window: Window, per: Period | None, after: str) -> tuple[list[Usage], str | None]:
         """A page may be empty although more follow."""
