@@ -122,6 +122,9 @@ export const QUOTA_LIMITS = {
   usageCommandsMax: 16_384,
   /** New takes are rejected from this number on, so that they leave room for settles and refunds. */
   usageTakesMax: 8_192,
+  /** They are rejected from this number on if the oldest has waited `usageBacklogMs`: leases queue behind them. */
+  usageBacklogMin: 2_048,
+  usageBacklogMs: 100,
   /** Interval at which takes that wait for a new window check for a grant, a refund or a changed limit. */
   allowanceRecheckMs: 500,
   /** Clocks that are behind the date that follows from cluster time by more than this have moved backward. */

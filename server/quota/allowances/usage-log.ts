@@ -46,7 +46,7 @@ export class UsageLog implements Recipient {
   readonly #clock: Clock
   readonly #replies: QuotaReplies
   readonly #telemetry: Telemetry
-  readonly #inFlight = new Map<number, Done>()
+  readonly #inFlight = new Map<number, { readonly done: Done; readonly sinceMs: number }>()
   #lastId = 0
 
   constructor(replica: Replica, clock: Clock, replies: QuotaReplies, telemetry: Telemetry) {
@@ -58,7 +58,10 @@ export class UsageLog implements Recipient {
 
   /** Whether new takes must be rejected. There is still room for settles, and for takes that are past their rates. */
   get isFull(): boolean {
-    return this.#inFlight.size >= L.usageTakesMax
+    const { size } = this.#inFlight
+    if (size < L.usageBacklogMin) return false
+    const [oldest] = this.#inFlight.values()
+    return size >= L.usageTakesMax || this.#clock.monotonicMs() - oldest!.sinceMs >= L.usageBacklogMs
   }
 
   /** Whether usage is counted for the item's key. */
@@ -113,12 +116,12 @@ export class UsageLog implements Recipient {
       done(LOG_FULL)
       return
     }
-    this.#inFlight.set(++this.#lastId, done)
+    this.#inFlight.set(++this.#lastId, { done, sinceMs: this.#clock.monotonicMs() })
     this.#replica.submit(command, this, this.#lastId, 1, deadlineMs)
   }
 
   reply(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
-    const done = this.#inFlight.get(id)!
+    const { done } = this.#inFlight.get(id)!
     this.#inFlight.delete(id)
     const outcome =
       code === OK ? USAGE_OUTCOME.decode(fields) : { code: errorOfWire(code), message: FAILURE.decode(fields).detail }

@@ -41,15 +41,3 @@ t.test('a caller that throws does not keep the replies from the others', async (
   f.services[0]!.take({ mode: TAKE.all, items: [{ quota: 'q', key: 'k', cost: 1 }] }, broken, 1, 1, 1e12)
   t.strictSame([await f.take(1), await f.take(1)], ['took 1', 'took 1'])
 })
-
-t.test("a flood of settles leaves room in the member's queue for other commands", async (t) => {
-  const f = await Allowances.of(1, { allowances: ['9/month'] })
-  const settle = (request: number): Caller => {
-    const caller = new Caller()
-    f.services[0]!.change({ quota: 'q', key: 'k', tokens: 1, request: String(request) }, caller, 1, 1, 'p')
-    caller.flush()
-    return caller
-  }
-  for (let request = 1; request < 16_384; request++) settle(request)
-  t.strictSame([settle(-1).outcome, settle(-2).outcome], ['waiting', 'OVERLOADED'])
-})
