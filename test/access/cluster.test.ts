@@ -106,6 +106,8 @@ t.test('a standby survives a late key rotation, but fails if its key stays inval
 t.test('a key expires on time on an isolated member, and no clock that is set back revives it', async (t) => {
   const { cluster, change } = await startCluster(t)
   for (const one of [INIT, { ...CREATE, ttlMs: 10_000 }]) await change(one)
+  // A session that a follower accepts before it has enabled authentication is closed again.
+  await cluster.advance(500)
   const clients = cluster.members.map((member) => cluster.client({ credential: SECOND }, [member]))
   await cluster.until(Promise.all(clients.map((client) => client.ready())))
   const [isolated, slow] = cluster.followers
