@@ -2,7 +2,7 @@
  * The results and errors of local takes. The successful results are shared constants, because they are on the hot path.
  */
 
-import type { LimitState, SuspensionReason } from '@leasehold/protocol'
+import { describeShortage, type LimitState, type SuspensionReason } from '@leasehold/protocol'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { TryTakeResult } from './types.js'
 
@@ -22,15 +22,15 @@ export interface Cause {
 
 export function describeRejection(name: string, { reason, limits }: Cause): string {
   if (reason === 'blocked') return `this key of ${name} is blocked`
-  const allowance = limits?.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')
-  if (reason === undefined && allowance) return `the allowance of ${name} for this ${allowance.name} is used up`
-  return `${name} is ${reason ?? 'used up'}`
+  return (reason === undefined && describeShortage(name, limits ?? [])) || `${name} is ${reason ?? 'used up'}`
 }
 
 export function exceededError(name: string, retryAfterMs: number, cause: Cause = {}): LeaseholdError {
   const { reason, limits } = cause
   const afterMs = Math.max(1, Math.ceil(retryAfterMs))
-  const detail = `${describeRejection(name, cause)} for ${afterMs} ms; nothing was taken`
+  const resetAtMs = reason ? undefined : limits?.findLast((one) => one.exhausted && one.resetAtMs)?.resetAtMs
+  const when = resetAtMs === undefined ? ` for ${afterMs} ms` : `; it resets at ${new Date(resetAtMs).toISOString()}`
+  const detail = `${describeRejection(name, cause)}${when}; nothing was taken`
   const error = new LeaseholdError('QUOTA_EXCEEDED', detail, { executed: 'no', retryAfterMs: afterMs, reason })
   return limits === undefined ? error : Object.assign(error, { limits })
 }

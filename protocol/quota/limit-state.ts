@@ -54,3 +54,12 @@ export function rateName(perMs: number): string {
   const [unit, unitMs] = UNITS.find(([, ms]) => perMs % ms === 0)!
   return `${perMs / unitMs}${unit}`
 }
+
+/** Describes the longest allowance that denied a take, or returns null if none did. */
+export function describeShortage(quota: string, limits: readonly LimitState[]): string | null {
+  const allowance = limits.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')
+  if (allowance === undefined) return null
+  const { name, limit, remaining } = allowance
+  const state = remaining === 0 ? 'is used up' : `has ${remaining} of ${limit} tokens left, too few for this request`
+  return `the allowance of ${quota} for this ${name} ${state}`
+}

@@ -42,6 +42,8 @@ export interface TakeRequest {
   readonly caller?: string
   /** Makes allowances charge it once, however often it is sent. Set by the member, and includes the principal. */
   readonly idempotencyKey?: string | undefined
+  /** In a session, whose takes all have the same `idempotencyKey`: the ID of the request. */
+  readonly requestId?: number
   /** The sender numbers its attempts, so attempt 1 is not a retry. Set by the member. */
   readonly countsAttempts?: boolean
   /** Called when a queued take is about to be served. It may still withdraw the take. Never sent either. */

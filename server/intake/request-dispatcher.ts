@@ -91,6 +91,8 @@ export class RequestDispatcher implements Recipient, ClientSession {
   readonly #table: RequestTable
   #reads: Read[] = []
   #nowMs = 0
+  /** Identifies this session's takes, together with their IDs. */
+  #sessionKey = ''
   #needsFlush = false
   #closed = false
   /** True after any quota request: the quota service may hold state for this dispatcher. */
@@ -289,15 +291,16 @@ export class RequestDispatcher implements Recipient, ClientSession {
   /** A session sends `waitMs` and `ageMs` beside the take. Its request's ID is the same in every attempt. */
   #takeOf({ take, waitMs, ageMs, abandoned }: Message<'take'>, { id }: Header): TakeRequest {
     if (this.#sink.notify === undefined) return take
-    const { principal, scope } = this.#sender
     const { mode, items } = take
+    this.#sessionKey ||= `${this.#sender.principal} ${this.#sender.scope}`
     return {
       mode,
       items,
       waitMs,
       ageMs,
       abandoned,
-      idempotencyKey: `${principal} ${scope} ${id}`,
+      idempotencyKey: this.#sessionKey,
+      requestId: id,
       countsAttempts: true,
     }
   }

@@ -152,7 +152,7 @@ export class MemberQuotas implements QuotaService {
       return
     }
     if (!(to instanceof CountedTake) && items.some(this.#isCounted)) {
-      this.#counted.take({ ...request, items }, target, deadlineMs, confirmed)
+      this.#counted.take(items === request.items ? request : { ...request, items }, target, deadlineMs, confirmed)
       return
     }
     if (request.abandoned) {

@@ -1,5 +1,6 @@
 /** The public interface of the replica module. */
 export {
+  ChurnMap,
   type DrawOutcome,
   type DrawResult,
   digestOf,

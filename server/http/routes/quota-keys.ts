@@ -254,7 +254,11 @@ async function adjustKey(
   const { quota, key, plan = null } = adjustment
   // Throws if a name or the key is invalid.
   takeItem(quota, 1, key, plan)
-  const operation = { ...adjustment, principal: request.span.principal, request: adjustmentId(context, request) }
+  const operation = {
+    ...adjustment,
+    principal: request.span.principal,
+    request: adjustmentId(context, request, adjustment.op),
+  }
   const result = await dispatch(context, request, operation)
   if (result === null) return reply.hijack()
   if (result.code !== OK) return sendFailure(request, reply, result)
@@ -262,9 +266,12 @@ async function adjustKey(
   return sendOk(request, reply, { key, ...bucket, ...(limits && { limits }), replayed })
 }
 
-/** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */
-function adjustmentId({ random }: Context, request: FastifyRequest): string {
+/**
+ * The Idempotency-Key, or else a random ID so that members can retry internally. That of a grant names a payment, so
+ * it is the same for every caller and client. Throws INVALID_ARGUMENT.
+ */
+function adjustmentId({ random }: Context, request: FastifyRequest, op: number): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
-  return `${request.span.principal}!${checkIdempotencyKey(header)}`
+  return `${op === OP.keyGrant ? 'grant:' : `${request.span.principal}!`}${checkIdempotencyKey(header)}`
 }

@@ -27,12 +27,12 @@ export class CountedTake implements Recipient {
   ended = false
 
   constructor(request: TakeRequest, target: ReplyTarget, deadlineMs: number, nowMs: number) {
-    const { mode, items, waitMs = 0, ageMs = 0, idempotencyKey } = request
+    const { mode, items, waitMs = 0, ageMs = 0, idempotencyKey, requestId = null } = request
     this.request = request
     this.target = target
     this.fingerprint = NO_FINGERPRINT
     if (idempotencyKey !== undefined && mode <= TAKE.upTo) {
-      const fields: (string | number | null)[] = [idempotencyKey]
+      const fields: (string | number | null)[] = [idempotencyKey, requestId]
       // The cost of an `upTo` take depends on the burst at the time.
       for (const { quota, key, cost } of items) fields.push(quota, key, mode === TAKE.all ? cost : 0)
       this.fingerprint = fingerprintOf(fields)
@@ -40,6 +40,11 @@ export class CountedTake implements Recipient {
     this.deadlineMs = waitMs > 0 ? Number.POSITIVE_INFINITY : deadlineMs
     this.sinceMs = nowMs - ageMs
     this.untilMs = waitMs > TAKE_WAIT_MS_MIN ? nowMs + waitMs : 0
+  }
+
+  /** False if its sender has numbered it as the first attempt. */
+  get mayBeRetry(): boolean {
+    return this.target.attempt > 1 || !this.request.countsAttempts
   }
 
   get isRead(): boolean {

@@ -26,7 +26,7 @@ import {
 } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import type { Recipient, Replica } from '../../replica/index.js'
-import { tokensBefore, tokensLeft } from '../../replica/index.js'
+import { ChurnMap, tokensBefore, tokensLeft } from '../../replica/index.js'
 import type { ConfirmedRejections } from '../confirmed-rejections.js'
 import { failsOpen } from '../dispenser.js'
 import { resolveKeyOverride, withPlan } from '../keyed/plans.js'
@@ -83,7 +83,7 @@ const isExhausted = ({ exhausted }: LimitState): boolean => exhausted
 
 export class CountedTakes {
   readonly #deps: CountedTakesDeps
-  readonly #takes = new Map<Recipient, Map<number, CountedTake>>()
+  readonly #takes = new ChurnMap<Recipient, ChurnMap<number, CountedTake>>()
   /** Takes that wait for a new window, or for a grant, a refund or a larger plan before that. */
   readonly #parked = new Set<CountedTake>()
   #timer: { readonly atMs: number; readonly cancel: () => void } | null = null
@@ -97,19 +97,21 @@ export class CountedTakes {
   take(request: TakeRequest, target: ReplyTarget, deadlineMs: number, confirmed: boolean): void {
     const take = new CountedTake(request, target, deadlineMs, this.#deps.clock.monotonicMs())
     take.confirmed = confirmed
-    this.#takes.set(target.to, (this.#takes.get(target.to) ?? new Map()).set(target.id, take))
+    const takes = this.#takes.current.get(target.to) ?? new ChurnMap<number, CountedTake>()
+    takes.set(target.id, take)
+    this.#takes.set(target.to, takes)
     this.#decide(take)
   }
 
   /** See QuotaService.afterCommit. */
   afterCommit(to: Recipient, id: number, then: () => void): boolean {
-    return this.#takes.get(to)?.get(id)?.afterCommit?.push(then) !== undefined
+    return this.#takes.current.get(to)?.current.get(id)?.afterCommit?.push(then) !== undefined
   }
 
   /** Withdraws one take of a recipient, or all of them. One that is already in the log may still be charged. */
   withdraw(to: Recipient, id?: number): void {
-    const takes = this.#takes.get(to)
-    for (const take of id === undefined ? (takes?.values() ?? []) : [takes?.get(id)]) {
+    const takes = this.#takes.current.get(to)?.current
+    for (const take of id === undefined ? [...(takes?.values() ?? [])] : [takes?.get(id)]) {
       if (take === undefined) continue
       this.#end(take)
       if (take.onRates !== null) this.#deps.rates.withdraw(take, 0)
@@ -133,7 +135,8 @@ export class CountedTakes {
   #decide(take: CountedTake): void {
     const { replica, log } = this.#deps
     if (take.request.abandoned) this.#fence(take, () => this.#reject(take, ABANDONED))
-    else if (!take.fenced && replica.state.wasTaken(take.fingerprint)) this.#fence(take, () => this.#restart(take))
+    else if (take.mayBeRetry && !take.fenced && replica.state.wasTaken(take.fingerprint))
+      this.#fence(take, () => this.#restart(take))
     else if (take.isRead && !take.confirmed && (take.request.mode === TAKE.peek || !replica.leads))
       this.#confirm(take, () => this.#restart(take))
     else {
@@ -199,14 +202,19 @@ export class CountedTakes {
       return
     }
     const nowMs = clock.monotonicMs()
-    const wait = request.waitMs && { waitMs: Math.max(TAKE_WAIT_MS_MIN, untilMs - nowMs), ageMs: nowMs - sinceMs }
+    const { mode } = request
+    const waitMs = request.waitMs && Math.max(TAKE_WAIT_MS_MIN, untilMs - nowMs)
     let isImmediate = true
-    this.#askRates(take, { ...request, items, ...wait }, (code, fields) => {
-      if (code === ERRORS.QUOTA_EXCEEDED.wire) this.#denyByRates(take, EXCEEDED.decode(fields))
-      else if (code !== OK) this.#send(take, code, fields)
-      // The window may have turned while it waited.
-      else this.#commit(take, TAKEN.decode(fields), isImmediate ? standings : null)
-    })
+    this.#askRates(
+      take,
+      waitMs ? { ...request, items, waitMs, ageMs: nowMs - sinceMs } : { mode, items },
+      (code, fields) => {
+        if (code === ERRORS.QUOTA_EXCEEDED.wire) this.#denyByRates(take, EXCEEDED.decode(fields))
+        else if (code !== OK) this.#send(take, code, fields)
+        // The window may have turned while it waited.
+        else this.#commit(take, TAKEN.decode(fields), isImmediate ? standings : null)
+      },
+    )
     isImmediate = false
   }
 
@@ -240,7 +248,8 @@ export class CountedTakes {
   #submit(take: CountedTake, items: readonly UsageItem[], done: (outcome: UsageOutcome | Rejection) => void): void {
     const { fingerprint, target, request, deadlineMs } = take
     const upTo = request.mode === TAKE.upTo
-    const command = { op: OP.usageTake, principal: '', ...fingerprint, attempt: target.attempt, upTo, items }
+    const { id, check } = fingerprint
+    const command = { op: OP.usageTake, principal: '', id, check, attempt: target.attempt, upTo, items }
     const listeners: (() => void)[] = []
     take.afterCommit = listeners
     this.#deps.log.submit(command, deadlineMs, (outcome) => {
@@ -402,7 +411,7 @@ export class CountedTakes {
     if (isOver && granted?.how !== 'shadow') this.#deps.rates.recordAdmission('shadow')
     const rates = granted === null ? [] : ratesIn(granted, this.#ratesOf(item))
     const admission = { taken, how: isOver ? 'shadow' : (granted?.how ?? 'key'), takenAtMs: atMs } as const
-    this.#sendAdmission(take, admission, [...rates, ...allowancesIn(usage, atMs, 0)], granted)
+    this.#sendAdmission(take, admission, rates.concat(allowancesIn(usage, atMs, 0)), granted)
   }
 
   /** Tokens of a shared quota cannot be returned once they are spent. */
@@ -446,7 +455,7 @@ export class CountedTakes {
     rates: Taken | null = null,
   ): void {
     const shadow = this.#deps.replica.state.quota(take.request.items[0]!.quota)?.spec.shadow || undefined
-    this.#send(take, OK, admissionFields({ ...admission, shadow }, limits, rates))
+    this.#send(take, OK, admissionFields(admission, shadow, limits, rates))
   }
 
   /** `denial` is the reply of the rates, if they deny the take too. */
@@ -467,10 +476,10 @@ export class CountedTakes {
   #end(take: CountedTake): boolean {
     if (take.ended) return false
     const { to, id } = take.target
-    const takes = this.#takes.get(to)!
+    const takes = this.#takes.current.get(to)!
     take.ended = true
     takes.delete(id)
-    if (takes.size === 0) this.#takes.delete(to)
+    if (takes.current.size === 0) this.#takes.delete(to)
     this.#parked.delete(take)
     return true
   }

@@ -1,6 +1,7 @@
 /** Combines the state of a key's rates with the usage of its allowances, for replies. */
 import {
   type Bandwidth,
+  describeShortage,
   EXCEEDED,
   type Exceeded,
   type LimitState,
@@ -30,7 +31,9 @@ export function allowancesIn(usage: readonly WindowUsage[], atMs: number, needed
   for (const { per, limit, used, startMs, endMs } of usage) {
     if (limit === null) continue
     const remaining = Math.max(0, limit - used)
-    const [windowMs, resetMs, exhausted] = [endMs - startMs, endMs - atMs, remaining < needed]
+    const windowMs = endMs - startMs
+    const resetMs = endMs - atMs
+    const exhausted = remaining < needed
     limits.push({
       name: per,
       kind: 'allowance',
@@ -52,7 +55,8 @@ export function keyStateOf(limits: readonly LimitState[]): KeyState {
   if (smallest === undefined) return UNKNOWN
   for (const one of limits) if (one.limit < smallest.limit) smallest = one
   const { limit, windowMs } = smallest
-  let [remaining, resetMs] = [limit, 0]
+  let remaining = limit
+  let resetMs = 0
   for (const one of limits) {
     remaining = Math.min(remaining, one.remaining)
     if (one.kind === 'rate' || one.remaining < limit || one.exhausted) resetMs = Math.max(resetMs, one.resetMs)
@@ -68,11 +72,12 @@ export function renewalMs(limits: readonly LimitState[], lacks: (one: LimitState
   return ms
 }
 
-export type Admission = Pick<Taken, 'taken' | 'how' | 'takenAtMs' | 'shadow'>
+export type Admission = Pick<Taken, 'taken' | 'how' | 'takenAtMs'>
 
 /** Encodes TAKEN. `rates` is the reply of the key's bucket, if it has one. */
 export function admissionFields(
-  { taken, how, takenAtMs, shadow }: Admission,
+  { taken, how, takenAtMs }: Admission,
+  shadow: true | undefined,
   all: readonly LimitState[],
   rates: Taken | null,
 ): readonly unknown[] {
@@ -93,8 +98,8 @@ export function denialFields(
   const { remaining, limit, resetMs, windowMs, limits } = keyStateOf(all)
   // A pause or a block takes precedence, and has a retry time of its own.
   if (rates?.reason) return EXCEEDED.encode({ ...rates, limit, windowMs, limits })
-  const per = all.findLast(({ kind, exhausted }) => exhausted && kind === 'allowance')?.name
-  const detail = per ? `the key's allowance for this ${per} in ${quota} is used up; nothing was taken` : rates!.detail
+  const shortage = describeShortage(quota, all)
+  const detail = shortage === null ? rates!.detail : `${shortage}; nothing was taken`
   const retryAfterMs = Math.max(rates?.retryAfterMs ?? 0, renewsInMs)
   const bucket = { remaining, limit, resetMs: Math.max(resetMs, retryAfterMs) }
   return EXCEEDED.encode({ detail, retryAfterMs, ...bucket, quota, windowMs, limits })

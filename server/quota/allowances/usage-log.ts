@@ -16,7 +16,7 @@ import {
 } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { Recipient, Replica } from '../../replica/index.js'
-import { digestOf, type Fingerprint } from '../../replica/index.js'
+import { ChurnMap, digestOf, type Fingerprint } from '../../replica/index.js'
 import { resolveKeyOverride } from '../keyed/plans.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaReplies, Rejection } from '../replies.js'
@@ -46,7 +46,7 @@ export class UsageLog implements Recipient {
   readonly #clock: Clock
   readonly #replies: QuotaReplies
   readonly #telemetry: Telemetry
-  readonly #inFlight = new Map<number, { readonly done: Done; readonly sinceMs: number }>()
+  readonly #inFlight = new ChurnMap<number, { readonly done: Done; readonly sinceMs: number }>()
   #lastId = 0
 
   constructor(replica: Replica, clock: Clock, replies: QuotaReplies, telemetry: Telemetry) {
@@ -58,9 +58,9 @@ export class UsageLog implements Recipient {
 
   /** Whether new takes must be rejected. There is still room for settles, and for takes that are past their rates. */
   get isFull(): boolean {
-    const { size } = this.#inFlight
+    const { size } = this.#inFlight.current
     if (size < L.usageBacklogMin) return false
-    const [oldest] = this.#inFlight.values()
+    const [oldest] = this.#inFlight.current.values()
     return size >= L.usageTakesMax || this.#clock.monotonicMs() - oldest!.sinceMs >= L.usageBacklogMs
   }
 
@@ -112,7 +112,7 @@ export class UsageLog implements Recipient {
 
   /** `done` may be called during this call. Its replies are flushed afterward. */
   submit(command: UsageTake | UsageAdjust, deadlineMs: number, done: Done): void {
-    if (this.#inFlight.size >= L.usageCommandsMax) {
+    if (this.#inFlight.current.size >= L.usageCommandsMax) {
       done(LOG_FULL)
       return
     }
@@ -121,7 +121,7 @@ export class UsageLog implements Recipient {
   }
 
   reply(id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
-    const { done } = this.#inFlight.get(id)!
+    const { done } = this.#inFlight.current.get(id)!
     this.#inFlight.delete(id)
     const outcome =
       code === OK ? USAGE_OUTCOME.decode(fields) : { code: errorOfWire(code), message: FAILURE.decode(fields).detail }

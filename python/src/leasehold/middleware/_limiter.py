@@ -163,7 +163,9 @@ class Limiter:
         if reason is None and (periods := exhausted_in(allowances)):
             if isinstance(take, _TakeWithoutPlan):
                 return self._undecided(False)  # A paying customer must not be sent away until next month.
-            detail = f"the allowance of {name} for this {periods[-1]} is used up"
+            short = next(one for one in allowances if one.name == periods[-1])
+            left = f"has {short.remaining} of {short.limit} tokens left, too few for this request"
+            detail = f"the allowance of {name} for this {short.name} {left if short.remaining else 'is used up'}"
         fields: dict[str, object] = {"retryAfterMs": round(admission.retry_after * 1000)}
         if reason:
             fields["reason"] = reason

@@ -4,7 +4,7 @@ import type { Body } from '../../api/bodies.js'
 import { type ApiResponse, type HttpClient, idempotent } from '../../api/http-client.js'
 import { failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { type Command, command, type Io } from '../../framework/command.js'
+import { type CliError, type Command, command, type Io } from '../../framework/command.js'
 import { formatDuration, jsonLine, keyText } from '../../io/output.js'
 import { explainOlderServer } from './allowances.js'
 import { balanceText, keyPath, limitsTable } from './format.js'
@@ -71,7 +71,9 @@ const key = command({
       '--plan and --under-plan cannot be combined': settings.plan !== undefined && settings['under-plan'] !== undefined,
       '--anchor and --no-anchor cannot be combined': settings.anchor !== undefined && settings['no-anchor'],
     }),
-  notes: ['If the key has usage in its current month, a change of its anchor takes effect when that month ends.'],
+  notes: [
+    'If the key has usage or a grant in its current month, a change of its anchor takes effect when that month ends.',
+  ],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
     const { plan, anchor, 'under-plan': selected } = settings
@@ -81,7 +83,12 @@ const key = command({
     if (anchor !== undefined || settings['no-anchor'])
       await change('/anchor', anchor === undefined ? undefined : { anchor }).catch(explainOlderServer)
     if (plan !== undefined || settings['no-plan']) await change('', plan === undefined ? undefined : { plan })
-    const response = await readKey(http, name, key, selected)
+    const isChange = anchor !== undefined || plan !== undefined || settings['no-anchor'] || settings['no-plan']
+    const response = await readKey(http, name, key, selected).catch((error: CliError) => {
+      if (!isChange || error.body?.code !== 'FORBIDDEN') throw error
+      return null
+    })
+    if (response === null) return io.err(`changed ${keyText(key)}; showing it needs the permission quota:read\n`)
     if (settings.json) return io.out(jsonLine(response))
     const { body } = response
     const anchorNote = body.anchor === undefined ? '' : `; anchor day ${body.anchor}`
