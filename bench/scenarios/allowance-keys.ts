@@ -13,6 +13,9 @@ import type { ServerProcess } from '../system/server.js'
 
 const KEYS = 1_000_000
 const IN_FLIGHT = 512
+/** The turn is measured below saturation, with this share of the keys, so that it can be told apart from the load. */
+const TURN_SHARE = 0.02
+const TURN_IN_FLIGHT = 8
 const QUOTA = 'bench/many'
 const KEYS_GAUGE = 'leasehold_usage_keys'
 const BYTES_TARGET: Target = { sense: 'at most', times: 200, of: 'absolute' }
@@ -39,19 +42,21 @@ function startOfMonth(monthsAhead: number): number {
   return Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + monthsAhead)
 }
 
-/** Every key takes a token in each of two months. Returns the longest stall in the second. */
-async function fillTwoMonths(server: ServerProcess, keys: number): Promise<number> {
+/** Every key takes a token in each of two months. Returns the longest stalls at the turn, and in the rest of the second. */
+async function fillTwoMonths(server: ServerProcess, keys: number): Promise<{ turnMs: number; loadedMs: number }> {
   const takes = await CountedTakes.open(server.url)
   try {
     const { unit, check } = await takes.load(QUOTA, keys, uuidKey)
+    const first = Math.ceil(keys * TURN_SHARE)
     await server.setDate(startOfMonth(1))
     await fill(keys, IN_FLIGHT, unit)
-    const stallMs = await stallDuring(server, async () => {
+    const turnMs = await stallDuring(server, async () => {
       await server.setDate(startOfMonth(2))
-      await fill(keys, IN_FLIGHT, unit)
+      await fill(first, TURN_IN_FLIGHT, unit)
     })
+    const loadedMs = await stallDuring(server, () => fill(keys - first, IN_FLIGHT, unit))
     await check()
-    return stallMs
+    return { turnMs, loadedMs }
   } finally {
     await takes.close()
   }
@@ -70,7 +75,7 @@ async function sweep(server: ServerProcess): Promise<number> {
 
 async function measureServer(bench: Bench, server: ServerProcess, keys: number): Promise<Figure[]> {
   const idleBytes = await server.liveBytes()
-  const turnMs = await fillTwoMonths(server, keys)
+  const { turnMs, loadedMs } = await fillTwoMonths(server, keys)
   const runningBytes = await server.liveBytes()
   bench.progress(`${keys} keys have usage in two months; restarting`)
   await server.killAndRespawn()
@@ -78,7 +83,13 @@ async function measureServer(bench: Bench, server: ServerProcess, keys: number):
   const restartedBytes = await server.liveBytes()
   const sweepMs = await sweep(server)
   return [
-    { name: 'longest stall while every key starts a new month', value: turnMs, unit: 'ms', target: STALL_TARGET },
+    {
+      name: `longest stall at the turn of the month, ${TURN_IN_FLIGHT} in flight`,
+      value: turnMs,
+      unit: 'ms',
+      target: STALL_TARGET,
+    },
+    { name: 'longest stall while every key starts a new month', value: loadedMs, unit: 'ms', target: STALL_TARGET },
     { name: 'longest stall while both months are swept', value: sweepMs, unit: 'ms', target: STALL_TARGET },
     { name: 'UUIDs: growth of the whole server', value: (runningBytes - idleBytes) / 1e6, unit: 'MB' },
     { name: 'UUIDs: growth of the whole server, restarted', value: (restartedBytes - idleBytes) / 1e6, unit: 'MB' },

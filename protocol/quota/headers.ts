@@ -34,13 +34,13 @@ export function rateLimitHeaderValues(
 ): { readonly rateLimit: string; readonly policy: string } {
   const { limit, windowMs, limits = [] } = state
   const smallest = limits.find((one) => one.limit === limit && one.windowMs === windowMs)
-  let [states, policies] = [rateLimit(name, state), policyItem(name, smallest ?? state)]
+  const first = { rateLimit: rateLimit(name, state), policy: policyItem(name, smallest ?? state) }
+  let { rateLimit: states, policy: policies } = first
   for (const one of limits) {
     states += `, ${rateLimit(`${name}:${one.name}`, one)}`
     policies += `, ${policyItem(`${name}:${one.name}`, one)}`
   }
-  if (states.length + policies.length <= HEADER_BYTES_MAX) return { rateLimit: states, policy: policies }
-  return { rateLimit: rateLimit(name, state), policy: policyItem(name, smallest ?? state) }
+  return states.length + policies.length <= HEADER_BYTES_MAX ? { rateLimit: states, policy: policies } : first
 }
 
 function policyItem(

@@ -2,6 +2,7 @@
 import {
   checkQuotaSpec,
   checkTimeZone,
+  describeShortage,
   EXCEEDED,
   formatOf,
   hasAllowanceFields,
@@ -153,4 +154,19 @@ t.test('a usage report names a known window and period', async (t) => {
   const { window, per } = OPERATIONS.quotaUsage.fields
   assertRejected(t, () => window.check('next', 'window'), 'INVALID_ARGUMENT', /^window must be current or previous/)
   assertRejected(t, () => per.check('year', 'per'), 'INVALID_ARGUMENT', /^per must be minute/)
+})
+
+t.test('a shortage names the longest allowance that ran out, and what it has left', async (t) => {
+  const size = { limit: 10, windowMs: 1, resetMs: 1, remaining: 0, exhausted: true } as const
+  const [rate, day] = [
+    { ...size, name: '1m', kind: 'rate' } as const,
+    { ...size, name: 'day', kind: 'allowance' } as const,
+  ]
+  const month = { ...day, name: 'month', remaining: 4 }
+  t.equal(describeShortage('q', [rate, { ...day, exhausted: false }]), null)
+  t.equal(describeShortage('q', [rate, day]), 'the allowance of q for this day is used up')
+  t.equal(
+    describeShortage('q', [day, month]),
+    'the allowance of q for this month has 4 of 10 tokens left, too few for this request',
+  )
 })

@@ -136,3 +136,15 @@ t.test('the CLI of 0.3.0 gets limits that it can read, and writing them back cha
   for (const other of [{ 'user-agent': 'curl' }, { 'leasehold-attempt': '1' }])
     t.same((await read<Quota>('/v1/quotas/api', other)).bandwidths, [])
 })
+
+t.test('quota key reports a change as made, although the caller may not read the key', async (t) => {
+  const { run, ok, apply, state, env, enableAuthentication } = await applyCluster(t)
+  await enableAuthentication()
+  await apply('roles: {billing: {rules: [{prefix: api, verbs: [quota:set]}], principals: [billing]}}')
+  await ok(`${SET} ${LIMITS}`)
+  env.LEASEHOLD_CREDENTIAL = (await ok('access key create billing')).trim()
+  const err = 'changed k; showing it needs the permission quota:read\n'
+  t.match(await run('quota key api k --plan pro --anchor 3'), { code: 0, out: '', err })
+  t.strictSame([state.keyPlan('api', 'k'), state.keyAnchor('api', 'k')], ['pro', 3])
+  t.match(await run('quota key api k'), { code: 1, err: /FORBIDDEN/ })
+})

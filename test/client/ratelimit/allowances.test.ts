@@ -27,7 +27,8 @@ claim('headers list every limit, and a 429 names the one that ran out', async (t
   t.match(headers.get('ratelimit'), /^"q";r=0;t=1, "q:1m";r=0;t=60, "q:day";r=40;t=\d+$/)
   await cluster.advance(60_000)
   const { detail, exhausted, limits } = (await (await cluster.until(send())).json()) as Problem
-  t.strictSame([detail, exhausted, limits?.length], ['the allowance of q for this day is used up', ['day'], 2])
+  t.equal(detail, 'the allowance of q for this day has 40 of 100 tokens left, too few for this request')
+  t.strictSame([exhausted, limits?.length], [['day'], 2])
 })
 
 claim('a stacked limiter does not wait until an earlier rate is whole again', async (t, cluster) => {

@@ -100,7 +100,8 @@ t.test('any key can have a grant and an anchor, and is listed', async (t) => {
     const path = `/keys/${encodeURIComponent(key)}`
     t.strictSame((await api('PUT', `${path}/anchor`, { anchor: 31 })).body, { key, anchor: 31, replayed: false })
     for (const replayed of [false, true]) {
-      const { body } = await api('POST', `${path}/grant`, { tokens: 2 }, { 'idempotency-key': 'g' })
+      const headers = { 'idempotency-key': 'g', 'leasehold-client': replayed ? 'another' : 'webhook' }
+      const { body } = await api('POST', `${path}/grant`, { tokens: 2 }, headers)
       t.strictSame([body.key, body.limit, body.replayed], [key, 7, replayed])
     }
     await api('POST', '/take', { key, cost: 6 })
