@@ -12,6 +12,7 @@ import t, { type Test } from '#tap'
 import { ChaosCluster } from '../chaos/cluster.js'
 import { killAtExit } from '../chaos/exit-hooks.js'
 import { fetchHistories } from '../chaos/fetch-histories.js'
+import { scratch } from '../support/process.js'
 import { checkCalls, type HolderReport, LEASES, nowMs, overlaps, TTL_MS } from './contention-history.js'
 import { type Child, pythonMissing, startPython } from './python.js'
 
@@ -102,7 +103,8 @@ t.test('Python and Node contend for the same leases', { skip: missing ?? false, 
   const options = {
     engine: 'raft',
     members: 3,
-    folder: t.testdir(),
+    // Unlike `t.testdir()`, this folder is removed after the members have stopped.
+    folder: scratch(t),
     network: null,
     smallDisks: false,
     shiftMs: 0,

@@ -8,7 +8,7 @@ import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { EVERY_KIND_SEEDS, replayCommand, report, runSeed, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
 /** A seed whose history is short and quick to check. */
-const SHORT_HISTORY_SEED = 34
+const SHORT_HISTORY_SEED = 2
 const STEPS_MAX = 200_000
 const LONG = { timeout: 900_000 }
 t.setTimeout(LONG.timeout)
