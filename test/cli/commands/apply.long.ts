@@ -63,6 +63,19 @@ t.test('any valid set of quotas is reached from any other, without a refused req
   t.match(await apply(trade('r', 'p'), '--check'), { code: 0 })
 })
 
+t.test('a quota trades places with its child under a full parent', async (t) => {
+  const { apply } = await applyCluster(t)
+  const share = (parent: string, percent: number) =>
+    `{rate: 1/s, parent: ${parent}, guaranteed: ${percent}, no-borrow: true}`
+  const tree = (upper: string, lower: string, other: string) =>
+    `quotas: {p: {rate: 1/s}, ${upper}: ${share('p', 1)}, ${lower}: ${share(upper, 50)}, ${other}}`
+  t.match(await apply(tree('a', 'b', 'c: {rate: 1/s}')), { code: 0 })
+  const traded = tree('b', 'a', `c: ${share('p', 99)}`)
+  t.match(await apply(traded), { code: 0, err: /^$/ })
+  t.match(await apply(traded, '--check'), { code: 0 })
+  t.match(await apply(tree('a', 'b', `c: ${share('p', 100)}`)), { code: 2, err: /101% of p/ }, 'still checks the sum')
+})
+
 t.test('permissions and lockouts are found before any change', async (t) => {
   const { apply, ok, run, env, writes, enableAuthentication } = await applyCluster(t)
   await enableAuthentication()

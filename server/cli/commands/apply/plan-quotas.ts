@@ -57,8 +57,10 @@ export async function planQuotas(
   const model = new QuotaModel(before, stored, context)
   const { ordered, refused } = order(sorted, model, stored.size)
   const detour = refused.size === 0 ? [] : lowerGuaranteesFirst([...refused.keys()], model)
-  if (detour === null) reportCauses(refused, broken)
-  return inBatches([...ordered, ...(detour ?? [])], commutes)
+  const steps =
+    detour === null ? raiseGuaranteesLast(sorted, new QuotaModel(before, stored, context)) : [...ordered, ...detour]
+  if (steps === null) reportCauses(refused, broken)
+  return inBatches(steps ?? ordered, commutes)
 }
 
 /** Reports links to quotas that will not exist, and cycles. Returns the names of the quotas that have them. */
@@ -104,6 +106,9 @@ function ancestorsOf(name: string, specs: ReadonlyMap<string, QuotaSpec>): strin
 const levelOf = (name: string, specs: ReadonlyMap<string, QuotaSpec>): number =>
   specs.get(name)?.perKey ? LIMITS.quotaDepthMax : ancestorsOf(name, specs).length
 
+/** A quota that may not borrow needs a guarantee. */
+const leastGuarantee = ({ borrow }: QuotaSpec): number => (borrow ? 0 : 1)
+
 /**
  * Quotas that trade parents may each need the guarantee that another still holds. Lowering the guarantees in an extra
  * step resolves that, and raises no limit. Returns all steps, or null if some change remains impossible.
@@ -112,16 +117,35 @@ function lowerGuaranteesFirst(stuck: readonly QuotaChange[], model: QuotaModel):
   const lowerings: QuotaChange[] = []
   const rest = stuck.map((change) => {
     const { before, after } = change
-    // A quota that may not borrow needs a guarantee.
-    const least = before?.borrow ? 0 : 1
-    if (before === null || before.guaranteedPercent <= least) return change
+    if (before === null || before.guaranteedPercent <= leastGuarantee(before)) return change
     if (before.parent === after?.parent && after.guaranteedPercent >= before.guaranteedPercent) return change
-    const lowered = { ...before, guaranteedPercent: least }
+    const lowered = { ...before, guaranteedPercent: leastGuarantee(before) }
     lowerings.push({ ...change, after: lowered })
     return { ...change, before: lowered, version: null }
   })
   const phases = [lowerings, rest].map((steps) => order(steps, model, model.size))
   return phases.some(({ refused }) => refused.size > 0) ? null : phases.flatMap(({ ordered }) => ordered)
+}
+
+/**
+ * A quota may be unable to leave a full parent until another has arrived there, as when it trades places with its own
+ * child. Then quotas arrive with the least guarantee, and get the rest once all have moved. Returns all steps, or null
+ * if some change remains impossible.
+ */
+function raiseGuaranteesLast(changes: readonly QuotaChange[], model: QuotaModel): readonly QuotaChange[] | null {
+  const raises: QuotaChange[] = []
+  const moves = changes.map((change) => {
+    const { before, after } = change
+    if (after === null) return change
+    const held = before?.parent === after.parent ? before.guaranteedPercent : 0
+    const interim = { ...after, guaranteedPercent: Math.max(held, leastGuarantee(after)) }
+    if (interim.guaranteedPercent >= after.guaranteedPercent) return change
+    raises.push({ ...change, before: interim, version: null })
+    return { ...change, after: interim }
+  })
+  const moved = lowerGuaranteesFirst(moves, model)
+  const { ordered, refused } = order(raises, model, model.size)
+  return moved === null || refused.size > 0 ? null : [...moved, ...ordered]
 }
 
 /** Leaves out a change that only fails because a quota that it links to does. */
