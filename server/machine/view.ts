@@ -21,7 +21,7 @@ export function holderViews(state: State, name: string, max: number): { holders:
   const holders: HolderView[] = []
   const first = state.leases.firstToExpire(name)
   if (first === undefined) return { holders, count: 0 }
-  // Only if some holders await the sweep must all be visited to count the others.
+  // Counting the live holders requires a full scan only if some expired or revoked holders have not been swept yet.
   const allVisible = !state.time.hasExpired(first.endMs) && state.backlog.revokes.get(name) === undefined
   let count = 0
   for (const lease of state.leases.holders(name)) {
