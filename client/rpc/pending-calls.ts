@@ -28,7 +28,7 @@ import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
 import { executionStatus, noReplyError } from './reply-errors.js'
 import type { RetryBudget } from './retry-budget.js'
-import type { RetryController } from './retry-controller.js'
+import { OUTAGE, type RetryController } from './retry-controller.js'
 
 /** If an attempt has no reply for this long, the member is pinged. */
 const PROBE_MS = 250
@@ -171,12 +171,17 @@ export class PendingCalls implements CallTable {
     return true
   }
 
-  /** Resends stranded calls on a new connection. Together they cost one token of each budget involved. */
+  /**
+   * Resends stranded calls on a new connection, and those that back off because the previous member could not serve.
+   * Together they cost one token of each budget involved.
+   */
   opened(): void {
     this.#throttle.reset()
     const nowMs = this.#deps.clocks.monotonicMs()
     const paid = new Map<RetryBudget, boolean>()
     for (const call of this.#byId.values()) {
+      const inOutage = call.state === STATE.backoff && call.rejection !== null && OUTAGE.has(call.rejection.code)
+      if (inOutage && !this.#awaitingBudget.has(call)) this.#strand(call)
       if (call.state !== STATE.stranded) continue
       const budget = this.#deps.retryController.budgetOf(call)
       if (!paid.has(budget)) paid.set(budget, budget.spend(nowMs))

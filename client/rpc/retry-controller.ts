@@ -11,7 +11,8 @@ import { RENEWAL_BACKOFF_MS_MAX, RetryBudget, type RetryPolicy } from './retry-b
 /** Clients rejected together may get the same retry hint. Their retries spread over at least this long after it. */
 const SPREAD_MS = 800
 
-const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
+/** Rejections from a member that cannot serve for now. */
+export const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
 
 export class RetryController {
   readonly #seed: number

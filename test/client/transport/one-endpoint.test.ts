@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
 import { webSocketDialer } from '@leasehold/client/internals'
 import { OP } from '@leasehold/protocol'
 import t from '#tap'
-import { requestTokenOf } from '../support/fake.js'
+import { error, requestTokenOf } from '../support/fake.js'
 import { FakeCluster } from '../support/fake-cluster.js'
 
 const endpoints = [FakeCluster.BALANCER]
@@ -43,6 +43,24 @@ t.test('a wait leaves a member behind a load balancer that freezes or loses its 
     t.same([cluster.members[1]!.got(OP.acquire).length, cluster.state.waiting.size], [1, 1], how)
     cluster.state.free('n')
     await cluster.time.until(waiting)
+    await cluster.time.until(client.close())
+  }
+})
+
+t.test('a request that a departing member rejected is resent as soon as another member is connected', async (t) => {
+  for (const code of ['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN', 'OVERLOADED'] as const) {
+    const cluster = new FakeCluster(3)
+    const client = cluster.client({ endpoints })
+    await client.ready()
+    const departing = cluster.used
+    departing.answer = () => error(code, 'departing', 250)
+    const acquiring = client.acquire('n')
+    await cluster.time.advance(100)
+    departing.kill()
+    await cluster.time.until(acquiring)
+    if (code === 'OVERLOADED') t.ok(cluster.time.nowMs >= 250, 'overload may concern the whole cluster')
+    else t.equal(cluster.time.nowMs, 100, code)
+    t.equal(cluster.state.executed.length, 1)
     await cluster.time.until(client.close())
   }
 })
