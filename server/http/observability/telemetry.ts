@@ -4,8 +4,9 @@
  */
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
-import { Counter, Gauge, Histogram, Registry } from 'prom-client'
+import { Counter, Gauge, Registry } from 'prom-client'
 import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
+import { Histogram, registerHistograms } from './histogram.js'
 import type { PoolMetrics } from './pool-metrics.js'
 
 /** Values that are read from the replica for one scrape, and are not plain gauges. */
@@ -114,9 +115,9 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #refusals = new Map<string, Map<string, number>>()
   #received = 0
   readonly #connectionsRefused: Counter<'reason'>
-  readonly #stages: Histogram<'stage'>
-  readonly #flushSeconds: Histogram
-  readonly #flushCommands: Histogram
+  readonly #stages = new Map(STAGES.map((stage) => [stage, new Histogram(STAGE_SECONDS, { stage })]))
+  readonly #flushSeconds = new Histogram(STAGE_SECONDS)
+  readonly #flushCommands = new Histogram(FLUSH_COMMANDS)
   readonly #setCluster: (cluster: ClusterMetrics) => void
   readonly #gauges = new Map<string, Gauge>()
   readonly #gaugeValues = new Map<GaugeName, number>()
@@ -154,25 +155,12 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
       labelNames: ['reason'],
       registers,
     })
-    this.#stages = new Histogram({
-      name: 'leasehold_stage_seconds',
-      help: 'Time spent in each processing stage, observed once per batch',
-      labelNames: ['stage'],
-      buckets: STAGE_SECONDS,
-      registers,
-    })
-    this.#flushSeconds = new Histogram({
-      name: 'leasehold_flush_seconds',
-      help: 'Duration of one synced disk write',
-      buckets: STAGE_SECONDS,
-      registers,
-    })
-    this.#flushCommands = new Histogram({
-      name: 'leasehold_flush_commands',
-      help: 'Commands made durable by one synced disk write',
-      buckets: FLUSH_COMMANDS,
-      registers,
-    })
+    for (const [name, help, histograms] of [
+      ['stage_seconds', 'Time spent in each processing stage, observed once per batch', [...this.#stages.values()]],
+      ['flush_seconds', 'Duration of one synced disk write', [this.#flushSeconds]],
+      ['flush_commands', 'Commands made durable by one synced disk write', [this.#flushCommands]],
+    ] as const)
+      registerHistograms(this.#registry, `leasehold_${name}`, help, histograms)
     this.#setCluster = registerClusterMetrics(this.#registry)
     for (const [name, help] of Object.entries(GAUGES))
       this.#gauges.set(name, new Gauge({ name: `leasehold_${name}`, help, registers }))
@@ -200,7 +188,6 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     }
     for (const workClass of Object.keys(CLASS)) zero(getOrCreate(this.#refusals, workClass), REFUSAL_CAUSES)
     for (const reason of CONNECTION_REFUSALS) this.#connectionsRefused.inc({ reason }, 0)
-    for (const stage of STAGES) this.#stages.zero({ stage })
   }
 
   get contentType(): string {
@@ -241,7 +228,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 
   stage(stage: Stage, seconds: number): void {
-    this.#stages.observe({ stage }, seconds)
+    this.#stages.get(stage)!.observe(seconds)
   }
 
   gauge(name: GaugeName, value: number): void {
