@@ -7,8 +7,11 @@ import { type Bounds, OBJECTS_MAX } from './scan.js'
 
 const U32 = 2 ** 32
 const NO_BYTES = new Uint8Array(0)
-/** Reusable buffers of character codes, one for each string length up to 255. */
-const UNITS = new Array<number[] | undefined>(256)
+/**
+ * For each length up to 255, the last string that was read and its character codes. Quota names, holders and principals
+ * repeat, and a string that is returned again needs neither allocating nor hashing.
+ */
+const LAST_TEXTS = new Array<{ readonly units: number[]; text: string } | undefined>(256)
 
 export class PlainReader {
   #bytes: Uint8Array = NO_BYTES
@@ -78,14 +81,19 @@ export class PlainReader {
     const from = this.#at
     this.#at += count
     if (this.#at > this.#end) return undefined
-    UNITS[count] ??= Array.from({ length: count }, () => 0)
-    const units = UNITS[count]
+    LAST_TEXTS[count] ??= { units: Array.from({ length: count }, () => 0), text: '\0'.repeat(count) }
+    const last = LAST_TEXTS[count]
+    const { units } = last
+    let allUnits = 0
+    let changedBits = 0
     for (let i = 0; i < count; i++) {
       const unit = bytes[from + i]!
-      if (unit > 0x7f) return undefined
+      allUnits |= unit
+      changedBits |= unit ^ units[i]!
       units[i] = unit
     }
-    return String.fromCharCode.apply(null, units)
+    if (changedBits !== 0) last.text = String.fromCharCode.apply(null, units)
+    return allUnits > 0x7f ? undefined : last.text
   }
 
   #natural(count: number): number {

@@ -7,15 +7,19 @@
 const START_BYTES = 16_384
 /** A buffer that grew beyond this size is released on the next write. */
 const RETAINED_BYTES_MAX = 2_097_152
-/** The longest header: 0xcf and eight bytes. */
-const HEAD_BYTES_MAX = 9
 /** Repeats of a string this long are copied, not re-encoded: a frame may hold the same rejection 1,000 times. */
 const LONG_TEXT = 48
 const U32 = 2 ** 32
 
+/** In place of an offset: a value is outside the supported subset. */
+const UNSUPPORTED = -1
+
+/**
+ * The private methods take an offset and return the next one. They do not check for room: a typed array ignores writes
+ * past its end, and `write` then starts over with a larger one.
+ */
 export class PlainWriter {
   #bytes = new Uint8Array(START_BYTES)
-  #length = 0
   /** The last long string of the current write, and its offset. */
   #lastLong = ''
   #lastLongAt = 0
@@ -23,101 +27,90 @@ export class PlainWriter {
   /** Returns the encoding, valid until the next call, or null if a value is outside the supported subset. */
   write(fields: readonly unknown[]): Uint8Array | null {
     if (this.#bytes.length > RETAINED_BYTES_MAX) this.#bytes = new Uint8Array(START_BYTES)
-    this.#length = 0
-    this.#lastLong = ''
-    return this.#array(fields) ? this.#bytes.subarray(0, this.#length) : null
+    for (;;) {
+      this.#lastLong = ''
+      const end = this.#array(this.#bytes, 0, fields)
+      if (end === UNSUPPORTED) return null
+      if (end <= this.#bytes.length) return this.#bytes.subarray(0, end)
+      this.#bytes = new Uint8Array(Math.max(2 * this.#bytes.length, end))
+    }
   }
 
-  #array(fields: readonly unknown[]): boolean {
+  #array(bytes: Uint8Array, from: number, fields: readonly unknown[]): number {
     const count = fields.length
-    this.#reserve(HEAD_BYTES_MAX)
-    if (count < 16) this.#bytes[this.#length++] = 0x90 | count
-    else if (count < 65_536) this.#head16(0xdc, count)
-    else this.#head32(0xdd, count)
-    for (let i = 0; i < count; i++) if (!this.#value(fields[i])) return false
-    return true
+    let at = from
+    if (count < 16) bytes[at++] = 0x90 | count
+    else at = count < 65_536 ? head16(bytes, at, 0xdc, count) : head32(bytes, at, 0xdd, count)
+    for (let i = 0; i < count && at !== UNSUPPORTED; i++) {
+      const value = fields[i]
+      if (typeof value === 'number') at = natural(bytes, at, value)
+      else if (typeof value === 'string') at = this.#text(bytes, at, value)
+      else if (value === null) bytes[at++] = 0xc0
+      else if (typeof value === 'boolean') bytes[at++] = value ? 0xc3 : 0xc2
+      else at = Array.isArray(value) ? this.#array(bytes, at, value) : UNSUPPORTED
+    }
+    return at
   }
 
-  #value(value: unknown): boolean {
-    if (typeof value === 'string') return this.#text(value)
-    this.#reserve(HEAD_BYTES_MAX)
-    if (typeof value === 'number') return this.#natural(value)
-    if (value === null) this.#bytes[this.#length++] = 0xc0
-    else if (value === true) this.#bytes[this.#length++] = 0xc3
-    else if (value === false) this.#bytes[this.#length++] = 0xc2
-    else return Array.isArray(value) && this.#array(value)
-    return true
-  }
-
-  #text(text: string): boolean {
+  #text(bytes: Uint8Array, from: number, text: string): number {
     const count = text.length
-    this.#reserve(HEAD_BYTES_MAX + count)
-    if (count < 32) this.#bytes[this.#length++] = 0xa0 | count
-    else if (count < 256) {
-      this.#bytes[this.#length++] = 0xd9
-      this.#bytes[this.#length++] = count
-    } else if (count < 65_536) this.#head16(0xda, count)
-    else this.#head32(0xdb, count)
-    const bytes = this.#bytes
-    let at = this.#length
+    let at = from
+    if (count < 32) bytes[at++] = 0xa0 | count
+    else if (count < 256) at = head8(bytes, at, 0xd9, count)
+    else at = count < 65_536 ? head16(bytes, at, 0xda, count) : head32(bytes, at, 0xdb, count)
     if (count >= LONG_TEXT) {
       if (text === this.#lastLong) {
         bytes.copyWithin(at, this.#lastLongAt, this.#lastLongAt + count)
-        this.#length += count
-        return true
+        return at + count
       }
       this.#lastLong = text
       this.#lastLongAt = at
     }
+    let allUnits = 0
     for (let i = 0; i < count; i++) {
       const unit = text.charCodeAt(i)
-      if (unit > 0x7f) return false
-      bytes[at++] = unit
+      allUnits |= unit
+      bytes[at + i] = unit
     }
-    this.#length = at
-    return true
+    return allUnits > 0x7f ? UNSUPPORTED : at + count
   }
+}
 
-  #natural(value: number): boolean {
-    if (!(value >= 0) || !Number.isSafeInteger(value) || Object.is(value, -0)) return false
-    if (value < 128) this.#bytes[this.#length++] = value
-    else if (value < 256) {
-      this.#bytes[this.#length++] = 0xcc
-      this.#bytes[this.#length++] = value
-    } else if (value < 65_536) this.#head16(0xcd, value)
-    else if (value < U32) this.#head32(0xce, value)
-    else {
-      const high = Math.floor(value / U32)
-      this.#head32(0xcf, high)
-      this.#u32(value - high * U32)
-    }
-    return true
+function natural(bytes: Uint8Array, at: number, value: number): number {
+  const low = value >>> 0
+  if (low !== value) {
+    if (!(value > 0 && Number.isSafeInteger(value))) return UNSUPPORTED
+    return u32(bytes, head32(bytes, at, 0xcf, (value - low) / U32), low)
   }
+  if (low >= 65_536) return head32(bytes, at, 0xce, low)
+  if (low >= 256) return head16(bytes, at, 0xcd, low)
+  if (low >= 128) return head8(bytes, at, 0xcc, low)
+  bytes[at] = low
+  return Object.is(value, -0) ? UNSUPPORTED : at + 1
+}
 
-  #head16(head: number, value: number): void {
-    const bytes = this.#bytes
-    bytes[this.#length++] = head
-    bytes[this.#length++] = value >>> 8
-    bytes[this.#length++] = value
-  }
+function head8(bytes: Uint8Array, at: number, head: number, value: number): number {
+  bytes[at] = head
+  bytes[at + 1] = value
+  return at + 2
+}
 
-  #head32(head: number, value: number): void {
-    this.#bytes[this.#length++] = head
-    this.#u32(value)
-  }
+function head16(bytes: Uint8Array, at: number, head: number, value: number): number {
+  bytes[at] = head
+  bytes[at + 1] = value >>> 8
+  bytes[at + 2] = value
+  return at + 3
+}
 
-  #u32(value: number): void {
-    const bytes = this.#bytes
-    bytes[this.#length++] = value >>> 24
-    bytes[this.#length++] = value >>> 16
-    bytes[this.#length++] = value >>> 8
-    bytes[this.#length++] = value
-  }
+function head32(bytes: Uint8Array, at: number, head: number, value: number): number {
+  bytes[at] = head
+  return u32(bytes, at + 1, value)
+}
 
-  #reserve(count: number): void {
-    if (this.#length + count <= this.#bytes.length) return
-    const larger = new Uint8Array(Math.max(2 * this.#bytes.length, this.#length + count))
-    larger.set(this.#bytes)
-    this.#bytes = larger
-  }
+function u32(bytes: Uint8Array, at: number, value: number): number {
+  bytes[at] = value >>> 24
+  bytes[at + 1] = value >>> 16
+  bytes[at + 2] = value >>> 8
+  bytes[at + 3] = value
+  return at + 4
 }

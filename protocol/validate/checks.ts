@@ -31,10 +31,11 @@ export function checkText(value: unknown, field: string): string {
 export function checkString(value: unknown, field: string, bytesMax: number): string {
   const text = checkText(value, field)
   // Every code unit takes at least one byte, so a very long string is rejected without scanning it.
-  if (text.length > bytesMax || utf8Bytes(text) > bytesMax) {
-    throw new ProtocolError('TOO_LARGE', `${field} must be at most ${bytesMax} bytes of UTF-8`)
-  }
-  if (!isWellFormed(text)) throw invalidArgument(`${field} must be valid Unicode, but it contains a lone surrogate`)
+  const bytes = text.length > bytesMax ? text.length : utf8Bytes(text)
+  if (bytes > bytesMax) throw new ProtocolError('TOO_LARGE', `${field} must be at most ${bytesMax} bytes of UTF-8`)
+  const isAscii = bytes === text.length
+  if (!isAscii && !isWellFormed(text))
+    throw invalidArgument(`${field} must be valid Unicode, but it contains a lone surrogate`)
   return text
 }
 

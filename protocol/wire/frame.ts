@@ -20,6 +20,7 @@ import {
   checkVisible,
 } from '../validate/checks.js'
 import { checkName } from '../validate/names.js'
+import { allocateFrame } from './frame-memory.js'
 import { FIRST_REVISION, REVISION } from './revision.js'
 
 export const WIRE_VERSION = 1
@@ -119,7 +120,7 @@ export function openFrame(frame: Uint8Array): { kind: FrameKind; count: number }
 function encodeFrame(kind: FrameKind, count: number, fields: readonly unknown[]): Uint8Array {
   if (count > LIMITS.repliesMax) throw new RangeError(`${count} messages do not fit a frame: split them`)
   const body = packShared(fields)
-  const frame = new Uint8Array(HEAD_BYTES + body.length)
+  const frame = allocateFrame(HEAD_BYTES + body.length)
   frame[0] = WIRE_VERSION
   frame[1] = kind
   frame[2] = count >> 8

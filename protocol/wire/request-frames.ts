@@ -10,6 +10,7 @@ import { LIMITS } from '../limits.js'
 import { CRITICALITY, type Criticality, classOf, type Op } from '../ops.js'
 import { invalidArgument, ProtocolError } from '../protocol-error.js'
 import { FRAME_KIND, openFrame, WIRE_VERSION } from './frame.js'
+import { allocateFrame } from './frame-memory.js'
 
 const FRAME_HEAD_BYTES = 4
 const REQUEST_HEAD_BYTES = 16
@@ -76,7 +77,8 @@ export class RequestFrameWriter {
     this.#view.setUint8(0, WIRE_VERSION)
     this.#view.setUint8(1, FRAME_KIND.requests)
     this.#view.setUint16(2, this.#count)
-    const frame = this.#buffer.slice(0, this.#end)
+    const frame = allocateFrame(this.#end)
+    frame.set(this.#buffer.subarray(0, this.#end))
     this.#end = FRAME_HEAD_BYTES
     this.#count = 0
     return frame

@@ -108,6 +108,14 @@ t.test('the fast reader decodes supported values at any offset, within its bound
   )
 })
 
+t.test('the fast reader tells apart strings of one length, also after it has bailed out on one', async (t) => {
+  const reader = new PlainReader()
+  for (const text of ['\0'.repeat(201), 'ab', 'ab', 'bb', 'ba', 'é', 'é', 'ba', '\0\0']) {
+    const bytes = encode([text])
+    t.strictSame(reader.read(bytes, 0, bytes.length, { depthMax: 1, itemsMax: 2 }), text === 'é' ? null : [text])
+  }
+})
+
 t.test('corrupted input that the fast reader accepts also passes the scan and decodes identically', async (t) => {
   const reader = new PlainReader()
   const bounds = { depthMax: 2, itemsMax: 12 }

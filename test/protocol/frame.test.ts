@@ -237,3 +237,8 @@ t.test('reply frames may nest only two levels deeper than a request body', async
     /nested deeper than 6/,
   )
 })
+
+t.test('a frame of any size is unchanged by the frames that are encoded after it', async (t) => {
+  const all = Array.from({ length: 60 }, (_, id): WireReply[] => [[id, 1, 0, [String(id % 10).repeat(100 * id)]]])
+  t.strictSame(all.map(encodeReplies).map(decodeReplies), all)
+})
