@@ -8,7 +8,6 @@ export const SECRET_BYTES = 16
 export class SipHash {
   readonly secret: Uint8Array
   readonly #k: Int32Array
-  readonly #v = new Int32Array(8)
   /** The two halves of the last hash, unsigned. They are never both 0, which marks an empty cell in a table. */
   high = 0
   low = 0
@@ -22,98 +21,65 @@ export class SipHash {
 
   /** Hashes `text` into `high` and `low`, without allocating. */
   hash(text: string): this {
-    const v = this.#v
-    const k0l = this.#k[0]!
-    const k0h = this.#k[1]!
-    const k1l = this.#k[2]!
-    const k1h = this.#k[3]!
-    v[0] = k0l ^ 0x70736575
-    v[1] = k0h ^ 0x736f6d65
-    v[2] = k1l ^ 0x6e646f6d
-    v[3] = k1h ^ 0x646f7261
-    v[4] = k0l ^ 0x6e657261
-    v[5] = k0h ^ 0x6c796765
-    v[6] = k1l ^ 0x79746573
-    v[7] = k1h ^ 0x74656462
-    const { length } = text
-    let at = 0
-    for (; at + 4 <= length; at += 4) {
-      const low = text.charCodeAt(at) | (text.charCodeAt(at + 1) << 16)
-      this.#absorb(low, text.charCodeAt(at + 2) | (text.charCodeAt(at + 3) << 16))
+    // The state stays in local variables, so that it fits in registers. Each word has a low and a high half.
+    const k = this.#k
+    let v0l = k[0]! ^ 0x70736575
+    let v0h = k[1]! ^ 0x736f6d65
+    let v1l = k[2]! ^ 0x6e646f6d
+    let v1h = k[3]! ^ 0x646f7261
+    let v2l = k[0]! ^ 0x6e657261
+    let v2h = k[1]! ^ 0x6c796765
+    let v3l = k[2]! ^ 0x79746573
+    let v3h = k[3]! ^ 0x74656462
+    const lastWord = text.length >> 2
+    // One round for each word of the message, and then three that absorb nothing.
+    for (let word = 0; word <= lastWord + 3; word++) {
+      const at = 4 * word
+      const ml = unitAt(text, at) | (unitAt(text, at + 1) << 16)
+      // The last word holds the remaining code units and the length, so trailing zeros change the hash.
+      const mh = unitAt(text, at + 2) | ((word === lastWord ? text.length : unitAt(text, at + 3)) << 16)
+      if (word === lastWord + 1) v2l ^= 0xff
+      v3l ^= ml
+      v3h ^= mh
+      // v0 += v1; v1 = rotl(v1, 13) ^ v0; v0 = rotl(v0, 32)
+      let low = (v0l + v1l) | 0
+      v0l = (v0h + v1h + carry(v0l, v1l, low)) | 0
+      v0h = low
+      low = ((v1l << 13) | (v1h >>> 19)) ^ v0h
+      v1h = ((v1h << 13) | (v1l >>> 19)) ^ v0l
+      v1l = low
+      // v2 += v3; v3 = rotl(v3, 16) ^ v2
+      low = (v2l + v3l) | 0
+      v2h = (v2h + v3h + carry(v2l, v3l, low)) | 0
+      v2l = low
+      low = ((v3l << 16) | (v3h >>> 16)) ^ v2l
+      v3h = ((v3h << 16) | (v3l >>> 16)) ^ v2h
+      v3l = low
+      // v0 += v3; v3 = rotl(v3, 21) ^ v0
+      low = (v0l + v3l) | 0
+      v0h = (v0h + v3h + carry(v0l, v3l, low)) | 0
+      v0l = low
+      low = ((v3l << 21) | (v3h >>> 11)) ^ v0l
+      v3h = ((v3h << 21) | (v3l >>> 11)) ^ v0h
+      v3l = low
+      // v2 += v1; v1 = rotl(v1, 17) ^ v2; v2 = rotl(v2, 32)
+      low = (v2l + v1l) | 0
+      v2l = (v2h + v1h + carry(v2l, v1l, low)) | 0
+      v2h = low
+      low = ((v1l << 17) | (v1h >>> 15)) ^ v2h
+      v1h = ((v1h << 17) | (v1l >>> 15)) ^ v2l
+      v1l = low
+      v0l ^= ml
+      v0h ^= mh
     }
-    // The last word holds the remaining code units and the length, so trailing zeros change the hash.
-    this.#absorb(unitAt(text, at) | (unitAt(text, at + 1) << 16), unitAt(text, at + 2) | (length << 16))
-    v[4]! ^= 0xff
-    for (let round = 0; round < 3; round++) sipRound(v)
-    this.low = (v[0]! ^ v[2]! ^ v[4]! ^ v[6]!) >>> 0
-    this.high = (v[1]! ^ v[3]! ^ v[5]! ^ v[7]!) >>> 0
+    this.low = (v0l ^ v1l ^ v2l ^ v3l) >>> 0
+    this.high = (v0h ^ v1h ^ v2h ^ v3h) >>> 0
     if (this.low === 0 && this.high === 0) this.low = 1
     return this
-  }
-
-  #absorb(low: number, high: number): void {
-    const v = this.#v
-    v[6]! ^= low
-    v[7]! ^= high
-    sipRound(v)
-    v[0]! ^= low
-    v[1]! ^= high
   }
 }
 
 const unitAt = (text: string, at: number): number => (at < text.length ? text.charCodeAt(at) : 0)
 
-/** Words are (low, high) pairs: v0 at 0, v1 at 2, v2 at 4, v3 at 6. */
-function sipRound(v: Int32Array): void {
-  // Array destructuring would use an iterator, which is slower than the whole round.
-  let v0l = v[0]!
-  let v0h = v[1]!
-  let v1l = v[2]!
-  let v1h = v[3]!
-  let v2l = v[4]!
-  let v2h = v[5]!
-  let v3l = v[6]!
-  let v3h = v[7]!
-  // v0 += v1; v1 = rotl(v1, 13) ^ v0; v0 = rotl(v0, 32)
-  let sum = (v0l >>> 0) + (v1l >>> 0)
-  v0h = (v0h + v1h + (sum > 0xffff_ffff ? 1 : 0)) | 0
-  v0l = sum | 0
-  let low = (v1l << 13) | (v1h >>> 19)
-  v1h = ((v1h << 13) | (v1l >>> 19)) ^ v0h
-  v1l = low ^ v0l
-  let swap = v0l
-  v0l = v0h
-  v0h = swap
-  // v2 += v3; v3 = rotl(v3, 16) ^ v2
-  sum = (v2l >>> 0) + (v3l >>> 0)
-  v2h = (v2h + v3h + (sum > 0xffff_ffff ? 1 : 0)) | 0
-  v2l = sum | 0
-  low = (v3l << 16) | (v3h >>> 16)
-  v3h = ((v3h << 16) | (v3l >>> 16)) ^ v2h
-  v3l = low ^ v2l
-  // v0 += v3; v3 = rotl(v3, 21) ^ v0
-  sum = (v0l >>> 0) + (v3l >>> 0)
-  v0h = (v0h + v3h + (sum > 0xffff_ffff ? 1 : 0)) | 0
-  v0l = sum | 0
-  low = (v3l << 21) | (v3h >>> 11)
-  v3h = ((v3h << 21) | (v3l >>> 11)) ^ v0h
-  v3l = low ^ v0l
-  // v2 += v1; v1 = rotl(v1, 17) ^ v2; v2 = rotl(v2, 32)
-  sum = (v2l >>> 0) + (v1l >>> 0)
-  v2h = (v2h + v1h + (sum > 0xffff_ffff ? 1 : 0)) | 0
-  v2l = sum | 0
-  low = (v1l << 17) | (v1h >>> 15)
-  v1h = ((v1h << 17) | (v1l >>> 15)) ^ v2h
-  v1l = low ^ v2l
-  swap = v2l
-  v2l = v2h
-  v2h = swap
-  v[0] = v0l
-  v[1] = v0h
-  v[2] = v1l
-  v[3] = v1h
-  v[4] = v2l
-  v[5] = v2h
-  v[6] = v3l
-  v[7] = v3h
-}
+/** The carry out of the 32-bit addition a + b = sum. A comparison would be a branch that cannot be predicted. */
+const carry = (a: number, b: number, sum: number): number => ((a & b) | ((a | b) & ~sum)) >>> 31
