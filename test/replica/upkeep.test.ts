@@ -120,6 +120,24 @@ t.test('with few, large entries, rows wait for 32 entries or one second', async 
   t.equal(await firstAfterMs(50, 400), 1_000)
 })
 
+t.test('a member that applies large entries starts no flush for their rows until a tick finds it idle', async (t) => {
+  const dueAfterMs = async (count: number, busyUntilMs: number) => {
+    const { store } = await startFakeReplica()
+    const checkpoint = new Checkpoint(store, {} as ReplicatedLog, [])
+    const commands = Array.from({ length: count }, () => renewal())
+    for (let n = 0; ; n++) {
+      const nowMs = 40 * n
+      if (nowMs <= busyUntilMs)
+        checkpoint.onApplied({ index: n + 1, timeMs: 0, commands } as unknown as Entry, 1, true, nowMs)
+      if (checkpoint.isIdleFlushDue(nowMs)) return nowMs
+    }
+  }
+  t.equal(await dueAfterMs(400, 0), 80)
+  t.equal(await dueAfterMs(400, 200), 240)
+  t.equal(await dueAfterMs(400, 2_000), 600)
+  t.equal(await dueAfterMs(1, 2_000), 80)
+})
+
 t.test('many changed rows are checkpointed without waiting', async (t) => {
   const { clock, store, replica, machine } = await startFakeReplica({ checkpointRows: 100 })
   await clock.run(200)

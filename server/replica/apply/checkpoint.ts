@@ -68,10 +68,13 @@ export class Checkpoint {
 
   /** Stages a checkpoint into the flush that is about to start, if one is due. */
   beforeFlush(nowMs: number): void {
-    const { checkpointEntries, checkpointStretch } = REPLICA_LIMITS
+    if (this.#isDue(nowMs, this.#ageMsMax * (this.#isLagging ? REPLICA_LIMITS.checkpointStretch : 1))) this.stage()
+  }
+
+  /** Only a few entries were applied since the last checkpoint, and they were large. */
+  get #isLagging(): boolean {
     const entries = this.#appliedIndex - this.#stagedIndex
-    const lagging = entries < checkpointEntries && this.#commandsSinceStaged >= entries * LARGE_ENTRY_COMMANDS
-    if (this.#isDue(nowMs, this.#ageMsMax * (lagging ? checkpointStretch : 1))) this.stage()
+    return entries < REPLICA_LIMITS.checkpointEntries && this.#commandsSinceStaged >= entries * LARGE_ENTRY_COMMANDS
   }
 
   /** There are unwritten changes that justify a flush of their own. */
@@ -83,9 +86,12 @@ export class Checkpoint {
   isIdleFlushDue(nowMs: number): boolean {
     // Storage stages deletions of its own, in the background.
     if (this.#store.staged) this.#dirtySinceMs ??= nowMs
-    if (this.#dirtySinceMs === null && this.#appliedIndex === this.#checkedIndex) return false
+    const hasApplied = this.#appliedIndex !== this.#checkedIndex
+    if (this.#dirtySinceMs === null && !hasApplied) return false
     this.#checkedIndex = this.#appliedIndex
-    return this.#isDue(nowMs, REPLICA_LIMITS.idleFlushMs)
+    // A member that is still applying large entries is only between two flushes, and its rows wait as in `beforeFlush`.
+    const { idleFlushMs, checkpointStretch } = REPLICA_LIMITS
+    return this.#isDue(nowMs, idleFlushMs * (hasApplied && this.#isLagging ? checkpointStretch : 1))
   }
 
   /** Stages a checkpoint of the current state, and trims the log below the last synced one. */
