@@ -3,6 +3,8 @@
  * 2 ms and carries it for free, whereas a separate message costs every member an event-loop iteration. So the update
  * is deferred briefly, unless a follower may be waiting for it: a forwarded batch or an internal entry was committed.
  * A follower with a pending read gets the commit index with the read's reply.
+ *
+ * The delay counts from the latest commit. It is still bounded: commits continue only while appends do.
  */
 import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
@@ -33,11 +35,12 @@ export class CommitNotifier {
 
   /** Called with newly committed entries, before they are applied. */
   onCommitted(entries: readonly ReplicaEntry[]): void {
+    this.close()
     if (entries.some(({ batch, member }) => batch === 0 || member !== this.#memberId)) this.#sendNow = true
-    else this.#cancelTimer ??= this.#clock.after(LOG_LIMITS.commitUpdateDelayMs, this.#onTimeout)
+    else this.#cancelTimer = this.#clock.after(LOG_LIMITS.commitUpdateDelayMs, this.#onTimeout)
   }
 
-  /** Safe to call twice. */
+  /** Cancels the timer. Safe to call twice. */
   close(): void {
     this.#cancelTimer?.()
     this.#cancelTimer = null

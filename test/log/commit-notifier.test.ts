@@ -14,7 +14,7 @@ function createFixture() {
 /** One committed batch from `member`. */
 const batchFrom = (member: string, batch = 1) => [{ member, batch } as ReplicaEntry]
 
-t.test("updates for the leader's own batches are deferred, and share one timer", async (t) => {
+t.test("updates for the leader's own batches are deferred until commits pause", async (t) => {
   const { clock, calls, notifier } = createFixture()
   notifier.onCommitted(batchFrom('n1'))
   t.ok(notifier.deferred)
@@ -22,6 +22,8 @@ t.test("updates for the leader's own batches are deferred, and share one timer",
   notifier.onCommitted(batchFrom('n1', 2))
   t.equal(clock.timers, 1)
   t.ok(notifier.deferred)
+  clock.advance(LOG_LIMITS.commitUpdateDelayMs / 2)
+  t.equal(calls.due, 0, 'the second append carried the first update')
   clock.advance(LOG_LIMITS.commitUpdateDelayMs / 2)
   t.equal(calls.due, 1)
   t.notOk(notifier.deferred, 'sent when the timer fires')
