@@ -16,6 +16,7 @@ export interface RunOptions {
   /** Undefined for the scenario's default. */
   readonly repeats: number | undefined
   readonly shrink: number
+  readonly skipPeers?: boolean
   /** Undefined for the scenario's default. */
   readonly members: number | undefined
   /** The network in whose hub namespace this process runs, if any. */
@@ -54,6 +55,7 @@ async function runOnce(
       seconds: options.seconds,
       minutes: options.minutes,
       shrink: options.shrink,
+      skipPeers: options.skipPeers === true,
       measureBaseline: () => baseline.measure(options.baselineSamples),
       members,
       network,

@@ -12,6 +12,8 @@ export interface Bench {
   readonly minutes: number | undefined
   /** Divisor for the scenario's large sizes. */
   readonly shrink: number
+  /** Whether to leave out etcd, ZooKeeper and Redis. */
+  readonly skipPeers: boolean
   /** Takes extra baseline samples, besides those before and after each repeat. Call it only between loads. */
   measureBaseline(): Promise<void>
   /** Cluster size: 1 or 3. */

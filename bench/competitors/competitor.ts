@@ -1,5 +1,26 @@
 /** Interface to a lock service under the common workload. Leasehold implements it too, so that all are driven alike. */
 import type { Unit } from '../load/driver.js'
+import type { CompetitorProcess } from './process.js'
+
+export interface MemberConnection {
+  /** Acquires a lock, which is one write. */
+  lock(name: string, done: (ok: boolean) => void): void
+  close(): void
+}
+
+/** One server of a replicated competitor. */
+export interface Member {
+  readonly process: CompetitorProcess
+  isLeader(): Promise<boolean>
+  connect(): Promise<MemberConnection>
+}
+
+export interface StartOptions {
+  /** Directory for CPU profiles. */
+  readonly profile?: string | undefined
+  /** Enables `liveBytes`. */
+  readonly inspect?: boolean
+}
 
 export interface CompetitorCluster {
   /** Process IDs of all servers, for measuring their CPU time and memory. */
@@ -8,6 +29,14 @@ export interface CompetitorCluster {
   readonly storePids?: readonly number[]
   /** Each unit is one cycle: acquire a fenced lock that ends with its owner, under a new name, and release it. */
   cycles(label: string): Unit
+  /** The same over one connection to a follower. Absent or null for a single server. */
+  followerCycles?(label: string): Promise<Unit | null>
+  /** The same through the client library, with its defaults and all endpoints. Null for a single server. */
+  libraryCycles?(label: string): Promise<Unit | null>
+  /** The largest live memory of any server, after a full garbage collection. */
+  liveBytes?(): Promise<number>
+  /** For injecting faults. Leasehold has its own failover scenarios instead. */
+  readonly members?: readonly Member[]
   /** Acquires `count` locks named by `heldName`, and keeps them. Rejects if any is already held. */
   hold(count: number): Promise<void>
   /** Acquires `count` leases; each unit then renews one. Null if the service has no comparable renewal. */
@@ -20,14 +49,12 @@ export interface Competitor {
   readonly name: string
   /** How the service is set up and driven, for the note under the table. */
   readonly about: string
-  /** Length of the initial warm-up as a multiple of `--seconds`, if the service needs longer than the default. */
-  readonly warmUpFactor?: number
   /** Returns the product and its version, or null if the revision of this repository identifies it. */
   version(): string | null
   /** Returns why the service cannot run on this machine, or null if it can. */
   unavailableReason(): string | null
-  /** Starts the servers with their data under `parent`, and connects to the leader. `profile` is for CPU profiles. */
-  start(parent: string, connections: number, profile?: string): Promise<CompetitorCluster>
+  /** Starts the servers with their data under `parent`, and connects to the leader. */
+  start(parent: string, connections: number, options?: StartOptions): Promise<CompetitorCluster>
 }
 
 export const COMPETITOR_MEMBERS = 3

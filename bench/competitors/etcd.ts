@@ -16,6 +16,7 @@ import {
   HELD_TTL_MS,
   HOLD_IN_FLIGHT,
   heldName,
+  type Member,
 } from './competitor.js'
 import { GrpcClient } from './grpc.js'
 import { CompetitorProcess, versionFrom, waitUntilReady } from './process.js'
@@ -41,21 +42,45 @@ function putIfNew(key: string, lease: number): Uint8Array {
   return message([1, compare], [2, message([2, put])])
 }
 
+/** Locks the key under the session lease of connection number `session`. */
+function lock(grpc: GrpcClient, session: number, key: string, done: (ok: boolean) => void): void {
+  const request = putIfNew(key, FIRST_SESSION_ID + session)
+  grpc.call(RPC.txn, request, (reply) => done(reply !== null && readField(reply, 2) === 1n))
+}
+
+function cyclesOn(clients: readonly GrpcClient[], label: string): Unit {
+  let next = 0
+  return (lane: number, done: Done) => {
+    const session = lane % clients.length
+    const grpc = clients[session]!
+    const key = `${label}/${next++}`
+    lock(grpc, session, key, (locked) => {
+      if (!locked) return done(false)
+      grpc.call(RPC.delete, message([1, key]), (reply) => done(reply !== null && readField(reply, 2) === 1n))
+    })
+  }
+}
+
+interface EtcdMember extends Member {
+  readonly url: string
+}
+
 class EtcdCluster implements CompetitorCluster {
-  readonly #processes: readonly CompetitorProcess[]
+  readonly members: readonly EtcdMember[]
   readonly #folder: string
   readonly #clients: readonly GrpcClient[]
+  #atFollower: GrpcClient | undefined
   /** The next lease ID. The driver chooses IDs so that they fit in a JavaScript number. */
   #nextLeaseId = 1_000_000
 
-  constructor(processes: readonly CompetitorProcess[], folder: string, clients: readonly GrpcClient[]) {
-    this.#processes = processes
+  constructor(members: readonly EtcdMember[], folder: string, clients: readonly GrpcClient[]) {
+    this.members = members
     this.#folder = folder
     this.#clients = clients
   }
 
   get pids(): number[] {
-    return this.#processes.map(({ pid }) => pid)
+    return this.members.map(({ process }) => process.pid)
   }
 
   /** Grants each connection its session lease. */
@@ -65,26 +90,20 @@ class EtcdCluster implements CompetitorCluster {
   }
 
   cycles(label: string): Unit {
-    let next = 0
-    return (lane: number, done: Done) => {
-      const client = lane % this.#clients.length
-      const key = `${label}/${next++}`
-      this.#lock(client, key, (locked) => {
-        if (!locked) return done(false)
-        this.#clients[client]!.call(RPC.delete, message([1, key]), (reply) =>
-          done(reply !== null && readField(reply, 2) === 1n),
-        )
-      })
-    }
+    return cyclesOn(this.#clients, label)
+  }
+
+  async followerCycles(label: string): Promise<Unit> {
+    const { url } = this.members[(await this.members[0]!.isLeader()) ? 1 : 0]!
+    this.#atFollower ??= await GrpcClient.open(url)
+    return cyclesOn([this.#atFollower], label)
   }
 
   hold(count: number): Promise<void> {
-    return fill(count, HOLD_IN_FLIGHT, (n, done) => this.#lock(n % this.#clients.length, heldName(n), done))
-  }
-
-  #lock(client: number, key: string, done: (ok: boolean) => void): void {
-    const request = putIfNew(key, FIRST_SESSION_ID + client)
-    this.#clients[client]!.call(RPC.txn, request, (reply) => done(reply !== null && readField(reply, 2) === 1n))
+    return fill(count, HOLD_IN_FLIGHT, (n, done) => {
+      const session = n % this.#clients.length
+      lock(this.#clients[session]!, session, heldName(n), done)
+    })
   }
 
   #grant(grpc: GrpcClient, lease: number, done: (ok: boolean) => void): void {
@@ -115,23 +134,30 @@ class EtcdCluster implements CompetitorCluster {
 
   async close(): Promise<void> {
     for (const grpc of this.#clients) grpc.close()
-    await Promise.all(this.#processes.map((server) => server.close()))
+    this.#atFollower?.close()
+    await Promise.all(this.members.map(({ process }) => process.kill()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
-/** Returns the leader's client URL, or null if there is no leader yet. */
-async function findLeader(urls: readonly string[]): Promise<string | null> {
-  for (const url of urls) {
-    const grpc = await GrpcClient.open(url)
-    const status = await new Promise<Buffer | null>((resolve) => grpc.call(RPC.status, message(), resolve))
-    grpc.close()
-    const header = status === null ? undefined : readField(status, 1)
-    if (status === null || !(header instanceof Uint8Array)) continue
-    const leader = readField(status, 4)
-    if (leader !== undefined && leader === readField(header, 2)) return url
+function memberAt(url: string, process: CompetitorProcess): EtcdMember {
+  return {
+    url,
+    process,
+    async isLeader() {
+      const grpc = await GrpcClient.open(url)
+      const status = await new Promise<Buffer | null>((resolve) => grpc.call(RPC.status, message(), resolve))
+      grpc.close()
+      const header = status === null ? undefined : readField(status, 1)
+      if (status === null || !(header instanceof Uint8Array)) return false
+      const leader = readField(status, 4)
+      return leader !== undefined && leader === readField(header, 2)
+    },
+    async connect() {
+      const grpc = await GrpcClient.open(url)
+      return { lock: (name, done) => lock(grpc, 0, name, done), close: () => grpc.close() }
+    },
   }
-  return null
 }
 
 export const etcd: Competitor = {
@@ -160,18 +186,22 @@ export const etcd: Competitor = {
       )
     })
     const clients: GrpcClient[] = []
+    const started = new EtcdCluster(
+      members.map(({ client }, i) => memberAt(client, processes[i]!)),
+      folder,
+      clients,
+    )
     try {
       let leader: string | null = null
       await waitUntilReady(processes, async () => {
-        leader = await findLeader(members.map(({ client }) => client))
+        for (const member of started.members) if (await member.isLeader()) leader = member.url
         return leader !== null
       })
       for (let i = 0; i < connections; i++) clients.push(await GrpcClient.open(leader!))
-      const started = new EtcdCluster(processes, folder, clients)
       await started.openSessions()
       return started
     } catch (error) {
-      await new EtcdCluster(processes, folder, clients).close()
+      await started.close()
       throw error
     }
   },

@@ -96,7 +96,8 @@ export class ZooKeeperSession {
 
   #request(op: number, bytesMax: number, onReply: ReplyCallback): Writer {
     const xid = this.#xid++
-    this.#pending.set(xid, onReply)
+    if (this.#socket.destroyed) setImmediate(onReply, 1)
+    else this.#pending.set(xid, onReply)
     return new Writer(bytesMax).int(xid).int(op)
   }
 

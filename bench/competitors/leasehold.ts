@@ -1,8 +1,9 @@
 /** Driver for Leasehold itself, over raw sessions: like the other drivers, it uses the wire protocol directly. */
+import { Fleet } from '../clients/fleet.js'
 import type { Unit } from '../load/driver.js'
 import { rawCycles } from '../raw/cycles.js'
 import { RawLeases } from '../raw/leases.js'
-import { openSessions, type RawSession } from '../raw/session.js'
+import { openSessions, RawSession } from '../raw/session.js'
 import { Cluster } from '../system/cluster.js'
 import { type Competitor, type CompetitorCluster, HELD_TTL_MS, HOLD_IN_FLIGHT, heldName } from './competitor.js'
 import { etcd } from './etcd.js'
@@ -10,6 +11,8 @@ import { etcd } from './etcd.js'
 class LeaseholdCluster implements CompetitorCluster {
   readonly #cluster: Cluster
   readonly #sessions: readonly RawSession[]
+  #atFollower: RawSession | undefined
+  #library: Fleet | undefined
 
   constructor(cluster: Cluster, sessions: readonly RawSession[]) {
     this.#cluster = cluster
@@ -28,6 +31,30 @@ class LeaseholdCluster implements CompetitorCluster {
     return rawCycles(this.#sessions, label)
   }
 
+  async followerCycles(label: string): Promise<Unit | null> {
+    const urls = await this.#leaderLast()
+    if (urls.length === 1) return null
+    this.#atFollower ??= await RawSession.open(urls[0]!, 'bench-follower')
+    return rawCycles([this.#atFollower], label)
+  }
+
+  async libraryCycles(label: string): Promise<Unit | null> {
+    const urls = await this.#leaderLast()
+    if (urls.length === 1) return null
+    this.#library ??= await Fleet.open(urls, this.#sessions.length, label, { clientsPerName: 1 })
+    return this.#library.cycle
+  }
+
+  /** The members' URLs in the order that most clients have: with a follower first. */
+  async #leaderLast(): Promise<string[]> {
+    const { url } = await this.#cluster.leader()
+    return [...this.#cluster.urls.filter((other) => other !== url), url]
+  }
+
+  async liveBytes(): Promise<number> {
+    return Math.max(...(await Promise.all(this.#cluster.servers.map((server) => server.liveBytes()))))
+  }
+
   async hold(count: number): Promise<void> {
     await this.#acquire(count, 'held-')
   }
@@ -44,6 +71,8 @@ class LeaseholdCluster implements CompetitorCluster {
 
   async close(): Promise<void> {
     for (const session of this.#sessions) session.close()
+    this.#atFollower?.close()
+    await this.#library?.close()
     await this.#cluster.close()
   }
 }
@@ -54,8 +83,8 @@ function leasehold(name: string, members: number, onEtcd = false): Competitor {
     about: 'Leasehold: raw sessions to the leader. A cycle is acquire + release; a renewal is committed by a majority.',
     version: () => null,
     unavailableReason: () => null,
-    async start(parent, connections, profile) {
-      const cluster = await Cluster.start({ parent, profile, members, network: null, onEtcd })
+    async start(parent, connections, options) {
+      const cluster = await Cluster.start({ parent, ...options, members, network: null, onEtcd })
       try {
         const { url } = await cluster.leader()
         return new LeaseholdCluster(cluster, await openSessions(url, connections, 'bench-peers'))
@@ -75,3 +104,5 @@ export const leaseholdOnEtcd: Competitor = {
   unavailableReason: etcd.unavailableReason,
 }
 export const leaseholdSingle: Competitor = leasehold('Leasehold, 1 member', 1)
+
+export const isLeasehold = (service: string): boolean => service.startsWith('Leasehold')

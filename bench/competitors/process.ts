@@ -4,18 +4,21 @@ import { once } from 'node:events'
 import { BENCH } from '../limits.js'
 
 export class CompetitorProcess {
-  readonly #child: ChildProcess
+  readonly #spawn: () => ChildProcess
+  #child: ChildProcess
   #output = ''
-  #closed = false
 
   constructor(command: string, args: readonly string[], folder: string) {
-    this.#child = spawn(command, args, { cwd: folder, stdio: ['ignore', 'pipe', 'pipe'] })
     const keep = (chunk: Buffer) => {
       this.#output = (this.#output + chunk.toString()).slice(-BENCH.serverLogBytesMax)
     }
-    this.#child.stdout!.on('data', keep)
-    this.#child.stderr!.on('data', keep)
-    this.#child.on('error', (error) => keep(Buffer.from(String(error))))
+    this.#spawn = () => {
+      const child = spawn(command, args, { cwd: folder, stdio: ['ignore', 'pipe', 'pipe'] })
+      child.stdout.on('data', keep)
+      child.stderr.on('data', keep)
+      return child.on('error', (error) => keep(Buffer.from(String(error))))
+    }
+    this.#child = this.#spawn()
   }
 
   get pid(): number {
@@ -31,9 +34,16 @@ export class CompetitorProcess {
     return this.#output.slice(-4_000)
   }
 
-  async close(): Promise<void> {
-    if (this.#closed) return
-    this.#closed = true
+  signal(signal: 'SIGSTOP' | 'SIGCONT'): void {
+    this.#child.kill(signal)
+  }
+
+  /** Restarts a killed server with the same arguments. */
+  respawn(): void {
+    this.#child = this.#spawn()
+  }
+
+  async kill(): Promise<void> {
     if (!this.alive) return
     const exited = once(this.#child, 'exit')
     this.#child.kill('SIGKILL')

@@ -155,7 +155,7 @@ export class RedisServer implements CompetitorCluster {
 
   async close(): Promise<void> {
     for (const connection of this.#connections) connection.close()
-    await this.#process.close()
+    await this.#process.kill()
     await rm(this.#folder, { recursive: true, force: true })
   }
 }

@@ -11,38 +11,60 @@ import { join } from 'node:path'
 import type { Done, Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
 import { freePorts } from '../system/ports.js'
-import { COMPETITOR_MEMBERS, type Competitor, type CompetitorCluster, HOLD_IN_FLIGHT, heldName } from './competitor.js'
+import {
+  COMPETITOR_MEMBERS,
+  type Competitor,
+  type CompetitorCluster,
+  HOLD_IN_FLIGHT,
+  heldName,
+  type Member,
+} from './competitor.js'
 import { ZooKeeperSession } from './jute.js'
 import { CompetitorProcess, versionFrom, waitUntilReady } from './process.js'
 
 const JAR = '/usr/share/java/zookeeper.jar'
 const JAVA = '/usr/bin/java'
 
+interface ZooKeeperMember extends Member {
+  readonly port: number
+}
+
+function cyclesOn(sessions: readonly ZooKeeperSession[], label: string): Unit {
+  let next = 0
+  return (lane: number, done: Done) => {
+    const session = sessions[lane % sessions.length]!
+    const path = `/${label}-${next++}`
+    session.createEphemeral(path, (error) => {
+      if (error !== 0) return done(false)
+      session.remove(path, (failed) => done(failed === 0))
+    })
+  }
+}
+
 class ZooKeeperCluster implements CompetitorCluster {
-  readonly #processes: readonly CompetitorProcess[]
+  readonly members: readonly ZooKeeperMember[]
   readonly #folder: string
   readonly #sessions: readonly ZooKeeperSession[]
-  #next = 0
+  #atFollower: ZooKeeperSession | undefined
 
-  constructor(processes: readonly CompetitorProcess[], folder: string, sessions: readonly ZooKeeperSession[]) {
-    this.#processes = processes
+  constructor(members: readonly ZooKeeperMember[], folder: string, sessions: readonly ZooKeeperSession[]) {
+    this.members = members
     this.#folder = folder
     this.#sessions = sessions
   }
 
   get pids(): number[] {
-    return this.#processes.map(({ pid }) => pid)
+    return this.members.map(({ process }) => process.pid)
   }
 
   cycles(label: string): Unit {
-    return (lane: number, done: Done) => {
-      const session = this.#sessions[lane % this.#sessions.length]!
-      const path = `/${label}-${this.#next++}`
-      session.createEphemeral(path, (error) => {
-        if (error !== 0) return done(false)
-        session.remove(path, (failed) => done(failed === 0))
-      })
-    }
+    return cyclesOn(this.#sessions, label)
+  }
+
+  async followerCycles(label: string): Promise<Unit> {
+    const { port } = this.members[(await this.members[0]!.isLeader()) ? 1 : 0]!
+    this.#atFollower ??= await ZooKeeperSession.open(port)
+    return cyclesOn([this.#atFollower], label)
   }
 
   hold(count: number): Promise<void> {
@@ -57,31 +79,52 @@ class ZooKeeperCluster implements CompetitorCluster {
 
   async close(): Promise<void> {
     for (const session of this.#sessions) session.close()
-    await Promise.all(this.#processes.map((server) => server.close()))
+    this.#atFollower?.close()
+    await Promise.all(this.members.map(({ process }) => process.kill()))
     await rm(this.#folder, { recursive: true, force: true })
   }
 }
 
-function isLeader(port: number): Promise<boolean> {
+/** Returns `leader` or `follower`, or null if the member is not serving. */
+function modeOf(port: number): Promise<string | null> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1', () => socket.end('srvr'))
     let text = ''
     socket.on('data', (chunk: Buffer) => {
       text = (text + chunk).slice(0, 4_096)
     })
-    socket.on('error', () => resolve(false))
-    socket.on('close', () => resolve(/^Mode: leader$/m.test(text)))
+    socket.on('error', () => resolve(null))
+    socket.on('close', () => resolve(/^Mode: (\w+)$/m.exec(text)?.[1] ?? null))
   })
 }
 
-interface Member {
+function memberAt(port: number, process: CompetitorProcess): ZooKeeperMember {
+  return {
+    port,
+    process,
+    isLeader: async () => (await modeOf(port)) === 'leader',
+    async connect() {
+      const session = await ZooKeeperSession.open(port)
+      return {
+        lock: (name, done) => session.createEphemeral(`/${name}`, (error) => done(error === 0)),
+        close: () => session.close(),
+      }
+    },
+  }
+}
+
+interface MemberConfig {
   readonly id: number
   readonly client: number
   readonly quorum: number
   readonly election: number
 }
 
-async function startMember(member: Member, all: readonly Member[], folder: string): Promise<CompetitorProcess> {
+async function startMember(
+  member: MemberConfig,
+  all: readonly MemberConfig[],
+  folder: string,
+): Promise<CompetitorProcess> {
   const data = join(folder, `z${member.id}`)
   await mkdir(data)
   await writeFile(join(data, 'myid'), `${member.id}\n`)
@@ -107,8 +150,6 @@ export const zookeeper: Competitor = {
   name: 'ZooKeeper, 3 members',
   about:
     'ZooKeeper: its example configuration and a 512 MB heap, jute over TCP to the leader. A cycle is an ephemeral create + delete; there is no per-node renewal.',
-  // Three JVMs that share a few cores take long to compile their hot paths.
-  warmUpFactor: 24,
   version: () =>
     `ZooKeeper ${versionFrom(JAVA, ['-cp', JAR, 'org.apache.zookeeper.Version'])} on Java ${versionFrom(JAVA, ['--version'])}`,
   unavailableReason: () =>
@@ -122,19 +163,25 @@ export const zookeeper: Competitor = {
     })
     const processes = await Promise.all(members.map((member) => startMember(member, members, folder)))
     const sessions: ZooKeeperSession[] = []
+    const cluster = new ZooKeeperCluster(
+      members.map(({ client }, i) => memberAt(client, processes[i]!)),
+      folder,
+      sessions,
+    )
     try {
       let leader = 0
       await waitUntilReady(processes, async () => {
-        for (const { client } of members) if (await isLeader(client)) leader = client
-        return leader > 0
+        const modes = await Promise.all(members.map(({ client }) => modeOf(client)))
+        leader = members[modes.indexOf('leader')]?.client ?? 0
+        return leader > 0 && !modes.includes(null)
       })
       await waitUntilReady(processes, async () => {
         while (sessions.length < connections) sessions.push(await ZooKeeperSession.open(leader))
         return true
       })
-      return new ZooKeeperCluster(processes, folder, sessions)
+      return cluster
     } catch (error) {
-      await new ZooKeeperCluster(processes, folder, sessions).close()
+      await cluster.close()
       throw error
     }
   },

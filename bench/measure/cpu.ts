@@ -8,6 +8,7 @@ import { processCpuMs } from './process-usage.js'
 
 export interface CpuCost {
   readonly load: LoadResult
+  readonly elapsedS: number
   readonly serverUs: number
   readonly driverUs: number
   /** The driver's CPU use in percent of one core. It is single-threaded, so near 100 it limits the load. */
@@ -36,6 +37,7 @@ export async function measureCpu(server: CpuSource, run: () => Promise<LoadResul
   const spentUs = spent.user + spent.system
   return {
     load,
+    elapsedS: elapsedUs / 1e6,
     serverUs: (serverMs * 1_000) / units,
     driverUs: spentUs / units,
     driverPercent: (100 * spentUs) / elapsedUs,

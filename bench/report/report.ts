@@ -5,6 +5,7 @@
 import { join, parse } from 'node:path'
 import type { BaselineFigures } from '../measure/baseline.js'
 import { median } from '../measure/latency.js'
+import { ROUNDS, roundsAgree } from '../measure/steady.js'
 import { type Chart, renderSvg } from './svg-chart.js'
 
 /**
@@ -20,12 +21,21 @@ export interface Target {
   readonly of: Base
 }
 
+/** How a figure was warmed up and measured. */
+export interface Steadiness {
+  /** `flat` is false if the time limit ended the warm-up. `cpuUs` is the CPU time per operation in each window. */
+  readonly warmUp: { readonly seconds: number; readonly flat: boolean; readonly cpuUs: readonly number[] }
+  /** The value in every round. Only the last ones count. */
+  readonly rounds: readonly number[]
+}
+
 /** One measured value of one repeat. */
 export interface Figure {
   readonly name: string
   readonly value: number
   readonly unit: 'ms' | '/s' | 's' | 'MB' | 'x' | 'us' | 'ns' | 'bytes' | '%' | ''
   readonly target?: Target
+  readonly steadiness?: Steadiness
 }
 
 /** One repeat of a scenario. */
@@ -40,6 +50,8 @@ export interface Finding {
   readonly unit: Figure['unit']
   readonly value: number
   readonly values: readonly number[]
+  /** One for each repeat, if the figure was measured in rounds. */
+  readonly steadiness?: readonly Steadiness[]
   readonly target?: Target & { readonly ratio: number; readonly ratios: readonly number[]; readonly met: boolean }
 }
 
@@ -104,16 +116,12 @@ export function summarize(repeats: readonly Repeat[]): Finding[] {
       return same.value
     })
     const { name, unit, target } = figure
-    if (target === undefined) return { name, unit, value: median(values), values }
+    const steadiness = repeats.flatMap((repeat) => repeat.figures[at]!.steadiness ?? [])
+    const finding = { name, unit, value: median(values), values, ...(steadiness.length > 0 && { steadiness }) }
+    if (target === undefined) return finding
     const ratios = repeats.map((repeat, i) => values[i]! / baseOf(target.of, repeat.baseline))
     const ratio = median(ratios)
-    return {
-      name,
-      unit,
-      value: median(values),
-      values,
-      target: { ...target, ratio, ratios, met: meets(target, ratio) },
-    }
+    return { ...finding, target: { ...target, ratio, ratios, met: meets(target, ratio) } }
   })
 }
 
@@ -141,6 +149,30 @@ export function formatNumber(value: number): string {
   const decimals = rounded === 0 ? 0 : Math.max(0, 2 - Math.floor(Math.log10(Math.abs(rounded))))
   return rounded.toLocaleString('en-US', { minimumFractionDigits: 0, maximumFractionDigits: decimals })
 }
+
+/** Describes each figure whose counted rounds disagree. */
+export function disagreements({ scenario, findings }: ScenarioReport): string[] {
+  return findings.flatMap(({ name, unit, steadiness = [] }) =>
+    steadiness
+      .map(({ rounds }) => rounds.slice(-ROUNDS.counted))
+      .filter((rounds) => !roundsAgree(rounds))
+      .map(
+        (rounds) => `the rounds of "${name}" in ${scenario} disagree: ${rounds.map(formatNumber).join('; ')} ${unit}`,
+      ),
+  )
+}
+
+/** Describes each figure whose warm-up was ended by its time limit. */
+export function unfinishedWarmUps({ scenario, findings }: ScenarioReport): string[] {
+  return findings.flatMap(({ name, steadiness = [] }) =>
+    steadiness
+      .filter(({ warmUp }) => !warmUp.flat)
+      .map(({ warmUp }) => `"${name}" in ${scenario} was still warming up after ${formatNumber(warmUp.seconds)} s`),
+  )
+}
+
+const warningsOf = (report: ScenarioReport): string[] =>
+  [...unfinishedWarmUps(report), ...disagreements(report)].map((warning) => `Warning: ${warning}.`)
 
 const BASE_TEXT: Record<Base, string> = {
   'synced batch': 'x synced batch',
@@ -198,7 +230,7 @@ function renderMarkdown(report: Report, files: ReadonlyMap<Chart, string>): stri
       '',
       ...[...rows, ...scenario.findings.map(rowOf)].map(markdownRow),
       '',
-      ...scenario.notes.map((note) => `- ${note}`),
+      ...[...scenario.notes, ...warningsOf(scenario)].map((note) => `- ${note}`),
       ...scenario.pictures.map((chart) => `\n![${chart.title}](${encodeURI(files.get(chart)!)})`),
     ].join('\n')
   })
@@ -212,7 +244,7 @@ export function scenarioText(report: ScenarioReport): string {
     `${report.scenario}: ${report.about}`,
     `  ${report.repeats} x ${report.seconds} s; baseline: synced batch ${formatNumber(raw.syncedBatchMs)} ms, round trip ${formatNumber(raw.roundTripMs)} ms (p50)`,
     table(rows),
-    ...report.notes.map((note) => `  ${note}`),
+    ...[...report.notes, ...warningsOf(report)].map((note) => `  ${note}`),
     '',
   ].join('\n')
 }

@@ -7,7 +7,7 @@ import { RedisServer, redis } from '../competitors/redis.js'
 import { BENCH } from '../limits.js'
 import type { Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
-import { compare, REDIS_ROUNDS } from '../load/side-by-side.js'
+import { compare } from '../load/side-by-side.js'
 import { ALLOWANCE, CountedTakes, checkUsage, shortKey } from '../raw/counted-takes.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -32,11 +32,9 @@ async function measure(bench: Bench, label: string, cluster: Cluster, other: Red
     const theirs = other && { unit: counters!.unit, pids: other.pids }
     await warmUp(unit)
     if (theirs !== null) await warmUp(theirs.unit)
-    // Shorter rounds than the default keep the scenario under four minutes.
-    const rounds = { seconds: 0.6 * bench.seconds, progress: bench.progress }
     const figures: Figure[] = []
     for (const inFlight of cluster.servers.length === 1 ? [IN_FLIGHT, FEW_IN_FLIGHT] : [IN_FLIGHT])
-      figures.push(...(await compare(rounds, `${label}, ${inFlight} in flight`, inFlight, { unit, pids }, theirs)))
+      figures.push(...(await compare(bench, `${label}, ${inFlight} in flight`, inFlight, { unit, pids }, theirs)))
     await check()
     if (counters !== undefined) checkUsage('Redis', await counters.used(), counters.admitted())
     return figures
@@ -65,7 +63,7 @@ export const allowance: Scenario = {
     figures.push(...(await measure(bench, '3 members', await start(3), null)))
     if (isInstalled(bench, etcd)) figures.push(...(await measure(bench, 'on etcd', await start(3, true), null)))
     bench.note(
-      `Takes cycle through ${Math.ceil(KEYS / bench.shrink)} keys on ${BENCH.connections} connections, after ${WARM_PASSES} unmeasured passes. Figures are medians of ${REDIS_ROUNDS} rounds. Recorded usage equaled the admissions in every service.`,
+      `Takes cycle through ${Math.ceil(KEYS / bench.shrink)} keys on ${BENCH.connections} connections, after ${WARM_PASSES} unmeasured passes. Recorded usage equaled the admissions in every service.`,
     )
     bench.note(
       'Redis is one server with appendfsync always. Its script is one INCRBY and a comparison, sent by pipelined EVALSHA. Unlike Leasehold, it neither deduplicates retries nor computes windows.',

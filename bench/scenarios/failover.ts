@@ -1,11 +1,12 @@
 /**
  * Measures failover as each client sees it: the gap between its last acknowledged write before the leader fails and
  * its first one after. The leader is killed with SIGKILL, paused, or partitioned from the other members while clients
- * can still reach it. Clients use the library's defaults and know all members.
+ * can still reach it. Clients know all members. Half use the library's defaults and start at the leader, and half are
+ * kept at a follower.
  */
 import { type Client, createClient } from '@leasehold/client'
 import { etcd } from '../competitors/etcd.js'
-import { gapMs } from '../measure/gaps.js'
+import { measureWriteGaps } from '../measure/gaps.js'
 import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -18,8 +19,12 @@ const CLIENTS = 8
 /** Cycles in flight per client. */
 const IN_FLIGHT = 4
 const STEADY_MS = 1_500
-/** How long each fault lasts, and how long after its start gaps are counted. */
-const FAULT_MS = 3_000
+/** A try is void if the leader changes before the fault, as when a resumed member still names itself. */
+const TRIES_PER_FAILOVER = 3
+const ROLES = ['leader', 'follower'] as const
+type Role = (typeof ROLES)[number]
+/** The gaps of all failovers, by where the client was connected. */
+type Gaps = Record<Role, number[]>
 const METHOD =
   `${CLIENTS} library clients in one process, each with ${IN_FLIGHT} acquire/release cycles in flight. ` +
   'A write gap runs from the last acknowledged write before the fault to the first one after it.'
@@ -37,7 +42,10 @@ const killLeader: Fault = async (_bench, _cluster, leader) => {
 
 const pauseLeader: Fault = async (_bench, _cluster, leader) => {
   leader.signal('SIGSTOP')
-  return async () => leader.signal('SIGCONT')
+  return async () => {
+    leader.signal('SIGCONT')
+    await leader.ready()
+  }
 }
 
 const partitionLeader: Fault = async ({ network }, { servers }, leader) => {
@@ -48,18 +56,23 @@ const partitionLeader: Fault = async ({ network }, { servers }, leader) => {
 
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
+/** Keeps lease names unique, since a closed client can leave a lease behind. */
+let writers = 0
+
 /** A client that writes continuously and records the time of each acknowledgment. */
 class Writer {
-  acknowledgedMs: number[] = []
+  readonly acknowledgedMs: number[] = []
+  readonly role: Role
   #closed = false
   readonly #client: Client
   readonly #loops: Promise<void>[]
 
-  constructor(urls: readonly string[], number: number) {
-    // Each client starts at a different member.
-    const endpoints = urls.map((_, i) => urls[(i + number) % urls.length]!)
-    this.#client = createClient({ endpoints, name: `bench-failover-${number}` })
-    this.#loops = Array.from({ length: IN_FLIGHT }, (_, i) => this.#write(`bench/failover/${number}/${i}`))
+  /** The client connects to the first endpoint. */
+  constructor(endpoints: readonly string[], role: Role, name: string) {
+    this.role = role
+    const options = { endpoints, name, ...(role === 'follower' && { preferLeader: false }) }
+    this.#client = createClient(options)
+    this.#loops = Array.from({ length: IN_FLIGHT }, (_, i) => this.#write(`bench/failover/${writers++}/${i}`))
   }
 
   async #write(prefix: string): Promise<void> {
@@ -83,50 +96,55 @@ class Writer {
   }
 }
 
-/** Injects the fault repeatedly, and returns the gaps of all clients for each injection. */
-async function measureGaps(bench: Bench, cluster: Cluster, fault: Fault, what: string): Promise<number[][]> {
-  const times = Math.max(1, Math.round(FAILOVERS / bench.shrink))
-  const writers = Array.from({ length: CLIENTS }, (_, i) => new Writer(cluster.urls, i))
-  const gaps: number[][] = []
-  try {
-    for (let time = 0; time < times; time++) {
-      await sleep(STEADY_MS)
-      const leader = await cluster.leader()
-      for (const writer of writers) writer.acknowledgedMs = writer.acknowledgedMs.slice(-1)
-      const eventMs = performance.now()
-      const heal = await fault(bench, cluster, leader)
-      await sleep(FAULT_MS)
-      gaps.push(writers.map(({ acknowledgedMs }) => gapMs(acknowledgedMs, eventMs, eventMs + FAULT_MS)))
-      await heal()
-      bench.progress(`${what} ${time + 1} of ${times}: gaps ${gaps.at(-1)!.map(Math.round).join(' ')} ms`)
-    }
-    return gaps
-  } finally {
-    await Promise.all(writers.map((writer) => writer.close()))
-  }
+function startWriters({ urls }: Cluster, leader: ServerProcess): Writer[] {
+  const followers = urls.filter((url) => url !== leader.url)
+  return Array.from({ length: CLIENTS }, (_, i) => {
+    const others = i % 2 === 0 ? followers : followers.toReversed()
+    const name = `bench-failover-${i}`
+    return i < CLIENTS / 2
+      ? new Writer([leader.url, ...others], 'leader', name)
+      : new Writer([...others, leader.url], 'follower', name)
+  })
 }
 
-function figures(what: string, gaps: readonly (readonly number[])[], medianMs: number, worstMs: number): Figure[] {
-  const all = gaps.flat()
-  return [
-    {
-      name: `${what}: write gap per client, median`,
-      value: median(all),
-      unit: 'ms',
-      target: { sense: 'at most', times: medianMs, of: 'absolute' },
-    },
-    {
-      name: `${what}: write gap per client, max`,
-      value: Math.max(...all),
-      unit: 'ms',
-      target: { sense: 'at most', times: worstMs, of: 'absolute' },
-    },
-    {
-      name: `${what}: longest write gap per failover, median`,
-      value: median(gaps.map((one) => Math.max(...one))),
-      unit: 'ms',
-    },
-  ]
+/** Injects the fault repeatedly, each time with new clients, so that it is known where they are connected. */
+async function measureGaps(bench: Bench, cluster: Cluster, fault: Fault, what: string): Promise<Gaps> {
+  const times = Math.max(1, Math.round(FAILOVERS / bench.shrink))
+  const all: Gaps = { leader: [], follower: [] }
+  for (let time = 1, tries = 0; time <= times; tries++) {
+    if (tries === TRIES_PER_FAILOVER * times) throw new Error('the leader keeps changing without a fault')
+    const leader = await cluster.leader()
+    const clients = startWriters(cluster, leader)
+    try {
+      await sleep(STEADY_MS)
+      if ((await cluster.leader()) !== leader) continue
+      const faultMs = performance.now()
+      const heal = await fault(bench, cluster, leader)
+      const gaps = await measureWriteGaps(
+        clients.map(({ acknowledgedMs }) => acknowledgedMs),
+        faultMs,
+      )
+      await heal()
+      for (const [i, { role }] of clients.entries()) all[role].push(gaps[i]!)
+      bench.progress(`${what} ${time++} of ${times}: gaps ${gaps.map(Math.round).join(' ')} ms`)
+    } finally {
+      await Promise.all(clients.map((client) => client.close()))
+    }
+  }
+  return all
+}
+
+function figures(what: string, gaps: Gaps, medianMs: number, worstMs: number): Figure[] {
+  const figure = (name: string, value: number, times: number): Figure => ({
+    name,
+    value,
+    unit: 'ms',
+    target: { sense: 'at most', times, of: 'absolute' },
+  })
+  return ROLES.flatMap((role) => [
+    figure(`${what}: write gap at the ${role}, median`, median(gaps[role]), medianMs),
+    figure(`${what}: write gap at the ${role}, max`, Math.max(...gaps[role]), worstMs),
+  ])
 }
 
 export const failover: Scenario = {

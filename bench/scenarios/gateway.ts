@@ -6,17 +6,13 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { NODE_FLAGS } from '#server/cli/process/node-flags.js'
 import { closedLoop, type Done, type LoadResult } from '../load/driver.js'
-import { type CpuSource, cpuOfAll, measureCpu } from '../measure/cpu.js'
-import { median } from '../measure/latency.js'
+import { figureFrom, type Load, measureSteady, type Window } from '../load/steady-load.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import { hasNginx, startNginx } from '../system/nginx.js'
 
 const KEYS = 10_000
 const CONNECTIONS = 32
-const ROUNDS = 5
-/** A count instead of a time, so that the JIT compiler finishes on a slow machine too. */
-const WARM_UP_REQUESTS = 50_000
 const SECRET = 's'.repeat(64)
 const SECRET_HEADER = 'Leasehold-Gateway-Secret'
 const CHECK = '/v1/check/bench?header=x-api-key&timeoutMs=10000'
@@ -25,8 +21,8 @@ const QUOTA = { perKey: true, bandwidths: [{ tokens: 1_000_000, perMs: 86_400_00
 
 let nextKey = 0
 
-/** Sends requests for all keys in turn, one at a time on each connection. Throws unless every response is a 204. */
-async function load(port: number, path: string, inFlight: number, seconds: number): Promise<LoadResult> {
+/** Sends requests for all keys in turn, one at a time on each connection. Any response but a 204 is a failure. */
+async function send(port: number, path: string, inFlight: number, window: Window): Promise<LoadResult> {
   const head = `GET ${path} HTTP/1.1\r\nHost: bench\r\n${SECRET_HEADER}: ${SECRET}\r\nX-Api-Key: ${'k'.repeat(32)}`
   const waiting: Done[] = []
   const sockets = Array.from({ length: inFlight }, (_, lane) =>
@@ -39,9 +35,7 @@ async function load(port: number, path: string, inFlight: number, seconds: numbe
     sockets[lane]!.write(`${head}${nextKey++ % KEYS}\r\n\r\n`, 'latin1')
   }
   try {
-    const result = await closedLoop({ unit, inFlight, seconds, warmSeconds: 0 })
-    if (result.failed > 0) throw new Error(`${result.failed} requests for ${path} were not admitted`)
-    return result
+    return await closedLoop({ unit, inFlight, ...window })
   } finally {
     for (const socket of sockets) socket.destroy()
   }
@@ -49,36 +43,34 @@ async function load(port: number, path: string, inFlight: number, seconds: numbe
 
 interface Target {
   readonly port: number
-  readonly cpu: CpuSource
+  readonly pid: number
 }
 
 async function compareCpu(bench: Bench, bare: Target, leader: Target): Promise<Figure[]> {
-  const measure = async ({ port, cpu }: Target) =>
-    // CPU time has a resolution of 10 ms, so a very short load can measure 0.
-    Math.max(0.01, (await measureCpu(cpu, () => load(port, CHECK, CONNECTIONS, bench.seconds / 2))).serverUs)
-  const [bareUs, checkUs]: [number[], number[]] = [[], []]
-  for (const { port } of [bare, leader])
-    for (let sent = 0; sent < WARM_UP_REQUESTS / bench.shrink; )
-      sent += (await load(port, CHECK, CONNECTIONS, bench.seconds / 2)).ended
-  for (let round = 1; round <= ROUNDS; round++) {
-    const [one, other] = [await measure(bare), await measure(leader)]
-    bench.progress(`round ${round}: bare ${one.toFixed(1)} us, check ${other.toFixed(1)} us`)
-    bareUs.push(one)
-    checkUs.push(other)
-  }
-  const ratios = checkUs.map((us, round) => us / bareUs[round]!)
-  bench.note(
-    `${KEYS} API keys on ${CONNECTIONS} connections, with a secret. Both servers get the same requests. Ratio in each round: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}.`,
-  )
+  const load = (name: string, { port, pid }: Target): Load => ({
+    name,
+    pids: [pid],
+    main: 'serverUs',
+    run: (window) => send(port, CHECK, CONNECTIONS, window),
+  })
+  const [request, check] = await measureSteady(bench, [load('bare node:http', bare), load('check', leader)])
+  bench.note(`${KEYS} API keys on ${CONNECTIONS} connections, with a secret. Both servers get the same requests.`)
+  // CPU time has a resolution of 10 ms, so a very short load can measure 0.
+  const ratio = check.serverUs / Math.max(0.01, request.serverUs)
   return [
-    { name: 'CPU time per request, bare node:http', value: median(bareUs), unit: 'us' },
-    { name: 'CPU time per check, leader', value: median(checkUs), unit: 'us' },
-    { name: 'check / bare', value: median(ratios), unit: 'x', target: { sense: 'at most', times: 2, of: 'absolute' } },
+    figureFrom('CPU time per request, bare node:http', request, 'serverUs'),
+    figureFrom('CPU time per check, leader', check, 'serverUs'),
+    { name: 'check / bare', value: ratio, unit: 'x', target: { sense: 'at most', times: 2, of: 'absolute' } },
   ]
 }
 
-/** `members` maps each role to its gateway port. */
-async function addedLatency(bench: Bench, backend: number, members: Record<string, number>): Promise<Figure[]> {
+/** `members` maps each role to its gateway port. `pids` are the processes behind nginx. */
+async function addedLatency(
+  bench: Bench,
+  backend: number,
+  members: Record<string, number>,
+  pids: readonly number[],
+): Promise<Figure[]> {
   const upstreams = Object.entries({ backend, ...members }).map(
     ([name, port]) => `upstream ${name} { server 127.0.0.1:${port}; keepalive 8; }`,
   )
@@ -89,12 +81,22 @@ async function addedLatency(bench: Bench, backend: number, members: Record<strin
   const common = 'proxy_http_version 1.1; proxy_set_header Connection ""; location / { proxy_pass http://backend; }'
   const nginx = await startNginx(bench.parent, upstreams.join(' '), `${common} ${locations.join(' ')}`)
   try {
-    const plain = (await load(nginx.port, '/', 1, bench.seconds)).latency
-    const figures: Figure[] = [{ name: 'nginx without a check, p50', value: plain.p50, unit: 'ms' }]
-    for (const role of Object.keys(members)) {
-      const { latency } = await load(nginx.port, `/${role}`, 1, bench.seconds)
+    const load = (name: string, path: string): Load => ({
+      name,
+      pids,
+      main: 'p50',
+      run: (window) => send(nginx.port, path, 1, window),
+    })
+    const roles = Object.keys(members)
+    const [plain, ...checks] = await measureSteady(bench, [
+      load('nginx without a check', '/'),
+      ...roles.map((role) => load(`nginx with a check, ${role}`, `/${role}`)),
+    ])
+    const figures = [figureFrom('nginx without a check, p50', plain, 'p50')]
+    for (const [i, role] of roles.entries()) {
+      figures.push(figureFrom(`nginx with a check, ${role}, p50`, checks[i]!, 'p50'))
       for (const at of ['p50', 'p99'] as const)
-        figures.push({ name: `added by a check, ${role}, ${at}`, value: latency[at] - plain[at], unit: 'ms' })
+        figures.push({ name: `added by a check, ${role}, ${at}`, value: checks[i]![at] - plain[at], unit: 'ms' })
     }
     bench.note('Latency is measured through nginx with one request in flight, minus the same without auth_request.')
     return figures
@@ -125,10 +127,11 @@ export const gateway: Scenario = {
       if (!created.ok) throw new Error(`cannot create the quota: ${await created.text()}`)
       const figures = await compareCpu(
         bench,
-        { port: barePort, cpu: cpuOfAll([bare.pid!]) },
-        { port: ports.leader, cpu: cpuOfAll([leader.pid]) },
+        { port: barePort, pid: bare.pid! },
+        { port: ports.leader, pid: leader.pid },
       )
-      if (hasNginx()) return [...figures, ...(await addedLatency(bench, barePort, ports))]
+      const pids = [bare.pid!, ...cluster.servers.map(({ pid }) => pid)]
+      if (hasNginx()) return [...figures, ...(await addedLatency(bench, barePort, ports, pids))]
       bench.progress('SKIPPED: the latency figures need nginx')
       bench.note('Latency was skipped: nginx is not installed.')
       return figures

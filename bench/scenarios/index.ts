@@ -13,6 +13,7 @@ import { onEtcd } from './etcd.js'
 import { expire } from './expire.js'
 import { etcdFailover, failover } from './failover.js'
 import { fairness } from './fairness.js'
+import { follower } from './follower.js'
 import { gateway } from './gateway.js'
 import { heavy } from './heavy.js'
 import { idle } from './idle.js'
@@ -22,6 +23,7 @@ import { memory } from './memory.js'
 import { million } from './million.js'
 import { overdraft } from './overdraft.js'
 import { overload } from './overload.js'
+import { peerFailover } from './peer-failover.js'
 import { peers } from './peers.js'
 import { push } from './push.js'
 import { quota } from './quota.js'
@@ -52,6 +54,7 @@ export const SCENARIOS: readonly Scenario[] = [
   peers,
   memory,
   quota,
+  follower,
   overdraft,
   fairness,
   keyed,
@@ -65,4 +68,5 @@ export const SCENARIOS: readonly Scenario[] = [
   slowdisk,
   onEtcd,
   etcdFailover,
+  peerFailover,
 ]

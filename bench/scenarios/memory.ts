@@ -1,6 +1,6 @@
 /**
  * Measures the resident memory of Leasehold and its competitors: idle after a fresh start, and with many locks held.
- * No garbage collection is forced, so the growth per lock includes whatever each runtime keeps in reserve.
+ * That growth includes whatever each runtime keeps in reserve, so Leasehold's live memory is measured too.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Competitor } from '../competitors/competitor.js'
@@ -18,13 +18,14 @@ const largestRssBytes = async (pids: readonly number[]): Promise<number> =>
 
 async function measure(bench: Bench, competitor: Competitor, locks: number): Promise<Figure[]> {
   const { name } = competitor
-  const cluster = await competitor.start(bench.parent, BENCH.connections, bench.profile)
+  const cluster = await competitor.start(bench.parent, BENCH.connections, { profile: bench.profile, inspect: true })
   const settledBytes = async (): Promise<number> => {
     await sleep(bench.seconds * 1_000)
     return largestRssBytes(cluster.pids)
   }
   try {
     const idle = await settledBytes()
+    const idleLive = await cluster.liveBytes?.()
     await cluster.hold(locks)
     const loaded = await settledBytes()
     bench.progress(`${name}: ${Math.round(idle / 1e6)} MB idle, ${Math.round(loaded / 1e6)} MB with ${locks} locks`)
@@ -33,6 +34,9 @@ async function measure(bench: Bench, competitor: Competitor, locks: number): Pro
       { name: `${name}: locks held`, value: loaded / 1e6, unit: 'MB' },
       { name: `${name}: growth per lock`, value: (loaded - idle) / locks, unit: 'bytes' },
     ]
+    const live = await cluster.liveBytes?.()
+    if (live !== undefined)
+      figures.push({ name: `${name}: live per lock`, value: (live - idleLive!) / locks, unit: 'bytes' })
     const { storePids = [] } = cluster
     if (storePids.length > 0)
       figures.push({ name: `${name}: store, locks held`, value: (await largestRssBytes(storePids)) / 1e6, unit: 'MB' })
@@ -52,7 +56,9 @@ export const memory: Scenario = {
     const figures: Figure[] = [{ name: 'locks', value: locks, unit: '' }]
     for (const competitor of COMPETITORS.filter((one) => isInstalled(bench, one)))
       figures.push(...(await measure(bench, competitor, locks)))
-    bench.note('Resident set size of the largest server process. Lock names have 40 bytes.')
+    bench.note(
+      'Resident set size of the largest server process. Live memory is heap and buffers after a full garbage collection. Lock names have 40 bytes.',
+    )
     return figures
   },
 }

@@ -1,6 +1,7 @@
 /** Report notes and targets shared by the scenarios. */
 
 import type { Competitor } from '../competitors/competitor.js'
+import { isLeasehold } from '../competitors/leasehold.js'
 import { BENCH } from '../limits.js'
 import type { LoadResult } from '../load/driver.js'
 import type { Target } from '../report/report.js'
@@ -24,8 +25,9 @@ export function skipIfUnavailable(bench: Bench, reason: string | null): boolean 
   return true
 }
 
-/** Whether the service can run here. If it cannot, notes that it was skipped. */
+/** Whether the service is wanted and can run here. If it cannot, notes that it was skipped. */
 export function isInstalled(bench: Bench, competitor: Competitor): boolean {
+  if (bench.skipPeers && !isLeasehold(competitor.name)) return false
   const missing = competitor.unavailableReason()
   if (missing === null) return true
   bench.progress(`SKIPPED: ${missing}`)

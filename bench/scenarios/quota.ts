@@ -3,13 +3,13 @@
  * Lua token bucket in Redis. Also measures log entries per second, at 1,000 decisions per second and at full speed.
  */
 import { type Client, createClient } from '@leasehold/client'
-import { ERRORS, OK } from '@leasehold/protocol'
 import { RedisServer, redis } from '../competitors/redis.js'
 import { BENCH } from '../limits.js'
-import { type Done, openLoop, type Unit } from '../load/driver.js'
-import { compare, type Decider, REDIS_ROUNDS } from '../load/side-by-side.js'
+import { openLoop, type Unit } from '../load/driver.js'
+import { compare, type Decider } from '../load/side-by-side.js'
 import { median } from '../measure/latency.js'
 import { openSessions, type RawSession } from '../raw/session.js'
+import { customerKeys, rawTakes } from '../raw/takes.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
@@ -69,39 +69,21 @@ async function measureClient(bench: Bench, client: Client): Promise<Figure[]> {
   ]
 }
 
-/** Each unit is one decision. A denial also counts as a success. */
-function takes(sessions: readonly RawSession[], quota: string): Unit {
-  return (lane: number, done: Done) => {
-    const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[lane % sessions.length]!.take(quota, 1, null, onReply)
-  }
-}
-
-/** Each unit is one decision on the per-key quota, cycling through the keys. */
-function keyedTakes(sessions: readonly RawSession[], keys: readonly string[]): Unit {
-  let next = 0
-  return (lane: number, done: Done) => {
-    next = (next + 1) % keys.length
-    const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
-    sessions[lane % sessions.length]!.take('bench/per-key', 1, keys[next]!, onReply)
-  }
-}
-
 async function measureServer(bench: Bench, { pid }: ServerProcess, sessions: readonly RawSession[]): Promise<Figure[]> {
   const other = isInstalled(bench, redis) ? await RedisServer.start(bench.parent, BENCH.connections, 'everysec') : null
   const inRedis = (keys: readonly string[], { tokens, burst }: typeof PER_KEY): Decider | null =>
     other && { unit: other.takes(keys, tokens, burst), pids: other.pids }
   try {
-    const shared = { unit: takes(sessions, 'bench/exact'), pids: [pid] }
+    const shared = { unit: rawTakes(sessions, 'bench/exact'), pids: [pid] }
     const figures = await compare(bench, 'shared quota', IN_FLIGHT, shared, inRedis(['bucket'], UNLIMITED))
     for (const count of KEYS) {
-      const keys = Array.from({ length: count }, (_, n) => `customer-${n}`)
+      const keys = customerKeys(count)
       const label = `per key, ${count.toLocaleString('en')} ${count === 1 ? 'key' : 'keys'}`
-      const perKey = { unit: keyedTakes(sessions, keys), pids: [pid] }
+      const perKey = { unit: rawTakes(sessions, 'bench/per-key', keys), pids: [pid] }
       figures.push(...(await compare(bench, label, IN_FLIGHT, perKey, inRedis(keys, PER_KEY))))
     }
     bench.note(
-      `Server-side decisions have ${IN_FLIGHT} in flight. Redis is one server with an fsync every second, and gets the same keys by pipelined EVALSHA. The two alternate for ${REDIS_ROUNDS} rounds; figures are medians over rounds.`,
+      `Server-side decisions have ${IN_FLIGHT} in flight. Redis is one server with an fsync every second, and gets the same keys by pipelined EVALSHA. Their rounds alternate.`,
     )
     return figures
   } finally {

@@ -1,0 +1,112 @@
+/** Measures loads in their steady state: warms each until it is flat, then runs rounds until they agree. */
+import { cpuOfAll, measureCpu } from '../measure/cpu.js'
+import { Latency, median } from '../measure/latency.js'
+import { ROUNDS, roundsAgree, warmUpState } from '../measure/steady.js'
+import { type Figure, formatNumber, type Steadiness } from '../report/report.js'
+import type { Bench } from '../scenario.js'
+import { closedLoop, type LoadResult, type Unit } from './driver.js'
+
+const UNITS = { perS: '/s', p50: 'ms', p99: 'ms', serverUs: 'us', driverPercent: '%' } as const
+type Statistic = keyof typeof UNITS
+type Statistics = Readonly<Record<Statistic, number>>
+
+/** The options that a load must pass on to its loop. */
+export interface Window {
+  readonly seconds: number
+  readonly warmSeconds: 0
+  readonly observe: (intendedMs: number, latencyMs: number) => void
+}
+
+export interface Load {
+  readonly name: string
+  /** The server processes. */
+  readonly pids: readonly number[]
+  /** The statistic on which the rounds must agree. */
+  readonly main: 'perS' | 'p50' | 'serverUs'
+  run(window: Window): Promise<LoadResult>
+}
+
+/** Medians over the counted rounds, except `p99`, which is over all operations of all rounds. */
+export interface Measured extends Statistics {
+  readonly main: Load['main']
+  readonly steadiness: Steadiness
+}
+
+/** A closed loop. With one unit in flight it measures latency, and otherwise throughput. */
+export function closedLoad(name: string, pids: readonly number[], unit: Unit, inFlight: number): Load {
+  const run = (window: Window): Promise<LoadResult> => closedLoop({ unit, inFlight, ...window })
+  return { name, pids, main: inFlight === 1 ? 'p50' : 'perS', run }
+}
+
+interface Round extends Statistics {
+  /** CPU time per operation, of the servers and the driver together. */
+  readonly cpuUs: number
+}
+
+async function runRound({ name, pids, run }: Load, seconds: number, latency?: Latency): Promise<Round> {
+  const observe = (_: number, latencyMs: number): void => latency?.record(latencyMs)
+  const cost = await measureCpu(cpuOfAll(pids), () => run({ seconds, warmSeconds: 0, observe }))
+  const { load, serverUs, driverUs, driverPercent, elapsedS } = cost
+  if (load.failed + load.unfinished > 0)
+    throw new Error(`${name}: ${load.failed} operations failed, and ${load.unfinished} did not finish`)
+  const { p50, p99 } = load.latency
+  // The last operations and their time both count. A cutoff would favor the service that completes smaller batches.
+  return { perS: load.ended / elapsedS, p50, p99, serverUs, driverPercent, cpuUs: serverUs + driverUs }
+}
+
+async function warmUp(load: Load, seconds: number): Promise<Steadiness['warmUp']> {
+  const cpuUs: number[] = []
+  while (warmUpState(cpuUs) === 'warming') cpuUs.push((await runRound(load, seconds)).cpuUs)
+  return { seconds: cpuUs.length * seconds, flat: warmUpState(cpuUs) === 'flat', cpuUs }
+}
+
+/**
+ * Measures each load for `seconds`, divided into rounds. The windows of the warm-up are as long as a round. Several
+ * loads alternate, so that changes in the machine's speed affect them alike. Throws if an operation fails.
+ */
+export async function measureSteady<const Loads extends readonly Load[]>(
+  { seconds, progress }: Pick<Bench, 'seconds' | 'progress'>,
+  loads: Loads,
+): Promise<{ [I in keyof Loads]: Measured }> {
+  const roundSeconds = seconds / ROUNDS.counted
+  const runs = []
+  for (const load of loads)
+    runs.push({ load, warmUp: await warmUp(load, roundSeconds), rounds: [] as Round[], latency: new Latency() })
+  const counted = (rounds: readonly Round[], statistic: Statistic): number[] =>
+    rounds.slice(-ROUNDS.counted).map((round) => round[statistic])
+  for (let round = 1; round <= ROUNDS.max; round++) {
+    for (const { load, rounds, latency } of runs) rounds.push(await runRound(load, roundSeconds, latency))
+    if (round >= ROUNDS.counted && runs.every(({ load, rounds }) => roundsAgree(counted(rounds, load.main)))) break
+  }
+  return runs.map(({ load: { name, main }, warmUp, rounds, latency }): Measured => {
+    const of = (statistic: Statistic): number => median(counted(rounds, statistic))
+    progress(
+      `${name}: ${formatNumber(of(main))} ${UNITS[main]}, after a warm-up of ${formatNumber(warmUp.seconds)} s and ${rounds.length} rounds`,
+    )
+    return {
+      perS: of('perS'),
+      p50: of('p50'),
+      p99: latency.percentiles().p99,
+      serverUs: of('serverUs'),
+      driverPercent: of('driverPercent'),
+      main,
+      steadiness: { warmUp, rounds: rounds.map((round) => round[main]) },
+    }
+  }) as { [I in keyof Loads]: Measured }
+}
+
+/** One statistic as a figure. The load's main statistic carries the warm-up and the rounds. */
+export function figureFrom(name: string, measured: Measured, statistic: Statistic): Figure {
+  const { main, steadiness } = measured
+  return { name, value: measured[statistic], unit: UNITS[statistic], ...(statistic === main && { steadiness }) }
+}
+
+export function loadFigures(name: string, measured: Measured): Figure[] {
+  return [
+    figureFrom(name, measured, 'perS'),
+    figureFrom(`${name}, p50`, measured, 'p50'),
+    figureFrom(`${name}, p99`, measured, 'p99'),
+    figureFrom(`${name}, server CPU each`, measured, 'serverUs'),
+    figureFrom(`${name}, driver CPU`, measured, 'driverPercent'),
+  ]
+}

@@ -1,0 +1,20 @@
+/** Rate-limit decisions over raw sessions. Each unit is one decision, and a denial also counts as a success. */
+import { ERRORS, OK } from '@leasehold/protocol'
+import type { Unit } from '../load/driver.js'
+import type { RawSession } from './session.js'
+
+export const customerKeys = (count: number): string[] => Array.from({ length: count }, (_, n) => `customer-${n}`)
+
+/** Cycles through the keys. Omit them unless the quota is per-key. */
+export function rawTakes(
+  sessions: readonly RawSession[],
+  quota: string,
+  keys: readonly (string | null)[] = [null],
+): Unit {
+  let next = 0
+  return (lane, done) => {
+    next = (next + 1) % keys.length
+    const onReply = (code: number) => done(code === OK || code === ERRORS.QUOTA_EXCEEDED.wire)
+    sessions[lane % sessions.length]!.take(quota, 1, keys[next]!, onReply)
+  }
+}
