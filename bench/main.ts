@@ -1,6 +1,6 @@
 /**
  * Entry point of `npm run bench`: runs scenarios against real server processes and prints a report. Exit codes: 0 on
- * success, 1 if a run failed or (with --assert) a target was missed, 2 for a usage error.
+ * success, 1 if a run failed, was not fit to publish or (with --assert) missed a target, 2 for a usage error.
  */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -8,7 +8,10 @@ import { join } from 'node:path'
 import { BENCH } from './limits.js'
 import { profileDriver, profilesText } from './measure/profile.js'
 import { type Options, parseOptions, UsageError, usage } from './options.js'
+import { comparisonText } from './publish/compare.js'
 import { publish } from './publish/publish.js'
+import { Refusal } from './publish/refusals.js'
+import { readReport } from './publish/results.js'
 import { machineInfo } from './report/machine-info.js'
 import { machineText, type Report, reportFiles, type ScenarioReport, scenarioText } from './report/report.js'
 import { runScenario } from './run.js'
@@ -50,6 +53,10 @@ async function run(options: Options): Promise<number> {
   return options.assert && !met ? 1 : 0
 }
 
+async function compare(a: string, b: string): Promise<void> {
+  process.stdout.write(comparisonText(await readReport(a), await readReport(b)))
+}
+
 async function main(argv: readonly string[]): Promise<number> {
   const excluded = SCENARIOS.filter((scenario) => scenario.optIn).map(({ name }) => name)
   const help = usage(
@@ -62,10 +69,15 @@ async function main(argv: readonly string[]): Promise<number> {
       SCENARIOS.map(({ name }) => name),
     )
     if (options === null) process.stdout.write(`${help}\n`)
+    else if ('compare' in options) await compare(...options.compare)
     else if ('measure' in options) await publish(options)
     else return await (wantsNetwork(options) ? rerunInNetwork(NETWORK_MEMBERS) : run(options))
     return 0
   } catch (error) {
+    if (error instanceof Refusal) {
+      process.stderr.write(`cannot publish: ${error.message}\n`)
+      return 1
+    }
     if (!(error instanceof UsageError)) throw error
     process.stderr.write(`${error.message}\n\n${help}\n`)
     return 2

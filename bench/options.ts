@@ -19,6 +19,8 @@ export interface Options {
   readonly assert: boolean
   /** Divides the scenarios' sizes, for a quick trial. Targets mean little if it is above 1. */
   readonly shrink: number
+  /** Leave out etcd, ZooKeeper and Redis. */
+  readonly skipPeers: boolean
 }
 
 /** The options of --publish and --render. */
@@ -28,8 +30,14 @@ export interface PublishOptions {
   /** Overrides the planned length of every load, for a trial. */
   readonly seconds: number | undefined
   readonly shrink: number
+  readonly skipPeers: boolean
   /** The file with the raw results. Undefined for the default. */
   readonly json: string | undefined
+}
+
+export interface CompareOptions {
+  /** The paths of two saved reports. */
+  readonly compare: readonly [string, string]
 }
 
 export class UsageError extends Error {
@@ -38,14 +46,15 @@ export class UsageError extends Error {
 
 export function usage(scenarios: readonly (readonly [string, string])[], excluded: readonly string[]): string {
   return [
-    'Usage: npm run bench -- SCENARIO [--seconds S] [--minutes M] [--repeats N] [--json FILE] [--markdown FILE] [--members 1 or 3] [--assert] [--profile DIR] [--shrink N]',
-    '       npm run bench -- --publish [--json FILE] [--seconds S] [--shrink N]',
+    'Usage: npm run bench -- SCENARIO [--seconds S] [--minutes M] [--repeats N] [--json FILE] [--markdown FILE] [--members 1 or 3] [--assert] [--profile DIR] [--shrink N] [--skip-peers]',
+    '       npm run bench -- --publish [--json FILE] [--seconds S] [--shrink N] [--skip-peers]',
     '       npm run bench -- --render [--json FILE]',
+    '       npm run bench -- --compare FILE FILE',
     '',
     ...scenarios.map(([name, about]) => `  ${name.padEnd(8)} ${about}`),
     `  all      all of the above in order, except ${excluded.join(', ')}`,
     '',
-    `--seconds S      measured seconds per load (default ${BENCH.secondsDefault}), after a warm-up half as long (contend: equally long)`,
+    `--seconds S      measured seconds per load (default ${BENCH.secondsDefault}), after a warm-up`,
     '--minutes M      length of the sustained load in "etcd"',
     `--repeats N      runs per scenario, each with its own baseline; medians are reported (default ${BENCH.repeats} or 1, by scenario)`,
     '--json FILE      also write the report as JSON',
@@ -54,8 +63,10 @@ export function usage(scenarios: readonly (readonly [string, string])[], exclude
     '--assert         exit with code 1 if a target is missed',
     '--profile DIR    write CPU profiles of the driver and the servers, and print their top functions (skews the figures)',
     '--shrink N       divide scenario sizes by N for a quick trial (targets then mean little)',
-    '--publish        measure the figures of docs/concepts/performance.md, and rewrite its tables and charts',
+    '--skip-peers     measure only Leasehold (--publish then saves its results, and rewrites nothing)',
+    '--publish        measure the figures of docs/concepts/performance.md and the README, and rewrite their tables and charts',
     '--render         rewrite them from the results that --publish saved (default bench/results/published.json)',
+    '--compare        print the figures of two JSON files side by side',
   ].join('\n')
 }
 
@@ -80,11 +91,17 @@ const FLAGS = {
   assert: { type: 'boolean' },
   publish: { type: 'boolean' },
   render: { type: 'boolean' },
+  compare: { type: 'boolean' },
+  'skip-peers': { type: 'boolean' },
   help: { type: 'boolean' },
 } as const
 
 /** The other flags that each mode accepts. */
-const MODE_FLAGS = { publish: ['json', 'seconds', 'shrink'], render: ['json'] }
+const MODE_FLAGS: Readonly<Record<'publish' | 'render' | 'compare', readonly string[]>> = {
+  publish: ['json', 'seconds', 'shrink', 'skip-peers'],
+  render: ['json'],
+  compare: [],
+}
 
 function scenarioProblems([scenario, ...more]: readonly string[], scenarios: readonly string[]): string[] {
   const problems: string[] = []
@@ -100,13 +117,19 @@ function modeProblems(
   positionals: readonly string[],
 ): string[] {
   const extra = flags.filter((flag) => flag !== mode && flag in FLAGS && !MODE_FLAGS[mode].includes(flag))
-  return [...extra.map((flag) => `--${flag}`), ...positionals].map(
+  const problems = [...extra.map((flag) => `--${flag}`), ...(mode === 'compare' ? [] : positionals)].map(
     (what) => `--${mode}: cannot be combined with ${what}`,
   )
+  if (mode === 'compare' && positionals.length !== 2)
+    problems.push(`--compare: expects two files, got ${positionals.length}`)
+  return problems
 }
 
 /** Returns null for --help. Throws UsageError for invalid arguments. */
-export function parseOptions(argv: readonly string[], scenarios: readonly string[]): Options | PublishOptions | null {
+export function parseOptions(
+  argv: readonly string[],
+  scenarios: readonly string[],
+): Options | PublishOptions | CompareOptions | null {
   const { values, positionals, tokens } = parseArgs({
     args: [...argv],
     options: FLAGS,
@@ -124,7 +147,7 @@ export function parseOptions(argv: readonly string[], scenarios: readonly string
   for (const token of tokens)
     if (token.kind === 'option' && !(token.name in FLAGS)) problems.push(`${token.rawName}: unknown flag`)
 
-  const mode = (['publish', 'render'] as const).find((flag) => values[flag] !== undefined)
+  const mode = (['publish', 'render', 'compare'] as const).find((flag) => values[flag] !== undefined)
   problems.push(
     ...(mode === undefined
       ? scenarioProblems(positionals, scenarios)
@@ -133,7 +156,7 @@ export function parseOptions(argv: readonly string[], scenarios: readonly string
   const members = text('members')
   if (members !== undefined && members !== '1' && members !== '3')
     problems.push(`--members: expects 1 or 3, got "${members}"`)
-  for (const flag of ['assert', 'publish', 'render'])
+  for (const flag of ['assert', 'publish', 'render', 'compare', 'skip-peers'])
     if (typeof values[flag] === 'string') problems.push(`--${flag}: takes no value`)
 
   const seconds = parseNumber(text('seconds'), 'seconds', [0.1, BENCH.secondsMax, false], problems)
@@ -144,17 +167,18 @@ export function parseOptions(argv: readonly string[], scenarios: readonly string
   const markdown = text('markdown')
   const profile = text('profile')
   if (problems.length > 0) throw new UsageError(problems.join('\n'))
-  if (mode !== undefined) return { measure: mode === 'publish', seconds, shrink: shrink ?? 1, json }
+  if (mode === 'compare') return { compare: [positionals[0]!, positionals[1]!] }
+  const common = { shrink: shrink ?? 1, skipPeers: values['skip-peers'] === true, json }
+  if (mode !== undefined) return { measure: mode === 'publish', seconds, ...common }
   return {
     scenario: positionals[0]!,
     seconds: seconds ?? BENCH.secondsDefault,
     minutes,
     repeats,
     members: members === undefined ? undefined : Number(members),
-    json,
     markdown,
     profile,
     assert: values.assert === true,
-    shrink: shrink ?? 1,
+    ...common,
   }
 }

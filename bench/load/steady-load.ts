@@ -23,6 +23,8 @@ export interface Load {
   readonly pids: readonly number[]
   /** The statistic on which the rounds must agree. */
   readonly main: 'perS' | 'p50' | 'serverUs'
+  /** The length of the warm-up's windows. Default: that of a round. */
+  readonly windowSeconds?: number
   run(window: Window): Promise<LoadResult>
 }
 
@@ -61,8 +63,8 @@ async function warmUp(load: Load, seconds: number): Promise<Steadiness['warmUp']
 }
 
 /**
- * Measures each load for `seconds`, divided into rounds. The windows of the warm-up are as long as a round. Several
- * loads alternate, so that changes in the machine's speed affect them alike. Throws if an operation fails.
+ * Measures each load for `seconds`, divided into rounds. Several loads alternate, so that changes in the machine's
+ * speed affect them alike. Throws if an operation fails.
  */
 export async function measureSteady<const Loads extends readonly Load[]>(
   { seconds, progress }: Pick<Bench, 'seconds' | 'progress'>,
@@ -71,7 +73,12 @@ export async function measureSteady<const Loads extends readonly Load[]>(
   const roundSeconds = seconds / ROUNDS.counted
   const runs = []
   for (const load of loads)
-    runs.push({ load, warmUp: await warmUp(load, roundSeconds), rounds: [] as Round[], latency: new Latency() })
+    runs.push({
+      load,
+      warmUp: await warmUp(load, load.windowSeconds ?? roundSeconds),
+      rounds: [] as Round[],
+      latency: new Latency(),
+    })
   const counted = (rounds: readonly Round[], statistic: Statistic): number[] =>
     rounds.slice(-ROUNDS.counted).map((round) => round[statistic])
   for (let round = 1; round <= ROUNDS.max; round++) {

@@ -3,7 +3,7 @@ import { median } from './latency.js'
 
 export const WARM_UP = {
   windowsMin: 6,
-  windowsMax: 60,
+  windowsMax: 40,
   /** A smaller fall in CPU time per operation counts as flat. */
   fallMax: 0.05,
 } as const

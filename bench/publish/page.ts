@@ -1,18 +1,22 @@
-/** Renders the generated regions of the performance page, and its charts. To add a table, add an entry to REGIONS. */
-import { leaseholdOnEtcd } from '../competitors/leasehold.js'
+/** Renders the generated regions of the performance page and the README, and the charts. To add a table, add an entry to REGIONS. */
+import { etcd } from '../competitors/etcd.js'
+import { isLeasehold, leaseholdCluster, leaseholdOnEtcd, leaseholdSingle } from '../competitors/leasehold.js'
+import { zookeeper } from '../competitors/zookeeper.js'
 import { type BarPanel, renderBars } from '../report/bar-chart.js'
-import { formatNumber, markdownRow } from '../report/report.js'
+import { formatNumber, markdownRow, unfinishedWarmUps } from '../report/report.js'
 import { renderSvg } from '../report/svg-chart.js'
 import { GOODPUT_CHART } from '../scenarios/overload-charts.js'
 import { FIXED_RATE_PER_S, ON_ETCD_RATIO } from '../scenarios/peers.js'
+import { problemsOf } from './refusals.js'
 import { figureOf, hasFigure, type Results, scenarioOf } from './results.js'
 
 /** Returns a formatted figure. */
 type Cell = (scenario: string, figure: string) => string
 type Region = (cell: Cell, results: Results) => string
 
-const CLUSTER = 'Leasehold, 3 members'
+const CLUSTER = leaseholdCluster.name
 const ON_ETCD = leaseholdOnEtcd.name
+const FAILOVER_SCENARIOS: Readonly<Record<string, string>> = { [CLUSTER]: 'failover', [ON_ETCD]: 'etcd-failover' }
 const FIXED_RATE = `${formatNumber(FIXED_RATE_PER_S)}/s`
 
 function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -30,32 +34,46 @@ function serviceTable({ services }: Results, head: readonly string[], row: (serv
 const latency = (cell: Cell, scenario: string, load: string): string =>
   `${cell(scenario, `${load}, p50`)}/${cell(scenario, `${load}, p99`)}`
 
+/** The cell, or a dash if the service has no such figure. */
+const optional = (cell: Cell, results: Results, scenario: string, figure: string): string =>
+  hasFigure(results, scenario, figure) ? cell(scenario, figure) : '-'
+
+/** The lines that must precede figures that are not fit to publish. */
+function warning(results: Results): string[] {
+  if (results.trial) return ['**These figures come from a shortened trial run, and are not representative.**', '']
+  const problems = problemsOf(results)
+  return problems.length === 0 ? [] : [`**Some figures are unreliable:** ${problems.join('. Also, ')}.`, '']
+}
+
 const headline: Region = (cell) =>
   [
     `- **${cell('peers', `${CLUSTER}: cycles, 512 in flight`)} lock cycles/s** (acquire and release) on three members`,
-    `- **${cell('lease', 'acquire, 1 in flight, p50')} ms** for an uncontended acquire (median)`,
-    `- **${cell('failover', 'leader killed: write gap per client, median')} ms** without writes when the leader is killed (median)`,
+    `- **${cell('peers', `${CLUSTER}: cycles, 1 in flight, p50`)} ms** for a lone cycle at the leader, ` +
+      `${cell('peers', `${CLUSTER}: cycles at a follower, 1 in flight, p50`)} ms at a follower, and ` +
+      `${cell('peers', `${CLUSTER}: cold cycles, p50`)} ms just after a start (medians)`,
+    `- **${cell('failover', 'leader killed: write gap at the leader, median')} ms** without writes when the leader is killed (median)`,
     `- **${cell('quota', 'tryTake()')} ns** for a local rate-limit decision`,
   ].join('\n')
 
 const setup: Region = (_, results) => {
-  const { at, command, durationS, machine, services, trial } = results
+  const { at, command, durationS, machine, services, busyCores } = results
   const versions = [`Node ${machine.node}`, ...services.flatMap(({ version }) => version ?? [])]
   const { syncedBatchMs } = scenarioOf(results, 'peers').raw
   return [
-    ...(trial ? ['**These figures come from a shortened trial run, and are not representative.**', ''] : []),
+    ...warning(results),
     `- Run: \`${command}\`, ${at.slice(0, 10)}, ${Math.round(durationS)} s, revision ${machine.revision}`,
     `- Hardware: ${machine.cores} cores (${machine.cpu}), ${Math.round(machine.memoryMB / 1_000)} GB, ${formatNumber(syncedBatchMs)} ms per synced write`,
-    `- System: ${machine.platform}, initial load average ${machine.loadAverage.toFixed(1)}`,
+    `- System: ${machine.platform}, with other processes using at most ${Math.max(...busyCores).toFixed(2)} cores between scenarios`,
     `- Versions: ${versions.join(', ')}`,
+    ...results.scenarios.flatMap(unfinishedWarmUps).map((text) => `- Time limit: ${text}`),
   ].join('\n')
 }
 
 const throughput: Region = (cell, results) =>
   serviceTable(results, ['Cycles/s, 64 in flight', 'Cycles/s, 512 in flight', 'Renewals/s'], (service) =>
-    ['cycles, 64 in flight', 'cycles, 512 in flight', 'renewals'].map((load) => {
+    ['cycles, 64 in flight', 'cycles, 512 in flight', 'renewals, 512 in flight'].map((load) => {
       const name = `${service}: ${load}`
-      if (load === 'renewals' && !hasFigure(results, 'peers', name)) return '-'
+      if (load.startsWith('renewals') && !hasFigure(results, 'peers', name)) return '-'
       return `${cell('peers', name)} (${Math.round(figureOf(results, 'peers', `${name}, driver CPU`))}%)`
     }),
   )
@@ -63,37 +81,117 @@ const throughput: Region = (cell, results) =>
 const etcdRatio: Region = (_, results) =>
   `At 512 in flight, Leasehold on etcd completes **${figureOf(results, 'peers', ON_ETCD_RATIO).toFixed(1)}x** the cycles of the same etcd used directly.`
 
-const library: Region = (cell, results) =>
-  `Through the client library, one process gets ${formatNumber(figureOf(results, 'lease', 'commands, 512 in flight') / 2)} cycles/s ` +
-  `from three members, and an uncontended acquire\ntakes ${cell('lease', 'acquire, 1 in flight, p50')} ms (p99: ${cell('lease', 'acquire, 1 in flight, p99')} ms). ` +
-  `Checking a held lease with \`remainingMs()\` is local and takes ${cell('check', 'remainingMs()')} ns.`
+const library: Region = (cell) => {
+  const rows = [CLUSTER, ON_ETCD].map((service) => [
+    service,
+    cell('peers', `${service}: library cycles, 512 in flight`),
+    latency(cell, 'peers', `${service}: library cycles, 1 in flight`),
+  ])
+  return [
+    table(['Client library, one process', 'Cycles/s, 512 in flight', 'Lone cycle, p50/p99 ms'], rows),
+    `Checking a held lease with \`remainingMs()\` is local and takes ${cell('check', 'remainingMs()')} ns.`,
+  ].join('\n\n')
+}
 
 const latencies: Region = (cell, results) =>
-  serviceTable(results, ['Uncontended, p50/p99 ms', `At ${FIXED_RATE}, p50/p99 ms`], (service) =>
-    ['1 in flight', 'open loop'].map((load) => latency(cell, 'peers', `${service}: cycles, ${load}`)),
+  serviceTable(results, ['Lone, at the leader', 'Lone, at a follower', 'Lone, cold', `At ${FIXED_RATE}`], (service) =>
+    ['cycles, 1 in flight', 'cycles at a follower, 1 in flight', 'cold cycles', 'cycles, open loop'].map((load) => {
+      const name = `${service}: ${load}`
+      return load.includes('follower') && !hasFigure(results, 'peers', name) ? '-' : latency(cell, 'peers', name)
+    }),
   )
 
-const failover: Region = (cell) =>
-  table(
-    ['Engine', 'Leader', 'Median, ms', 'Worst, ms'],
-    Object.entries({ Raft: 'failover', etcd: 'etcd-failover' }).flatMap(([engine, scenario]) =>
-      ['killed', 'paused'].map((fault) => [
-        engine,
-        fault,
-        ...['median', 'max'].map((statistic) => cell(scenario, `leader ${fault}: write gap per client, ${statistic}`)),
-      ]),
+const FAULTS = ['killed', 'paused']
+
+/** `role` is where Leasehold's client is connected. The peers' client is connected to every member. */
+function writeGap(cell: Cell, service: string, fault: string, statistic: string, role = 'leader'): string {
+  const scenario = FAILOVER_SCENARIOS[service]
+  return scenario === undefined
+    ? cell('peer-failover', `${service}: leader ${fault}: write gap, ${statistic}`)
+    : cell(scenario, `leader ${fault}: write gap at the ${role}, ${statistic}`)
+}
+
+const failover: Region = (cell) => {
+  const row = (service: string, client: string, role?: string): string[] => [
+    service,
+    client,
+    ...FAULTS.map((fault) =>
+      ['median', 'max'].map((statistic) => writeGap(cell, service, fault, statistic, role)).join('/'),
     ),
+  ]
+  return table(
+    ['Service', 'Client at', 'Leader killed, median/worst ms', 'Leader paused, median/worst ms'],
+    [
+      ...[CLUSTER, ON_ETCD].flatMap((service) => [row(service, 'the leader'), row(service, 'a follower', 'follower')]),
+      ...[etcd, zookeeper].map(({ name }) => row(name, 'every member')),
+    ],
   )
+}
 
 const memory: Region = (cell, results) =>
-  serviceTable(results, ['Idle, MB', `${cell('memory', 'locks')} locks, MB`, 'Bytes per lock'], (service) =>
-    ['idle', 'locks held', 'growth per lock'].map((figure) => cell('memory', `${service}: ${figure}`)),
+  serviceTable(
+    results,
+    ['Idle, MB', `${cell('memory', 'locks')} locks, MB`, 'Resident bytes per lock', 'Live bytes per lock'],
+    (service) => [
+      ...['idle', 'locks held', 'growth per lock'].map((figure) => cell('memory', `${service}: ${figure}`)),
+      isLeasehold(service) ? cell('memory', `${service}: live per lock`) : '-',
+    ],
   ) +
   `\n\nThe row for ${ON_ETCD} excludes etcd, whose largest node uses ${cell('memory', `${ON_ETCD}: store, locks held`)} MB with the locks held.`
 
+const ROLES = Object.entries({ leader: 'at the leader', follower: 'at a follower' })
+
+const follower: Region = (cell) =>
+  table(
+    ['Per-key decisions, three members', 'Decisions/s, 64 in flight', 'Lone decision, p50/p99 ms'],
+    ROLES.map(([role, where]) => [
+      where,
+      cell('follower', `${role}: decisions, 64 in flight`),
+      latency(cell, 'follower', `${role}: decisions, 1 in flight`),
+    ]),
+  )
+
+const gateway: Region = (cell) =>
+  `A check costs the leader ${cell('gateway', 'CPU time per check, leader')} µs of CPU, **${cell('gateway', 'check / bare')}x** ` +
+  `the ${cell('gateway', 'CPU time per request, bare node:http')} µs of a bare \`node:http\` server that answers 204.\n\n` +
+  table(
+    ['Latency added behind nginx, one request in flight', 'p50/p99 ms'],
+    ROLES.map(([role, where]) => [where, latency(cell, 'gateway', `added by a check, ${role}`)]),
+  )
+
+/** The README's table. */
+const summary: Region = (cell, results) => {
+  const replicated = [CLUSTER, ON_ETCD, etcd.name, zookeeper.name]
+  const services = results.services.map(({ name }) => name).filter((name) => name !== leaseholdSingle.name)
+  const rows = services.map((service) => [
+    isLeasehold(service) ? `**${service}**` : service,
+    cell('peers', `${service}: cycles, 512 in flight`),
+    cell('peers', `${service}: cycles, 1 in flight, p50`),
+    optional(cell, results, 'peers', `${service}: cycles at a follower, 1 in flight, p50`),
+    cell('peers', `${service}: cold cycles, p50`),
+    replicated.includes(service)
+      ? FAULTS.map((fault) => writeGap(cell, service, fault, 'median')).join(' / ')
+      : 'not replicated',
+  ])
+  const head = [
+    '',
+    'cycles/s, 512 in flight',
+    'one cycle at the leader, ms',
+    'at a follower, ms',
+    'just after a start, ms',
+    'leader killed / hung, ms',
+  ]
+  return [
+    ...warning(results),
+    table(head, rows),
+    '',
+    `Checking a held lock takes ${cell('check', 'remainingMs()')} ns, and a local rate-limit decision ${cell('quota', 'tryTake()')} ns.`,
+  ].join('\n')
+}
+
 const rateLimits: Region = (cell, results) => {
   const decisions = (label: string): string =>
-    `${cell('quota', `${label}: decisions`)} (${Math.round(figureOf(results, 'quota', `${label}: driver CPU`))}%)`
+    `${cell('quota', `${label}: decisions`)} (${Math.round(figureOf(results, 'quota', `${label}: decisions, driver CPU`))}%)`
   const onServer = ['shared quota', 'per key, 1,000 keys', 'per key, 1,000,000 keys']
   return table(
     ['Decisions/s', 'Leasehold', 'Redis'],
@@ -114,6 +212,8 @@ const REGIONS: Readonly<Record<string, Region>> = {
   failover,
   memory,
   'rate-limits': rateLimits,
+  follower,
+  gateway,
 }
 
 const REGION = /^(<!-- generated: (\S+) -->\n)[\s\S]*?^(<!-- end generated -->)/gm
@@ -129,10 +229,13 @@ export function replaceRegions(page: string, contents: ReadonlyMap<string, strin
   return replaced
 }
 
-export function renderPage(page: string, results: Results): string {
+function render(page: string, regions: typeof REGIONS, results: Results): string {
   const cell: Cell = (scenario, figure) => formatNumber(figureOf(results, scenario, figure))
-  return replaceRegions(page, new Map(Object.entries(REGIONS).map(([name, region]) => [name, region(cell, results)])))
+  return replaceRegions(page, new Map(Object.entries(regions).map(([name, region]) => [name, region(cell, results)])))
 }
+
+export const renderPage = (page: string, results: Results): string => render(page, REGIONS, results)
+export const renderReadme = (page: string, results: Results): string => render(page, { summary }, results)
 
 /** Returns the SVG charts by file name. */
 export function renderCharts(results: Results): ReadonlyMap<string, string> {
@@ -143,12 +246,12 @@ export function renderCharts(results: Results): ReadonlyMap<string, string> {
     bars: results.services.map(({ name }) => ({
       name,
       value: figureOf(results, scenario, `${name}: ${figure}`),
-      highlighted: name.startsWith('Leasehold'),
+      highlighted: isLeasehold(name),
     })),
   })
   const comparison = renderBars('Lock throughput, latency and memory by service', [
     panel('Lock cycles per second, 512 in flight (higher is better)', 'peers', 'cycles, 512 in flight'),
-    panel('Uncontended cycle, median ms (lower is better)', 'peers', 'cycles, 1 in flight, p50'),
+    panel('Lone cycle at the leader, median ms (lower is better)', 'peers', 'cycles, 1 in flight, p50'),
     panel(
       `MB per member with ${formatNumber(figureOf(results, 'memory', 'locks'))} locks (lower is better)`,
       'memory',

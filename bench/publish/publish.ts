@@ -1,4 +1,4 @@
-/** `--publish` and `--render`: measure the published scenarios in one run, and write the performance page and charts. */
+/** `--publish` and `--render`: measure the published scenarios in one run, and write the pages and charts. */
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -7,88 +7,122 @@ import { COMPETITORS } from '../competitors/index.js'
 import { BENCH } from '../limits.js'
 import { type PublishOptions, UsageError } from '../options.js'
 import { machineInfo } from '../report/machine-info.js'
-import { machineText, type ScenarioReport, scenarioText } from '../report/report.js'
+import { machineText, type ScenarioReport, scenarioText, unfinishedWarmUps } from '../report/report.js'
 import { cpuLimitUnavailable } from '../system/cpu-limit.js'
 import { runIsolated } from '../system/isolate.js'
-import { renderCharts, renderPage } from './page.js'
+import { hasNginx } from '../system/nginx.js'
+import { aimsText } from './aims.js'
+import { BUSY_CORES, sampleBusyCores, waitForIdle } from './idle.js'
+import { renderCharts, renderPage, renderReadme } from './page.js'
 import { PLAN } from './plan.js'
-import type { Results } from './results.js'
+import { problemsOf, Refusal, wrongNode } from './refusals.js'
+import { type Results, readReport } from './results.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const PAGE = join(ROOT, 'docs/concepts/performance.md')
+const README = join(ROOT, 'README.md')
 const IMAGES = join(ROOT, 'docs/images')
 /** Ignored by git. */
 const RESULTS = join(ROOT, 'bench/results/published.json')
 
 const print = (text: string): void => void process.stdout.write(`${text}\n`)
+const isTrial = ({ seconds, shrink }: PublishOptions): boolean => seconds !== undefined || shrink !== 1
 
-async function measure({ seconds, shrink }: PublishOptions): Promise<Results> {
-  const missing = [cpuLimitUnavailable(), ...COMPETITORS.map((one) => one.unavailableReason())].filter(
+async function checkPrerequisites(options: PublishOptions): Promise<void> {
+  const node = isTrial(options)
+    ? null
+    : wrongNode(process.versions.node, await readFile(join(ROOT, 'Dockerfile'), 'utf8'))
+  if (node !== null) throw new Refusal(`${node}\nUse that version, or add --seconds or --shrink for a trial.`)
+  const nginx = hasNginx() ? null : 'nginx is not on the PATH (Debian: nginx, in /usr/sbin)'
+  const missing = [cpuLimitUnavailable(), nginx, ...COMPETITORS.map((one) => one.unavailableReason())].filter(
     (why) => why !== null,
   )
   if (missing.length > 0) throw new UsageError(`--publish cannot measure every row:\n${missing.join('\n')}`)
+}
+
+/** Saves the results after each scenario, so that a failure loses none. Stops early if the machine is busy. */
+async function measure(options: PublishOptions, path: string): Promise<Results> {
+  const { seconds, shrink, skipPeers } = options
   const machine = machineInfo()
   print(`${machineText(machine)}\n`)
   const startMs = performance.now()
   const elapsedS = (): number => (performance.now() - startMs) / 1_000
+  const trial = isTrial(options)
+  const trialFlags =
+    (seconds === undefined ? '' : ` --seconds ${seconds}`) + (shrink === 1 ? '' : ` --shrink ${shrink}`)
+  const services = COMPETITORS.map((one) => ({ name: one.name, version: one.version() }))
   const scenarios: ScenarioReport[] = []
+  const checkIdle = (): Promise<number> => (trial ? sampleBusyCores() : waitForIdle())
+  const busyCores = [await checkIdle()]
+  const results = (): Results => ({
+    at: new Date().toISOString(),
+    command: `npm run bench -- --publish${trialFlags}${skipPeers ? ' --skip-peers' : ''}`,
+    trial,
+    complete: !skipPeers && scenarios.length === PLAN.length,
+    durationS: elapsedS(),
+    machine,
+    busyCores,
+    services,
+    scenarios,
+    met: scenarios.every(({ met }) => met),
+  })
+  await mkdir(dirname(path), { recursive: true })
   const parent = await mkdtemp(join(tmpdir(), 'leasehold-bench-'))
   try {
     for (const [i, step] of PLAN.entries()) {
+      if (!trial && busyCores.at(-1)! > BUSY_CORES) break
       print(`[${i + 1}/${PLAN.length}] ${step.scenario}, at ${Math.round(elapsedS())} s`)
-      const options = {
+      const run = {
         seconds: seconds ?? step.seconds,
         shrink: shrink * (step.shrink ?? 1),
-        members: step.members,
+        skipPeers,
+        members: undefined,
         repeats: 1,
         profile: undefined,
         baselineSamples: BENCH.baselineSamples,
       }
-      const report = await runIsolated({ scenario: step.scenario, options, parent })
-      scenarios.push(report)
-      print(scenarioText(report))
+      scenarios.push(await runIsolated({ scenario: step.scenario, options: run, parent }))
+      print(scenarioText(scenarios.at(-1)!))
+      busyCores.push(await checkIdle())
+      await writeFile(path, `${JSON.stringify(results(), null, 2)}\n`)
     }
   } finally {
     await rm(parent, { recursive: true, force: true })
   }
-  const trialFlags =
-    (seconds === undefined ? '' : ` --seconds ${seconds}`) + (shrink === 1 ? '' : ` --shrink ${shrink}`)
-  return {
-    at: new Date().toISOString(),
-    command: `npm run bench -- --publish${trialFlags}`,
-    trial: trialFlags !== '',
-    durationS: elapsedS(),
-    machine,
-    services: COMPETITORS.map((one) => ({ name: one.name, version: one.version() })),
-    scenarios,
-    met: scenarios.every(({ met }) => met),
-  }
+  return results()
 }
 
-async function readResults(path: string): Promise<Results> {
-  try {
-    const results = JSON.parse(await readFile(path, 'utf8')) as Results
-    if (!Array.isArray(results.services)) throw new Error('the file was not written by --publish')
-    return results
-  } catch (error) {
-    throw new UsageError(`cannot read results from ${path}: ${(error as Error).message}. Run --publish first`)
-  }
-}
-
-export async function publish(options: PublishOptions): Promise<void> {
-  const path = options.json ?? RESULTS
-  if (options.measure) {
-    await mkdir(dirname(path), { recursive: true })
-    const measured = await measure(options)
-    await writeFile(path, `${JSON.stringify(measured, null, 2)}\n`)
-    print(`measured for ${Math.round(measured.durationS)} s; wrote ${path}`)
-  }
-  const results = await readResults(path)
-  const files = new Map([[PAGE, renderPage(await readFile(PAGE, 'utf8'), results)]])
+async function render(path: string): Promise<void> {
+  const results = (await readReport(path)) as Results
+  if (results.complete !== true)
+    throw new UsageError(`cannot render ${path}: it is not from a whole run of --publish. Run --publish first`)
+  const files = new Map([
+    [PAGE, renderPage(await readFile(PAGE, 'utf8'), results)],
+    [README, renderReadme(await readFile(README, 'utf8'), results)],
+  ])
   for (const [name, svg] of renderCharts(results)) files.set(join(IMAGES, name), svg)
   await mkdir(IMAGES, { recursive: true })
   for (const [file, text] of files) {
     await writeFile(file, text)
     print(`wrote ${file}`)
   }
+}
+
+/** Throws Refusal instead of publishing unreliable figures, unless the run is a trial. */
+export async function publish(options: PublishOptions): Promise<void> {
+  const path = options.json ?? RESULTS
+  if (!options.measure) return render(path)
+  await checkPrerequisites(options)
+  const results = await measure(options, path)
+  if (results.scenarios.length > 0) {
+    print(aimsText([results]))
+    for (const warning of results.scenarios.flatMap(unfinishedWarmUps)) print(`Warning: ${warning}.`)
+    print(`measured for ${Math.round(results.durationS)} s; wrote ${path}`)
+  }
+  const problems = results.trial ? [] : problemsOf(results)
+  if (problems.length > 0)
+    throw new Refusal(
+      `${problems.join('\n')}\nRun it again on an idle machine, or add --seconds or --shrink for a trial.`,
+    )
+  if (!options.skipPeers) await render(path)
 }

@@ -1,29 +1,48 @@
 /** The raw results of a published run, which hold everything that the performance page is rendered from. */
+import { readFile } from 'node:fs/promises'
+import { UsageError } from '../options.js'
 import type { Report, ScenarioReport } from '../report/report.js'
 
 export interface Results extends Report {
   readonly command: string
   /** True if the run was shortened, so that its figures are not representative. */
   readonly trial: boolean
+  /** False if the run stopped early or skipped the peers, so that it cannot be rendered. */
+  readonly complete: boolean
   readonly durationS: number
+  /** The cores that other processes used, before the first scenario and after each. */
+  readonly busyCores: readonly number[]
   /** The lock services, in row order. */
   readonly services: readonly { readonly name: string; readonly version: string | null }[]
 }
 
-export function scenarioOf(results: Results, scenario: string): ScenarioReport {
+/** Reads a file that --json or --publish wrote. */
+export async function readReport(path: string): Promise<Report> {
+  try {
+    const report = JSON.parse(await readFile(path, 'utf8')) as Report
+    if (!Array.isArray(report.scenarios)) throw new Error('it was not written by --publish or --json')
+    return report
+  } catch (error) {
+    throw new UsageError(`cannot read results from ${path}: ${(error as Error).message}`)
+  }
+}
+
+export function scenarioOf(results: Report, scenario: string): ScenarioReport {
   const found = results.scenarios.find((report) => report.scenario === scenario)
   if (found === undefined) throw new Error(`the results lack the scenario "${scenario}"; measure again with --publish`)
   return found
 }
 
 /** Returns a figure's value. Throws if the scenario has no such figure, so that a rename cannot blank a cell. */
-export function figureOf(results: Results, scenario: string, name: string): number {
+export function figureOf(results: Report, scenario: string, name: string): number {
   const found = scenarioOf(results, scenario).findings.find((finding) => finding.name === name)
   if (found === undefined) throw new Error(`the scenario "${scenario}" has no figure "${name}"`)
   // JSON stores NaN as null.
   return found.value ?? Number.NaN
 }
 
-export function hasFigure(results: Results, scenario: string, name: string): boolean {
-  return scenarioOf(results, scenario).findings.some((finding) => finding.name === name)
+export function hasFigure(results: Report, scenario: string, name: string): boolean {
+  return results.scenarios.some(
+    (report) => report.scenario === scenario && report.findings.some((finding) => finding.name === name),
+  )
 }

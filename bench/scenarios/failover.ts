@@ -18,7 +18,7 @@ const FAILOVERS = 20
 const CLIENTS = 8
 /** Cycles in flight per client. */
 const IN_FLIGHT = 4
-const STEADY_MS = 1_500
+const STEADY_MS = 1_000
 /** A try is void if the leader changes before the fault, as when a resumed member still names itself. */
 const TRIES_PER_FAILOVER = 3
 const ROLES = ['leader', 'follower'] as const

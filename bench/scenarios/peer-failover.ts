@@ -17,7 +17,7 @@ const FAILOVERS = 20
 const WRITE_EVERY_MS = 10
 const STEADY_MS = 500
 /** A fault is not repeated after this time per planned failover. A paused ZooKeeper takes 10 s each time. */
-const BUDGET_MS_EACH = 5_000
+const BUDGET_MS_EACH = 4_000
 
 let nextName = 0
 

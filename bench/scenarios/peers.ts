@@ -20,8 +20,8 @@ import { isInstalled } from './notes.js'
 export const FIXED_RATE_PER_S = 1_000
 const IN_FLIGHT_MAX = 512
 const COLD_CYCLES = 1_000
-/** The first load runs this many times longer than the others, because most compilation happens during its warm-up. */
-const FIRST_LOAD_FACTOR = 2
+/** The saturating load runs this many times longer than the others, so that a round spans several slow cycles. */
+const SATURATED_FACTOR = 2.5
 
 /** The pairs of services whose throughput ratios are reported. */
 const PAIRS: readonly (readonly [Competitor, Competitor])[] = [
@@ -37,29 +37,31 @@ async function measureWarm(bench: Bench, competitor: Competitor): Promise<Figure
   const cluster = await competitor.start(bench.parent, BENCH.connections, { profile: bench.profile })
   const pids = [...cluster.pids, ...(cluster.storePids ?? [])]
   const figures: Figure[] = []
-  const measure = async (load: Load, seconds = bench.seconds): Promise<void> => {
-    const [measured] = await measureSteady({ seconds, progress: bench.progress }, [load])
-    figures.push(...loadFigures(load.name, measured))
+  const measure = async (loads: readonly Load[], seconds = bench.seconds): Promise<void> => {
+    const measured = await measureSteady({ seconds, progress: bench.progress }, loads)
+    figures.push(...measured.flatMap((one, i) => loadFigures(loads[i]!.name, one)))
   }
   const closed = (what: string, unit: Unit, inFlight: number): Load =>
     closedLoad(`${competitor.name}: ${what}, ${inFlight} in flight`, pids, unit, inFlight)
   try {
     const unit = cluster.cycles('bench')
-    await measure(closed('cycles', unit, IN_FLIGHT_MAX), FIRST_LOAD_FACTOR * bench.seconds)
-    await measure(closed('cycles', unit, 64))
-    await measure({
-      name: `${competitor.name}: cycles, open loop`,
-      pids,
-      main: 'p50',
-      run: (window) => openLoop({ unit, ratePerS: FIXED_RATE_PER_S, inFlightMax: IN_FLIGHT_MAX, ...window }),
-    })
-    await measure(closed('cycles', unit, 1))
-    const atFollower = await cluster.followerCycles?.('follower')
-    if (atFollower) await measure(closed('cycles at a follower', atFollower, 1))
+    // Most compilation happens in the first warm-up. Its windows are long, because a JVM plateaus for seconds.
+    const first = { ...closed('cycles', unit, IN_FLIGHT_MAX), windowSeconds: bench.seconds }
+    await measure([first], SATURATED_FACTOR * bench.seconds)
+    await measure([closed('cycles', unit, 64)])
     const library = await cluster.libraryCycles?.('library')
-    if (library) for (const inFlight of [IN_FLIGHT_MAX, 1]) await measure(closed('library cycles', library, inFlight))
+    if (library) await measure([closed('library cycles', library, IN_FLIGHT_MAX)])
+    const run: Load['run'] = (window) =>
+      openLoop({ unit, ratePerS: FIXED_RATE_PER_S, inFlightMax: IN_FLIGHT_MAX, ...window })
+    await measure([{ name: `${competitor.name}: cycles, open loop`, pids, main: 'p50', run }])
+    const lone = {
+      cycles: unit,
+      'cycles at a follower': await cluster.followerCycles?.('follower'),
+      'library cycles': library,
+    }
+    await measure(Object.entries(lone).flatMap(([what, one]) => (one ? [closed(what, one, 1)] : [])))
     const renew = await cluster.renewals(IN_FLIGHT_MAX)
-    if (renew !== null) await measure(closed('renewals', renew, IN_FLIGHT_MAX))
+    if (renew !== null) await measure([closed('renewals', renew, IN_FLIGHT_MAX)])
     return figures
   } finally {
     await cluster.close()

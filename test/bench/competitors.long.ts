@@ -15,6 +15,8 @@ for (const competitor of COMPETITORS) {
         const cycles = await closedLoop({ unit: cluster.cycles('test'), inFlight: 8, seconds: 0.3 })
         t.ok(cycles.units > 0 && cycles.failed === 0, `${cycles.units} cycles, ${cycles.failed} failed`)
         t.ok(cluster.pids.length > 0 && cluster.pids.every((pid) => pid > 0), 'it names its processes')
+        for (const other of [await cluster.followerCycles?.('follower'), await cluster.libraryCycles?.('library')])
+          if (other) t.ok(await new Promise((resolve) => other(0, resolve)), 'a cycle succeeds by another route')
         await cluster.hold(20)
         await t.rejects(cluster.hold(20), /20 of 20/, 'a held lock cannot be acquired again')
         const unit = await cluster.renewals(8)

@@ -44,10 +44,17 @@ t.test('all usage errors are reported at once', async (t) => {
 })
 
 t.test('--publish and --render take no scenario, and only the flags that apply to them', async (t) => {
-  t.same(parse('--publish'), { measure: true, seconds: undefined, shrink: 1, json: undefined })
+  t.same(parse('--publish'), { measure: true, seconds: undefined, shrink: 1, skipPeers: false, json: undefined })
+  t.match(parse('--publish', '--skip-peers'), { skipPeers: true })
   t.match(parse('--render', '--json', 'x.json'), { measure: false, json: 'x.json' })
   t.match(problems('--publish', 'lease'), /--publish: cannot be combined with lease/)
   t.match(problems('--publish', '--render'), /cannot be combined with --render/)
   t.match(problems('--render', '--seconds', '1'), /cannot be combined with --seconds/)
   t.match(problems('--publish=yes'), /takes no value/)
+})
+
+t.test('--compare takes exactly two files', async (t) => {
+  t.strictSame(parse('--compare', 'a.json', 'b.json'), { compare: ['a.json', 'b.json'] })
+  t.equal(problems('--compare', 'a.json'), '--compare: expects two files, got 1')
+  t.equal(problems('--compare', 'a', 'b', '--shrink', '2'), '--compare: cannot be combined with --shrink')
 })

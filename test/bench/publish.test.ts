@@ -1,7 +1,12 @@
+import { aimsText } from '#bench/publish/aims.js'
+import { comparisonText } from '#bench/publish/compare.js'
+import { busyMs, waitForIdle } from '#bench/publish/idle.js'
 import { replaceRegions } from '#bench/publish/page.js'
 import { PLAN } from '#bench/publish/plan.js'
+import { problemsOf, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
+import { type Report, type ScenarioReport, unfinishedWarmUps } from '#bench/report/report.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
 import t from '#tap'
 
@@ -41,4 +46,69 @@ t.test('bar lengths are proportional to their values', async (t) => {
   const [full, ...others] = [...svg.matchAll(/<rect class.*? width="(\d+)"/g)].map(([, width]) => Number(width))
   t.same(others, [full! / 2, 0])
   t.match(svg, /a&lt;b/)
+})
+
+t.test('only the Node major of the final image may publish', async (t) => {
+  const dockerfile = 'FROM node:22-slim AS build\nFROM node:24-slim\n'
+  t.equal(wrongNode('24.1.0', dockerfile), null)
+  t.equal(wrongNode('22.24.0', dockerfile), 'this is Node 22.24.0, but the image runs Node 24')
+  t.equal(wrongNode('24.1.0', 'FROM scratch'), 'the Dockerfile names no Node version')
+})
+
+t.test('busy time includes steal, but not idle time, I/O wait or guests', async (t) => {
+  t.equal(busyMs('cpu  1 2 4 1000 2000 8 16 32 4000 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n'), 630)
+})
+
+t.test('a busy machine gets a bounded time to become idle', async (t) => {
+  const samples = [1.5, 0.3, 0.05, 2]
+  t.equal(await waitForIdle(async () => samples.shift()!), 0.05)
+  let count = 0
+  t.equal(await waitForIdle(async () => ++count), 60)
+})
+
+function withRounds(rounds: number[], flat = true): ScenarioReport {
+  const steadiness = [{ rounds, warmUp: { seconds: 16, flat, cpuUs: [] } }]
+  return { scenario: 'peers', findings: [{ name: 'cycles', unit: '/s', steadiness }] } as unknown as ScenarioReport
+}
+
+t.test('a busy machine and disagreeing rounds are problems, and an unfinished warm-up is a warning', async (t) => {
+  const settled = withRounds([1, 2, 3, 10, 10, 10, 11, 11], false)
+  t.strictSame(problemsOf({ busyCores: [0.01, 0.2], scenarios: [settled] }), [])
+  t.strictSame(unfinishedWarmUps(settled), ['"cycles" in peers was still warming up after 16 s'])
+  t.strictSame(problemsOf({ busyCores: [0.01, 0.5], scenarios: [withRounds([1, 2, 3, 4, 5])] }), [
+    'the machine is busy: other processes use 0.50 cores, and the limit is 0.2',
+    'the rounds of "cycles" in peers disagree: 1; 2; 3; 4; 5 /s',
+  ])
+})
+
+function gatewayReport(values: Record<string, number>): Report {
+  const findings = Object.entries(values).map(([role, value]) => ({
+    name: `added by a check, ${role}, p50`,
+    unit: 'ms',
+    value,
+  }))
+  return { machine: { loadAverage: 0 }, scenarios: [{ scenario: 'gateway', findings }] } as unknown as Report
+}
+const cellsOf = (text: string, row: string): string[] | undefined =>
+  text
+    .split('\n')
+    .find((line) => line.includes(row))
+    ?.trim()
+    .split(/ {2,}/)
+    .slice(1)
+
+t.test('aims are judged for each report', async (t) => {
+  const reports = [{ leader: 0.1, follower: 2.5 }, { leader: 0.1, follower: 0.4 }, { leader: 0.1 }].map(gatewayReport)
+  t.strictSame(cellsOf(aimsText(reports), 'gateway check'), [
+    'at most 5x',
+    '25x FALLS SHORT',
+    '4x pass',
+    'not measured',
+  ])
+})
+
+t.test('a comparison lists the figures of either report', async (t) => {
+  const text = comparisonText(gatewayReport({ leader: 2 }), gatewayReport({ leader: 1, follower: 3 }))
+  t.strictSame(cellsOf(text, 'leader, p50'), ['ms', '2', '1', '0.5'])
+  t.strictSame(cellsOf(text, 'follower, p50'), ['ms', '-', '3', '-'])
 })
