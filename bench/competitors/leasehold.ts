@@ -11,11 +11,13 @@ import { etcd } from './etcd.js'
 class LeaseholdCluster implements CompetitorCluster {
   readonly #cluster: Cluster
   readonly #sessions: readonly RawSession[]
+  readonly #leaderUrl: string
   #atFollower: RawSession | undefined
   #library: Fleet | undefined
 
-  constructor(cluster: Cluster, sessions: readonly RawSession[]) {
+  constructor(cluster: Cluster, leaderUrl: string, sessions: readonly RawSession[]) {
     this.#cluster = cluster
+    this.#leaderUrl = leaderUrl
     this.#sessions = sessions
   }
 
@@ -49,6 +51,10 @@ class LeaseholdCluster implements CompetitorCluster {
   async #leaderLast(): Promise<string[]> {
     const { url } = await this.#cluster.leader()
     return [...this.#cluster.urls.filter((other) => other !== url), url]
+  }
+
+  async leaderChanged(): Promise<boolean> {
+    return (await this.#cluster.leader()).url !== this.#leaderUrl
   }
 
   async liveBytes(): Promise<number> {
@@ -87,7 +93,7 @@ function leasehold(name: string, members: number, onEtcd = false): Competitor {
       const cluster = await Cluster.start({ parent, ...options, members, network: null, onEtcd })
       try {
         const { url } = await cluster.leader()
-        return new LeaseholdCluster(cluster, await openSessions(url, connections, 'bench-peers'))
+        return new LeaseholdCluster(cluster, url, await openSessions(url, connections, 'bench-peers'))
       } catch (error) {
         await cluster.close()
         throw error

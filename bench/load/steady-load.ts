@@ -40,20 +40,31 @@ export function closedLoad(name: string, pids: readonly number[], unit: Unit, in
   return { name, pids, main: inFlight === 1 ? 'p50' : 'perS', run }
 }
 
+/** How many tries in a row may have failed operations. */
+const TRIES_MAX = 20
+
 interface Round extends Statistics {
+  /** The operations that failed in earlier tries. */
+  readonly failed: number
   /** CPU time per operation, of the servers and the driver together. */
   readonly cpuUs: number
 }
 
+/** A try with failed operations is void, and is repeated: a cold or stalled server sheds load, which is cheap. */
 async function runRound({ name, pids, run }: Load, seconds: number, latency?: Latency): Promise<Round> {
   const observe = (_: number, latencyMs: number): void => latency?.record(latencyMs)
-  const cost = await measureCpu(cpuOfAll(pids), () => run({ seconds, warmSeconds: 0, observe }))
-  const { load, serverUs, driverUs, driverPercent, elapsedS } = cost
-  if (load.failed + load.unfinished > 0)
-    throw new Error(`${name}: ${load.failed} operations failed, and ${load.unfinished} did not finish`)
-  const { p50, p99 } = load.latency
-  // The last operations and their time both count. A cutoff would favor the service that completes smaller batches.
-  return { perS: load.ended / elapsedS, p50, p99, serverUs, driverPercent, cpuUs: serverUs + driverUs }
+  let failed = 0
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const cost = await measureCpu(cpuOfAll(pids), () => run({ seconds, warmSeconds: 0, observe }))
+    const { load, serverUs, driverUs, driverPercent, elapsedS } = cost
+    if (load.unfinished > 0) throw new Error(`${name}: ${load.unfinished} operations did not finish`)
+    failed += load.failed
+    if (load.failed > 0) continue
+    const { p50, p99 } = load.latency
+    // The last operations and their time both count. A cutoff would favor the service that completes smaller batches.
+    return { perS: load.ended / elapsedS, p50, p99, serverUs, driverPercent, cpuUs: serverUs + driverUs, failed }
+  }
+  throw new Error(`${name}: ${failed} operations failed, in ${TRIES_MAX} tries in a row`)
 }
 
 async function warmUp(load: Load, seconds: number): Promise<Steadiness['warmUp']> {
@@ -64,7 +75,7 @@ async function warmUp(load: Load, seconds: number): Promise<Steadiness['warmUp']
 
 /**
  * Measures each load for `seconds`, divided into rounds. Several loads alternate, so that changes in the machine's
- * speed affect them alike. Throws if an operation fails.
+ * speed affect them alike. Throws if operations keep failing.
  */
 export async function measureSteady<const Loads extends readonly Load[]>(
   { seconds, progress }: Pick<Bench, 'seconds' | 'progress'>,
@@ -97,7 +108,11 @@ export async function measureSteady<const Loads extends readonly Load[]>(
       serverUs: of('serverUs'),
       driverPercent: of('driverPercent'),
       main,
-      steadiness: { warmUp, rounds: rounds.map((round) => round[main]) },
+      steadiness: {
+        warmUp,
+        rounds: rounds.map((round) => round[main]),
+        failed: rounds.reduce((sum, { failed }) => sum + failed, 0),
+      },
     }
   }) as { [I in keyof Loads]: Measured }
 }

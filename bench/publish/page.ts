@@ -3,7 +3,7 @@ import { etcd } from '../competitors/etcd.js'
 import { isLeasehold, leaseholdCluster, leaseholdOnEtcd, leaseholdSingle } from '../competitors/leasehold.js'
 import { zookeeper } from '../competitors/zookeeper.js'
 import { type BarPanel, renderBars } from '../report/bar-chart.js'
-import { formatNumber, markdownRow, unfinishedWarmUps } from '../report/report.js'
+import { caveats, formatNumber, markdownRow } from '../report/report.js'
 import { renderSvg } from '../report/svg-chart.js'
 import { GOODPUT_CHART } from '../scenarios/overload-charts.js'
 import { FIXED_RATE_PER_S, ON_ETCD_RATIO } from '../scenarios/peers.js'
@@ -65,7 +65,7 @@ const setup: Region = (_, results) => {
     `- Hardware: ${machine.cores} cores (${machine.cpu}), ${Math.round(machine.memoryMB / 1_000)} GB, ${formatNumber(syncedBatchMs)} ms per synced write`,
     `- System: ${machine.platform}, with other processes using at most ${Math.max(...busyCores).toFixed(2)} cores between scenarios`,
     `- Versions: ${versions.join(', ')}`,
-    ...results.scenarios.flatMap(unfinishedWarmUps).map((text) => `- Time limit: ${text}`),
+    ...results.scenarios.flatMap(caveats).map((text) => `- Caveat: ${text}`),
   ].join('\n')
 }
 

@@ -7,9 +7,9 @@ import { COMPETITORS } from '../competitors/index.js'
 import { BENCH } from '../limits.js'
 import { type PublishOptions, UsageError } from '../options.js'
 import { machineInfo } from '../report/machine-info.js'
-import { machineText, type ScenarioReport, scenarioText, unfinishedWarmUps } from '../report/report.js'
+import { caveats, machineText, type ScenarioReport, scenarioText } from '../report/report.js'
 import { cpuLimitUnavailable } from '../system/cpu-limit.js'
-import { runIsolated } from '../system/isolate.js'
+import { runIsolated, type ScenarioRequest } from '../system/isolate.js'
 import { hasNginx } from '../system/nginx.js'
 import { aimsText } from './aims.js'
 import { BUSY_CORES, sampleBusyCores, waitForIdle } from './idle.js'
@@ -38,6 +38,14 @@ async function checkPrerequisites(options: PublishOptions): Promise<void> {
     (why) => why !== null,
   )
   if (missing.length > 0) throw new UsageError(`--publish cannot measure every row:\n${missing.join('\n')}`)
+}
+
+/** Repeats a scenario that crashes, so that an accident such as a taken port does not waste the whole run. */
+function runTwiceAtMost(request: ScenarioRequest): Promise<ScenarioReport> {
+  return runIsolated(request).catch(() => {
+    print(`${request.scenario} failed; running it once more`)
+    return runIsolated(request)
+  })
 }
 
 /** Saves the results after each scenario, so that a failure loses none. Stops early if the machine is busy. */
@@ -81,7 +89,7 @@ async function measure(options: PublishOptions, path: string): Promise<Results> 
         profile: undefined,
         baselineSamples: BENCH.baselineSamples,
       }
-      scenarios.push(await runIsolated({ scenario: step.scenario, options: run, parent }))
+      scenarios.push(await runTwiceAtMost({ scenario: step.scenario, options: run, parent }))
       print(scenarioText(scenarios.at(-1)!))
       busyCores.push(await checkIdle())
       await writeFile(path, `${JSON.stringify(results(), null, 2)}\n`)
@@ -116,7 +124,7 @@ export async function publish(options: PublishOptions): Promise<void> {
   const results = await measure(options, path)
   if (results.scenarios.length > 0) {
     print(aimsText([results]))
-    for (const warning of results.scenarios.flatMap(unfinishedWarmUps)) print(`Warning: ${warning}.`)
+    for (const warning of results.scenarios.flatMap(caveats)) print(`Warning: ${warning}.`)
     print(`measured for ${Math.round(results.durationS)} s; wrote ${path}`)
   }
   const problems = results.trial ? [] : problemsOf(results)

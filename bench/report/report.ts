@@ -27,6 +27,8 @@ export interface Steadiness {
   readonly warmUp: { readonly seconds: number; readonly flat: boolean; readonly cpuUs: readonly number[] }
   /** The value in every round. Only the last ones count. */
   readonly rounds: readonly number[]
+  /** Operations that failed after the warm-up. Their rounds were repeated. */
+  readonly failed: number
 }
 
 /** One measured value of one repeat. */
@@ -162,17 +164,20 @@ export function disagreements({ scenario, findings }: ScenarioReport): string[] 
   )
 }
 
-/** Describes each figure whose warm-up was ended by its time limit. */
-export function unfinishedWarmUps({ scenario, findings }: ScenarioReport): string[] {
+/** Describes each figure whose warm-up was ended by its time limit, or that had failed operations afterward. */
+export function caveats({ scenario, findings }: ScenarioReport): string[] {
   return findings.flatMap(({ name, steadiness = [] }) =>
     steadiness
-      .filter(({ warmUp }) => !warmUp.flat)
-      .map(({ warmUp }) => `"${name}" in ${scenario} was still warming up after ${formatNumber(warmUp.seconds)} s`),
+      .flatMap(({ warmUp, failed }) => [
+        ...(warmUp.flat ? [] : [`was still warming up after ${formatNumber(warmUp.seconds)} s`]),
+        ...(failed === 0 ? [] : [`had ${failed} failed operations, whose rounds were repeated`]),
+      ])
+      .map((text) => `"${name}" in ${scenario} ${text}`),
   )
 }
 
 const warningsOf = (report: ScenarioReport): string[] =>
-  [...unfinishedWarmUps(report), ...disagreements(report)].map((warning) => `Warning: ${warning}.`)
+  [...caveats(report), ...disagreements(report)].map((warning) => `Warning: ${warning}.`)
 
 const BASE_TEXT: Record<Base, string> = {
   'synced batch': 'x synced batch',

@@ -33,7 +33,8 @@ const PAIRS: readonly (readonly [Competitor, Competitor])[] = [
 export const ON_ETCD_RATIO = `${leaseholdOnEtcd.name} / ${etcd.name}: cycles, 512 in flight`
 const ON_ETCD_TARGET: Target = { sense: 'at least', times: 4, of: 'absolute' }
 
-async function measureWarm(bench: Bench, competitor: Competitor): Promise<Figure[]> {
+/** Starts over if the leader changes, since the load then went to a follower. */
+async function measureWarm(bench: Bench, competitor: Competitor, triesLeft = 1): Promise<Figure[]> {
   const cluster = await competitor.start(bench.parent, BENCH.connections, { profile: bench.profile })
   const pids = [...cluster.pids, ...(cluster.storePids ?? [])]
   const figures: Figure[] = []
@@ -62,10 +63,14 @@ async function measureWarm(bench: Bench, competitor: Competitor): Promise<Figure
     await measure(Object.entries(lone).flatMap(([what, one]) => (one ? [closed(what, one, 1)] : [])))
     const renew = await cluster.renewals(IN_FLIGHT_MAX)
     if (renew !== null) await measure([closed('renewals', renew, IN_FLIGHT_MAX)])
-    return figures
+    if (!(await cluster.leaderChanged?.())) return figures
   } finally {
     await cluster.close()
   }
+  bench.note(
+    `The leader of ${competitor.name} changed, so ${triesLeft > 0 ? 'it was measured again' : 'its figures are unreliable'}.`,
+  )
+  return triesLeft > 0 ? measureWarm(bench, competitor, triesLeft - 1) : figures
 }
 
 /** Times the first cycles of new servers, one at a time. Call it after `measureWarm`, so that the driver is warm. */

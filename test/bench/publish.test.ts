@@ -6,7 +6,7 @@ import { PLAN } from '#bench/publish/plan.js'
 import { problemsOf, wrongNode } from '#bench/publish/refusals.js'
 import { figureOf, type Results } from '#bench/publish/results.js'
 import { renderBars } from '#bench/report/bar-chart.js'
-import { type Report, type ScenarioReport, unfinishedWarmUps } from '#bench/report/report.js'
+import { caveats, type Report, type ScenarioReport } from '#bench/report/report.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
 import t from '#tap'
 
@@ -66,15 +66,18 @@ t.test('a busy machine gets a bounded time to become idle', async (t) => {
   t.equal(await waitForIdle(async () => ++count), 60)
 })
 
-function withRounds(rounds: number[], flat = true): ScenarioReport {
-  const steadiness = [{ rounds, warmUp: { seconds: 16, flat, cpuUs: [] } }]
+function withRounds(rounds: number[], flat = true, failed = 0): ScenarioReport {
+  const steadiness = [{ rounds, failed, warmUp: { seconds: 16, flat, cpuUs: [] } }]
   return { scenario: 'peers', findings: [{ name: 'cycles', unit: '/s', steadiness }] } as unknown as ScenarioReport
 }
 
-t.test('a busy machine and disagreeing rounds are problems, and an unfinished warm-up is a warning', async (t) => {
-  const settled = withRounds([1, 2, 3, 10, 10, 10, 11, 11], false)
+t.test('a busy machine and disagreeing rounds are problems, and an unfinished warm-up is a caveat', async (t) => {
+  const settled = withRounds([1, 2, 3, 10, 10, 10, 11, 11], false, 3)
   t.strictSame(problemsOf({ busyCores: [0.01, 0.2], scenarios: [settled] }), [])
-  t.strictSame(unfinishedWarmUps(settled), ['"cycles" in peers was still warming up after 16 s'])
+  t.strictSame(caveats(settled), [
+    '"cycles" in peers was still warming up after 16 s',
+    '"cycles" in peers had 3 failed operations, whose rounds were repeated',
+  ])
   t.strictSame(problemsOf({ busyCores: [0.01, 0.5], scenarios: [withRounds([1, 2, 3, 4, 5])] }), [
     'the machine is busy: other processes use 0.50 cores, and the limit is 0.2',
     'the rounds of "cycles" in peers disagree: 1; 2; 3; 4; 5 /s',

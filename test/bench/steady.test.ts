@@ -47,10 +47,15 @@ t.test('rounds agree if all but the best and the worst lie within 25%', async (t
 })
 
 /** A load whose rounds have these latencies. Its warm-up is told apart by the length of its windows. */
-function scripted(p50At: (round: number) => number, failed = 0): Load {
+function scripted(p50At: (round: number) => number, failedAt = (_round: number) => 0): Load {
   let round = 0
   const run: Load['run'] = async ({ seconds }) =>
-    ({ ended: 1, failed, unfinished: 0, latency: { p50: seconds === 7 ? 0 : p50At(round++) } }) as LoadResult
+    ({
+      ended: 1,
+      failed: failedAt(round),
+      unfinished: 0,
+      latency: { p50: seconds === 7 ? 0 : p50At(round++) },
+    }) as LoadResult
   return { name: 'lone', pids: [], main: 'p50', windowSeconds: 7, run }
 }
 const bench = { seconds: 5, progress() {} }
@@ -63,6 +68,22 @@ t.test('rounds are added until the last five agree, up to a limit', async (t) =>
   t.equal(erratic.steadiness.rounds.length, 25)
 })
 
-t.test('a failed operation fails the measurement', async (t) => {
-  await t.rejects(measureSteady(bench, [scripted(() => 1, 3)]), { message: /^lone: 3 operations failed/ })
+t.test('a round with failed operations is repeated and reported, unless they keep failing', async (t) => {
+  const [once] = await measureSteady(bench, [
+    scripted(
+      (round) => 10 + round / 2,
+      (round) => (round === 2 ? 3 : 0),
+    ),
+  ])
+  t.strictSame(once.steadiness.rounds, [10, 10.5, 11.5, 12, 12.5])
+  t.equal(once.steadiness.failed, 3)
+  await t.rejects(
+    measureSteady(bench, [
+      scripted(
+        () => 1,
+        () => 3,
+      ),
+    ]),
+    { message: 'lone: 60 operations failed, in 20 tries in a row' },
+  )
 })
