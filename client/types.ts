@@ -56,6 +56,12 @@ export interface ClientOptions {
    * @defaultValue `true`
    */
   readonly cache?: boolean | undefined
+  /**
+   * Whether a client that keeps acquiring leases moves to the leader, if the leader's advertised address is among
+   * `endpoints`. That saves each request a round trip between members.
+   * @defaultValue `true`
+   */
+  readonly preferLeader?: boolean | undefined
   /** The CA, client certificate and server name for `https://` endpoints. */
   readonly tls?: TlsOptions | undefined
 }

@@ -68,7 +68,7 @@ export function prepare(options: ClientOptions, environment: Environment): Setup
 }
 
 export function assemble({ config, environment, stats, warn }: Setup, streams?: Streams): Core {
-  const { name, drift, timeoutMs, cache, attemptMs, criticality } = config
+  const { name, drift, timeoutMs, cache, attemptMs, criticality, preferLeader } = config
 
   // Time
   const { clocks } = environment
@@ -108,6 +108,8 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     needsConnection: () => calls.size > 0 || calls.awaitsPush || revocations.active,
     awaitsPush: () => calls.awaitsPush || revocations.active || streams?.hasPools() === true,
     isIdle: () => calls.idle && !revocations.active,
+    hasCalls: () => calls.size > 0,
+    isAttached: () => calls.attached,
     rejected: (code, detail) => calls.failAll(code, detail, authRetryWindow.isRetryable(code)),
     clusterId: () => session.clusterId,
   }
@@ -118,7 +120,8 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     credential: config.credential(),
   })
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(name))
-  const connections = new ConnectionManager({ environment, endpoints, seed: session.seed, hello, listener, stats })
+  const { seed } = session
+  const connections = new ConnectionManager({ environment, endpoints, seed, preferLeader, hello, listener, stats })
 
   // RPC
   const retryController = new RetryController(session.seed, config.retries)

@@ -36,6 +36,7 @@ export interface Config {
   /** The default for requests that set none. */
   readonly criticality: Criticality
   readonly cache: boolean
+  readonly preferLeader: boolean
   /** Null if the `tls` option was not given. */
   readonly tls: TlsOptions | null
 }
@@ -59,6 +60,7 @@ const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
   retries: true,
   criticality: true,
   cache: true,
+  preferLeader: true,
   tls: true,
   credentialFile: true,
 }
@@ -86,6 +88,7 @@ export function checkOptions(options: ClientOptions, warn: (detail: string) => v
     retries: checkRetries(options.retries),
     criticality: parseCriticality(options.criticality) ?? CRITICALITY.default,
     cache: checkFlag(options.cache ?? true, 'cache'),
+    preferLeader: checkFlag(options.preferLeader ?? true, 'preferLeader'),
     tls: options.tls === undefined ? null : checkTls(options.tls),
   }))
 }

@@ -30,8 +30,8 @@ import { executionStatus, noReplyError } from './reply-errors.js'
 import type { RetryBudget } from './retry-budget.js'
 import { OUTAGE, type RetryController } from './retry-controller.js'
 
-/** If an attempt has no reply for this long, the member is pinged. */
-const PROBE_MS = 250
+/** While an attempt's reply is overdue, the member is pinged this often. */
+const PING_AGAIN_MS = 250
 /** A rejection that took this long means that the member stalled, not that it is shedding load. */
 const STALL_MS = 1_000
 /** The most unanswered calls per client. Renewals and releases are accepted beyond it. */
@@ -164,6 +164,11 @@ export class PendingCalls implements CallTable {
     return false
   }
 
+  /** Whether a subscription is open, or a request is queued on the cluster. */
+  get attached(): boolean {
+    return this.#reserved.size > 0 || this.awaitsPush
+  }
+
   /** Whether nothing is pending except pool subscriptions. */
   get idle(): boolean {
     if (this.#keepAlive.hasWaiters) return false
@@ -238,7 +243,7 @@ export class PendingCalls implements CallTable {
       this.#deps.connections.probe()
       const { attemptMs, retryController } = this.#deps
       if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
-        this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + PROBE_MS))
+        this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + PING_AGAIN_MS))
         return
       }
       const waitMs = retryController.waitMs(call, nowMs)
@@ -284,6 +289,7 @@ export class PendingCalls implements CallTable {
     this.#accepted(call, nowMs)
     connections.served()
     this.#remove(call)
+    connections.answered(call.op, call.queued || attempt !== call.attempt ? null : call.sentMs, nowMs)
     if (this.#awaitingBudget.size > 0) this.#resumeAwaitingBudget()
     stats.answered(call, code)
     call.answered(code, fields, mark)
@@ -420,9 +426,9 @@ export class PendingCalls implements CallTable {
   }
 
   #sent(call: Call, nowMs: number): void {
-    const { attemptMs, stats, wheel } = this.#deps
+    const { attemptMs, connections, stats, wheel } = this.#deps
     stats.sent(call)
-    wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, PROBE_MS)))
+    wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, connections.pingDelayMs)))
   }
 
   #fail(call: Call, error: LeaseholdError): void {

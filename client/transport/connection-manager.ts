@@ -12,6 +12,7 @@ import {
   FIRST_REVISION,
   type Hello,
   LIMITS,
+  type Op,
   type Push,
   type Welcome,
   type WireReply,
@@ -20,11 +21,11 @@ import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
 import { backoffMs, jitter } from '../util/backoff.js'
 import { NO_CONTEXT } from '../util/context.js'
-import { Connection, type ConnectionOwner, type TransportEnvironment } from './connection.js'
-import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
+import { Connection, type ConnectionOwner, HANDSHAKE_MS, type TransportEnvironment } from './connection.js'
+import type { Endpoint, Endpoints } from './endpoints.js'
+import { LeaderFinder } from './leader-finder.js'
+import { PING_DELAY_MS } from './round-trips.js'
 
-/** The handshake timeout, counted from the dial, while there are other endpoints to try. */
-const HANDSHAKE_MS = 1_000
 /** The handshake timeout once all endpoints have failed, when a slow member may be the only choice. */
 const HANDSHAKE_MS_MAX = 3_000
 /** The longest reconnect backoff. No lease expires for `holdMs` after an election, so holders reconnect before then. */
@@ -37,8 +38,12 @@ const IDLE_FIRST_MS = 2_000
 const IMMEDIATE_RETRY_EVERY_MS = 1_000
 /** While the client is waiting for a push, a silent member is pinged this often. */
 const PING_EVERY_MS = 1_000
-/** A probe sends no ping if the member sent something within this time. */
-const RECENT_MS = 200
+/** Such a ping gets at least this long, because no reply is overdue. */
+const IDLE_PONG_MS_MIN = 250
+/** A probe sends no ping if the member sent something within this share of the ping delay. */
+const RECENT_SHARE = 0.8
+/** An overloaded member may not read a session for this long. */
+const OVERLOAD_PAUSE_MS = 200
 /** The client warns once no member has been reachable for this long. A queued acquire might otherwise wait silently. */
 const UNREACHABLE_WARNING_MS = 10_000
 /** A permanently connected client tries to return to its first endpoint after one to two times this. */
@@ -77,6 +82,9 @@ export interface ConnectionListener {
   awaitsPush(): boolean
   /** Whether nothing is pending except pool subscriptions, so that reconnecting is not urgent. */
   isIdle(): boolean
+  hasCalls(): boolean
+  /** Whether a watch is open, or a request is queued on the cluster. */
+  isAttached(): boolean
   /** The cluster rejected this client, and a retry would be rejected too. */
   rejected(code: ErrorCode, detail: string): void
   /** The cluster that this client is bound to, or null before the first handshake. */
@@ -88,6 +96,7 @@ export interface ConnectionManagerDeps {
   readonly endpoints: Endpoints
   /** Seeds the jitter. */
   readonly seed: number
+  readonly preferLeader: boolean
   readonly hello: () => Hello
   readonly listener: ConnectionListener
   readonly stats: StatsRecorder
@@ -101,7 +110,7 @@ export interface ConnectionManagerDeps {
  *   dialing  The handshake completes: open. It fails, or the member belongs to another cluster: idle.
  *   open     The connection ends: idle. `failOver()` or an unanswered ping: leaving if there is another endpoint, or
  *            idle if no connection is needed. Overload, rebalancing, or a sole endpoint that fails: still open, while
- *            one spare connection is dialed.
+ *            one spare connection is dialed. A `LeaderFinder` hands over a connection: open on that one.
  *   leaving  The old connection only delivers replies while other endpoints are dialed, with backoff. A handshake
  *            completes: open on the new one, and the old one is dropped. All fail, or the silent member replies first:
  *            open on the old one. No connection is needed any more: idle. The old one ends: dialing or backoff.
@@ -113,6 +122,7 @@ export class ConnectionManager {
   /** Counts the connections used so far. It identifies the current one, for state that only its member knows. */
   generation = 0
   readonly #deps: ConnectionManagerDeps
+  readonly #leaderFinder: LeaderFinder | null = null
   /** The connection in use. Its handshake is complete. */
   #current: Connection | null = null
   /** The connection whose handshake is in progress. */
@@ -155,6 +165,15 @@ export class ConnectionManager {
 
   constructor(deps: ConnectionManagerDeps) {
     this.#deps = deps
+    if (!deps.preferLeader || deps.endpoints.count === 1) return
+    const { isAttached, hasCalls } = deps.listener
+    const adopt = (connection: Connection, welcome: Welcome) => {
+      this.#lastUrl = connection.endpoint.url
+      connection.handOver(this.#events)
+      connection.setKeepAlive(this.#keepAlive)
+      this.#welcomed(connection, welcome)
+    }
+    this.#leaderFinder = new LeaderFinder({ ...deps, isAttached, hasCalls, adopt })
   }
 
   /** Whether new requests may be sent. */
@@ -224,17 +243,25 @@ export class ConnectionManager {
     if (!this.#leaving) this.#unavailable = false
   }
 
+  /** Records that a request has its result. `sentMs` is null if the time since its sending is not a round trip. */
+  answered(op: Op, sentMs: number | null, nowMs: number): void {
+    if (sentMs !== null) this.#current?.answered(sentMs, nowMs)
+    if (this.open && this.#dialing === null) this.#leaderFinder?.answered(op, nowMs)
+  }
+
   /** Records an OVERLOADED rejection, or a backlog caused by one. If that continues, tries another member. */
   overloaded(): void {
     const nowMs = this.#nowMs()
     const sinceLastMs = nowMs - this.#overloadedMs
     this.#overloadedMs = nowMs
+    this.#current?.roundTrips.record(OVERLOAD_PAUSE_MS, nowMs)
+    this.#leaderFinder?.overloaded(nowMs)
     if (sinceLastMs >= RESET_MS) this.#moves = 0
     if (sinceLastMs < OVERLOAD_END_MS) {
       if (nowMs < this.#moveAtMs || !this.open || this.#dialing !== null) return
       const { endpoint } = this.#current!
       // The only endpoint is the leader's own address, so no other member is behind it.
-      if (this.#deps.endpoints.count === 1 && originOf(this.#leaderUrl) === endpoint.url) return
+      if (this.#deps.endpoints.count === 1 && this.#deps.endpoints.find(this.#leaderUrl) === endpoint) return
       this.#moves = Math.min(this.#moves + 1, MOVE.movesMax)
       endpoint.failedMs = nowMs
       this.#dialSpare()
@@ -243,9 +270,14 @@ export class ConnectionManager {
     this.#moveAtMs = nowMs + (MOVE.minMs + share * (MOVE.maxMs - MOVE.minMs)) * MOVE.backoff ** this.#moves
   }
 
+  /** How long a request may go unanswered before `probe` is due. */
+  get pingDelayMs(): number {
+    return this.#current?.roundTrips.pingDelayMs ?? PING_DELAY_MS.max
+  }
+
   /** Pings the member because a reply is overdue. */
   probe(): void {
-    this.#current?.probe(RECENT_MS)
+    this.#current?.probe(RECENT_SHARE * this.pingDelayMs)
   }
 
   /** Pings a silent member periodically for as long as the client is waiting for a push. */
@@ -254,7 +286,7 @@ export class ConnectionManager {
     this.#pingTimer = this.#deps.environment.clocks.after(PING_EVERY_MS, () => {
       this.#pingTimer = null
       if (!this.#deps.listener.awaitsPush()) return
-      this.#current?.probe(PING_EVERY_MS)
+      this.#current?.probe(PING_EVERY_MS, IDLE_PONG_MS_MIN)
       this.startPinging()
     })
   }
@@ -338,6 +370,7 @@ export class ConnectionManager {
     this.#pingTimer?.cancel()
     this.#rebalanceTimer?.cancel()
     this.#redialTimer?.cancel()
+    this.#leaderFinder?.cancel()
     this.#dialing?.drop()
     await this.#current?.close()
   }
@@ -353,6 +386,7 @@ export class ConnectionManager {
 
   #dial(): void {
     const { endpoints, environment, hello } = this.#deps
+    this.#leaderFinder?.cancel()
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Wait in a member's connection queue only if there is no other endpoint left to try.
     const spare = this.open
@@ -368,7 +402,10 @@ export class ConnectionManager {
 
   readonly #events: ConnectionOwner = {
     welcomed: (connection, welcome) => this.#welcomed(connection, welcome),
-    replies: (replies) => this.#deps.listener.replies(replies),
+    replies: (replies) => {
+      this.#deps.listener.replies(replies)
+      this.#leaderFinder?.switchIfIdle()
+    },
     pushes: (pushes) => this.#deps.listener.pushes(pushes),
     poolFrame: (frame) => this.#deps.listener.poolFrame(frame),
     unresponsive: (connection) => {
@@ -411,6 +448,7 @@ export class ConnectionManager {
     this.#limits = welcome.limits
     this.#revision = welcome.revision ?? FIRST_REVISION
     this.#leaderUrl = welcome.leaderUrl
+    this.#leaderFinder?.connected(connection.endpoint, welcome)
     connection.endpoint.wrongCluster = false
     this.#deps.stats.connection({ endpoint: connection.endpoint.url, state: 'open' })
     if (previous !== null) {
@@ -469,6 +507,7 @@ export class ConnectionManager {
   /** Records a failure and sets the reconnect backoff. The first retry is immediate; later ones back off. */
   #failed(endpoint: Endpoint, reason: string): void {
     const nowMs = this.#nowMs()
+    this.#leaderFinder?.cancel()
     endpoint.failedMs = nowMs
     this.#lastFailure = reason
     this.#deps.stats.connection({ endpoint: endpoint.url, state: 'failed', reason })

@@ -23,10 +23,11 @@ import {
 import type { Clocks, Timer } from '../time/clocks.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
+import { RoundTrips } from './round-trips.js'
 import type { Dial, Socket } from './socket.js'
 
-/** If a ping is unanswered for this long, the connection is reported as unresponsive. */
-const UNRESPONSIVE_MS = 250
+/** The handshake timeout, counted from the dial, while there are other endpoints to try. */
+export const HANDSHAKE_MS = 1_000
 /** If a ping is unanswered for this long, the connection is closed. */
 const DEAD_MS = 3_000
 const CLOSE_MS = 1_000
@@ -44,7 +45,7 @@ export interface ConnectionOwner {
   pushes(pushes: readonly Push[]): void
   /** A pool's map or worker states, not yet decoded. */
   poolFrame(frame: Uint8Array): void
-  /** A ping has been unanswered for UNRESPONSIVE_MS. */
+  /** A ping has timed out. */
   unresponsive(connection: Connection): void
   /** The member has sent something after `unresponsive`. */
   recovered(connection: Connection): void
@@ -66,12 +67,16 @@ export interface HandshakePolicy {
 
 export class Connection {
   readonly endpoint: Endpoint
+  readonly roundTrips = new RoundTrips()
   readonly #environment: TransportEnvironment
-  readonly #owner: ConnectionOwner
+  #owner: ConnectionOwner
   readonly #hello: () => Hello
   readonly #socket: Socket
   #state: 'dialing' | 'open' | 'closing' | 'closed' = 'dialing'
   #receivedMs = 0
+  /** When the hello or the latest ping was sent. Null once it is answered. */
+  #askedMs: number | null = null
+  #pongMs = Number.NEGATIVE_INFINITY
   #pinged = false
   #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
@@ -96,7 +101,7 @@ export class Connection {
       inLine: () => waitsInQueue && this.#extendHandshake(LINE_WORD_MS),
       opened: () => this.#sendHello(),
       message: (bytes) => this.#message(bytes),
-      pong: () => this.#received(),
+      pong: () => this.#pong(),
       refused: (code, detail) => {
         if (this.#state === 'dialing') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
       },
@@ -104,9 +109,19 @@ export class Connection {
     })
   }
 
-  /** Whether a ping has been unanswered for UNRESPONSIVE_MS. */
+  /** Whether a ping has timed out. */
   get unresponsive(): boolean {
     return this.#unresponsive
+  }
+
+  /** Reports all further events to another owner. */
+  handOver(owner: ConnectionOwner): void {
+    this.#owner = owner
+  }
+
+  /** Records a request's round trip, unless the member answered a ping meanwhile: then the request itself was slow. */
+  answered(sentMs: number, nowMs: number): void {
+    if (sentMs >= this.#pongMs) this.roundTrips.record(nowMs - sentMs, nowMs)
   }
 
   send(frame: Uint8Array): void {
@@ -118,15 +133,17 @@ export class Connection {
     this.#socket.hold(on)
   }
 
-  /** Pings the member, unless it has sent something within the last `sinceMs`. */
-  probe(sinceMs: number): void {
+  /** Pings the member, unless it has sent something within the last `sinceMs`. Waits at least `timeoutMsMin`. */
+  probe(sinceMs: number, timeoutMsMin = 0): void {
     const { clocks } = this.#environment
     const nowMs = clocks.monotonicMs()
     if (this.#state !== 'open' || this.#pinged || nowMs - this.#receivedMs < sinceMs) return
     this.#pinged = true
+    this.#askedMs = nowMs
     this.#socket.ping()
-    this.#after(UNRESPONSIVE_MS, () => {
-      this.#after(DEAD_MS - UNRESPONSIVE_MS, () => this.#fail(`${this.endpoint.url} does not answer`))
+    const timeoutMs = Math.max(this.roundTrips.pongTimeoutMs, timeoutMsMin)
+    this.#after(timeoutMs, () => {
+      this.#after(DEAD_MS - timeoutMs, () => this.#fail(`${this.endpoint.url} does not answer`))
       this.#unresponsive = true
       this.#owner.unresponsive(this)
     })
@@ -167,7 +184,23 @@ export class Connection {
   }
 
   #sendHello(): void {
-    if (this.#state === 'dialing') this.#socket.send(encodeHello(this.#hello()))
+    if (this.#state !== 'dialing') return
+    const hello = encodeHello(this.#hello())
+    this.#askedMs = this.#environment.clocks.monotonicMs()
+    this.#socket.send(hello)
+  }
+
+  #pong(): void {
+    this.#received()
+    // A proxy may send pongs unprompted.
+    if (this.#askedMs === null) return
+    this.#pongMs = this.#receivedMs
+    this.#recordAnswer()
+  }
+
+  #recordAnswer(): void {
+    if (this.#askedMs !== null) this.roundTrips.record(this.#receivedMs - this.#askedMs, this.#receivedMs)
+    this.#askedMs = null
   }
 
   #received(): void {
@@ -205,6 +238,7 @@ export class Connection {
   #welcomed(welcome: Welcome): void {
     this.#timer.cancel()
     this.#state = 'open'
+    this.#recordAnswer()
     this.#owner.welcomed(this, welcome)
   }
 

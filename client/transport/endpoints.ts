@@ -44,7 +44,7 @@ export class Endpoints {
   next(nowMs: number, except: Endpoint | null): Endpoint {
     const round = this.#all.map((_, i) => this.#all[(this.#at + 1 + i) % this.#all.length]!)
     const others = this.#all.length === 1 ? round : round.filter((one) => one !== except)
-    const healthy = others.filter((one) => !one.wrongCluster && nowMs - one.failedMs >= FAILED_MS)
+    const healthy = others.filter((one) => this.isHealthy(one, nowMs))
     const hinted = healthy.find((one) => one === this.#hinted)
     this.#hinted = null
     const chosen = hinted ?? healthy[0] ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
@@ -55,20 +55,26 @@ export class Endpoints {
   /** Makes the first endpoint the next to dial. Returns false if it is `current`, or is not usable now. */
   preferFirst(nowMs: number, current: Endpoint): boolean {
     const first = this.#all[0]!
-    if (first === current || first.wrongCluster || nowMs - first.failedMs < FAILED_MS) return false
+    if (first === current || !this.isHealthy(first, nowMs)) return false
     this.#hinted = first
     return true
   }
 
   /** Makes the leader's address the next to dial, if it is one of the configured endpoints. */
   hint(url: string | null): void {
-    const origin = originOf(url)
-    this.#hinted = this.#all.find((endpoint) => endpoint.url === origin) ?? null
+    this.#hinted = this.find(url)
   }
-}
 
-export function originOf(url: string | null): string | null {
-  return url !== null && URL.canParse(url) ? new URL(url).origin : null
+  /** The configured endpoint with this address, or null. */
+  find(url: string | null): Endpoint | null {
+    const origin = url !== null && URL.canParse(url) ? new URL(url).origin : null
+    return this.#all.find((endpoint) => endpoint.url === origin) ?? null
+  }
+
+  /** Whether the endpoint belongs to this cluster, and has not failed recently. */
+  isHealthy(endpoint: Endpoint, nowMs: number): boolean {
+    return !endpoint.wrongCluster && nowMs - endpoint.failedMs >= FAILED_MS
+  }
 }
 
 /** Hashes a name to a seed with FNV-1a. */

@@ -119,7 +119,12 @@ function run(config: LoadConfig): void {
 
 function startAllowances({ urls, seed, shiftMs }: LoadConfig): { workload: AllowanceWorkload; done: Promise<unknown> } {
   const clients = ALLOWANCE_TIMEOUTS_MS.map((timeout, i) =>
-    createClient({ endpoints: urls.map((_url, k) => urls[(i + k) % urls.length]!), name: `payer-${i}`, timeout }),
+    createClient({
+      endpoints: urls.map((_url, k) => urls[(i + k) % urls.length]!),
+      name: `payer-${i}`,
+      timeout,
+      preferLeader: i % 2 === 0,
+    }),
   )
   const nowMs = () => performance.timeOrigin + performance.now() + shiftMs
   const random = seededDraw(seed + 1)

@@ -47,6 +47,7 @@ const clientOptions: Unset<Main.ClientOptions> = {
   drift: _,
   timeout: _,
   attemptTimeout: _,
+  preferLeader: _,
   retries: _,
   criticality: _,
   cache: _,

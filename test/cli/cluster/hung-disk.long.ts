@@ -19,6 +19,7 @@ t.test('a leader or follower with a hung disk responds in time', { skip: missing
     const stuck = role === 'leader' ? leader : NAMES.find((name) => name !== leader)!
     const client = createClient({
       endpoints: [stuck, ...NAMES.filter((name) => name !== stuck)].map((name) => cluster.url(name)),
+      preferLeader: false,
     })
     await client.acquire(`${role}-before`)
     const injection = await injectSyncFault(cluster.process(stuck).pid, 'delay_enter=12000000')

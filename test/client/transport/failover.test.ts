@@ -63,14 +63,14 @@ claim('clients with the same name spread their first connections over all member
   t.equal(firstMembers.size, 3)
 })
 
-claim('the client leaves an unresponsive member within half a second, with one new connection', async (t, cluster) => {
+claim('the client leaves an unresponsive member after 250 ms, with one new connection', async (t, cluster) => {
   const client = cluster.client()
   await client.ready()
   const first = cluster.used
   first.freeze()
   const startMs = cluster.time.nowMs
   await cluster.time.until(client.acquire('n'))
-  t.ok(cluster.time.nowMs - startMs <= 520, `it took ${cluster.time.nowMs - startMs} ms`)
+  t.ok(cluster.time.nowMs - startMs <= 270, `it took ${cluster.time.nowMs - startMs} ms`)
   t.equal(cluster.dials, 2)
   await cluster.time.until(client.close())
 })
