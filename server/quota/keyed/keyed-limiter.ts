@@ -11,7 +11,6 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
-import { QUOTA_LIMITS as L } from '../limits.js'
 import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../pending-requests.js'
 import type { Top } from '../quota-service.js'
 import type { RateStates } from '../rate-states.js'
@@ -50,7 +49,8 @@ export class KeyedLimiter {
   readonly #firstSync: FirstSync
   readonly #persistence: BucketPersistence
   readonly #unsubscribe: readonly (() => void)[]
-  #cancelSend: (() => void) | null = null
+  #sendScheduled = false
+  #closed = false
 
   constructor(deps: KeyedLimiterDeps) {
     const { replica, clock, random, telemetry, keysMax, files } = deps
@@ -141,9 +141,11 @@ export class KeyedLimiter {
     request.awaiting &= ~AWAITING.keys
   }
 
-  /** Schedules a request to the leader, after a short delay in which more takes can join the batch. */
+  /** Sends a request to the leader at the end of this event-loop iteration, or once the one in flight is answered. */
   scheduleSend(): void {
-    if (!this.#requests.isInFlight) this.#cancelSend ??= this.#deps.clock.after(L.drawGatherMs, this.#onSendTimer)
+    if (this.#requests.isInFlight || this.#sendScheduled) return
+    this.#sendScheduled = true
+    this.#deps.clock.soon(this.#sendScheduledRequest)
   }
 
   /** Sends, resends and times out requests to the leader. Called periodically while the member has quota activity. */
@@ -170,7 +172,7 @@ export class KeyedLimiter {
 
   async close(nowMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe()
-    this.#cancelSend?.()
+    this.#closed = true
     this.#firstSync.close()
     this.#sync.close(nowMs)
     await this.#persistence.close(nowMs)
@@ -182,9 +184,9 @@ export class KeyedLimiter {
     if (seq !== 0) this.#deps.onResults(seq)
   }
 
-  readonly #onSendTimer = (): void => {
-    this.#cancelSend = null
-    this.tick(this.#deps.clock.monotonicMs())
+  readonly #sendScheduledRequest = (): void => {
+    this.#sendScheduled = false
+    if (!this.#closed) this.tick(this.#deps.clock.monotonicMs())
   }
 
   #handleMessage(from: PeerId, message: Uint8Array): void {

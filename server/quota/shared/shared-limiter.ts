@@ -45,7 +45,8 @@ export class SharedLimiter {
   #drawSeq = 0
   /** When the last draw was sent. */
   #drawSentMs = 0
-  #cancelDraw: (() => void) | null = null
+  #drawScheduled = false
+  #cancelPrefetch: (() => void) | null = null
   /** Cancels the timer for the next draw that a wait queue needs, which fires at `#queuesDueMs`. */
   #cancelQueueDraw: (() => void) | null = null
   #queuesDueMs = Number.POSITIVE_INFINITY
@@ -133,17 +134,31 @@ export class SharedLimiter {
   prefetchIfLow(needs: readonly Need[], nowMs: number): void {
     for (const { account } of needs) {
       if (!(account instanceof Account)) continue
-      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.scheduleDraw()
+      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.#schedulePrefetch()
     }
   }
 
+  /** Draws for the waiting requests at the end of this event-loop iteration, or after the draw in flight. */
   scheduleDraw(): void {
     this.#deps.startTicking()
-    if (this.#drawSeq === 0) this.#cancelDraw ??= this.#deps.clock.after(L.drawGatherMs, this.#onDrawTimer)
+    if (this.#drawSeq !== 0 || this.#drawScheduled) return
+    this.#drawScheduled = true
+    this.#deps.clock.soon(this.#sendScheduledDraw)
   }
 
-  readonly #onDrawTimer = (): void => {
-    this.#cancelDraw = null
+  readonly #sendScheduledDraw = (): void => {
+    this.#drawScheduled = false
+    this.#sendDraw(this.#deps.clock.monotonicMs())
+  }
+
+  /** No request waits for a prefetch or a report, so a delay lets more quotas share its log entry. */
+  #schedulePrefetch(): void {
+    this.#deps.startTicking()
+    if (this.#drawSeq === 0) this.#cancelPrefetch ??= this.#deps.clock.after(L.prefetchDelayMs, this.#onPrefetchTimer)
+  }
+
+  readonly #onPrefetchTimer = (): void => {
+    this.#cancelPrefetch = null
     this.#sendDraw(this.#deps.clock.monotonicMs())
   }
 
@@ -155,8 +170,7 @@ export class SharedLimiter {
 
   /** Arms the timer for the draw that this queue needs, unless it is armed for an earlier one. */
   #scheduleQueueDraw({ queue }: Account, nowMs: number): void {
-    const gatherMs = queue.paceMs < L.cycleMsMin ? 0 : L.drawGatherMs
-    const dueMs = Math.max(queue.dueMs, nowMs + gatherMs)
+    const dueMs = Math.max(queue.dueMs, nowMs)
     if (this.#drawSeq !== 0 || this.closed || dueMs >= this.#queuesDueMs) return
     this.#cancelQueueDraw?.()
     this.#queuesDueMs = dueMs
@@ -166,7 +180,7 @@ export class SharedLimiter {
     }
     // Even a zero timeout takes 1 ms, which a one-token bucket would lose on every take.
     if (dueMs > nowMs) this.#cancelQueueDraw = this.#deps.clock.after(dueMs - nowMs, fire)
-    else this.#deps.clock.next(fire)
+    else this.#deps.clock.soon(fire)
   }
 
   /** Sends a draw with usage reports, prefetches, and the demands of waiting requests and of queues due by `dueMs`. */
@@ -201,8 +215,8 @@ export class SharedLimiter {
       else if (drawn.seq === this.#drawSeq) this.#applyDraw(drawn, nowMs)
     })
     this.#onDrawDone?.()
-    if (this.#deps.pending.all.some((pending) => !this.joinsQueueDraw(pending, nowMs)) || this.#isDrawDue(nowMs))
-      this.scheduleDraw()
+    if (this.#hasUnsentRequests(nowMs)) this.scheduleDraw()
+    else if (this.#isDrawDue(nowMs)) this.#schedulePrefetch()
     for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
   }
 
@@ -251,12 +265,15 @@ export class SharedLimiter {
       if (account.isActive(nowMs)) active = true
       else this.accounts.remove(account)
     }
-    const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.joinsQueueDraw(one, nowMs)
-    const unsent = this.#drawSeq === 0 && this.#deps.pending.all.some(needsDraw)
     if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
-    else if (unsent) this.scheduleDraw()
+    else if (this.#hasUnsentRequests(nowMs)) this.scheduleDraw()
     for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
     return active
+  }
+
+  #hasUnsentRequests(nowMs: number): boolean {
+    const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.joinsQueueDraw(one, nowMs)
+    return this.#drawSeq === 0 && this.#deps.pending.all.some(needsDraw)
   }
 
   /** Whether some account needs a draw for a report or a prefetch, even if no request is waiting. */
@@ -290,7 +307,7 @@ export class SharedLimiter {
       cancelTimeout()
     }
     this.closed = true
-    this.#cancelDraw?.()
+    this.#cancelPrefetch?.()
     this.#cancelQueueDraw?.()
     this.#unsubscribe()
   }

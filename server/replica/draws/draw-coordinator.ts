@@ -2,8 +2,8 @@
  * Gets draws (prefetches of quota tokens) into the log. A member has at most one draw in flight, and resends it to the
  * leader until it sees it applied; the state machine executes each draw at most once.
  *
- * The leader collects the draws of all members briefly, so that tokens are divided fairly among them, and proposes
- * them as one `allocate` command. That command commits in the leader's term or is lost, and then members resend.
+ * The leader collects the draws of all members briefly, so that scarce tokens are divided fairly among them, and
+ * proposes them as one `allocate` command. That command commits in the leader's term or is lost, and members resend.
  *
  * It also relays the quota service's messages between members, such as per-key requests, which bypass the log.
  */
@@ -194,7 +194,10 @@ export class DrawCoordinator {
     this.#lastDrawMs.set(draw.member, nowMs)
     this.#collected.set(draw.member, draw)
     if (this.#hasAllDraws(nowMs) || this.#isUrgent(draw)) this.#proposeCollected()
-    else this.#cancelTimer ??= clock.after(REPLICA_LIMITS.drawCollectMs, () => guard(() => this.#proposeCollected()))
+    else if (this.#prefetchLimiter.isUncontended(draw, this.#lastDrawMs.size)) {
+      this.#collected.delete(draw.member)
+      this.#propose([draw])
+    } else this.#cancelTimer ??= clock.after(REPLICA_LIMITS.drawCollectMs, () => guard(() => this.#proposeCollected()))
   }
 
   /** Waiting for other members would cost a small bucket much of its rate, because it stops refilling when full. */

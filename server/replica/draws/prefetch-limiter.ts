@@ -36,11 +36,26 @@ export class PrefetchLimiter {
     return trimmed
   }
 
-  #trimDemands(draws: readonly Draw[]): readonly Draw[] {
+  /** Whether a request waits for the draw, and the tokens would suffice if each of `members` asked for as many. */
+  isUncontended(draw: Draw, members: number): boolean {
+    if (draw.wants.every(({ demands }) => demands.every(isPrefetch))) return false
+    const left = this.#leftBefore([draw])
+    for (const { quota, demands } of draw.wants)
+      this.#deduct(left, quota, members * demands.reduce((sum, [tokens]) => sum + tokens, 0))
+    return draw.wants.every(({ quota }) => left.has(quota) && this.#available(left, quota) >= 0)
+  }
+
+  /** The tokens that remain after the proposed draws of other members, for the quotas that those affect. */
+  #leftBefore(draws: readonly Draw[]): Map<string, number> {
     const left = new Map<string, number>()
     for (const { member, wants } of this.#proposed.values())
       if (!draws.some((draw) => draw.member === member))
         for (const want of wants) this.#deductDemands(left, want, () => true)
+    return left
+  }
+
+  #trimDemands(draws: readonly Draw[]): readonly Draw[] {
+    const left = this.#leftBefore(draws)
     for (const { wants } of draws)
       for (const want of wants) this.#deductDemands(left, want, (demand) => !isPrefetch(demand))
     return draws.map((draw) => ({

@@ -205,7 +205,7 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
   t.match(takenOf(until(cluster.take(1, [['q', 'k', 80]]))), { taken: 80 })
   t.match(takenOf(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo }))), { taken: 20 })
   t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
-  t.match(peek(2), [/used up/, Number, 0, 100, 992, 'q', 1_000], 'as a take would be answered')
+  t.match(peek(2), [/used up/, Number, 0, 100, 996, 'q', 1_000], 'as a take would be answered')
   t.equal(takenOf(until(cluster.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })))?.taken, 100, 'above the burst')
 
   const both = until(

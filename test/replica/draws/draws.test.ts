@@ -7,6 +7,7 @@ import {
   drawOfFields,
   ERRORS,
   FORMATS,
+  IN_ADVANCE,
   incarnation,
   LIMITS,
   logIndex,
@@ -14,6 +15,7 @@ import {
   OP,
   PRIORITY_FORMAT,
   type QuotaSet,
+  type QuotaView,
   term,
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw } from '@leasehold/server/log'
@@ -32,7 +34,7 @@ const WANT = [{ quota: 'q', demands: [[5, 1, 1]] as const }]
 const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, demands: [[1, 1, 1]] as const }))
 
 /** A coordinator without a cluster, which records what it sends and proposes. */
-function createCoordinator(t: Test, format = FORMATS.max) {
+function createCoordinator(t: Test, format = FORMATS.max, quotas: readonly QuotaView[] = []) {
   const clock = new VirtualClock()
   const sent: { to: string; message: ForwardedDraw }[] = []
   const proposed: Allocate[] = []
@@ -43,7 +45,7 @@ function createCoordinator(t: Test, format = FORMATS.max) {
     telemetry: { ...silent, log: (_level, event) => logged.push(event) },
     incarnation: () => incarnation(7),
     send: (to, message) => sent.push({ to, message }),
-    quota: () => null,
+    quota: (name) => quotas.find((view) => view.name === name) ?? null,
     format: () => format,
     propose: (command) => proposed.push(command),
     guard: (step) => step(),
@@ -130,6 +132,29 @@ t.test('the leader waits for members that drew recently, and proposes their draw
   draws.follow(term(4), 'n2@d')
   clock.advance(100)
   t.equal(proposed.length, before + 2, 'a former leader proposes nothing')
+})
+
+t.test('the leader proposes a waiting request at once if every member could draw as much', async (t) => {
+  const view = (name: string, available: number, parent: string | null = null): QuotaView => {
+    const spec = checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 60_000, burst: 100 }], parent })
+    return { name, version: 1, spec, available, outstanding: 0 }
+  }
+  const quotas = [view('root', 30), view('a', 100, 'root'), view('b', 100, 'root'), view('empty', 0)]
+  const want = (quota: string, tokens: number, least = 1) => ({ quota, demands: [[tokens, 1, least]] as const })
+  /** The members whose draws are proposed at once, when n1 drew recently and n2's draw is being held. */
+  const proposedAtOnce = (wants: Draw['wants'], unapplied = [want('empty', 1)]) => {
+    const { proposed, draws } = createCoordinator(t, FORMATS.max, quotas)
+    draws.lead(term(3))
+    draws.draw([], unapplied)
+    draws.forwarded('n2@d', forwardedDraw(drawOf('n2', { wants: [want('empty', 1)] })))
+    draws.forwarded('n3@d', forwardedDraw(drawOf('n3', { wants })))
+    return proposed.slice(1).flatMap((one) => one.draws.map(({ member }) => member))
+  }
+  t.strictSame(proposedAtOnce([want('a', 10)]), ['n3'])
+  t.strictSame(proposedAtOnce([want('a', 11)]), [], 'more than a third of the parent')
+  t.strictSame(proposedAtOnce([want('a', 6), want('b', 5)]), [], 'siblings count together')
+  t.strictSame(proposedAtOnce([want('a', 10)], [want('b', 1)]), [], 'a proposed draw counts too')
+  t.strictSame(proposedAtOnce([want('a', 1, IN_ADVANCE)]), [], 'no request waits for a prefetch')
 })
 
 t.test('the draws in one entry are bounded', async (t) => {

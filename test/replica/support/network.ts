@@ -5,7 +5,7 @@
 import { FORMATS, type Formats, type PeerId } from '@leasehold/protocol'
 import type { Channel, Clock, Transport, TransportListener } from '@leasehold/server/ports'
 
-const LATENCY_MS = 0.5
+export const LATENCY_MS = 0.5
 const SILENCE_MS = 500
 
 interface NetworkNode {
