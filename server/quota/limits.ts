@@ -14,10 +14,10 @@ export const QUOTA_LIMITS = {
 
   // Draws
 
-  /** Batching delay of a draw that no request waits for. */
-  prefetchDelayMs: 2,
-  /** Minimum time until a wait queue draws again after a draw that granted it nothing. */
-  queueRetryMsMin: 2,
+  /** Batching delay of a draw that no request waits for, or whose tokens are scarce and must be divided fairly. */
+  drawGatherMs: 2,
+  /** Tokens are scarce for a take if a bucket holds fewer than this many times its cost. */
+  ampleTakes: 16,
   /** Interval of the housekeeping timer, which runs only while there is quota activity. */
   tickMs: 20,
   /** Lower bound of an account's cycle, the interval between its draws. Small buckets need short cycles to refill. */

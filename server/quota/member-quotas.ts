@@ -484,7 +484,7 @@ export class MemberQuotas implements QuotaService {
     else if (this.#pending.count >= L.waitingMax) this.#replies.reject(pending.target, TOO_MANY_WAITING)
     else {
       this.#pending.add(pending)
-      if ((pending.awaiting & AWAITING.draw) !== 0 && !joinsQueueDraw) this.#shared.scheduleDraw()
+      if ((pending.awaiting & AWAITING.draw) !== 0 && !joinsQueueDraw) this.#shared.scheduleDraw(pending, nowMs)
       else this.#startTicking()
       if ((pending.awaiting & AWAITING.keys) !== 0) this.#keyed.scheduleSend()
     }

@@ -53,10 +53,23 @@ t.test('takes of one iteration share a request, and so do those that arrive whil
   t.equal(cluster.sent.filter(({ bytes }) => decodeKeyMessage(bytes).kind === KEY_MESSAGE.request).length, 2)
 })
 
+t.test('a draw waits for rivals only if tokens are scarce', async (t) => {
+  const drawsAtOnce = (available: number): number => {
+    const cluster = new FakeCluster()
+    cluster.set('q', { bandwidths: [RATE] })
+    cluster.replicas[1]!.setAvailable('q', available)
+    cluster.take(1, [['q', null, 2]])
+    cluster.clock.runSoon()
+    return cluster.draws
+  }
+  t.strictSame([32, 31].map(drawsAtOnce), [1, 0])
+})
+
 t.test('takes that wait for a key cause no draw', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
   cluster.set('shared', { bandwidths: [RATE] })
+  cluster.replicas[1]!.setAvailable('shared', 1_000)
   cluster.take(1, [['shared', null]])
   cluster.take(1, [['q', 'k']])
   cluster.clock.runSoon()

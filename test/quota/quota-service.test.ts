@@ -23,7 +23,7 @@ function setup() {
 t.test('waiting takes share one draw fairly, and an all-or-nothing take never gets a part', async (t) => {
   const { w: cluster, replica, take } = setup()
   const calls = [take(10), take(2), take(50, TAKE.upTo), take(30)]
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   t.same(replica.wants, [
     {
       quota: 'q',
@@ -47,7 +47,7 @@ t.test('waiting takes share one draw fairly, and an all-or-nothing take never ge
 t.test('until the retry time, large takes are denied without a draw and free tokens are still spent', async (t) => {
   const { w: cluster, replica, take } = setup()
   take(20)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 15 }, 700)
   const later = take(20)
   t.ok(isDenied(later.outcome!), 'at once')
@@ -57,7 +57,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
   t.equal(cluster.draws, 1)
   cluster.clock.advance(750)
   take(1)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   t.ok(cluster.draws > 1)
   t.match(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 15, returned: 0 }])
 })
@@ -65,7 +65,7 @@ t.test('until the retry time, large takes are denied without a draw and free tok
 t.test('a smaller take is not denied because a larger one was, and free tokens are not claimed again', async (t) => {
   const { w: cluster, replica, take } = setup()
   take(50)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.setAvailable('q', 30)
   replica.completeDraw({ q: 4 }, 200)
   const calls = [take(60), take(20)]
@@ -85,13 +85,13 @@ t.test('a smaller take is not denied because a larger one was, and free tokens a
 t.test('returned tokens are available before the predicted retry time', async (t) => {
   const { w: cluster, replica, take } = setup()
   take(50)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({}, 3_000_000)
   t.ok(isDenied(take(50).outcome!))
   replica.setAvailable('q', 50)
   cluster.clock.advance(QUOTA_LIMITS.cycleMsMax)
   t.equal(take(50).outcome, null)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 50 })
   t.equal(cluster.draws, 2)
 })
@@ -99,7 +99,7 @@ t.test('returned tokens are available before the predicted retry time', async (t
 t.test('idle tokens are returned, and all free tokens are returned on close', async (t) => {
   const { w: cluster, replica, take } = setup()
   take(5)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 9 })
   cluster.clock.advance(200)
   t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 5, returned: 0 }])
@@ -108,7 +108,7 @@ t.test('idle tokens are returned, and all free tokens are returned on close', as
   t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 5, returned: 4 }])
   replica.completeDraw({})
   take(8)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 10 })
   const closed = cluster.services[0]!.close(cluster.nowMs + 1_000)
   t.same(replica.reports, [{ quota: 'q', allotmentId: 1, spent: 13, returned: 6 }])
@@ -121,7 +121,7 @@ t.test('idle tokens are returned, and all free tokens are returned on close', as
 t.test('after a snapshot hides the outcome of a draw, waiting takes are claimed for again', async (t) => {
   const { w: cluster, replica, take } = setup()
   const calls = take(5)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw(null)
   t.equal(calls.outcome, null)
   cluster.clock.advance(50)
@@ -134,7 +134,7 @@ t.test('after a snapshot hides the outcome of a draw, waiting takes are claimed 
 t.test('tokens are not spent after their allotment expires', async (t) => {
   const { w: cluster, replica, take } = setup()
   take(5)
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({ q: 50 })
   // The account stays in use, and the next draw, which would report the usage, never completes.
   const [endMs, everyMs] = [cluster.nowMs + LIMITS.quotaGrantMs, QUOTA_LIMITS.idleMs / 4]
@@ -151,7 +151,7 @@ t.test('demands that do not fit one draw go into the next ones, and no take is r
   for (const name of names) cluster.set(name, PLAIN)
   const calls = Array.from({ length: QUOTA_LIMITS.demandsPerDrawMax + 100 }, () => cluster.take(0, [['big', null]]))
   calls.push(...names.map((name) => cluster.take(0, [[name, null]])))
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   for (let draws = 1; draws < 4; draws++) {
     const wanted = replica.wants.map(({ quota, demands }) => [
       quota,
@@ -159,7 +159,7 @@ t.test('demands that do not fit one draw go into the next ones, and no take is r
     ])
     t.ok(wanted.length <= LIMITS.drawQuotasMax, `${wanted.length} quotas`)
     replica.completeDraw(Object.fromEntries(wanted))
-    cluster.clock.runSoon()
+    cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   }
   t.equal(calls.filter(({ outcome }) => outcome?.code === OK).length, calls.length)
 })
@@ -188,7 +188,7 @@ t.test('a multi-quota take is all or nothing, and deadlines are enforced', async
     ['r', null, 5],
     ['q', null, 2],
   ])
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   t.same(replica.wants, [
     { quota: 'q', demands: [[7, 1, 7]] },
     { quota: 'r', demands: [[5, 1, 5]] },
@@ -231,7 +231,7 @@ t.test('a client that cannot ask to be queued is queued while others wait', asyn
   const [old, first, second] = [client({}), client({ waitMs: 10_000 }), client({ waitMs: 10_000 })]
   old.draw()
   first.draw()
-  cluster.clock.runSoon()
+  cluster.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.completeDraw({}, 10)
   for (const one of [first, old, old, second, second]) one.draw()
   cluster.clock.advance(QUOTA_LIMITS.cycleMsMax)

@@ -46,7 +46,7 @@ export class SharedLimiter {
   /** When the last draw was sent. */
   #drawSentMs = 0
   #drawScheduled = false
-  #cancelPrefetch: (() => void) | null = null
+  #cancelDraw: (() => void) | null = null
   /** Cancels the timer for the next draw that a wait queue needs, which fires at `#queuesDueMs`. */
   #cancelQueueDraw: (() => void) | null = null
   #queuesDueMs = Number.POSITIVE_INFINITY
@@ -134,16 +134,20 @@ export class SharedLimiter {
   prefetchIfLow(needs: readonly Need[], nowMs: number): void {
     for (const { account } of needs) {
       if (!(account instanceof Account)) continue
-      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.#schedulePrefetch()
+      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.#gather()
     }
   }
 
-  /** Draws for the waiting requests at the end of this event-loop iteration, or after the draw in flight. */
-  scheduleDraw(): void {
+  /** Draws for a request that waits: at the end of this event-loop iteration, or after the draw in flight. */
+  scheduleDraw({ needs }: TokenRequest, nowMs: number): void {
     this.#deps.startTicking()
     if (this.#drawSeq !== 0 || this.#drawScheduled) return
-    this.#drawScheduled = true
-    this.#deps.clock.soon(this.#sendScheduledDraw)
+    if (needs.some(({ account, least }) => account instanceof Account && this.#isScarce(account, least, nowMs)))
+      this.#gather()
+    else {
+      this.#drawScheduled = true
+      this.#deps.clock.soon(this.#sendScheduledDraw)
+    }
   }
 
   readonly #sendScheduledDraw = (): void => {
@@ -151,14 +155,20 @@ export class SharedLimiter {
     this.#sendDraw(this.#deps.clock.monotonicMs())
   }
 
-  /** No request waits for a prefetch or a report, so a delay lets more quotas share its log entry. */
-  #schedulePrefetch(): void {
-    this.#deps.startTicking()
-    if (this.#drawSeq === 0) this.#cancelPrefetch ??= this.#deps.clock.after(L.prefetchDelayMs, this.#onPrefetchTimer)
+  /** Whether a take of `cost` competes with others, so that drawing first would be an unfair advantage. */
+  #isScarce(account: Account, cost: number, nowMs: number): boolean {
+    if (account.exhaustedUntilMs > nowMs || account.isContended(nowMs)) return true
+    return this.#deps.replica.state.flowsOf(account.name).some(({ tokens }) => tokens < L.ampleTakes * cost)
   }
 
-  readonly #onPrefetchTimer = (): void => {
-    this.#cancelPrefetch = null
+  /** Draws after a short delay, in which more demands can join. */
+  #gather(): void {
+    this.#deps.startTicking()
+    if (this.#drawSeq === 0) this.#cancelDraw ??= this.#deps.clock.after(L.drawGatherMs, this.#onDrawTimer)
+  }
+
+  readonly #onDrawTimer = (): void => {
+    this.#cancelDraw = null
     this.#sendDraw(this.#deps.clock.monotonicMs())
   }
 
@@ -169,8 +179,11 @@ export class SharedLimiter {
   }
 
   /** Arms the timer for the draw that this queue needs, unless it is armed for an earlier one. */
-  #scheduleQueueDraw({ queue }: Account, nowMs: number): void {
-    const dueMs = Math.max(queue.dueMs, nowMs)
+  #scheduleQueueDraw(account: Account, nowMs: number): void {
+    const { queue } = account
+    const gatherMs =
+      queue.paceMs >= L.cycleMsMin && this.#isScarce(account, queue.first?.cost ?? 1, nowMs) ? L.drawGatherMs : 0
+    const dueMs = Math.max(queue.dueMs, nowMs + gatherMs)
     if (this.#drawSeq !== 0 || this.closed || dueMs >= this.#queuesDueMs) return
     this.#cancelQueueDraw?.()
     this.#queuesDueMs = dueMs
@@ -180,7 +193,7 @@ export class SharedLimiter {
     }
     // Even a zero timeout takes 1 ms, which a one-token bucket would lose on every take.
     if (dueMs > nowMs) this.#cancelQueueDraw = this.#deps.clock.after(dueMs - nowMs, fire)
-    else this.#deps.clock.soon(fire)
+    else this.#deps.clock.next(fire)
   }
 
   /** Sends a draw with usage reports, prefetches, and the demands of waiting requests and of queues due by `dueMs`. */
@@ -202,6 +215,8 @@ export class SharedLimiter {
       if (report !== null || wants.has(account)) account.lastDrawMs = nowMs
     }
     if (wants.size === 0 && reports.length === 0) return
+    this.#cancelDraw?.()
+    this.#cancelDraw = null
     // The allotment's lifetime is measured from here, however late or often the draw is transmitted.
     this.#drawSentMs = nowMs
     this.#drawSeq = this.#deps.replica.draw(reports, [...wants.values()])
@@ -215,8 +230,8 @@ export class SharedLimiter {
       else if (drawn.seq === this.#drawSeq) this.#applyDraw(drawn, nowMs)
     })
     this.#onDrawDone?.()
-    if (this.#hasUnsentRequests(nowMs)) this.scheduleDraw()
-    else if (this.#isDrawDue(nowMs)) this.#schedulePrefetch()
+    this.#scheduleUnsent(nowMs)
+    if (this.#isDrawDue(nowMs)) this.#gather()
     for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
   }
 
@@ -266,14 +281,17 @@ export class SharedLimiter {
       else this.accounts.remove(account)
     }
     if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
-    else if (this.#hasUnsentRequests(nowMs)) this.scheduleDraw()
+    else this.#scheduleUnsent(nowMs)
     for (const account of this.queues.accounts) this.#scheduleQueueDraw(account, nowMs)
     return active
   }
 
-  #hasUnsentRequests(nowMs: number): boolean {
-    const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.joinsQueueDraw(one, nowMs)
-    return this.#drawSeq === 0 && this.#deps.pending.all.some(needsDraw)
+  #scheduleUnsent(nowMs: number): void {
+    for (const request of this.#deps.pending.all) {
+      if (this.#drawSeq !== 0 || this.#drawScheduled) return
+      if ((request.awaiting & AWAITING.draw) !== 0 && !this.joinsQueueDraw(request, nowMs))
+        this.scheduleDraw(request, nowMs)
+    }
   }
 
   /** Whether some account needs a draw for a report or a prefetch, even if no request is waiting. */
@@ -307,7 +325,7 @@ export class SharedLimiter {
       cancelTimeout()
     }
     this.closed = true
-    this.#cancelPrefetch?.()
+    this.#cancelDraw?.()
     this.#cancelQueueDraw?.()
     this.#unsubscribe()
   }

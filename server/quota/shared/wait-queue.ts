@@ -173,7 +173,7 @@ export class WaitQueue {
       const refillMs = this.#refillMs(cost)
       // The buckets had enough, but another demand got it. Retry when the cost has been refilled again.
       const outbid = announced && refillMs <= this.#account.sentMs
-      const retryMs = nowMs + Math.min(L.cycleMsMax, Math.max(L.queueRetryMsMin, cost / this.#account.refillPerMs))
+      const retryMs = nowMs + Math.min(L.cycleMsMax, Math.max(L.drawGatherMs, cost / this.#account.refillPerMs))
       this.#readyMs = Math.min(this.#readyMs, outbid ? retryMs : refillMs)
     }
     this.drawing = false
