@@ -124,9 +124,8 @@ class EtcdCluster implements CompetitorCluster {
         done?.(Number(readField(reply, 3) ?? 0n) > 0)
       }),
     )
-    let next = 0
-    return (_lane: number, done: Done) => {
-      const n = next++ % count
+    // Replies name only the lease, so each lane has its own. `count` must be at least the number of lanes.
+    return (n: number, done: Done) => {
       waiting.set(first + n, done)
       streams[clientIndex(n)]!(message([1, first + n]))
     }

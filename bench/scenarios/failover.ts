@@ -70,8 +70,7 @@ class Writer {
   /** The client connects to the first endpoint. */
   constructor(endpoints: readonly string[], role: Role, name: string) {
     this.role = role
-    const options = { endpoints, name, ...(role === 'follower' && { preferLeader: false }) }
-    this.#client = createClient(options)
+    this.#client = createClient({ endpoints, name, preferLeader: role === 'leader' })
     this.#loops = Array.from({ length: IN_FLIGHT }, (_, i) => this.#write(`bench/failover/${writers++}/${i}`))
   }
 

@@ -239,7 +239,11 @@ export const fairness: Scenario = {
     const cluster = await bench.startCluster()
     const { urls } = cluster
     const clients = Array.from({ length: CLIENTS }, (_, i) =>
-      createClient({ endpoints: urls.map((_one, k) => urls[(i + k) % urls.length]!), name: `bench-fairness-${i}` }),
+      createClient({
+        endpoints: urls.map((_one, k) => urls[(i + k) % urls.length]!),
+        name: `bench-fairness-${i}`,
+        preferLeader: false,
+      }),
     )
     try {
       return [

@@ -53,6 +53,7 @@ export const overdraft: Scenario = {
       createClient({
         endpoints: endpoints.map((_one, k) => endpoints[(i + k) % endpoints.length]!),
         name: `bench-overdraft-${i}`,
+        preferLeader: false,
       }),
     )
     const times = Math.max(1, Math.round(KILLS / bench.shrink))
