@@ -34,23 +34,17 @@ class LeaseholdCluster implements CompetitorCluster {
   }
 
   async followerCycles(label: string): Promise<Unit | null> {
-    const urls = await this.#leaderLast()
-    if (urls.length === 1) return null
-    this.#atFollower ??= await RawSession.open(urls[0]!, 'bench-follower')
+    const url = this.#cluster.urls.find((other) => other !== this.#leaderUrl)
+    if (url === undefined) return null
+    this.#atFollower ??= await RawSession.open(url, 'bench-follower')
     return rawCycles([this.#atFollower], label)
   }
 
   async libraryCycles(label: string): Promise<Unit | null> {
-    const urls = await this.#leaderLast()
+    const { urls } = this.#cluster
     if (urls.length === 1) return null
     this.#library ??= await Fleet.open(urls, this.#sessions.length, label, { clientsPerName: 1 })
     return this.#library.cycle
-  }
-
-  /** The members' URLs in the order that most clients have: with a follower first. */
-  async #leaderLast(): Promise<string[]> {
-    const { url } = await this.#cluster.leader()
-    return [...this.#cluster.urls.filter((other) => other !== url), url]
   }
 
   async leaderChanged(): Promise<boolean> {

@@ -19,8 +19,9 @@ const CLIENTS = 8
 /** Cycles in flight per client. */
 const IN_FLIGHT = 4
 const STEADY_MS = 1_000
-/** A try is void if the leader changes before the fault, as when a resumed member still names itself. */
-const TRIES_PER_FAILOVER = 3
+/** A try is void if the leader changes before the fault, or if no client is left in one of the roles. */
+const TRIES_PER_FAILOVER = 5
+const DIALS_MAX = 100
 const ROLES = ['leader', 'follower'] as const
 type Role = (typeof ROLES)[number]
 /** The gaps of all failovers, by where the client was connected. */
@@ -62,16 +63,17 @@ let writers = 0
 /** A client that writes continuously and records the time of each acknowledgment. */
 class Writer {
   readonly acknowledgedMs: number[] = []
-  readonly role: Role
   #closed = false
   readonly #client: Client
   readonly #loops: Promise<void>[]
 
-  /** The client connects to the first endpoint. */
-  constructor(endpoints: readonly string[], role: Role, name: string) {
-    this.role = role
-    this.#client = createClient({ endpoints, name, preferLeader: role === 'leader' })
+  constructor(client: Client) {
+    this.#client = client
     this.#loops = Array.from({ length: IN_FLIGHT }, (_, i) => this.#write(`bench/failover/${writers++}/${i}`))
+  }
+
+  get endpoint(): string | null {
+    return this.#client.stats().connections.endpoint
   }
 
   async #write(prefix: string): Promise<void> {
@@ -95,15 +97,25 @@ class Writer {
   }
 }
 
-function startWriters({ urls }: Cluster, leader: ServerProcess): Writer[] {
-  const followers = urls.filter((url) => url !== leader.url)
-  return Array.from({ length: CLIENTS }, (_, i) => {
-    const others = i % 2 === 0 ? followers : followers.toReversed()
-    const name = `bench-failover-${i}`
-    return i < CLIENTS / 2
-      ? new Writer([leader.url, ...others], 'leader', name)
-      : new Writer([...others, leader.url], 'follower', name)
-  })
+const roleAt = (endpoint: string | null, leader: ServerProcess): Role =>
+  endpoint === leader.url ? 'leader' : 'follower'
+
+/** A client picks its first member at random, so this creates clients until one lands at a member in this role. */
+async function connect({ urls }: Cluster, leader: ServerProcess, role: Role, name: string): Promise<Client> {
+  for (let dial = 0; dial < DIALS_MAX; dial++) {
+    const client = createClient({ endpoints: urls, name, preferLeader: role === 'leader' })
+    await client.ready()
+    if (roleAt(client.stats().connections.endpoint, leader) === role) return client
+    await client.close()
+  }
+  throw new Error(`none of ${DIALS_MAX} clients connected to a ${role}`)
+}
+
+async function startWriters(cluster: Cluster, leader: ServerProcess): Promise<Writer[]> {
+  const connecting = Array.from({ length: CLIENTS }, (_, i) =>
+    connect(cluster, leader, ROLES[i % ROLES.length]!, `bench-failover-${i}`),
+  )
+  return (await Promise.all(connecting)).map((client) => new Writer(client))
 }
 
 /** Injects the fault repeatedly, each time with new clients, so that it is known where they are connected. */
@@ -111,12 +123,14 @@ async function measureGaps(bench: Bench, cluster: Cluster, fault: Fault, what: s
   const times = Math.max(1, Math.round(FAILOVERS / bench.shrink))
   const all: Gaps = { leader: [], follower: [] }
   for (let time = 1, tries = 0; time <= times; tries++) {
-    if (tries === TRIES_PER_FAILOVER * times) throw new Error('the leader keeps changing without a fault')
+    if (tries === TRIES_PER_FAILOVER * times) throw new Error('the leader or its clients keep moving without a fault')
     const leader = await cluster.leader()
-    const clients = startWriters(cluster, leader)
+    const clients = await startWriters(cluster, leader)
     try {
       await sleep(STEADY_MS)
       if ((await cluster.leader()) !== leader) continue
+      const roles = clients.map(({ endpoint }) => roleAt(endpoint, leader))
+      if (new Set(roles).size < ROLES.length) continue
       const faultMs = performance.now()
       const heal = await fault(bench, cluster, leader)
       const gaps = await measureWriteGaps(
@@ -124,8 +138,10 @@ async function measureGaps(bench: Bench, cluster: Cluster, fault: Fault, what: s
         faultMs,
       )
       await heal()
-      for (const [i, { role }] of clients.entries()) all[role].push(gaps[i]!)
-      bench.progress(`${what} ${time++} of ${times}: gaps ${gaps.map(Math.round).join(' ')} ms`)
+      for (const [i, role] of roles.entries()) all[role].push(gaps[i]!)
+      bench.progress(
+        `${what} ${time++} of ${times}: gaps ${gaps.map((ms, i) => `${Math.round(ms)} (${roles[i]})`).join(', ')} ms`,
+      )
     } finally {
       await Promise.all(clients.map((client) => client.close()))
     }
