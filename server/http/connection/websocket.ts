@@ -2,17 +2,18 @@
  * Adapts WebSocket connections to the session module's `Socket`: binary messages, pings, and backpressure in both
  * directions. Frames are opaque here.
  */
+import type { Writable } from 'node:stream'
 import websocket from '@fastify/websocket'
 import { LIMITS, negotiateRevision, ProtocolError, REVISION_HEADER } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
-import type { Caller } from '../../access/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Socket } from '../../session/index.js'
 import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { callerOf } from '../request/authenticate.js'
 import { interceptUpgrades } from './other-upgrades.js'
+import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from './small-message.js'
 import { UpgradeQueue } from './upgrade-queue.js'
 
 /** Call before adding other hooks. Otherwise the connection stays open when one of them rejects a handshake. */
@@ -46,9 +47,7 @@ export function sessionRoute(app: App, context: Context): void {
       reply.header('upgrade', 'websocket')
       sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade')
     },
-    wsHandler: (socket, request) => {
-      attach(context, socket, callerOf(context, request), negotiateRevision(request.headers[REVISION_HEADER]), pinger)
-    },
+    wsHandler: (socket, request) => attach(context, socket, request, pinger),
   })
 }
 
@@ -65,12 +64,13 @@ function checkHandshake(request: FastifyRequest): void {
     throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Key: must be 16 bytes in base64')
 }
 
-function attach(context: Context, socket: WebSocket, caller: Caller, revision: number, pinger: Pinger): void {
+function attach(context: Context, socket: WebSocket, request: FastifyRequest, pinger: Pinger): void {
+  const caller = callerOf(context, request)
   socket.binaryType = 'nodebuffer'
   const handle = context.sessions.accept(
-    toSessionSocket(socket, () => handle?.drained()),
+    toSessionSocket(socket, request.raw.socket, () => handle?.drained()),
     (credential, name) => context.authenticator.identify(caller, credential, name),
-    revision,
+    negotiateRevision(request.headers[REVISION_HEADER]),
   )
   pinger.add(socket, handle)
   socket.on('message', (data, isBinary) => {
@@ -84,15 +84,18 @@ function attach(context: Context, socket: WebSocket, caller: Caller, revision: n
   })
 }
 
-function toSessionSocket(socket: WebSocket, drained: () => void): Socket {
-  const sent = (): void => drained()
+/** `stream` is the connection under `socket`. Without compression `ws` queues nothing, so both may write to it. */
+function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => void): Socket {
   return {
     send: (bytes, onSent) => {
       const done = (error?: Error | null): void => {
         if (!error) onSent?.()
         drained()
       }
-      socket.send(bytes, { binary: true, compress: false }, onSent === undefined ? sent : done)
+      const callback = onSent === undefined ? drained : done
+      if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
+        stream.write(smallMessage(bytes), callback)
+      else socket.send(bytes, { binary: true, compress: false }, callback)
     },
     close: (code, reason) => socket.close(code, reason.slice(0, 120)),
     drop: () => socket.terminate(),

@@ -1,0 +1,15 @@
+import { createRequire } from 'node:module'
+import { SMALL_MESSAGE_BYTES_MAX, smallMessage } from '#server/http/connection/small-message.js'
+import t from '#tap'
+
+const { Sender } = createRequire(import.meta.url)('ws') as {
+  Sender: { frame(data: Buffer, options: object): Buffer[] }
+}
+
+t.test('a small message has the same bytes as ws would write', async (t) => {
+  for (const length of [0, 1, 125, 126, 127, 255, 256, SMALL_MESSAGE_BYTES_MAX]) {
+    const payload = Buffer.alloc(length, 'abc')
+    const expected = Buffer.concat(Sender.frame(payload, { fin: true, opcode: 2 }))
+    t.equal(smallMessage(payload).toString('hex'), expected.toString('hex'), `${length} bytes`)
+  }
+})
