@@ -27,6 +27,7 @@ import {
   type ReplicatedLog,
   snapshotThrough,
   TimeSlicer,
+  timeoutScaleOf,
 } from '../log/index.js'
 import type { Transport } from '../ports/index.js'
 import type { OutgoingSnapshot, Store } from '../storage/index.js'
@@ -136,6 +137,7 @@ export class EtcdLog implements ReplicatedLog {
       nowMs: () => clock.monotonicMs(),
       from: 0,
       latencyMs: () => this.latencyMs,
+      timeoutScale: this.timeoutScale,
       readIndex: (read) => void this.#readIndex(read).catch(this.#fail),
       applied: () => this.#started?.copy.appliedIndex ?? 0,
     })
@@ -178,6 +180,10 @@ export class EtcdLog implements ReplicatedLog {
   /** Unlike the decision to step down, this allows only for latency that answers have shown. */
   get quorumFresh(): boolean {
     return this.leading && this.#unconfirmedMs < this.#session.extend(this.#session.limits.etcdSilenceMs, 2)
+  }
+
+  get timeoutScale(): number {
+    return timeoutScaleOf(this.#session.limits.leaderSilenceMs)
   }
 
   get latencyMs(): number {

@@ -1,4 +1,5 @@
 /** The timeouts and size limits of the etcd engine. Timeouts that span requests to etcd grow with its latency. */
+import { timeoutScaleOf } from '../log/index.js'
 
 const KIB = 1_024
 const MIB = 1_048_576
@@ -101,3 +102,15 @@ export const ETCD_LIMITS = {
 } as const
 
 export type EtcdLimits = { readonly [K in keyof typeof ETCD_LIMITS]: number }
+
+/** The limits that follow from `--election-timeout`. Heartbeats and polls do not, so members may differ. */
+export function electionLimits(electionTimeoutMs: number = ETCD_LIMITS.leaderSilenceMs): Partial<EtcdLimits> {
+  const scale = timeoutScaleOf(electionTimeoutMs)
+  return {
+    leaderSilenceMs: electionTimeoutMs,
+    statusAgeMsMax: scale * ETCD_LIMITS.statusAgeMsMax,
+    etcdSilenceMs: scale * ETCD_LIMITS.etcdSilenceMs,
+    knockMs: scale * ETCD_LIMITS.knockMs,
+    successorMs: scale * ETCD_LIMITS.successorMs,
+  }
+}

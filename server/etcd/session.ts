@@ -15,7 +15,7 @@ import { type Control, parseControl } from './control.js'
 import { GuardedEtcd } from './guarded-etcd.js'
 import { Keys } from './keys.js'
 import { type Attempt, Latency } from './latency.js'
-import { ETCD_LIMITS, type EtcdLimits } from './limits.js'
+import { ETCD_LIMITS, type EtcdLimits, electionLimits } from './limits.js'
 
 export interface SessionOptions {
   readonly etcd: Etcd
@@ -23,6 +23,7 @@ export interface SessionOptions {
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
+  readonly electionTimeoutMs?: number | undefined
   readonly limits?: Partial<EtcdLimits>
 }
 
@@ -47,12 +48,12 @@ export class EtcdSession {
   #progressMs = Number.NEGATIVE_INFINITY
   #closed = false
 
-  constructor({ etcd, prefix, clock, random, telemetry, limits }: SessionOptions) {
+  constructor({ etcd, prefix, clock, random, telemetry, electionTimeoutMs, limits }: SessionOptions) {
     this.keys = new Keys(prefix)
     this.etcd = new GuardedEtcd(etcd, this.keys)
     this.clock = clock
     this.telemetry = telemetry
-    this.limits = { ...ETCD_LIMITS, ...limits }
+    this.limits = { ...ETCD_LIMITS, ...electionLimits(electionTimeoutMs), ...limits }
     this.latency = new Latency(this.limits)
     this.#random = random
   }

@@ -1,5 +1,6 @@
 /** The `ReplicatedLog` interface, its implementation on the Raft core, and the parts that engines share. */
 
+export { ELECTION_TIMEOUT_MS, electionTicks, timeoutScaleOf } from './election-timeout.js'
 export { Flushes } from './flushes.js'
 export {
   FORWARD,

@@ -6,9 +6,9 @@ const TICK_MS = 30
 
 export const LOG_LIMITS = {
   tickMs: TICK_MS,
-  /** The minimum election timeout. */
+  /** The minimum election timeout, by default. See election-timeout.ts. */
   electionMsMin: RAFT_LIMITS.electionTicksMin * TICK_MS,
-  /** The maximum election timeout. */
+  /** The maximum election timeout, by default. */
   electionMsMax: RAFT_LIMITS.electionTicksMax * TICK_MS,
   /** The most that one tick adds to a disk or peer timeout, so that a pause of this process does not trigger it. */
   tickElapsedMsMax: 2 * TICK_MS,

@@ -128,6 +128,8 @@ export interface ReplicatedLog {
    * round trips grow by it. A write takes up to two, because it waits for the append in flight.
    */
   readonly latencyMs: number
+  /** The factor for timeouts that must outlast an election: 1, unless `--election-timeout` is above its default. */
+  readonly timeoutScale: number
   /** Resolves once this member participates in consensus, whether or not there is a leader. */
   start(listener: LogListener): Promise<void>
   /** Call on every tick. If `hung`, the disk is unresponsive: a leader stops sending, so that it is replaced. */

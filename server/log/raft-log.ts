@@ -19,6 +19,7 @@ import type { Raft, RaftLimits, Write } from '../raft/index.js'
 import type { OutgoingSnapshot, Recovered, SnapshotHead, Store } from '../storage/index.js'
 import { CommitNotifier } from './commit-notifier.js'
 import { CorruptionStepDown } from './corruption-step-down.js'
+import { electionTicks, timeoutScaleOf } from './election-timeout.js'
 import { EntryLoader } from './entry-loader.js'
 import { Flushes } from './flushes.js'
 import type { Forward } from './forwards.js'
@@ -46,6 +47,7 @@ export interface RaftLogOptions {
   readonly transport: Transport | null
   /** The addresses that a joining member connects to until a configuration includes it. It cannot lead before that. */
   readonly seedPeers?: Readonly<Record<PeerId, string>>
+  readonly electionTimeoutMs?: number | undefined
   readonly limits?: Partial<RaftLimits>
   /** Called on an unrecoverable error. The process must exit. */
   readonly fatal: (error: Error) => void
@@ -55,6 +57,7 @@ export class RaftLog implements ReplicatedLog, Voters {
   readonly kind = 'voters'
   readonly membership: Voters = this
   readonly spaceLow = false
+  readonly timeoutScale: number
   readonly #options: RaftLogOptions
   readonly #store: Store
   readonly #self: PeerId
@@ -87,7 +90,8 @@ export class RaftLog implements ReplicatedLog, Voters {
   /** A snapshot is being installed: nothing is written, acknowledged or applied. */
   #installing = false
   constructor(options: RaftLogOptions) {
-    this.#options = options
+    this.#options = { ...options, limits: { ...electionTicks(options.electionTimeoutMs), ...options.limits } }
+    this.timeoutScale = timeoutScaleOf(options.electionTimeoutMs)
     this.#store = options.store
     const { identity, checkpointIndex, lastIndex, lastTimeMs } = options.store.recovered
     this.#self = peerIdOf(identity.memberId, identity.directoryId)
@@ -110,6 +114,7 @@ export class RaftLog implements ReplicatedLog, Voters {
       from: randomFirstReadId(options.random),
       readIndex: (read) => this.#input(() => this.#core.readIndex(read)),
       applied: () => this.#appliedIndex,
+      timeoutScale: this.timeoutScale,
     })
     this.#leadership = new LeadershipNotifier(options.telemetry, {
       lead: (term) => this.#listener.onLeading(term, this.#lastTimeMs),

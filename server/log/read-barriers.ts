@@ -29,6 +29,8 @@ interface ReadBarriersDeps {
   readonly applied: () => number
   /** See `ReplicatedLog.latencyMs`. */
   readonly latencyMs?: () => number
+  /** See `ReplicatedLog.timeoutScale`. */
+  readonly timeoutScale?: number
 }
 
 /** Each process numbers its reads from a random value below this. */
@@ -89,8 +91,9 @@ export class ReadBarriers {
   tick(): void {
     const nowMs = this.#deps.nowMs()
     const latencyMs = this.#deps.latencyMs?.() ?? 0
+    const scale = this.#deps.timeoutScale ?? 1
     // A round waits for the one in flight, for its read index, and then for up to two reads of the entries.
-    const expired = (round: Round) => nowMs - round.createdMs >= LOG_LIMITS.readMsMax + 4 * latencyMs
+    const expired = (round: Round) => nowMs - round.createdMs >= scale * LOG_LIMITS.readMsMax + 4 * latencyMs
     while (this.#confirmed.length > 0 && expired(this.#confirmed[0]!)) this.#reject(this.#confirmed.shift()!)
     if (this.#inFlight !== null && expired(this.#inFlight)) {
       this.#reject(this.#inFlight)

@@ -7,12 +7,14 @@ import type { PeerPort, Replica } from '../replica/index.js'
 import type { Store } from '../storage/index.js'
 import type { Peering } from './peering.js'
 
-/** The settings of `serve` that govern joining and replacing. */
+/** The settings of `serve` that govern joining, replacing and elections. */
 export interface LifecycleSettings {
   /** False: an empty directory always waits to be added (`--bootstrap never`). Default: true. */
   readonly mayBootstrap?: boolean
   /** As the leader, replace wiped voters without an operator. */
   readonly autoReplace?: boolean
+  /** How long the leader may be silent before it is replaced. Default: `ELECTION_TIMEOUT_MS.default`. */
+  readonly electionTimeoutMs?: number
 }
 
 export interface EngineOptions extends LifecycleSettings {

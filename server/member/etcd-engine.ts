@@ -30,11 +30,19 @@ export class EtcdEngine implements Engine {
   #waitingFor = CATCHING_UP
 
   constructor(options: EngineOptions & { readonly peerListener: PeerListener }, settings: EtcdSettings) {
-    const { peerListener, peering, random, responder } = options
+    const { peerListener, peering, random, responder, electionTimeoutMs } = options
     const { clock, telemetry } = peerListener
     const { prefix, timeoutMs = ETCD_LIMITS.timeoutMs } = settings
     const etcd = new GrpcEtcd({ ...settings, timeoutMs })
-    const session = new EtcdSession({ etcd, prefix, clock, random, telemetry, limits: { timeoutMs } })
+    const session = new EtcdSession({
+      etcd,
+      prefix,
+      clock,
+      random,
+      telemetry,
+      electionTimeoutMs,
+      limits: { timeoutMs },
+    })
     const onWaiting = (what: string): void => {
       if (what !== this.#waitingFor) telemetry.log('info', 'waiting for a cluster in etcd', { reason: what })
       this.#waitingFor = what

@@ -56,12 +56,13 @@ export class RaftEngine implements Engine {
   }
 
   async createLog(store: Store, machine: Machine): Promise<ReplicatedLog> {
-    const { disk, clock, random, telemetry, fatal } = this.#options
+    const { disk, clock, random, telemetry, fatal, electionTimeoutMs } = this.#options
     if (await isOnEtcd(disk, store.recovered.identity.directoryId))
       throw new PeeringError(
         'this directory belongs to a cluster on etcd: start it with --etcd, or move the cluster with a backup',
       )
-    return new RaftLog({ store, clock, random, telemetry, fatal, ...(await this.#createTransport(store, machine)) })
+    const links = await this.#createTransport(store, machine)
+    return new RaftLog({ store, clock, random, telemetry, fatal, electionTimeoutMs, ...links })
   }
 
   /** Waits until this directory may take part in the cluster. Throws PeeringError if it must not. */

@@ -11,6 +11,7 @@ import { installBootstrapKey, KeySetSync } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { createIntake, type Intake } from '../intake/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
+import { timeoutScaleOf } from '../log/index.js'
 import { Machine } from '../machine/index.js'
 import {
   type Address,
@@ -19,6 +20,7 @@ import {
   listenOptions,
   PeerListener,
   type Sockets,
+  scaledPeerLimits,
   tlsSockets,
 } from '../peers/index.js'
 import type { Random } from '../ports/index.js'
@@ -138,7 +140,7 @@ async function openComponents(config: ServerConfig, onClose: OnClose): Promise<O
   const disk = new LevelDisk(config.dataPath)
   onClose(() => disk.close())
   const shared = { clock: realClock, random: realRandom, telemetry, memberId }
-  const { peerListener, peering } = await openPeerListener(config.peering ?? STANDALONE, sockets, telemetry)
+  const { peerListener, peering } = await openPeerListener(config, sockets)
   if (peerListener !== null) onClose(() => peerListener.close())
   const engine = await createEngine(config.etcd, {
     ...config,
@@ -299,13 +301,19 @@ function createHeadroom(store: Store, config: ServerConfig): Headroom {
 
 /** Opens the peer port, unless the server is standalone. Throws ListenError. */
 async function openPeerListener(
-  peering: Peering,
+  { peering = STANDALONE, telemetry, electionTimeoutMs }: ServerConfig,
   sockets: Sockets | null,
-  telemetry: ServerTelemetry,
 ): Promise<{ readonly peerListener: PeerListener | null; readonly peering: Peering }> {
   const { listen } = peering
   if (listen === null) return { peerListener: null, peering }
-  const peerListener = new PeerListener({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
+  const limits = scaledPeerLimits(timeoutScaleOf(electionTimeoutMs))
+  const peerListener = new PeerListener({
+    listen,
+    clock: realClock,
+    telemetry,
+    limits,
+    ...(sockets !== null && { sockets }),
+  })
   await peerListener.open().catch(cannotListen(listen, '--peer-listen'))
   return { peerListener, peering: withBoundPort(peering, peerListener.port) }
 }

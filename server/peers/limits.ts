@@ -64,6 +64,19 @@ export const PEER_LIMITS = {
 
 export type PeerLimits = { readonly [K in keyof typeof PEER_LIMITS]: number }
 
+/** The limits for an election timeout `scale` times the default. Pings and redials keep their pace, so members may differ. */
+export function scaledPeerLimits(scale: number): PeerLimits {
+  const scaled = (ms: number): number => Math.ceil(scale * ms)
+  return {
+    ...PEER_LIMITS,
+    handshakeMsMax: scaled(PEER_LIMITS.handshakeMsMax),
+    dialMsMax: scaled(PEER_LIMITS.dialMsMax),
+    silenceMsMax: scaled(PEER_LIMITS.silenceMsMax),
+    bootstrapListenMs: scaled(PEER_LIMITS.bootstrapListenMs),
+    listedListenMs: scaled(PEER_LIMITS.listedListenMs),
+  }
+}
+
 /** Throws RangeError if the limits are inconsistent. */
 export function assertPeerLimits(l: PeerLimits): void {
   const channelBytesMin = Math.min(l.raftBytesMax, l.forwardBytesMax, l.bulkBytesMax)

@@ -1,4 +1,7 @@
-/** The replica's limits and intervals. The relations between them are asserted at import. */
+/**
+ * The replica's limits and intervals. The relations between them are asserted at import. `stuckMsMax`, `leaderlessMsMax`
+ * and `transferRetryMs` are multiplied by `ReplicatedLog.timeoutScale`.
+ */
 import { assertRules, LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '../log/index.js'
 
@@ -7,7 +10,7 @@ const DAY_MS = 86_400_000
 
 export const REPLICA_LIMITS = {
   // Time
-  /** A stall of the leader counts as cluster time up to this length, the shortest election timeout. */
+  /** A stall of the leader counts as cluster time up to this length, the default election timeout. */
   stallMsMax: 300,
   /** After this long without a completed flush or an applied entry, in-flight commands fail. */
   stuckMsMax: 1_500,

@@ -98,9 +98,9 @@ export class ReplicaLifecycle implements Replica {
     const nowMs = deps.clock.monotonicMs()
     this.#historyCheckedMs = nowMs
     this.#retention = new HistoryRetention(deps.store, deps)
-    this.#watchdog = new StallWatchdog(nowMs, (error) => this.#die(error))
+    this.#watchdog = new StallWatchdog(nowMs, (error) => this.#die(error), deps.log.timeoutScale)
     this.#slowLeader = new SlowLeaderDetector(nowMs)
-    this.#lag = new ApplyLag(nowMs)
+    this.#lag = new ApplyLag(nowMs, deps.log.timeoutScale)
     this.#applier = new Applier(deps, {
       onRegistered: () => {
         this.#registeredMs = this.#clock.monotonicMs()
@@ -383,7 +383,7 @@ export class ReplicaLifecycle implements Replica {
   /** Tries to transfer leadership to a peer that has reported free space. Returns whether a transfer started. */
   #yieldLeadership(): boolean {
     const nowMs = this.#clock.monotonicMs()
-    if (nowMs - this.#transferredMs < REPLICA_LIMITS.transferRetryMs) return false
+    if (nowMs - this.#transferredMs < this.#log.timeoutScale * REPLICA_LIMITS.transferRetryMs) return false
     const { spaceGuard } = this.#applier
     const done = this.#log.transferLeadership(null, (peer) => spaceGuard.hasSpace(peer))
     if (done) this.#transferredMs = nowMs

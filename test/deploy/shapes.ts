@@ -67,6 +67,7 @@ export const SHAPES: readonly Shape[] = [
       tls: { certManager: { issuerRef: { name: 'ca' }, extraDnsNames: ['locks.example'] }, clientCertificates: true },
       auth: { adminKeySecret: '123' },
       holdFormat: 3,
+      electionTimeout: '1s',
       gateway: { enabled: true, keySecret: 'gateway', principal: 'edge', trustedProxies: ['10.0.0.0/8', 'fd00::/8'] },
       networkPolicy: { enabled: true, clients: [{ namespaceSelector: {} }], gateways: [{ podSelector: {} }] },
       commonLabels: { team: '6', 'app.kubernetes.io/name': 'ignored' },

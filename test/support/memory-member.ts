@@ -55,7 +55,12 @@ export interface TestEngine {
 }
 
 /** Built-in Raft with the voters n1 to n`count`. With none, a server has no peers and stays at format 1. */
-export function raftEngine(ports: ProcessPorts, member: MemoryMember, count: number): TestEngine {
+export function raftEngine(
+  ports: ProcessPorts,
+  member: MemoryMember,
+  count: number,
+  electionTimeoutMs?: number,
+): TestEngine {
   const { directoryId, seedPeers, version } = member
   const names = Array.from({ length: count }, (_, at) => `n${at + 1}`)
   const addresses = Object.fromEntries(names.map((name) => [peerIdOf(name, `d-${name}`), `${name}:1`]))
@@ -68,6 +73,7 @@ export function raftEngine(ports: ProcessPorts, member: MemoryMember, count: num
       new version.RaftLog({
         ...ports,
         store,
+        electionTimeoutMs,
         transport: count === 0 ? null : transport,
         ...(seedPeers && { seedPeers }),
       }),

@@ -97,6 +97,8 @@ etcd:
 bootstrap: ""
 # With raft, replace a member that returns with an empty volume.
 autoReplace: true
+# How long the leader may be silent before it is replaced: 150ms to 2s. The default is 300ms. Raise it across regions.
+electionTimeout: ""
 # Keep the data format at this version after an upgrade, so that a rollback stays possible.
 holdFormat:
 logLevel: info

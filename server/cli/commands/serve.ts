@@ -59,6 +59,13 @@ const flags = {
     help: 'names and peer addresses of all members; a new cluster bootstraps once all of them are reachable',
   },
   ...lifecycleFlags,
+  'election-timeout': {
+    type: 'string',
+    format: 'electionTimeout',
+    value: 'DURATION',
+    env: 'LEASEHOLD_ELECTION_TIMEOUT',
+    help: 'how long the leader may be silent before the others replace it, from 150ms to 2s (default: 300ms)',
+  },
   ...etcdFlags,
   insecure: {
     type: 'boolean',
@@ -202,6 +209,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
   const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageError } = await import('../../storage/index.js')
   const { TlsFileError } = await import('../../tls/index.js')
+  const electionTimeout = settings['election-timeout']
   try {
     return await startServer({
       memberId: settings.name,
@@ -220,6 +228,7 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       telemetry,
       fatal,
       ...(settings.advertise !== undefined && { advertise: settings.advertise }),
+      ...(electionTimeout !== undefined && { electionTimeoutMs: parseDuration(electionTimeout) }),
       ...(settings['audit-age'] !== undefined && { auditAgeMs: parseDuration(settings['audit-age']) }),
       ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
       ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),

@@ -26,6 +26,7 @@ import {
   parseRateForm,
   splitPrincipals,
 } from '@leasehold/protocol'
+import { ELECTION_TIMEOUT_MS } from '../../log/election-timeout.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
 import { parseAddress } from '../../peers/index.js'
 import { parseEtcdEndpoints } from '../flags/etcd-endpoints.js'
@@ -145,6 +146,12 @@ const grantedTokens: Check = (text) => {
     throw new Error(`expects a whole number from 1 to ${LIMITS.allowanceTokensMax}, got "${text}"`)
 }
 
+const electionTimeout: Check = (text) => {
+  const ms = parseDuration(text)
+  const { min, max } = ELECTION_TIMEOUT_MS
+  if (ms < min || ms > max) throw new Error(`expects a duration from ${min}ms to ${max / 1_000}s, got "${text}"`)
+}
+
 /** Parses a list such as `w1,w2`. Throws ProtocolError. */
 export const parseWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
 
@@ -163,6 +170,7 @@ const TEXT_FORMATS = {
   cluster: parseCluster,
   prefix: (text) => checkPrefix(text, 'it'),
   duration: (text) => parseDuration(text),
+  electionTimeout,
   etcdTimeout: (text) => checkInteger(parseDuration(text), 'the duration in ms', 600, 10_000),
   moment: (text) => parseTime(text),
   suspension: (text) => checkInteger(parseDuration(text), 'the duration in ms', 1, LIMITS.suspensionMsMax),

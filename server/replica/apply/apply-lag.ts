@@ -7,6 +7,7 @@ import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export class ApplyLag {
+  readonly #stuckMs: number
   #tickedMs: number
   /** The newest entry that was known when the current round began. The round ends once it is applied. */
   #target = 0
@@ -14,13 +15,14 @@ export class ApplyLag {
   #lastRoundMs = 0
   #latencyMs = 0
 
-  constructor(nowMs: number) {
+  constructor(nowMs: number, timeoutScale: number) {
+    this.#stuckMs = timeoutScale * REPLICA_LIMITS.stuckMsMax
     this.#tickedMs = nowMs
   }
 
   /** Entries take too long to be applied here, so a renewal would too. */
   get lagging(): boolean {
-    return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax + 2 * this.#latencyMs
+    return Math.max(this.#roundMs, this.#lastRoundMs) >= this.#stuckMs + 2 * this.#latencyMs
   }
 
   /** `newest` is the last entry known to exist: in this member's log, or applied by another member. */

@@ -7,12 +7,14 @@ import { REPLICA_LIMITS } from '../limits.js'
 
 export class StallWatchdog {
   readonly #fatal: (error: Error) => void
+  readonly #timeoutScale: number
   #tickedMs: number
   #hungMs = 0
   #fired = false
 
-  constructor(nowMs: number, fatal: (error: Error) => void) {
+  constructor(nowMs: number, fatal: (error: Error) => void, timeoutScale: number) {
     this.#tickedMs = nowMs
+    this.#timeoutScale = timeoutScale
     this.#fatal = fatal
   }
 
@@ -23,12 +25,12 @@ export class StallWatchdog {
 
   /** The flush has taken longer than an election timeout: the member is unready. */
   get slow(): boolean {
-    return this.#hungMs > LOG_LIMITS.electionMsMax
+    return this.#hungMs > this.#timeoutScale * LOG_LIMITS.electionMsMax
   }
 
   /** The flush has taken long enough that commands should fail instead of waiting for it. */
   get stuck(): boolean {
-    return this.#hungMs >= REPLICA_LIMITS.stuckMsMax
+    return this.#hungMs >= this.#timeoutScale * REPLICA_LIMITS.stuckMsMax
   }
 
   tick(nowMs: number, flushing: boolean): void {

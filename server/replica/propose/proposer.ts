@@ -130,7 +130,7 @@ export class Proposer {
   get leaderless(): boolean {
     if (this.#leading || this.#leader !== null) return false
     // On etcd, an election is a knock, the wait for its answer, a takeover, and up to two polls.
-    const electionMs = REPLICA_LIMITS.leaderlessMsMax + 5 * this.#log.latencyMs
+    const electionMs = this.#log.timeoutScale * REPLICA_LIMITS.leaderlessMsMax + 5 * this.#log.latencyMs
     return this.#clock.monotonicMs() - this.#leaderlessSinceMs >= electionMs
   }
 
@@ -235,7 +235,8 @@ export class Proposer {
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
     // No outcome will be known here soon: callers can retry on another member.
-    const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax + 3 * this.#log.latencyMs && !this.#store.failed
+    const stuckMs = this.#log.timeoutScale * REPLICA_LIMITS.stuckMsMax + 3 * this.#log.latencyMs
+    const stalled = this.#stalledMs >= stuckMs && !this.#store.failed
     if (this.leaderless || stalled) this.abandon()
     this.queue.expire(nowMs, this.#rejectExpired)
     this.advance()

@@ -7,6 +7,7 @@ import type { ProcessPorts, TestEngine } from '../../support/memory-member.js'
 export interface EtcdSetup extends SpaceOptions {
   readonly prefix: string
   readonly limits?: Partial<EtcdLimits>
+  readonly electionTimeoutMs?: number
   readonly mayBootstrap?: boolean
 }
 

@@ -45,6 +45,9 @@
 {{- if and (eq .Values.mode "raft") .Values.autoReplace }}
 --auto-replace
 {{- end }}
+{{- with .Values.electionTimeout }}
+--election-timeout={{ . }}
+{{- end }}
 {{- with .Values.holdFormat }}
 --hold-format={{ int . }}
 {{- end }}

@@ -1,0 +1,31 @@
+/** The limits that follow from `--election-timeout` are consistent over its whole range. */
+import { ETCD_LIMITS } from '@leasehold/server/etcd'
+import { ELECTION_TIMEOUT_MS, electionTicks, LOG_LIMITS, timeoutScaleOf } from '@leasehold/server/log'
+import { assertPeerLimits, PEER_LIMITS, scaledPeerLimits } from '@leasehold/server/peers'
+import { electionLimits } from '#server/etcd/limits.js'
+import { assertRaftLimits, RAFT_LIMITS } from '#server/raft/limits.js'
+import { REPLICA_LIMITS } from '#server/replica/limits.js'
+import t from '#tap'
+
+t.test('the default changes no limit', async (t) => {
+  t.strictSame({ ...RAFT_LIMITS, ...electionTicks() }, RAFT_LIMITS)
+  t.strictSame({ ...ETCD_LIMITS, ...electionLimits(ELECTION_TIMEOUT_MS.default) }, ETCD_LIMITS)
+  t.strictSame(scaledPeerLimits(timeoutScaleOf()), PEER_LIMITS)
+})
+
+t.test('every allowed value gives consistent limits', async (t) => {
+  const { min, max } = ELECTION_TIMEOUT_MS
+  const inconsistent: number[] = []
+  for (let ms = min; ms <= max; ms++) {
+    const scale = timeoutScaleOf(ms)
+    const ticks = electionTicks(ms)
+    assertRaftLimits({ ...RAFT_LIMITS, ...ticks })
+    assertPeerLimits(scaledPeerLimits(scale))
+    const longestMs = ticks.electionTicksMax * LOG_LIMITS.tickMs
+    if (2 * longestMs >= scale * REPLICA_LIMITS.stuckMsMax || longestMs >= scale * REPLICA_LIMITS.leaderlessMsMax)
+      inconsistent.push(ms)
+  }
+  t.strictSame(inconsistent, [])
+  t.ok(timeoutScaleOf(max) * REPLICA_LIMITS.stuckMsMax < REPLICA_LIMITS.hangMsMax)
+  t.ok(2 * Math.ceil(ETCD_LIMITS.heartbeatMs / LOG_LIMITS.tickMs) * LOG_LIMITS.tickMs < min)
+})
