@@ -75,3 +75,11 @@ t.test('dev needs ports for all of its members', async (t) => {
   t.match(problems(['--port', '65531'], {}, dev), [/--port 65531: not enough ports/])
   t.match(problems(['--members', '6', '--port', '0'], {}, dev), [/--members expects/, /--port expects/])
 })
+
+t.test('--election-timeout is from 150 ms to 2 s', async (t) => {
+  for (const value of ['150ms', '2s']) t.strictSame(problems(['--election-timeout', value]), [])
+  for (const value of ['149ms', '2001ms'])
+    t.strictSame(problems(['--election-timeout', value]), [
+      `--election-timeout expects a duration from 150ms to 2s, got "${value}"`,
+    ])
+})
