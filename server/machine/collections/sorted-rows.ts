@@ -26,13 +26,15 @@ interface Block<R> extends Keyed {
 
 export class SortedRows<R extends Keyed> {
   readonly #blocks: Block<R>[] = [{ key: '', rows: [] }]
-  /** The row that was found last. A take looks up its key several times in a row. */
+  /** The last key that was looked up, and its row if it has one. A take looks up its key several times in a row. */
+  #lastKey: string | undefined
   #last: R | undefined
 
   get(key: string): R | undefined {
-    if (this.#last?.key === key) return this.#last
+    if (this.#lastKey === key) return this.#last
     const { rows } = this.#blocks[this.#blockOf(key)]!
     const row = rows[lowerBound(rows, key)]
+    this.#lastKey = key
     this.#last = row?.key === key ? row : undefined
     return this.#last
   }
@@ -43,6 +45,8 @@ export class SortedRows<R extends Keyed> {
     const block = this.#blocks[at]!
     const { rows } = block
     rows.splice(lowerBound(rows, row.key), 0, row)
+    this.#lastKey = row.key
+    this.#last = row
     if (rows.length < BLOCK_MAX) return
     // Both halves are copied, which frees the spare capacity.
     block.rows = rows.slice(0, BLOCK_MAX / 2)
@@ -54,7 +58,7 @@ export class SortedRows<R extends Keyed> {
     const at = this.#blockOf(key)
     const { rows } = this.#blocks[at]!
     rows.splice(lowerBound(rows, key), 1)
-    this.#last = undefined
+    this.#lastKey = undefined
     if (rows.length === 0 && at > 0) this.#blocks.splice(at, 1)
   }
 
