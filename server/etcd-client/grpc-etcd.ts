@@ -1,4 +1,4 @@
-/** The `Etcd` port over gRPC. It uses one endpoint at a time, and moves to the next when that one fails. */
+/** The `Etcd` port over gRPC. It uses one endpoint at a time, preferably etcd's leader, and the next if that one fails. */
 import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import type {
@@ -25,6 +25,7 @@ import {
   NO_DELETIONS,
   PAST_RANGE,
   STATUS,
+  type StatusResponse,
   TARGET,
   TXN,
   WATCH,
@@ -42,6 +43,8 @@ export interface GrpcEtcdOptions extends ConnectionOptions {
 
 /** A survey asks this many addresses of one name at most. */
 const ADDRESSES_MAX = 16
+/** The shortest time between two searches for etcd's leader, which may not be among the endpoints. */
+const SEARCH_EVERY_MS = 30_000
 
 const resolveAll = async (hostname: string): Promise<string[]> =>
   (await lookup(hostname, { all: true })).map(({ address }) => address)
@@ -81,6 +84,7 @@ export class GrpcEtcd implements Etcd {
   readonly #logins: ReadonlyMap<string, Logins>
   #pinned: string | null = null
   #current = 0
+  #nextSearchMs = 0
   #closed = false
 
   constructor(options: GrpcEtcdOptions) {
@@ -149,7 +153,9 @@ export class GrpcEtcd implements Etcd {
   }
 
   async size(): Promise<DatabaseSize> {
-    const { fileBytes, usedBytes, quotaBytes } = await this.#call(STATUS, {})
+    const status = await this.#call(STATUS, {})
+    this.#moveToLeader(status)
+    const { fileBytes, usedBytes, quotaBytes } = status
     const size = { fileBytes: toNumber(fileBytes), usedBytes: toNumber(usedBytes) || toNumber(fileBytes) }
     return toNumber(quotaBytes) > 0 ? { ...size, quotaBytes: toNumber(quotaBytes) } : size
   }
@@ -162,11 +168,9 @@ export class GrpcEtcd implements Etcd {
     await this.#call(COMPACT, { revision }, /has been compacted/)
   }
 
-  /** Watches end too: the old endpoint may be frozen, and a watch on it would just stay silent. */
   switchEndpoint(): void {
     this.#connections.get(this.endpoint)?.onSilence()
-    this.#current = (this.#current + 1) % this.#options.endpoints.length
-    for (const end of [...this.#watches]) queueMicrotask(end)
+    this.#use((this.#current + 1) % this.#options.endpoints.length)
   }
 
   close(): void {
@@ -174,6 +178,38 @@ export class GrpcEtcd implements Etcd {
     for (const end of [...this.#watches]) end()
     for (const connection of this.#connections.values()) connection.close()
     this.#connections.clear()
+  }
+
+  /** Watches end too: if the old endpoint is or becomes frozen, a watch on it would just stay silent. */
+  #use(index: number): void {
+    this.#current = index
+    for (const end of [...this.#watches]) queueMicrotask(end)
+  }
+
+  /** Moves to the endpoint that answers as etcd's leader, which saves each write a round trip between etcd's nodes. */
+  #moveToLeader({ header, leader }: StatusResponse): void {
+    const leaderId = leader.toString()
+    const nowMs = performance.now()
+    if (leaderId === '0' || leaderId === header.memberId.toString() || nowMs < this.#nextSearchMs) return
+    this.#nextSearchMs = nowMs + SEARCH_EVERY_MS
+    for (const endpoint of this.#options.endpoints) {
+      // The current endpoint works, so a failure of another needs no report.
+      if (endpoint !== this.endpoint) this.#useIfLeader(endpoint, leaderId).catch(() => {})
+    }
+  }
+
+  async #useIfLeader(endpoint: string, leaderId: string): Promise<void> {
+    let unused: Connection | undefined = this.#connect(endpoint, { pinned: () => this.#pinned })
+    try {
+      const { header, leader } = await unused.call(STATUS, {})
+      if (this.#closed || header.memberId.toString() !== leaderId || leader.toString() !== leaderId) return
+      const replaced = this.#connections.get(endpoint)
+      this.#connections.set(endpoint, unused)
+      unused = replaced
+      this.#use(this.#options.endpoints.indexOf(endpoint))
+    } finally {
+      unused?.close()
+    }
   }
 
   #connection(endpoint: string): Connection {

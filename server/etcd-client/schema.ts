@@ -30,8 +30,8 @@ const { root } = protobuf.parse(`
   message CompactRequest { optional int64 revision = 1; }
   message Empty {}
   message StatusResponse {
-    optional Header header = 1; optional int64 fileBytes = 3; optional int64 usedBytes = 9;
-    optional int64 quotaBytes = 12;
+    optional Header header = 1; optional int64 fileBytes = 3; optional uint64 leader = 4;
+    optional int64 usedBytes = 9; optional int64 quotaBytes = 12;
   }
   message AuthenticateRequest { optional string name = 1; optional string password = 2; }
   message AuthenticateResponse { optional string token = 2; }
@@ -89,11 +89,17 @@ export interface WatchResponse {
 export const WATCH = method<WatchResponse>('Watch/Watch', 'WatchRequest', 'WatchResponse')
 export const PAST_RANGE = method<unknown>('KV/Range', 'PastRange', 'Empty')
 export const COMPACT = method<unknown>('KV/Compact', 'CompactRequest', 'Empty')
-export const STATUS = method<{ fileBytes: Int64; usedBytes: Int64; quotaBytes: Int64 }>(
-  'Maintenance/Status',
-  'Empty',
-  'StatusResponse',
-)
+
+export interface StatusResponse {
+  readonly header: WireHeader
+  /** The member id of etcd's leader, or 0 if there is none. */
+  readonly leader: Int64
+  readonly fileBytes: Int64
+  readonly usedBytes: Int64
+  readonly quotaBytes: Int64
+}
+
+export const STATUS = method<StatusResponse>('Maintenance/Status', 'Empty', 'StatusResponse')
 export const AUTHENTICATE = method<{ token: string }>(
   'Auth/Authenticate',
   'AuthenticateRequest',

@@ -91,6 +91,7 @@ export interface Etcd {
   transact(transaction: Transaction): Promise<TransactionResult>
   /** Watches from `revision` on, and returns a function that cancels. Never calls the listener synchronously. */
   watch(range: Required<KeyRange>, revision: number, listener: WatchListener): () => void
+  /** The reply also names etcd's leader, to which later calls may move. */
   size(): Promise<DatabaseSize>
   /** Whether a read of `key` at this past revision fails, because a compaction has discarded it. */
   isCompacted(key: string, revision: number): Promise<boolean>

@@ -1,0 +1,45 @@
+/** The client moves to the endpoint of etcd's leader. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { EtcdCluster } from '#bench/system/etcd-cluster.js'
+import t from '#tap'
+import { connect, etcdctl, eventually, put, startEtcd, WITH_ETCD } from './deployment.js'
+
+/** An election between the test's steps would move the leader. */
+const STABLE = { nodes: 3, flags: ['--election-timeout', '2000'] }
+
+async function rolesOf(etcd: EtcdCluster): Promise<{ leader: string; followers: string[] }> {
+  const rows = (await etcdctl(etcd, 'endpoint', 'status'))
+    .trim()
+    .split('\n')
+    .map((line) => line.split(', '))
+  const leader = rows.find((row) => row[4] === 'true')![0]!
+  return { leader, followers: etcd.endpoints.filter((endpoint) => endpoint !== leader) }
+}
+
+t.test('calls and watches move to the leader, past a frozen node and another etcd', WITH_ETCD, async (t) => {
+  const [etcd, other] = await Promise.all([startEtcd(t, STABLE), startEtcd(t)])
+  const { leader, followers } = await eventually(() => rolesOf(etcd))
+  const client = connect(t, { endpoints: [followers[0]!, other.endpoints[0]!, followers[1]!, leader] })
+  const { clusterId, revision } = await put(client, 'before')
+  client.pin(clusterId)
+  etcd.nodes[etcd.endpoints.indexOf(followers[1]!)]!.signal('SIGSTOP')
+  const watchEnded = new Promise<void>((ended) => client.watch({ key: 'a', end: 'b' }, revision, { puts() {}, ended }))
+  await client.size()
+  await watchEnded
+  t.equal(client.endpoint, leader)
+  t.equal((await put(client, 'after')).succeeded, true)
+
+  client.switchEndpoint()
+  await client.size()
+  await sleep(500)
+  t.equal(client.endpoint, followers[0], 'it does not return at once to a leader that it had to leave')
+})
+
+t.test('if the leader is not among the endpoints, the client stays', WITH_ETCD, async (t) => {
+  const etcd = await startEtcd(t, STABLE)
+  const { followers } = await eventually(() => rolesOf(etcd))
+  const client = connect(t, { endpoints: followers })
+  await client.size()
+  await sleep(500)
+  t.equal(client.endpoint, followers[0])
+})
