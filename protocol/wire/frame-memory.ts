@@ -5,12 +5,13 @@
 const SLAB_BYTES = 8_192
 
 let slab = new ArrayBuffer(0)
-let usedBytes = SLAB_BYTES
+let usedBytes = 0
 
 /** Returns zeroed bytes. Their `buffer` may also hold other frames. */
 export function allocateFrame(bytes: number): Uint8Array {
   if (bytes > SLAB_BYTES / 2) return new Uint8Array(bytes)
-  if (usedBytes + bytes > SLAB_BYTES) {
+  // The slab's length is 0 if the owner of a frame has transferred it, for example to a worker thread.
+  if (usedBytes + bytes > slab.byteLength) {
     slab = new ArrayBuffer(SLAB_BYTES)
     usedBytes = 0
   }

@@ -242,3 +242,11 @@ t.test('a frame of any size is unchanged by the frames that are encoded after it
   const all = Array.from({ length: 60 }, (_, id): WireReply[] => [[id, 1, 0, [String(id % 10).repeat(100 * id)]]])
   t.strictSame(all.map(encodeReplies).map(decodeReplies), all)
 })
+
+t.test('frames can still be encoded after the memory of one was transferred', async (t) => {
+  const replies: WireReply[] = [[1, 1, 0, []]]
+  for (let i = 0; i < 2; i++) {
+    const frame = encodeReplies(replies)
+    t.strictSame(decodeReplies(structuredClone(frame, { transfer: [frame.buffer as ArrayBuffer] })), replies)
+  }
+})
