@@ -94,7 +94,7 @@ function toSessionSocket(socket: WebSocket, stream: Writable, drained: () => voi
       }
       const callback = onSent === undefined ? drained : done
       if (bytes.length <= SMALL_MESSAGE_BYTES_MAX && socket.readyState === socket.OPEN)
-        stream.write(smallMessage(bytes), callback)
+        stream.write(smallMessage(bytes, stream.writableLength > 0), callback)
       else socket.send(bytes, { binary: true, compress: false }, callback)
     },
     close: (code, reason) => socket.close(code, reason.slice(0, 120)),
