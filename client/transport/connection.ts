@@ -142,8 +142,8 @@ export class Connection {
     this.#askedMs = nowMs
     this.#socket.ping()
     const timeoutMs = Math.max(this.roundTrips.pongTimeoutMs, timeoutMsMin)
-    this.#after(timeoutMs, () => {
-      this.#after(DEAD_MS - timeoutMs, () => this.#fail(`${this.endpoint.url} does not answer`))
+    this.#afterSilence(timeoutMs, () => {
+      this.#afterSilence(DEAD_MS - timeoutMs, () => this.#fail(`${this.endpoint.url} does not answer`))
       this.#unresponsive = true
       this.#owner.unresponsive(this)
     })
@@ -181,6 +181,12 @@ export class Connection {
   #after(delayMs: number, task: () => void): void {
     this.#timer.cancel()
     this.#timer = stallAwareTimeout(this.#environment.clocks, delayMs, task)
+  }
+
+  /** Part of a message also counts as an answer: on a slow link, the pong waits behind a large reply or pool map. */
+  #afterSilence(delayMs: number, task: () => void): void {
+    const bytesBefore = this.#socket.receivedBytes?.()
+    this.#after(delayMs, () => (this.#socket.receivedBytes?.() === bytesBefore ? task() : this.#received()))
   }
 
   #sendHello(): void {

@@ -63,6 +63,7 @@ export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
     return {
       send: (bytes) => current.send(bytes),
       ping: () => current.ping(),
+      receivedBytes: () => current.receivedBytes?.() ?? 0,
       close: () => {
         stopHedging()
         current.close()

@@ -53,6 +53,8 @@ export interface Socket {
   terminate(): void
   /** Sets whether the socket keeps the process alive. */
   hold(on: boolean): void
+  /** The bytes received so far, including those of an incomplete message. */
+  receivedBytes?(): number
 }
 
 /** Starts connecting to a member. Must not throw, and must not deliver an event before it returns. */
@@ -65,7 +67,8 @@ const RESPONSE_CHARS_MAX = 4_096
 const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
 const SESSION_PATH = '/v1/session'
 
-interface Refable {
+interface RawSocket {
+  readonly bytesRead: number
   ref?(): unknown
   unref?(): unknown
 }
@@ -113,7 +116,7 @@ function socketOptions(url: URL, addresses: RotatingLookup, events: SocketEvents
 function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, tls?: TlsContext): Socket {
   const url = new URL(SESSION_PATH, endpoint)
   const ws = new WebSocket(url, socketOptions(url, addresses, events, tls))
-  let raw: Refable | null = null
+  let raw: RawSocket | null = null
   let keepAlive = false
   let reason = 'closed'
   /** The member gave the reason, which a later socket error must not overwrite. */
@@ -157,6 +160,7 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
     close: () => ws.close(),
     terminate: () => ws.terminate(),
     hold,
+    receivedBytes: () => raw?.bytesRead ?? 0,
   }
 }
 

@@ -144,6 +144,8 @@ export class FakeMember implements Script {
   leaderUrl: string | null = null
   /** Whether the member accepts connections. */
   listening = true
+  /** What the clients' sockets report as received. A test raises it to simulate part of a large message. */
+  partialBytes = 0
   /** Time of each connection attempt. */
   readonly dialsMs: number[] = []
   greet = (connection: FakeConnection): void => connection.welcome()
@@ -239,7 +241,8 @@ export class FakeCluster {
           if (balanced) this.time.soon(() => events.reached?.())
           member.dialsMs.push(this.time.nowMs)
           const acceptor = { machine: new TestMachine(this.time), accept: (socket: Socket) => member.accept(socket) }
-          return member.network.dialler(this.machine, () => (member.listening ? acceptor : null))(url, events)
+          const socket = member.network.dialler(this.machine, () => (member.listening ? acceptor : null))(url, events)
+          return { ...socket, receivedBytes: () => member.partialBytes }
         },
         randomBytes: (bytes) => this.#random.bytes(bytes),
         warn: (detail) => this.warnings.push(detail),

@@ -94,3 +94,20 @@ t.test('with one endpoint, a pause of a second causes no reconnect', async (t) =
   t.equal(cluster.dials, 1)
   await cluster.time.until(client.close())
 })
+
+t.test('a member is not left while a large reply arrives slowly, but is once the bytes stop', async (t) => {
+  for (const count of [1, 3]) {
+    const [cluster, client] = await connect(() => 0, count)
+    const { used, time } = cluster
+    used.freeze()
+    client.get('n', { timeout: '1m' }).catch(() => {})
+    for (let i = 0; i < 50; i++) {
+      await time.advance(100)
+      used.partialBytes += 1_000
+    }
+    t.equal(cluster.dials, 1)
+    await time.advance(count === 1 ? 2_200 : 700)
+    t.equal(cluster.dials, 2)
+    await time.until(client.close())
+  }
+})
