@@ -21,7 +21,13 @@ import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
 import { backoffMs, jitter } from '../util/backoff.js'
 import { NO_CONTEXT } from '../util/context.js'
-import { Connection, type ConnectionOwner, HANDSHAKE_MS, type TransportEnvironment } from './connection.js'
+import {
+  Connection,
+  type ConnectionOwner,
+  HANDSHAKE_MS,
+  type TransportEnvironment,
+  withOtherSessionId,
+} from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
 import { LeaderFinder } from './leader-finder.js'
 import { PING_DELAY_MS } from './round-trips.js'
@@ -154,7 +160,11 @@ export class ConnectionManager {
   #moveAtMs = 0
   /** Moves since their backoff was reset. */
   #moves = 0
-  #memberId = ''
+  #memberId: string | null = null
+  /** Whether handshakes have reached more than one member. */
+  #sawOtherMember = false
+  /** The dial in progress uses another session id, and only finds out which member it reaches. */
+  #asking = false
   #leaderUrl: string | null = null
   #limits: Welcome['limits'] = { ...LIMITS, inFlightMax: 1 }
   #revision = FIRST_REVISION
@@ -264,7 +274,7 @@ export class ConnectionManager {
       if (this.#deps.endpoints.count === 1 && this.#deps.endpoints.find(this.#leaderUrl) === endpoint) return
       this.#moves = Math.min(this.#moves + 1, MOVE.movesMax)
       endpoint.failedMs = nowMs
-      this.#dialSpare()
+      this.#dialSpare(this.#deps.endpoints.count === 1 && !this.#sawOtherMember)
     }
     const share = jitter(this.#deps.seed, MOVE_REQUEST, this.#jitterCount++)
     this.#moveAtMs = nowMs + (MOVE.minMs + share * (MOVE.maxMs - MOVE.minMs)) * MOVE.backoff ** this.#moves
@@ -316,10 +326,10 @@ export class ConnectionManager {
   }
 
   /** Makes one attempt at another member. The current connection stays in use until that handshake completes. */
-  #dialSpare(): void {
+  #dialSpare(asking = false): void {
     if (this.#closed) return
     this.#tried = this.#deps.endpoints.count
-    this.#dial()
+    this.#dial(asking)
   }
 
   /** Dials the sole endpoint again later: a DNS name or a load balancer may lead to another member. */
@@ -384,8 +394,10 @@ export class ConnectionManager {
     return this.#deps.environment.clocks.monotonicMs()
   }
 
-  #dial(): void {
-    const { endpoints, environment, hello } = this.#deps
+  #dial(asking = false): void {
+    const { endpoints, environment } = this.#deps
+    const hello = asking ? () => withOtherSessionId(this.#deps.hello()) : this.#deps.hello
+    this.#asking = asking
     this.#leaderFinder?.cancel()
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Wait in a member's connection queue only if there is no other endpoint left to try.
@@ -413,7 +425,9 @@ export class ConnectionManager {
     },
     recovered: (connection) => {
       // The member was only slow, and no other was faster. Switching would resend everything in flight.
-      if (connection !== this.#current || !this.#leaving || this.#unavailable) return
+      if (connection !== this.#current || this.#unavailable) return
+      // A redial may have reached this same member, which closes the current connection when it reads the hello.
+      if (!this.#leaving && this.#dialing?.helloSent) return
       this.#dialing?.drop()
       this.#dialing = null
       this.#backoffTimer?.cancel()
@@ -432,13 +446,13 @@ export class ConnectionManager {
       this.#wrongCluster(connection, welcome.clusterId, clusterId)
       return
     }
-    const previous = this.#current
-    if (connection.endpoint === previous?.endpoint && welcome.memberId === this.#memberId && !this.#needsRedial) {
-      // This is the same member again. Switching would only resend everything in flight.
-      this.#dialing = null
-      connection.drop()
+    this.#sawOtherMember ||= this.#memberId !== null && this.#memberId !== welcome.memberId
+    if (this.#asking) {
+      this.#asked(connection)
       return
     }
+    // Switch even if this is the same member again: it has closed the session's older connection.
+    const previous = this.#current
     this.#memberId = welcome.memberId
     this.#unavailable = false
     this.#unreachableSinceMs = null
@@ -458,6 +472,19 @@ export class ConnectionManager {
     this.generation++
     this.#deps.listener.opened(welcome)
     if (this.#deps.listener.awaitsPush()) this.startPinging()
+  }
+
+  /** Leaves an overloaded member only if the sole endpoint has turned out to lead to others too. */
+  #asked(connection: Connection): void {
+    this.#dialing = null
+    connection.drop()
+    if (this.#current === null) this.#deps.listener.lost()
+    else if (this.#sawOtherMember) {
+      // This dial may reach the overloaded member again, so it does not count toward the backoff.
+      this.#moves = Math.max(0, this.#moves - 1)
+      this.#moveAtMs = this.#nowMs() + MOVE.minMs
+      this.#dialSpare()
+    }
   }
 
   /** Rejects a member of another cluster, where this client's fencing tokens, cursors and times mean nothing. */

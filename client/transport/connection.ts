@@ -77,6 +77,7 @@ export class Connection {
   /** When the hello or the latest ping was sent. Null once it is answered. */
   #askedMs: number | null = null
   #pongMs = Number.NEGATIVE_INFINITY
+  #helloSent = false
   #pinged = false
   #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
@@ -112,6 +113,10 @@ export class Connection {
   /** Whether a ping has timed out. */
   get unresponsive(): boolean {
     return this.#unresponsive
+  }
+
+  get helloSent(): boolean {
+    return this.#helloSent
   }
 
   /** Reports all further events to another owner. */
@@ -192,6 +197,7 @@ export class Connection {
   #sendHello(): void {
     if (this.#state !== 'dialing') return
     const hello = encodeHello(this.#hello())
+    this.#helloSent = true
     this.#askedMs = this.#environment.clocks.monotonicMs()
     this.#socket.send(hello)
   }
@@ -267,6 +273,11 @@ export class Connection {
     this.#onClosed?.()
     if (!closing) this.#owner.ended(this, reason)
   }
+}
+
+/** For a handshake that only gathers information: at the member in use, the real id would close the connection. */
+export function withOtherSessionId(hello: Hello): Hello {
+  return { ...hello, sessionId: [...hello.sessionId].reverse().join('') }
 }
 
 /** A timer that is this late was delayed by a stall of this process. */

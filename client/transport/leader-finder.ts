@@ -1,9 +1,8 @@
 /**
  * Moves a client that acquires leases to the leader, which saves each request a round trip between members.
  *
- * A search first asks a member who leads, in a handshake under another session id. The real id would close the client's
- * connection if the address led to the same member. Once the leader has confirmed that it leads, the search opens a
- * spare connection to it, which replaces the current one when no call is pending.
+ * A search first asks a member who leads, in a handshake under another session id. Once the leader has confirmed that
+ * it leads, the search opens a spare connection to it, which replaces the current one when no call is pending.
  *
  * Invariants: only configured endpoints are dialed. A search has one connection at a time and at most four in all. It
  * never delays or fails a call, and its failure only postpones the next search.
@@ -13,7 +12,13 @@ import { type Hello, OP, type Op, type Welcome } from '@leasehold/protocol/core'
 import type { Timer } from '../time/clocks.js'
 import { jitter } from '../util/backoff.js'
 import { NO_CONTEXT } from '../util/context.js'
-import { Connection, type ConnectionOwner, HANDSHAKE_MS, type TransportEnvironment } from './connection.js'
+import {
+  Connection,
+  type ConnectionOwner,
+  HANDSHAKE_MS,
+  type TransportEnvironment,
+  withOtherSessionId,
+} from './connection.js'
 import type { Endpoint, Endpoints } from './endpoints.js'
 
 /** Searches start one to two times these delays after their cause, so that clients do not move together. */
@@ -125,10 +130,7 @@ export class LeaderFinder {
 
   /** Asks a member who leads, and follows its answer at most `hops` times. */
   #ask(endpoint: Endpoint, hops: number): void {
-    const hello = (): Hello => {
-      const real = this.#deps.hello()
-      return { ...real, sessionId: [...real.sessionId].reverse().join('') }
-    }
+    const hello = () => withOtherSessionId(this.#deps.hello())
     this.#dial(endpoint, hello, (welcome) => {
       this.cancel()
       const { endpoints, environment } = this.#deps

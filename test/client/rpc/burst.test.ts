@@ -116,9 +116,13 @@ t.test('clients leave an overloaded member one by one, and spread over the other
     cluster.time.after(11_900, () => {
       after = cluster.members.map(({ open }) => open.length)
     })
-    const movesMs = (await done).flat()
+    const movesByClient = await done
+    const movesMs = movesByClient.flat()
     t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${initialCount} stayed`)
-    t.equal(movesMs.length, initialCount! - after[0]!, 'no other client moves, and none moves twice')
+    // A load balancer may send a client back to the same member.
+    if (endpoints)
+      t.ok(movesByClient.filter(({ length }) => length > 0).length <= initialCount!, 'no other client moves')
+    else t.equal(movesMs.length, initialCount! - after[0]!, 'no other client moves, and none moves twice')
     t.ok(new Set(movesMs).size >= 5, 'at different times')
     t.ok(idle.every((_, i) => after[i + 1]! > before[i]!))
   }

@@ -51,6 +51,7 @@ export const error = (code: ErrorCode, ...fields: unknown[]): Answer => [
 export interface Script {
   readonly time: TestTime
   readonly received: Received[]
+  readonly connections: readonly FakeConnection[]
   frames: number
   readonly inFlightMax: number
   readonly memberId?: string
@@ -89,6 +90,9 @@ export class FakeConnection implements SocketHandle {
     const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#script.inFlightMax }
     const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#script
     this.#socket.send(encodeWelcome({ clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }))
+    // A member closes the session's older connection. The client notices that later, after the closing handshake.
+    for (const older of this.#script.connections)
+      if (older !== this && !older.gone && older.hello?.sessionId === this.hello?.sessionId) older.close()
   }
   refuse(code: ErrorCode): void {
     this.#socket.send(encodeRefused(ERRORS[code].wire, 'go away'))

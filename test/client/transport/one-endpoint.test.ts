@@ -65,6 +65,58 @@ t.test('a request that a departing member rejected is resent as soon as another 
   }
 })
 
+t.test('a redial is abandoned if the paused member resumes before the handshake', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ endpoints, retries: false, attemptTimeout: '5s' })
+  await cluster.time.until(client.ready())
+  const member = cluster.used
+  member.freeze()
+  const acquiring = client.acquire('n')
+  while (cluster.dials === 1) await cluster.time.advance(100)
+  member.freeze(false)
+  await cluster.time.until(acquiring)
+  await cluster.time.advance(5_000)
+  t.strictSame([cluster.dials, member.connections.filter(({ hello }) => hello !== null).length], [2, 1])
+  t.strictSame(member.open, [member.connections[0]])
+  await cluster.time.until(client.close())
+})
+
+t.test('a redial is kept if the paused member resumes after the hello, which closes the old connection', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ endpoints })
+  await cluster.time.until(client.ready())
+  const member = cluster.used
+  member.greet = (connection) => {
+    member.connections[0]!.reply()
+    connection.welcome()
+  }
+  // Pings are delayed until the redial.
+  member.network.latencyMs = (direction, bytes) =>
+    direction === 'up' && bytes === null && member.dials === 1 ? 60_000 : 0
+  member.mute()
+  const acquiring = client.acquire('n')
+  while (member.dials === 1) await cluster.time.advance(1)
+  member.serve()
+  await cluster.time.until(acquiring)
+  await cluster.time.advance(5_000)
+  t.strictSame([member.dials, client.stats().connections.failed], [2, 0])
+  await cluster.time.until(client.close())
+})
+
+t.test('an overloaded member that is alone behind the endpoint keeps its connection', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ endpoints })
+  await cluster.time.until(client.ready())
+  const member = cluster.used
+  member.refuse('OVERLOADED')
+  while (member.dials < 3) {
+    client.get('n').catch(() => {})
+    await cluster.time.advance(100)
+  }
+  t.strictSame(member.open, [member.connections[0]])
+  await cluster.time.until(client.close())
+})
+
 t.test('waits and watches outlive a proxy that keeps closing their connection', async (t) => {
   for (const everyMs of [1_500, 60_000]) {
     const cluster = new FakeCluster(1)
