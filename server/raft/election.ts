@@ -142,6 +142,8 @@ export class Election<E extends LogEntry> {
     const granted = canVote && !this.hasActiveLeader && node.log.isUpToDate(request.lastIndex, request.lastTerm)
     // A grant echoes the requested term. A rejection carries the local term, which may be newer.
     node.outbox.send(from, this.#buildReply(MESSAGE.preVoteReply, granted ? request.term : node.term, granted))
+    // If two pre-votes cross, both would succeed and then split the vote. The member with the higher id withdraws.
+    if (granted && node.role === 'preCandidate' && from < node.id) this.#lose()
   }
 
   /** Handles a vote request of the current term. */

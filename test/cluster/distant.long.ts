@@ -56,10 +56,7 @@ t.test('distant members ride out a pause, and replace a hung leader without a fa
   await cycle()
   t.ok(performance.now() - startMs > ELECTION_TIMEOUT_MS - 200)
   await held.renew()
-  const splitVote = (await cluster.body(follower)).term > term + 1
-  // A member may shed load after a pause of its own, and split votes can outlast a request.
-  const refusals = Object.keys(client.stats().refusals).filter((code) => code !== 'OVERLOADED')
-  if (!splitVote) t.strictSame(refusals, [], 'no request times out during one election')
+  t.strictSame(client.stats().refusals, {})
   child.kill('SIGCONT')
   await cluster.until(leader, (body) => body.term > term && body.leader !== null)
 })

@@ -9,8 +9,6 @@ import { acquire } from '../replica/support/commands.js'
 import { raftEngine } from '../support/memory-member.js'
 
 const ROUND_TRIP_MS = 80
-/** Longer than any election. */
-const FREEZE_MS = 24_000
 
 /** Starts one member per timeout. */
 async function start(t: Test, engine: 'raft' | 'etcd', timeoutsMs: readonly number[]): Promise<Cluster> {
@@ -33,11 +31,6 @@ async function start(t: Test, engine: 'raft' | 'etcd', timeoutsMs: readonly numb
   return cluster
 }
 
-/** Each split vote uses up a term, and costs another election timeout. */
-function splitVotesSince(cluster: Cluster, term: number): number {
-  return Math.max(...cluster.running.map(({ log }) => log.status.term)) - term - 1
-}
-
 for (const engine of ['raft', 'etcd'] as const) {
   for (const timeoutsMs of [
     [150, 150, 150],
@@ -48,7 +41,6 @@ for (const engine of ['raft', 'etcd'] as const) {
     [150, 2_000, 2_000],
   ]) {
     const [lowestMs, highestMs] = [Math.min(...timeoutsMs), Math.max(...timeoutsMs)]
-    const electionMsMax = 2 * highestMs + 6 * ROUND_TRIP_MS
     const name = `${engine}, ${timeoutsMs.join(', ')} ms`
 
     t.test(`${name}: every member serves, and a shorter pause of the leader causes no election`, async (t) => {
@@ -75,24 +67,21 @@ for (const engine of ['raft', 'etcd'] as const) {
         const [follower] = followers
         const lease = `held/${round}`
         t.equal((await follower.call(acquire(lease, 'h', { ttlMs: 1_000 }))).code, OK)
-        const { term } = leader.log.status
         const startMs = cluster.time.nowMs
-        leader.freeze(FREEZE_MS)
+        leader.freeze(12_000)
         const written = follower.submit(acquire(`during/${round}`, 'h')).last
         const read = follower.replica.readBarrier().then(() => true, String)
         await cluster.waitFor('another member leads', () => followers.some(({ log }) => log.leading))
         const tookMs = cluster.time.nowMs - startMs
-        const splitVotes = splitVotesSince(cluster, term)
-        // The timeout runs from the last heartbeat.
-        t.ok(tookMs >= lowestMs - 150, `elected after ${tookMs} ms`)
-        t.ok(tookMs <= (1 + splitVotes) * electionMsMax, `elected after ${tookMs} ms and ${splitVotes} split votes`)
-        if (lowestMs === highestMs && splitVotes === 0) {
+        // The timeout runs from the last heartbeat, and one split vote is allowed for.
+        t.ok(tookMs >= lowestMs - 150 && tookMs <= 4 * highestMs + 6 * ROUND_TRIP_MS, `elected after ${tookMs} ms`)
+        if (lowestMs === highestMs) {
           t.equal((await cluster.until(written)).code, OK, 'a write outlasts the election')
           t.equal(await cluster.until(read), true, 'and so does a read')
         }
         await cluster.advance(400)
         t.strictSame(await follower.held([lease]), [lease])
-        await cluster.advance(FREEZE_MS)
+        await cluster.advance(12_000)
         await cluster.settled()
         t.strictSame(await leader.held([lease]), [])
       }
@@ -101,13 +90,11 @@ for (const engine of ['raft', 'etcd'] as const) {
     t.test(`${name}: a crashed leader is replaced without waiting for the timeout`, async (t) => {
       const cluster = await start(t, engine, timeoutsMs)
       const { leader, followers } = cluster
-      const { term } = leader.log.status
       const startMs = cluster.time.nowMs
       leader.kill()
       await cluster.waitFor('another member leads', () => followers.some(({ log }) => log.leading))
       const tookMs = cluster.time.nowMs - startMs
-      const splitVotes = splitVotesSince(cluster, term)
-      t.ok(tookMs < 1_900 + splitVotes * electionMsMax, `elected after ${tookMs} ms and ${splitVotes} split votes`)
+      t.ok(tookMs < 1_900, `elected after ${tookMs} ms`)
     })
   }
 }
