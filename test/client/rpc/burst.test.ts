@@ -110,19 +110,19 @@ t.test('clients leave an overloaded member one by one, and spread over the other
     await cluster.time.until(Promise.all(clients.map((client) => client.ready())))
     const [busy, ...idle] = cluster.members
     const [initialCount, ...before] = cluster.members.map(({ open }) => open.length)
+    const sessions = new Set(busy!.open.map(({ hello }) => hello!.sessionId))
     busy!.refuse('OVERLOADED')
     const done = steadyLoad(cluster, clients, 12_000)
     let after: number[] = []
     cluster.time.after(11_900, () => {
       after = cluster.members.map(({ open }) => open.length)
     })
-    const movesByClient = await done
-    const movesMs = movesByClient.flat()
+    const movesMs = (await done).flat()
     t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${initialCount} stayed`)
-    // A load balancer may send a client back to the same member.
-    if (endpoints)
-      t.ok(movesByClient.filter(({ length }) => length > 0).length <= initialCount!, 'no other client moves')
-    else t.equal(movesMs.length, initialCount! - after[0]!, 'no other client moves, and none moves twice')
+    // A load balancer can send a client back to the same member, which then closes its older connection.
+    const handshakes = busy!.connections.filter(({ hello }) => hello !== null && sessions.has(hello.sessionId))
+    const returns = endpoints ? handshakes.length - initialCount! : 0
+    t.equal(movesMs.length - returns, initialCount! - after[0]!, 'no other client moves, and none moves twice')
     t.ok(new Set(movesMs).size >= 5, 'at different times')
     t.ok(idle.every((_, i) => after[i + 1]! > before[i]!))
   }
