@@ -116,7 +116,8 @@ export interface ConnectionManagerDeps {
  *   dialing  The handshake completes: open. It fails, or the member belongs to another cluster: idle.
  *   open     The connection ends: idle. `failOver()` or an unanswered ping: leaving if there is another endpoint, or
  *            idle if no connection is needed. Overload, rebalancing, or a sole endpoint that fails: still open, while
- *            one spare connection is dialed. A `LeaderFinder` hands over a connection: open on that one.
+ *            one spare connection is dialed. Under overload, a sole endpoint must first prove to have another member.
+ *            A `LeaderFinder` hands over a connection: open on that one.
  *   leaving  The old connection only delivers replies while other endpoints are dialed, with backoff. A handshake
  *            completes: open on the new one, and the old one is dropped. All fail, or the silent member replies first:
  *            open on the old one. No connection is needed any more: idle. The old one ends: dialing or backoff.
@@ -164,7 +165,7 @@ export class ConnectionManager {
   /** Whether handshakes have reached more than one member. */
   #sawOtherMember = false
   /** The dial in progress uses another session id, and only finds out which member it reaches. */
-  #asking = false
+  #identifyOnly = false
   #leaderUrl: string | null = null
   #limits: Welcome['limits'] = { ...LIMITS, inFlightMax: 1 }
   #revision = FIRST_REVISION
@@ -326,10 +327,10 @@ export class ConnectionManager {
   }
 
   /** Makes one attempt at another member. The current connection stays in use until that handshake completes. */
-  #dialSpare(asking = false): void {
+  #dialSpare(identifyOnly = false): void {
     if (this.#closed) return
     this.#tried = this.#deps.endpoints.count
-    this.#dial(asking)
+    this.#dial(identifyOnly)
   }
 
   /** Dials the sole endpoint again later: a DNS name or a load balancer may lead to another member. */
@@ -394,10 +395,10 @@ export class ConnectionManager {
     return this.#deps.environment.clocks.monotonicMs()
   }
 
-  #dial(asking = false): void {
+  #dial(identifyOnly = false): void {
     const { endpoints, environment } = this.#deps
-    const hello = asking ? () => withOtherSessionId(this.#deps.hello()) : this.#deps.hello
-    this.#asking = asking
+    const hello = identifyOnly ? () => withOtherSessionId(this.#deps.hello()) : this.#deps.hello
+    this.#identifyOnly = identifyOnly
     this.#leaderFinder?.cancel()
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Wait in a member's connection queue only if there is no other endpoint left to try.
@@ -447,8 +448,8 @@ export class ConnectionManager {
       return
     }
     this.#sawOtherMember ||= this.#memberId !== null && this.#memberId !== welcome.memberId
-    if (this.#asking) {
-      this.#asked(connection)
+    if (this.#identifyOnly) {
+      this.#identified(connection)
       return
     }
     // Switch even if this is the same member again: it has closed the session's older connection.
@@ -475,7 +476,7 @@ export class ConnectionManager {
   }
 
   /** Leaves an overloaded member only if the sole endpoint has turned out to lead to others too. */
-  #asked(connection: Connection): void {
+  #identified(connection: Connection): void {
     this.#dialing = null
     connection.drop()
     if (this.#current === null) this.#deps.listener.lost()

@@ -170,7 +170,7 @@ export class GrpcEtcd implements Etcd {
 
   switchEndpoint(): void {
     this.#connections.get(this.endpoint)?.onSilence()
-    this.#use((this.#current + 1) % this.#options.endpoints.length)
+    this.#selectEndpoint((this.#current + 1) % this.#options.endpoints.length)
   }
 
   close(): void {
@@ -181,7 +181,7 @@ export class GrpcEtcd implements Etcd {
   }
 
   /** Watches end too: if the old endpoint is or becomes frozen, a watch on it would just stay silent. */
-  #use(index: number): void {
+  #selectEndpoint(index: number): void {
     this.#current = index
     for (const end of [...this.#watches]) queueMicrotask(end)
   }
@@ -206,7 +206,7 @@ export class GrpcEtcd implements Etcd {
       const replaced = this.#connections.get(endpoint)
       this.#connections.set(endpoint, unused)
       unused = replaced
-      this.#use(this.#options.endpoints.indexOf(endpoint))
+      this.#selectEndpoint(this.#options.endpoints.indexOf(endpoint))
     } finally {
       unused?.close()
     }
