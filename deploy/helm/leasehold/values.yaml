@@ -1,6 +1,7 @@
 # Settings of the Leasehold chart. docs/operations/kubernetes.md explains how to install it.
 
-# single: one server. etcd: members that keep their log in your etcd. raft: members that run built-in Raft.
+# raft: a cluster on built-in Raft. etcd: a cluster that keeps its log in an etcd that you already operate.
+# single: one server, whose restart is an outage. See docs/operations/deploy.md#choose-an-engine.
 mode: raft
 # Number of members: 1 for single, 1 to 9 for etcd, and 3, 5 or 7 for raft. The default is 3, or 1 for single.
 replicas:
