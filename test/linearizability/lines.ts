@@ -1,6 +1,6 @@
 /**
  * Parses a history file: JSON lines, each the call or the completion of one operation. Parsing is strict: every line
- * that deviates from docs/internals/check-history.md is reported with its number.
+ * that deviates from test/linearizability/README.md is reported with its number.
  */
 import { TextDecoder } from 'node:util'
 import { ExactNumber, parseExactly } from './exact-number.js'

@@ -9,7 +9,7 @@ import { blocksOf } from '../tour/blocks.js'
 import { randomRegisterRequest, referenceRegister, simulateHistory } from './generate.js'
 
 const MAIN = fileURLToPath(new URL('./main.js', import.meta.url))
-const PAGE = fileURLToPath(new URL('../../../docs/internals/check-history.md', import.meta.url))
+const PAGE = fileURLToPath(new URL('../../../test/linearizability/README.md', import.meta.url))
 
 /** Runs the checker on `history`, or on a missing file if it is null. */
 async function run(t: Test, args: string[], history: string | null) {

@@ -1,4 +1,4 @@
-/** Writes a history in the format that the checker reads (docs/internals/check-history.md). */
+/** Writes a history in the format that the checker reads (test/linearizability/README.md). */
 
 export interface HistoryOperation {
   readonly f: string

@@ -6,9 +6,12 @@ import { type Step, stepsOf } from './steps.js'
 
 export const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 
+/** Pages outside docs/ whose examples are tested too. */
+const READMES = ['README.md', 'client/README.md', 'bench/README.md', 'test/README.md', 'test/linearizability/README.md']
+
 export function manualPages(): string[] {
   const docs = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' })
-  return ['README.md', 'client/README.md', ...docs.filter((path) => path.endsWith('.md')).map((path) => `docs/${path}`)]
+  return [...READMES, ...docs.filter((path) => path.endsWith('.md')).map((path) => `docs/${path}`)]
 }
 
 export function stepsOfPage(page: string): Step[] {
