@@ -21,10 +21,10 @@ const RESPONSE_HEADERS = {
   ETag: header('Identifies this state of the resource, for If-Match or If-None-Match'),
   Location: header('The same request at the leader'),
   RateLimit: header(
-    '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month"',
+    '"QUOTA";r=TOKENS;t=SECONDS: r tokens remain, and more arrive in t seconds. With several limits, an item for each follows, such as "QUOTA:month", unless the headers would exceed 2.5 KiB',
   ),
   'RateLimit-Policy': header(
-    '"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds, with the same items as RateLimit',
+    '"QUOTA";q=TOKENS;w=SECONDS: the sustained rate is q tokens per w seconds, within 1%, with the same items as RateLimit. q is the burst and w its refill time, scaled up if w would be fractional',
   ),
   'Retry-After': header('Seconds to wait before retrying; retryAfterMs is more precise', 'integer'),
   'WWW-Authenticate': header('The authentication scheme: Bearer'),
@@ -53,7 +53,8 @@ export function buildDocument(routes: readonly RouteOptions[], version: string):
     info: {
       title: 'Leasehold',
       version,
-      description: 'Fenced leases, rate limits and shuffle shards. Errors are problem documents with a stable code.',
+      description:
+        'Fenced leases, rate limits and shuffle shards. Errors are problem documents with a stable code. Bodies are JSON in UTF-8, or MessagePack without extension types, at most 5 levels deep.',
       license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
     },
     servers: [

@@ -39,7 +39,8 @@ export function watchRoutes(app: App, context: Context): void {
       schema: {
         operationId: 'watchHistory',
         summary: 'Stream history events as server-sent events',
-        description: 'Resumes after the cursor in Last-Event-ID, or else in `after`. Without either, it starts now.',
+        description:
+          'Resumes after the cursor in Last-Event-ID, or else in `after`. Without either, it starts now. EventSource does not reconnect after an HTTP error, so a request that accepts only text/event-stream gets a 503 as an `end` event.',
         querystring: WatchQuery,
         response: responses(
           { 200: EventStream },

@@ -277,7 +277,7 @@ export const Problem = Type.Object(
     executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
     retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
     requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
-    holder: Only('LEASE_HELD', Name, 'the current holder'),
+    holder: Only('LEASE_HELD', Name, 'the current holder; of several, the one that expires first'),
     remainingMs: Only('LEASE_HELD', Ms(''), 'time until the lease may be free'),
     meta: Only('LEASE_HELD', view.meta, "the holder's meta"),
     replayed: Only('LEASE_HELD', Replayed, 'true if this is the result of an earlier attempt'),

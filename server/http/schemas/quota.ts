@@ -216,7 +216,9 @@ export const Blocks = Type.Object({
 })
 
 export const Usage = Type.Object({
-  spentPerS: Rate('Tokens spent per second in the last 10 s, also by descendants; 0 for a per-key quota'),
+  spentPerS: Rate(
+    'Tokens spent per second in the last 10 s, also by descendants; too low just after the member starts, and 0 for a per-key quota',
+  ),
   plans: Type.Optional(
     Type.Array(Type.Object({ plan: Plan, assignedKeys: Count('Keys that are assigned to the plan') }), {
       description: 'Only for a per-key quota',
@@ -232,7 +234,7 @@ export const Top = Type.Object({
   keys: Type.Array(
     Type.Object({
       key: KeyName,
-      ratePerS: Rate('Tokens requested per second recently, whether admitted or not'),
+      ratePerS: Rate('Tokens requested per second, whether admitted or not, with a half-life of 30 s'),
       errorPerS: Rate('The most by which ratePerS may be overestimated'),
       plan: Type.Optional(Type.String({ description: 'The plan assigned to the key' })),
       blockedMs: Type.Optional(BlockedMs),
