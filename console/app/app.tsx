@@ -4,6 +4,7 @@ import { useEffect, useState } from 'preact/hooks'
 import { setCredential } from '../api/credential.js'
 import { refreshAll, useOutage, usePoll } from '../api/use-poll.js'
 import { Loaded } from '../ui/loaded.js'
+import { forgetFilters } from './filters.js'
 import { type Identity, IdentityContext } from './identity.js'
 import { Shell } from './shell.js'
 import { SignIn } from './sign-in.js'
@@ -15,6 +16,7 @@ export function App(): JSX.Element {
   const [generation, setGeneration] = useState(0)
   const changeCredential = (credential: string | null): void => {
     setCredential(credential)
+    forgetFilters()
     setGeneration(generation + 1)
   }
   return <Session key={generation} changeCredential={changeCredential} />

@@ -1,6 +1,7 @@
 /** Routing by URL fragment, such as `#/leases?name=billing%2Fleader`. Fragments work below any proxy path. */
 import { useEffect, useState } from 'preact/hooks'
 import { type Params, query } from '../api/request.js'
+import { rememberFilters } from './filters.js'
 
 export type Section = 'overview' | 'leases' | 'quotas' | 'pools'
 
@@ -16,6 +17,13 @@ export interface ViewProps {
 
 export const href = (section: Section, params: Params = {}): string => `#/${section}${query(params)}`
 
+/** In these sections, the parameter `name` selects a detail page. In any other, it is a filter like the rest. */
+const WITH_DETAILS: readonly string[] = ['leases', 'quotas', 'pools'] satisfies Section[]
+
+/** The name whose detail page the route shows, if it shows one. */
+export const detailOf = ({ section, params }: Route): string | undefined =>
+  WITH_DETAILS.includes(section) ? params.name : undefined
+
 function currentRoute(): Route {
   const [, section, search] = /^#?\/?([^?]*)(.*)$/s.exec(location.hash)!
   return { section: section || 'overview', params: Object.fromEntries(new URLSearchParams(search)) }
@@ -27,10 +35,16 @@ export function setParams(changes: Params): void {
   location.replace(href(section as Section, { ...params, ...changes }))
 }
 
+function visit(): Route {
+  const route = currentRoute()
+  if (detailOf(route) === undefined) rememberFilters(href(route.section as Section), query(route.params))
+  return route
+}
+
 export function useRoute(): Route {
-  const [route, setRoute] = useState(currentRoute)
+  const [route, setRoute] = useState(visit)
   useEffect(() => {
-    const update = (): void => setRoute(currentRoute())
+    const update = (): void => setRoute(visit())
     addEventListener('hashchange', update)
     update()
     return () => removeEventListener('hashchange', update)

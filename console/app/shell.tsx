@@ -1,6 +1,6 @@
 /** The frame around every view: navigation, identity, theme, and whether the data is live. */
 import type { JSX } from 'preact'
-import { useEffect, useErrorBoundary, useRef } from 'preact/hooks'
+import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { getCredential } from '../api/credential.js'
 import type { ApiError } from '../api/request.js'
 import { ActionHost } from '../ui/action.js'
@@ -8,14 +8,17 @@ import { Icon } from '../ui/icon.js'
 import { Empty, Page } from '../ui/layout.js'
 import { Notice } from '../ui/notice.js'
 import { Text } from '../ui/text.js'
+import { getTimeZone } from '../ui/time-zone.js'
 import { Leases } from '../views/leases/leases.js'
 import { Overview } from '../views/overview/overview.js'
 import { Pools } from '../views/pools/pools.js'
 import { Quotas } from '../views/quotas/quotas.js'
+import { withFilters } from './filters.js'
 import type { Identity } from './identity.js'
 import { keepFocus } from './keep-focus.js'
-import { href, type Route, type Section, useRoute, type ViewProps } from './route.js'
+import { detailOf, href, type Route, type Section, useRoute, type ViewProps } from './route.js'
 import { ThemeButton } from './theme.js'
+import { TimeZoneSwitch } from './time-zone-switch.js'
 
 const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) => JSX.Element }[] = [
   { id: 'overview', title: 'Overview', View: Overview },
@@ -23,8 +26,6 @@ const SECTIONS: readonly { id: Section; title: string; View: (props: ViewProps) 
   { id: 'quotas', title: 'Quotas', View: Quotas },
   { id: 'pools', title: 'Pools', View: Pools },
 ]
-
-const TIME_ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone
 
 interface Props {
   readonly identity: Identity
@@ -34,8 +35,10 @@ interface Props {
 
 export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
   const route = useRoute()
+  // A change renders the view again, with its times in the new zone.
+  const [, onZoneChange] = useState(getTimeZone)
   const main = useRef<HTMLElement>(null)
-  const page = `${route.section} ${route.params.name ?? ''}`
+  const page = `${route.section} ${detailOf(route) ?? ''}`
   const shown = useRef(page)
   // Do what a page load would: start at the top, and let the keyboard continue in the new content.
   useEffect(() => {
@@ -57,7 +60,7 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
         </a>
         <nav aria-label="Sections">
           {SECTIONS.map(({ id, title }) => (
-            <a key={id} href={href(id)} aria-current={id === route.section ? 'page' : undefined}>
+            <a key={id} href={withFilters(href(id))} aria-current={id === route.section ? 'page' : undefined}>
               <Icon name={id} />
               {title}
             </a>
@@ -77,7 +80,7 @@ export function Shell({ identity, outage, onSignOut }: Props): JSX.Element {
             </button>
           )}
         </div>
-        <p class="time-zone">Times in {TIME_ZONE}</p>
+        <TimeZoneSwitch onChange={onZoneChange} />
       </header>
       <main ref={main} tabIndex={-1}>
         {outage !== undefined && (

@@ -1,17 +1,12 @@
 /** Light and dark mode. The system's setting applies until the user chooses the other one. */
 import type { JSX } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
+import { readStored, store } from '../api/storage.js'
 import { Icon } from '../ui/icon.js'
 
-const KEY = 'leasehold.theme'
 const systemIsDark = matchMedia('(prefers-color-scheme: dark)')
 const listeners = new Set<(isDark: boolean) => void>()
-let choice: string | null = null
-try {
-  choice = localStorage.getItem(KEY)
-} catch {
-  // Site data is blocked, so follow the system.
-}
+let choice = readStored('localStorage', 'theme')
 
 const isDark = (): boolean => (choice === null ? systemIsDark.matches : choice === 'dark')
 
@@ -26,8 +21,7 @@ function toggle(): void {
   const other = isDark() ? 'light' : 'dark'
   choice = isDark() === systemIsDark.matches ? other : null
   apply()
-  if (choice === null) localStorage.removeItem(KEY)
-  else localStorage.setItem(KEY, choice)
+  store('localStorage', 'theme', choice)
 }
 
 /** Whether dark mode is on. A canvas must be redrawn when this changes. */

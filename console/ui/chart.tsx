@@ -5,6 +5,7 @@ import uPlot from 'uplot'
 import { useIsDark } from '../app/theme.js'
 import { formatNumber, formatTick, formatTime } from './format.js'
 import type { Tone } from './notice.js'
+import { getTimeZone } from './time-zone.js'
 
 export interface Series {
   readonly label: string
@@ -37,6 +38,7 @@ export function Chart({ label, times, series, unit = '', spanMs = 0, height = 18
   const plot = useRef<uPlot | null>(null)
   const [hovered, setHovered] = useState<number | null>(null)
   const dark = useIsDark()
+  const zone = getTimeZone()
   const shape = series.map(({ tone, style }) => `${tone} ${style}`).join()
   useEffect(() => {
     const element = host.current!
@@ -49,10 +51,10 @@ export function Chart({ label, times, series, unit = '', spanMs = 0, height = 18
       observer.disconnect()
       created.destroy()
     }
-  }, [dark, shape, spanMs, height])
+  }, [dark, zone, shape, spanMs, height])
   useEffect(() => {
     plot.current!.setData([[...times], ...series.map(({ values }) => [...values])])
-  }, [times, series, dark, spanMs, height])
+  }, [times, series, dark, zone, spanMs, height])
   const format = (value: number | null | undefined): string =>
     typeof value === 'number' ? `${formatNumber(value)}${unit}` : 'no data'
   const summary = series.map(({ label, values }) => {
@@ -86,6 +88,7 @@ function plotOptions(
   const axis = { stroke: color('muted'), font: `12px ${css.fontFamily}`, ticks: { show: false } }
   return {
     ms: 1,
+    ...(getTimeZone() === 'utc' && { tzDate: (ms: number) => uPlot.tzDate(new Date(ms), 'Etc/UTC') }),
     padding: [8, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },

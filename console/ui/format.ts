@@ -1,4 +1,5 @@
 /** Formats numbers, durations, times and untrusted text for display. */
+import { wallClock, zoneLabel } from './time-zone.js'
 
 const UNITS: readonly (readonly [name: string, ms: number])[] = [
   ['d', 86_400_000],
@@ -8,6 +9,8 @@ const UNITS: readonly (readonly [name: string, ms: number])[] = [
 ]
 /** Control characters, line separators and bidirectional overrides. They could hide or reorder text. */
 const INVISIBLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
+
+export const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
 
 const WHOLE = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 })
 const SMALL = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 2 })
@@ -30,17 +33,43 @@ export function formatDuration(ms: number): string {
   return `${Math.floor(ms / size)} ${name}${rest === 0 ? '' : ` ${rest} ${next![0]}`}`
 }
 
-/** A time in the browser's time zone, with the date unless it is today. */
-export function formatTime(time: string | number): string {
-  const date = new Date(time)
-  const clock = date.toLocaleTimeString('en-US', { hourCycle: 'h23' })
-  if (date.toDateString() === new Date().toDateString()) return clock
-  return `${date.toLocaleDateString('en-US', { month: 'short', day: 'numeric' })}, ${clock}`
+/** The date, and the clock with milliseconds, in the chosen zone. */
+function partsOf(ms: number): { date: string; clock: string } {
+  const [date = '', clock = ''] = (wallClock(ms).toJSON() ?? '').slice(0, -1).split('T')
+  return { date, clock }
 }
 
-/** A label on a time axis. It has seconds only if the ticks are less than a minute apart. */
-export const formatTick = (time: number, stepMs: number): string =>
-  new Date(time).toTimeString().slice(0, stepMs < 60_000 ? 'hh:mm:ss'.length : 'hh:mm'.length)
+/** `Dec 28`. */
+export function formatDay(ms: number): string {
+  const date = wallClock(ms)
+  return `${MONTHS[date.getUTCMonth()]} ${date.getUTCDate()}`
+}
+
+function formatWithZone(time: string | number, clockLength: number): string {
+  const ms = new Date(time).getTime()
+  const { date, clock } = partsOf(ms)
+  const day = date === partsOf(Date.now()).date ? '' : `${formatDay(ms)}, `
+  return `${day}${clock.slice(0, clockLength)} ${zoneLabel(ms)}`
+}
+
+/** `03:12:05 UTC` or `Dec 27, 19:12:05 UTC-8`: a time in the chosen zone, with the date unless it is today. */
+export const formatTime = (time: string | number): string => formatWithZone(time, 'hh:mm:ss'.length)
+
+/** Like `formatTime`, with milliseconds. */
+export const formatPreciseTime = (time: string | number): string => formatWithZone(time, 'hh:mm:ss.mmm'.length)
+
+/** `2026-12-28 03:12:05` in the chosen zone, for a field that `parseTime` reads. */
+export function formatTimeInput(time: string | number): string {
+  const { date, clock } = partsOf(new Date(time).getTime())
+  return `${date} ${clock.replace('.000', '')}`
+}
+
+/** A label on a time axis, as precise as the distance between the ticks requires. */
+export function formatTick(ms: number, stepMs: number): string {
+  const { clock } = partsOf(ms)
+  if (stepMs < 1_000) return clock.slice('hh:'.length)
+  return clock.slice(0, stepMs < 60_000 ? 'hh:mm:ss'.length : 'hh:mm'.length)
+}
 
 /** Replaces invisible characters with escapes such as `\u202e`. */
 export const visible = (text: string): string =>

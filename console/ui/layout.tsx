@@ -1,6 +1,7 @@
 /** The building blocks of a view: page, card, figures, meter and empty state. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect } from 'preact/hooks'
+import { withFilters } from '../app/filters.js'
 import { visible } from './format.js'
 import type { Tone } from './notice.js'
 import { Text } from './text.js'
@@ -23,7 +24,7 @@ export function Page({ title, parent, badges, actions, children }: PageProps): J
     <div class="page">
       <div class="page-head">
         {parent !== undefined && (
-          <a class="parent" href={parent.href}>
+          <a class="parent" href={withFilters(parent.href)}>
             ← {parent.title}
           </a>
         )}

@@ -127,7 +127,7 @@ export class ConsoleFixture {
     const credential = await this.#keyOf(role)
     if (page.url() !== url + PARKING) await page.goto(url + PARKING)
     await page.evaluate(
-      credential === null ? 'sessionStorage.clear()' : `sessionStorage['${CREDENTIAL}'] = '${credential}'`,
+      `sessionStorage.clear(); ${credential === null ? '' : `sessionStorage['${CREDENTIAL}'] = '${credential}'`}`,
     )
     if (!this.#faults.has(page)) this.#faults.set(page, recordFaults(page, url))
     await page.goto(`${url}/console/${hash}`)

@@ -7,8 +7,8 @@ import { Card } from '../../ui/layout.js'
 import { Badge } from '../../ui/notice.js'
 import { Table } from '../../ui/table.js'
 import { Text } from '../../ui/text.js'
+import { Time } from '../../ui/time.js'
 import type { Feed } from './history-feed.js'
-import { preciseTime } from './timeline.js'
 
 const PAGE_SIZE = 20
 const CLASSES: Partial<Record<EventType, string>> = {
@@ -42,7 +42,7 @@ export function Events({ feed: { events, altered }, params }: { feed: Feed } & V
         rows={events.slice(start, end).reverse()}
         rowKey={({ seq }) => seq}
         columns={[
-          { title: 'Time', cell: ({ at }) => preciseTime(Date.parse(at)) },
+          { title: 'Time', cell: ({ at }) => <Time at={at} precise /> },
           {
             title: 'Event',
             cell: ({ type, seq }) => (

@@ -1,4 +1,5 @@
 /** Lays out spans as rows of bars. The number of rows, and of bars in a row, is bounded whatever the history. */
+import { zoneOffsetMs } from '../../ui/time-zone.js'
 import { isGrant, type Span, type SpanKind } from './spans.js'
 
 /** Lanes in all. Holders that do not fit share one more. */
@@ -116,11 +117,11 @@ const STEPS_MS = [
 ]
 const TICKS_MAX = 7
 
-/** Round local times within the range. */
+/** Times within the range that are round in the chosen zone. */
 export function ticksOf({ fromMs, toMs }: Range): { stepMs: number; times: number[] } {
   const leastMs = (toMs - fromMs) / TICKS_MAX
   const stepMs = STEPS_MS.find((step) => step >= leastMs) ?? Math.ceil(leastMs / 86_400_000) * 86_400_000
-  const zoneMs = new Date(toMs).getTimezoneOffset() * 60_000
+  const zoneMs = -zoneOffsetMs(toMs)
   const times: number[] = []
   for (let ms = Math.ceil((fromMs - zoneMs) / stepMs) * stepMs + zoneMs; ms <= toMs; ms += stepMs) times.push(ms)
   return { stepMs, times }

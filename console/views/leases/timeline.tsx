@@ -2,7 +2,16 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { setParams, type ViewProps } from '../../app/route.js'
-import { formatCount, formatDuration, formatNumber, formatTime, visible } from '../../ui/format.js'
+import {
+  formatCount,
+  formatDay,
+  formatDuration,
+  formatNumber,
+  formatPreciseTime,
+  formatTick,
+  formatTime,
+  visible,
+} from '../../ui/format.js'
 import { Text } from '../../ui/text.js'
 import { describeSpan, type Span, type SpanKind } from './spans.js'
 import { around, type Bar, kindsOf, layOut, RANGE_MIN_MS, type Range, rangeOf, ticksOf } from './timeline-layout.js'
@@ -24,8 +33,6 @@ const DATE_MAX_MS = 8.64e15
 
 const percent = (fraction: number): string => `${fraction * 100}%`
 const idOf = (bar: Bar): string => bar.spans[0]!.id
-export const preciseTime = (ms: number): string =>
-  `${formatTime(ms)}.${String(Math.floor(ms) % 1_000).padStart(3, '0')}`
 
 function zoomTo({ fromMs, toMs }: Range): void {
   history.pushState(null, '')
@@ -174,7 +181,8 @@ function Details({ bar, nowMs }: { bar: Bar; nowMs: number }): JSX.Element {
       )}
       <span>{describeBar(bar, nowMs)}</span>
       <span class="muted">
-        {startMs === null ? 'earlier' : preciseTime(startMs)} to {endMs === null ? 'now' : preciseTime(endMs)}
+        {startMs === null ? 'earlier' : formatPreciseTime(startMs)} to{' '}
+        {endMs === null ? 'now' : formatPreciseTime(endMs)}
       </span>
     </div>
   )
@@ -184,11 +192,8 @@ function Axis({ range, nowMs }: { range: Range; nowMs: number }): JSX.Element {
   const { stepMs, times } = ticksOf(range)
   const lengthMs = range.toMs - range.fromMs
   const label = (ms: number): string => {
-    const date = new Date(ms)
-    const clock = date.toTimeString().slice(0, stepMs < 60_000 ? 8 : 5)
-    if (stepMs < 1_000) return preciseTime(ms).slice(-9)
-    const isDay = stepMs >= 86_400_000 || clock === '00:00'
-    return isDay ? date.toLocaleDateString('en-US', { month: 'short', day: 'numeric' }) : clock
+    const tick = formatTick(ms, stepMs)
+    return stepMs >= 86_400_000 || tick === '00:00' ? formatDay(ms) : tick
   }
   const isLive = range.toMs === nowMs
   return (

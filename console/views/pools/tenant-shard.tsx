@@ -32,7 +32,7 @@ export function TenantShard({ pool, workers, tenant, explanation }: Props): JSX.
   )
   return (
     <Card title="Tenant's shard">
-      <Search label="Tenant ID" value={tenant ?? ''} onChange={(value) => setParams({ tenant: value })} />
+      <Search allowsSpaces label="Tenant ID" value={tenant ?? ''} onChange={(value) => setParams({ tenant: value })} />
       {tenant === null ? (
         <p class="muted">Type a tenant to see which workers serve it.</p>
       ) : (

@@ -28,7 +28,13 @@ export function KeyLookup({
   return (
     <Card title="Look up a key">
       <div class="quota-lookup">
-        <Search label="Key" placeholder="Customer or address" value={quotaKey} onChange={(key) => setParams({ key })} />
+        <Search
+          allowsSpaces
+          label="Key"
+          placeholder="Customer or address"
+          value={quotaKey}
+          onChange={(key) => setParams({ key })}
+        />
         {!quotaKey && (
           <Empty title="Is a customer being limited?">Type their key, or select one of the top keys.</Empty>
         )}
