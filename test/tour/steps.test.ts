@@ -19,6 +19,7 @@ t.test('blocks become steps', async (t) => {
     ['text syntax', 'a + b'],
   )
   t.match(stepsOf(markdown, ['bench']), [{ name: 'a.mjs' }, { name: 'b.json' }, { kind: 'run' }, { kind: 'output' }])
+  t.strictSame(stepsOf(page(['sh host', 'docker compose up']), []), [])
   t.match(stepsOf('1. Step\n   ```sh\n   true\n   ```', []), [{ kind: 'run', text: /^true$/ }])
 })
 

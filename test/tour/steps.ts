@@ -8,6 +8,7 @@
  * | `sh server`    | runs in a second shell until it serves. Without one, the page gets a default server           |
  * | `sh clone`     | `npm` commands that install, test or benchmark a clone. Not run here; their scripts must exist |
  * | `sh kubernetes`| needs a control plane. Not run here, but by test/deploy/kubernetes.long.ts                    |
+ * | `sh host`      | needs root, systemd, cron, Docker or a running pod. Not run, which the page must say           |
  * | `js`           | saved under the name in its first line, `// name.mjs`. A later block must use the file        |
  * | `LANG NAME.EXT`| saved under that name. A later block must use the file                                        |
  * | `text`         | the output of the previous block                                                              |
@@ -28,6 +29,7 @@ const KINDS: ReadonlyMap<string, Exclude<Step['kind'], 'file'> | null> = new Map
   ['sh server', 'serve'],
   ['sh clone', 'clone'],
   ['sh kubernetes', 'kubernetes'],
+  ['sh host', null],
   ['text', 'output'],
   ['text partial', 'partial-output'],
   ['text syntax', null],
