@@ -1,6 +1,6 @@
 """Shuffle sharding: computes a tenant's workers from the map of a stateless pool, without I/O.
 
-Every client and server must get the same shard, so each step is exact. docs/internals/writing-a-client.md
+Every client and server must get the same shard, so each step is exact. protocol/vectors/README.md
 specifies them, and protocol/vectors/shards.json has the expected results.
 """
 
