@@ -3,7 +3,9 @@ import { type Client, createClient, type UsagePage } from '@leasehold/client'
 import { LIMITS, OK } from '@leasehold/protocol'
 import { BENCH } from '../limits.js'
 import type { Unit } from '../load/driver.js'
+import type { Item } from '../load/fill.js'
 import { openSessions, type RawSession } from './session.js'
+import { untilAdmitted } from './until-admitted.js'
 
 /** High enough that nothing is denied, since a denial needs no write. */
 export const ALLOWANCE = 1_000_000_000
@@ -30,12 +32,12 @@ export class CountedTakes {
     return new CountedTakes(createClient({ endpoints: [url], name: 'bench-allowance' }), sessions)
   }
 
-  /** Creates the quota. Each unit takes one token, cycling through the keys. */
+  /** Creates the quota. Each unit takes one token, cycling through the keys. `setup` also retries a shed take. */
   async load(
     quota: string,
     keys: number,
     keyOf: (n: number) => string,
-  ): Promise<{ unit: Unit; check(): Promise<void> }> {
+  ): Promise<{ unit: Unit; setup: Item; check(): Promise<void> }> {
     await this.client.setQuota(quota, { perKey: true, allowances: [{ tokens: ALLOWANCE, per: 'month' }] })
     let next = 0
     let admitted = 0
@@ -45,6 +47,16 @@ export class CountedTakes {
           if (code === OK) admitted++
           done(code === OK)
         })
+      },
+      setup: (n, done) => {
+        const key = keyOf(next++ % keys)
+        untilAdmitted(
+          (onReply) => this.#sessions[n % this.#sessions.length]!.take(quota, 1, key, onReply),
+          (code) => {
+            if (code === OK) admitted++
+            done(code === OK)
+          },
+        )
       },
       check: async () => checkUsage('Leasehold', await this.#used(quota), admitted),
     }

@@ -3,6 +3,7 @@ import { GRANTED, OK } from '@leasehold/protocol'
 import type { Done, Unit } from '../load/driver.js'
 import { fill } from '../load/fill.js'
 import type { RawSession } from './session.js'
+import { untilAdmitted } from './until-admitted.js'
 
 export class RawLeases {
   readonly tokens: Float64Array
@@ -29,16 +30,24 @@ export class RawLeases {
   /** Acquires all leases, each with a distinct holder. */
   acquireAll(inFlight: number, ttlMs: (at: number) => number): Promise<void> {
     return fill(this.tokens.length, inFlight, (at, done) => {
-      this.#session(at).acquire(this.name(at), `holder-${at}`, ttlMs(at), (code, fields) => {
-        this.tokens[at] = code === OK ? GRANTED.decode(fields).token : 0
-        done(code === OK)
-      })
+      untilAdmitted(
+        (onReply) => this.#session(at).acquire(this.name(at), `holder-${at}`, ttlMs(at), onReply),
+        (code, fields) => {
+          this.tokens[at] = code === OK ? GRANTED.decode(fields).token : 0
+          done(code === OK)
+        },
+      )
     })
   }
 
   /** Renews each lease once. */
   renewAll(inFlight: number): Promise<void> {
-    return fill(this.tokens.length, inFlight, (at, done) => this.renew(at, done))
+    return fill(this.tokens.length, inFlight, (at, done) =>
+      untilAdmitted(
+        (onReply) => this.#session(at).renew(this.name(at), this.tokens[at]!, onReply),
+        (code) => done(code === OK),
+      ),
+    )
   }
 
   renew(at: number, done: (ok: boolean) => void): void {

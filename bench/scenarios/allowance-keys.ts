@@ -46,15 +46,15 @@ function startOfMonth(monthsAhead: number): number {
 async function fillTwoMonths(server: ServerProcess, keys: number): Promise<{ turnMs: number; loadedMs: number }> {
   const takes = await CountedTakes.open(server.url)
   try {
-    const { unit, check } = await takes.load(QUOTA, keys, uuidKey)
+    const { setup, check } = await takes.load(QUOTA, keys, uuidKey)
     const first = Math.ceil(keys * TURN_SHARE)
     await server.setDate(startOfMonth(1))
-    await fill(keys, IN_FLIGHT, unit)
+    await fill(keys, IN_FLIGHT, setup)
     const turnMs = await stallDuring(server, async () => {
       await server.setDate(startOfMonth(2))
-      await fill(first, TURN_IN_FLIGHT, unit)
+      await fill(first, TURN_IN_FLIGHT, setup)
     })
-    const loadedMs = await stallDuring(server, () => fill(keys - first, IN_FLIGHT, unit))
+    const loadedMs = await stallDuring(server, () => fill(keys - first, IN_FLIGHT, setup))
     await check()
     return { turnMs, loadedMs }
   } finally {

@@ -26,11 +26,11 @@ async function measure(bench: Bench, label: string, cluster: Cluster, other: Red
   const takes = await CountedTakes.open((await cluster.leader()).url)
   const warmUp = (unit: Unit) => fill(WARM_PASSES * keys, IN_FLIGHT, unit)
   try {
-    const { unit, check } = await takes.load('bench/allowance', keys, shortKey)
+    const { unit, setup, check } = await takes.load('bench/allowance', keys, shortKey)
     const pids = [...cluster.servers, ...(cluster.etcd?.nodes ?? [])].flatMap(({ pid }) => pid ?? [])
     const counters = other?.counters(keys, shortKey, ALLOWANCE)
     const theirs = other && { unit: counters!.unit, pids: other.pids }
-    await warmUp(unit)
+    await warmUp(setup)
     if (theirs !== null) await warmUp(theirs.unit)
     const figures: Figure[] = []
     for (const inFlight of cluster.servers.length === 1 ? [IN_FLIGHT, FEW_IN_FLIGHT] : [IN_FLIGHT])

@@ -7,7 +7,7 @@ import { BENCH } from '../limits.js'
 import { closedLoop, openLoop } from '../load/driver.js'
 import { fill } from '../load/fill.js'
 import { Latency } from '../measure/latency.js'
-import { rawCycles } from '../raw/cycles.js'
+import { rawCycles, setupCycles } from '../raw/cycles.js'
 import { openSessions } from '../raw/session.js'
 import type { Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
@@ -62,9 +62,8 @@ export const catchup: Scenario = {
       const before = await openLoop({ ...options, unit: rawCycles(sessions, 'bench/before') })
       await bench.measureBaseline()
       await follower.kill()
-      const missed = rawCycles(sessions, 'bench/missed')
       const cycles = Math.ceil(MISSED_COMMANDS / COMMANDS_PER_CYCLE / bench.shrink)
-      await fill(cycles, IN_FLIGHT, (n, done) => missed(n % IN_FLIGHT, done))
+      await fill(cycles, IN_FLIGHT, setupCycles(sessions, 'bench/missed'))
       bench.progress(`${cycles * COMMANDS_PER_CYCLE} commands missed`)
       const startMs = performance.now()
       follower.respawn()

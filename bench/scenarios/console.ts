@@ -5,10 +5,11 @@
 import { Agent, get } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
-import { ERRORS, OK } from '@leasehold/protocol'
+import { OK } from '@leasehold/protocol'
 import { BENCH } from '../limits.js'
 import { fill } from '../load/fill.js'
 import { openSessions } from '../raw/session.js'
+import { untilAdmitted } from '../raw/until-admitted.js'
 import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import type { ServerProcess } from '../system/server.js'
@@ -50,12 +51,12 @@ async function populate({ shrink }: Bench, { url }: ServerProcess): Promise<stri
   const sessions = await openSessions(url, BENCH.connections, 'bench-console')
   const client = createClient({ endpoints: [url], name: 'bench-console' })
   try {
-    await fill(Math.ceil(LEASES / shrink), 256, function acquire(at, done) {
-      sessions[at % sessions.length]!.acquire(`job-${at}`, `holder-${at}`, TTL_MS, (code) => {
-        if (code === ERRORS.OVERLOADED.wire) setTimeout(acquire, 50, at, done)
-        else done(code === OK)
-      })
-    })
+    await fill(Math.ceil(LEASES / shrink), 256, (at, done) =>
+      untilAdmitted(
+        (onReply) => sessions[at % sessions.length]!.acquire(`job-${at}`, `holder-${at}`, TTL_MS, onReply),
+        (code) => done(code === OK),
+      ),
+    )
     const quota = (i: number) => ({ bandwidths: [{ tokens: 10, perMs: 1_000 }], perKey: i === 0 })
     await Promise.all(Array.from({ length: QUOTAS }, (_, i) => client.setQuota(`q${i}`, quota(i))))
     for (let i = 0; i < KEYS; i++) await send(url, 'POST', 'quotas/q0/take', { key: `key-${i}` })

@@ -6,7 +6,7 @@ import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { BENCH } from '../limits.js'
 import { fill } from '../load/fill.js'
-import { rawCycles } from '../raw/cycles.js'
+import { setupCycles } from '../raw/cycles.js'
 import { openSessions } from '../raw/session.js'
 import type { Figure } from '../report/report.js'
 import type { Scenario } from '../scenario.js'
@@ -71,10 +71,10 @@ export const endure: Scenario = {
     const cluster = await bench.startCluster(['--audit-bytes', String(HISTORY_BYTES)])
     const leader = await cluster.leader()
     const sessions = await openSessions(leader.url, BENCH.connections, 'bench-endure')
-    const cycles = rawCycles(sessions, 'bench/endure')
+    const cycles = setupCycles(sessions, 'bench/endure')
     const runCommands = async (from: number, to: number): Promise<void> => {
       const count = Math.ceil((to - from) / COMMANDS_PER_CYCLE / bench.shrink)
-      await fill(count, IN_FLIGHT, (n, done) => cycles(n % IN_FLIGHT, done))
+      await fill(count, IN_FLIGHT, cycles)
       bench.progress(`${Math.round(to / bench.shrink)} commands done`)
     }
     try {
