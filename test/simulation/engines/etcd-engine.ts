@@ -3,7 +3,7 @@
  * a model of etcd. A leader needs no other member in order to commit.
  */
 import { type Etcd, silent, type Telemetry } from '@leasehold/server/ports'
-import { openStore } from '@leasehold/server/storage'
+import { openStore, StorageError } from '@leasehold/server/storage'
 import { ETCD_LIMITS, type EtcdLimits, EtcdSession, Keys } from '#server/etcd/index.js'
 import { isEmpty } from '#server/member/bootstrap.js'
 import { type EtcdMemberOptions, joinEtcdCluster, openEtcdLog } from '#server/member/etcd-lifecycle.js'
@@ -100,6 +100,7 @@ export class EtcdEngine implements Engine {
   onExit(member: Member, error: Error | null): void {
     this.#etcd.disconnect(member.name)
     if (error === null || member.disk.writeFailed || member.undoDamage !== null) return
+    if (member.repairedWhileRunning && error instanceof StorageError && error.code === 'DAMAGED') return
     const removed =
       /was removed while|now runs as member/.test(error.message) && this.checker.wasUnregistered(member.peer)
     this.#deps.invariants.check(removed, () => `${member.name} exits without a cause: ${error.stack}`)

@@ -59,6 +59,8 @@ export class Member {
   host: Host | null = null
   /** Undoes injected disk damage. Null if the disk is undamaged. */
   undoDamage: (() => void) | null = null
+  /** The damage was undone under the running process, whose open views of the disk may still contain it. */
+  repairedWhileRunning = false
   /** The disk lost acknowledged writes, so the member must refuse to start. */
   mustRefuse = false
   /** The store's flush count when it was opened. */
@@ -113,12 +115,14 @@ export class Member {
     const process = new Process(this.#deps.scheduler, () => this.crash('at side effect'))
     this.process = process
     this.startError = null
+    this.repairedWhileRunning = false
     this.disk.attach(process)
     this.#run(process).catch((error: unknown) => this.#onStartFailed(process, error))
   }
 
   /** Undoes injected disk damage. */
   repairDisk(): void {
+    this.repairedWhileRunning ||= this.undoDamage !== null && this.alive
     this.undoDamage?.()
     this.undoDamage = null
     this.mustRefuse = false
