@@ -12,6 +12,7 @@ import { promisify } from 'node:util'
 import t, { type Test } from '#tap'
 
 const ROOT = join(import.meta.dirname, '../../..')
+const WORKSPACES = ['protocol', 'server', 'client', 'console']
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-installs-'))
 t.teardown(() => rmSync(scratch, { recursive: true, force: true, maxRetries: 5 }))
 
@@ -48,8 +49,14 @@ export async function repository(): Promise<string> {
   for (const name of readdirSync(join(ROOT, 'node_modules')))
     if (name !== '@leasehold' && name !== '.leasehold')
       symlinkSync(join(ROOT, 'node_modules', name), join(modules, name))
-  for (const name of ['protocol', 'server', 'client', 'console'])
-    symlinkSync(join(folder, name), join(modules, '@leasehold', name))
+  for (const name of WORKSPACES) symlinkSync(join(folder, name), join(modules, '@leasehold', name))
+  return folder
+}
+
+/** Like `repository`, with the compiler's output, which saves a full compilation. */
+export async function compiledRepository(): Promise<string> {
+  const folder = await repository()
+  for (const name of WORKSPACES) cpSync(join(ROOT, name, 'dist'), join(folder, name, 'dist'), { recursive: true })
   return folder
 }
 

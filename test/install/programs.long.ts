@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { containing } from '#tap'
-import { assertInstallWorks, emptyFolder, pack, repository, run, serve, type Tools, tools } from './fixture.js'
+import { assertInstallWorks, compiledRepository, emptyFolder, pack, run, serve, type Tools, tools } from './fixture.js'
 
-const source = await repository()
+const source = await compiledRepository()
 const leasehold = await pack(source)
 const client = await pack(source, '--workspace', 'client')
 
@@ -24,17 +24,18 @@ const jest = await tools('jest')
 const esbuild = await tools('esbuild')
 const typescript = await tools('typescript@5.9')
 
+const installed = emptyFolder()
+await run(installed, 'npm', 'install', leasehold)
+const program = join(installed, 'node_modules', 'leasehold', 'dist', 'cli', 'main.js')
+
 for (const [version, node] of nodes)
   t.test(`server and client run on Node ${version}`, { skip: node.why ?? false }, async (t) => {
-    const folder = emptyFolder()
-    await run(folder, 'npm', 'install', leasehold)
-    const program = join(folder, 'node_modules', 'leasehold', 'dist', 'cli', 'main.js')
-    t.match(await run(folder, node.bin('node'), '--version'), containing(`v${version}`))
+    t.match(await run(installed, node.bin('node'), '--version'), containing(`v${version}`))
     await assertInstallWorks(
       t,
-      folder,
+      installed,
       'leasehold',
-      await serve(t, folder, node.bin('node'), program),
+      await serve(t, installed, node.bin('node'), program),
       node.bin('node'),
     )
   })
