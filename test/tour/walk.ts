@@ -33,7 +33,7 @@ async function exitOf(running: Running): Promise<void> {
 }
 
 /** Kills the server's process group. */
-async function kill(running: Running): Promise<void> {
+export async function kill(running: Running): Promise<void> {
   if (ended(running)) return
   const closed = once(running.process, 'close')
   process.kill(-running.process.pid!, 'SIGKILL')
@@ -41,7 +41,7 @@ async function kill(running: Running): Promise<void> {
 }
 
 /** Runs `npm start` or `leasehold dev`, and resolves once every member serves. */
-async function startServer(text: string, cwd: string, env: NodeJS.ProcessEnv): Promise<Running> {
+export async function startServer(text: string, cwd: string, env: NodeJS.ProcessEnv): Promise<Running> {
   const server = spawn('bash', ['-c', text], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
   let output = ''
   const serving = new Promise<void>((resolve, reject) => {
@@ -88,7 +88,7 @@ interface Workspace {
 }
 
 /** A folder that behaves like a built clone, with its own ports. */
-async function createWorkspace(): Promise<Workspace> {
+export async function createWorkspace(): Promise<Workspace> {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-tour-'))
   for (const name of ['node_modules', 'dist', 'server', 'client', 'protocol', 'test'])
     symlinkSync(join(ROOT, name), join(folder, name))

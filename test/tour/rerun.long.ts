@@ -1,0 +1,50 @@
+/** A newcomer runs the programs of the README and the tutorial against one server, repeatedly and in any order. */
+import { rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from '#tap'
+import { stepsOfPage } from './pages.js'
+import { Terminal } from './terminal.js'
+import { createWorkspace, kill, startServer } from './walk.js'
+
+const PAGES = ['README.md', 'docs/getting-started.md']
+
+/** The programs of a page, each with the output that the page shows for it. */
+function programsOf(page: string) {
+  const steps = stepsOfPage(page)
+  return steps.flatMap((step, at) => {
+    if (step.kind !== 'file') return []
+    const output = steps.slice(at).find(({ kind }) => kind === 'output')!.text
+    return [{ name: step.name, source: step.text, output }]
+  })
+}
+
+/** Masks what earlier runs change: fencing tokens grow, and buckets stay drained. */
+const withoutCarryOver = (output: string) =>
+  output
+    .trim()
+    .replaceAll(/token \d+/g, 'token <n>')
+    .replaceAll(/^admitted \d/gm, 'admitted <n>')
+    .replaceAll(/ (?:admitted|denied)$/gm, ' <decision>')
+
+t.setTimeout(600_000)
+for (const pages of [PAGES, PAGES.toReversed()]) {
+  t.test(`each program runs twice: ${pages.join(', then ')}`, { timeout: 300_000 }, async (t) => {
+    const { folder, env, withPorts } = await createWorkspace()
+    t.teardown(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
+    const server = await startServer('leasehold serve', folder, env)
+    t.teardown(() => kill(server))
+    const terminal = new Terminal(folder, env)
+    t.teardown(() => terminal.close())
+
+    const programs = pages.flatMap(programsOf)
+    t.equal(programs.length, 4)
+    for (const { name, source, output } of programs) {
+      writeFileSync(join(folder, name), withPorts(source))
+      for (const run of ['first', 'second']) {
+        const result = await terminal.run(`node ${name}`)
+        const expected = { code: 0, output: withoutCarryOver(output) }
+        t.strictSame({ ...result, output: withoutCarryOver(result.output) }, expected, `${name}, ${run} run`)
+      }
+    }
+  })
+}
