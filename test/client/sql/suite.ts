@@ -78,7 +78,7 @@ async function checkStatements(t: Test, { one, table, jobs, soft, stored }: Fixt
   await t.test("the guide's statement and a custom one fence a row that had no token", async (t) => {
     const numbered = jobs.predicate(1).text.includes('$')
     let count = 0
-    const guide = /`(UPDATE jobs .*)`/.exec(readFileSync(GUIDE, 'utf8'))![1]!
+    const guide = /^UPDATE jobs .*/m.exec(readFileSync(GUIDE, 'utf8'))![0]
     const text = numbered ? guide.replaceAll('?', () => `$${++count}`) : guide
     const byGuide = (token: number) => ({ text, values: ['guide', token, 'job', token] })
     const custom = (token: number) => {
